@@ -1,7 +1,7 @@
 //! A simulated outside for everything on this thread: time that passes only when
 //! nothing can run, chance from one seed, a network in memory, and processes on it.
 //!
-//! * [`chance`]: the generator;
+//! * [`chance`]: what is drawn, for each host apart;
 //! * `clock`: how much time has passed;
 //! * [`network`]: hosts, lines and what travels on them, and how to break them;
 //! * [`socket`]: what a member holds of it;
