@@ -19,7 +19,7 @@ use crate::journal;
 use crate::node::Node;
 use crate::pysyncobj::{Config, Version};
 use crate::registry::{Registered, Registry};
-use crate::trial::name_of;
+use crate::trial::{Plan, name_of};
 use crate::witness::{Setup, Witness};
 
 /// How long all must be well before the witness of such a world withdraws: shorter than
@@ -57,11 +57,13 @@ pub enum Kind {
     /// Two PySyncObj nodes that forget their terms (H7), and a witness that is away at times
     /// while both restart: when it comes back, its log is of the past (S13).
     ForgetfulNodes,
+    /// Three PySyncObj nodes, the third in the place of the witness: what a script is compared with.
+    Controller,
 }
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Witnesses,
         Self::Stores,
         Self::OneDataNode,
@@ -70,6 +72,7 @@ impl Kind {
         Self::NewWitness,
         Self::BadLines,
         Self::ForgetfulNodes,
+        Self::Controller,
     ];
 
     /// Draws one: the case that this is for most often.
@@ -91,7 +94,7 @@ impl Kind {
             Self::Witnesses | Self::Stores => 0,
             Self::OneDataNode => 1,
             Self::TwoDataNodes | Self::ForgetfulNodes => 2,
-            Self::ThirdDataNode | Self::NewWitness | Self::BadLines => 3,
+            Self::ThirdDataNode | Self::NewWitness | Self::BadLines | Self::Controller => 3,
         }
     }
 
@@ -190,6 +193,7 @@ impl Cast {
         let setup = Setup {
             name: &format!("{}-too", witness.name()),
             address: &members[2],
+            host: None,
             members: &members,
             reluctant: rng.random(),
             withdraws_after: None,
@@ -201,19 +205,16 @@ impl Cast {
         cast
     }
 
-    /// Draws them, of this kind or of any. Witnesses have the highest addresses, as the
+    /// Draws them, of the plan's kind or of any. Witnesses have the highest addresses, as the
     /// manual wants it: so they dial, and no attempt of a PySyncObj node that is lost
     /// keeps them apart for two minutes (H22). `adopted`: witnesses that are listed have a vote
     /// before they start for the first time; else they found the cluster with the others (S7 b).
-    pub fn draw(
-        kind: Option<Kind>,
-        adopted: bool,
-        rng: &mut SmallRng,
-        nodes: &mut Processes,
-    ) -> Self {
+    pub fn draw(plan: &Plan, adopted: bool, rng: &mut SmallRng, nodes: &mut Processes) -> Self {
         use Kind::{NewWitness, TwoDataNodes};
         let drawn = Kind::draw(rng);
-        let kind = kind.unwrap_or(drawn);
+        let kind = plan.kind().unwrap_or(drawn);
+        // A script is played by the usual members, set up as the manual says.
+        let is_free = plan.script.is_none();
         let addresses: Vec<Address> = (1..=kind.hosts())
             .map(|n| format!("10.0.0.{n}:2222").parse().unwrap())
             .collect();
@@ -226,10 +227,11 @@ impl Cast {
             .collect();
         // Drawn apart, so that the faults of a seed are the same whatever comes of it.
         let mut apart = SmallRng::seed_from_u64(rng.clone().random());
-        let shared = kind == TwoDataNodes && apart.random_bool(SHARED);
+        let shared = kind == TwoDataNodes && apart.random_bool(SHARED) && is_free;
         let mut cast = Self::empty(kind, &mut apart);
         // Before its first start nobody knows of the witness: it has to get in (S17).
-        let unlisted = kind == NewWitness || kind == TwoDataNodes && rng.random_bool(0.2);
+        let unlisted =
+            kind == NewWitness || kind == TwoDataNodes && rng.random_bool(0.2) && is_free;
         cast.listed = !unlisted;
         let listed = if unlisted {
             kind.data_nodes()
@@ -243,10 +245,14 @@ impl Cast {
             } else {
                 let name = format!("w{}", n + 1);
                 // One that may lead at once is needed by no rule, only by haste.
-                let reluctant = n > 0 && rng.random_bool(0.5);
+                let reluctant = match is_free {
+                    true => n > 0 && rng.random_bool(0.5),
+                    false => kind != Kind::Stores || n == 2,
+                };
                 let setup = Setup {
                     name: &name,
                     address,
+                    host: None,
                     members: &first,
                     reluctant,
                     withdraws_after: third.is_some().then_some(WITHDRAWS_AFTER),

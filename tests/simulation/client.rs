@@ -461,11 +461,16 @@ impl Link {
     }
 }
 
-/// A value as Patroni sets it.
+/// A number as Patroni sets a value, by a clock that is right.
 pub fn set(key: &str, value: u64, ttl: Duration) -> Arc<[u8]> {
     let now = 1_767_225_600.0 + simulated::passed().as_secs_f64();
+    set_at(key, &value.to_string(), ttl, now)
+}
+
+/// A value as Patroni sets it; `now`: its clock, in seconds since the epoch.
+pub fn set_at(key: &str, value: &str, ttl: Duration, now: f64) -> Arc<[u8]> {
     let value = Value::dict([
-        ("value", Value::str(&value.to_string())),
+        ("value", Value::str(value)),
         ("created", Value::Float(now)),
         ("updated", Value::Float(now)),
         ("expire", Value::Float(now + ttl.as_secs_f64())),

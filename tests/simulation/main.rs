@@ -25,6 +25,7 @@
 //! | `pysyncobj` | the model of a PySyncObj node, which `data_node` runs |
 //! | `client` | writes, and records what was acknowledged |
 //! | `lessee` | a Patroni that uses the store of a pg-witness through `etcd3` |
+//! | `patroni` | the primary and the standby of a world with a script, and how long they wait |
 //! | `oracle` | the rules that must hold |
 //! | `promises` | compares what a witness finds after a crash with what it had promised |
 //! | `incidents` | what PySyncObj nodes did by which acknowledged writes can be lost |
@@ -66,6 +67,7 @@ mod journal;
 mod lessee;
 mod node;
 mod oracle;
+mod patroni;
 mod promises;
 mod pysyncobj;
 mod registry;
@@ -99,6 +101,7 @@ fn plan(seed: u64) -> Plan {
         only: None,
         operators: true,
         kind: None,
+        script: None,
         bug: None,
     }
 }

@@ -13,6 +13,7 @@ use pg_witness::wire::Key;
 
 use crate::data_node::Life;
 use crate::lessee::Leaders;
+use crate::patroni::Patronis;
 use crate::promises::Promises;
 
 /// The members by their hosts, and what the witnesses among them have promised.
@@ -22,6 +23,8 @@ pub struct Registry {
     pub promises: Promises,
     /// Who takes himself for the leader, where Patronis use the witnesses' stores.
     pub leaders: Rc<Leaders>,
+    /// Who is the primary and who the standby, in a world with a script.
+    pub patronis: Rc<Patronis>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
     /// Who may have forgotten, since all were well.

@@ -17,6 +17,7 @@ mod journal;
 mod lessee;
 mod node;
 mod oracle;
+mod patroni;
 mod promises;
 mod pysyncobj;
 mod registry;
@@ -24,6 +25,7 @@ mod trial;
 mod witness;
 mod world;
 
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::process::{Command, ExitCode};
 use std::sync::Mutex;
@@ -33,7 +35,7 @@ use cast::Kind;
 use faults::Fault;
 use lexopt::{Arg, Parser, ValueExt as _};
 use trial::{Failure, Plan, name_of};
-use world::Report;
+use world::{Measured, Report, Script};
 
 const HELP: &str = "\
 Runs whole members under simulated time, with faults drawn from a seed. Equal seeds give
@@ -51,6 +53,9 @@ equal logs.
 --seconds N    simulated time of each world (default 600)
 --fault NAME   no other fault; the members are of a kind that can have it
 --kind NAME    no other members
+  --script NAME  one fault, and rules that hold during it; with --hours, a table of what it cost.
+                 cut-line can be played with --fault slow-disk, and by the kinds stores, new-witness
+                 and controller, which has a PySyncObj node in the witness's place
 --no-operators nobody changes members or makes mistakes, as in the worlds of once_violated
 --bug NAME     plants a bug of src/bugs.rs; with --hours, ends when it is found
 --jobs N       so many worlds at a time (default 1)
@@ -80,6 +85,7 @@ impl Options {
                 only: None,
                 operators: true,
                 kind: None,
+                script: None,
                 bug: None,
             },
             time: None,
@@ -109,6 +115,9 @@ impl Options {
                 Arg::Long("no-operators") => options.plan.operators = false,
                 Arg::Long("kind") => {
                     options.plan.kind = Some(named(&parser.value()?.string()?, &Kind::ALL)?);
+                }
+                Arg::Long("script") => {
+                    options.plan.script = Some(named(&parser.value()?.string()?, &Script::ALL)?);
                 }
                 Arg::Long("bug") => {
                     let bug = parser.value()?.string()?;
@@ -254,6 +263,8 @@ struct Total {
     slowest: Duration,
     lost_by_pysyncobj: u64,
     failures: Vec<Failure>,
+    /// What scripts have measured, by row.
+    rows: BTreeMap<String, Vec<Measured>>,
 }
 
 impl Total {
@@ -272,6 +283,12 @@ impl Total {
         self.faults += report.faults;
         self.acknowledged += report.acknowledged;
         self.slowest = self.slowest.max(report.slowest_recovery);
+        if let Some(measured) = report.measured {
+            self.rows
+                .entry(measured.row.clone())
+                .or_default()
+                .push(measured);
+        }
         if let Some(lost) = &report.lost_by_pysyncobj {
             self.lost_by_pysyncobj += 1;
             println!("seed {seed}: PySyncObj lost: {lost}");
@@ -287,9 +304,25 @@ impl Total {
              PySyncObj's own",
             self.worlds, self.faults, self.acknowledged, self.slowest, self.lost_by_pysyncobj
         );
+        for (row, worlds) in &self.rows {
+            println!("{row}: {}", summary(worlds));
+        }
         println!("{} violations", self.failures.len());
         for failure in &self.failures {
             println!("{failure}");
         }
     }
+}
+
+/// What the worlds of one row have measured.
+fn summary(worlds: &[Measured]) -> String {
+    let mut times: Vec<Duration> = worlds.iter().map(|world| world.time).collect();
+    times.sort();
+    let [median, worst] =
+        [times[times.len() / 2], times[times.len() - 1]].map(|it| it.as_secs_f64());
+    let led = worlds.iter().filter(|world| world.witness_led > 0).count();
+    format!(
+        "{} worlds, median {median:.1} s, worst {worst:.1} s; the witness took the lead in {led}",
+        worlds.len()
+    )
 }

@@ -13,7 +13,7 @@ use rand::rngs::SmallRng;
 use crate::cast::Kind;
 use crate::faults::Fault;
 use crate::journal;
-use crate::world::{Report, World};
+use crate::world::{Report, Script, World};
 
 /// What makes a world.
 #[derive(Debug, Clone)]
@@ -28,6 +28,8 @@ pub struct Plan {
     pub operators: bool,
     /// Who its members are; none: it is drawn.
     pub kind: Option<Kind>,
+    /// What happens in it; none: faults are drawn.
+    pub script: Option<Script>,
     /// The bug of `src/bugs.rs` that is planted in this process.
     pub bug: Option<String>,
 }
@@ -61,6 +63,9 @@ impl Plan {
     /// node comes and goes in some worlds, lines are bad in others, and in others both data nodes
     /// restart without the witness. A single fault must be able to happen.
     pub fn kind(&self) -> Option<Kind> {
+        if self.script.is_some() {
+            return self.kind.or(Some(Kind::TwoDataNodes));
+        }
         let mut rng = SmallRng::seed_from_u64(self.seed);
         self.kind.or_else(|| match (self.only, self.seed % 10) {
             (Some(fault), _) => Some(Kind::draw_for(fault, &mut rng)),
@@ -86,6 +91,9 @@ impl Plan {
         }
         if let Some(kind) = &self.kind {
             let _ = write!(command, " --kind {}", name_of(kind));
+        }
+        if let Some(script) = &self.script {
+            let _ = write!(command, " --script {}", name_of(script));
         }
         if let Some(bug) = &self.bug {
             let _ = write!(command, " --bug {bug}");

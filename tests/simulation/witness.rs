@@ -1,6 +1,7 @@
 //! A pg-witness as a member of a world: the whole of it, on a disk in memory.
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
@@ -16,9 +17,9 @@ use pg_witness::reactor::{self, Timer, simulated};
 use pg_witness::wire::Value;
 
 use crate::incidents::Incidents;
-use crate::lessee;
 use crate::node::{self, Backup, Node, View};
 use crate::registry::Registry;
+use crate::{lessee, patroni};
 
 /// The pause of whatever starts a process again that has ended.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
@@ -34,6 +35,8 @@ pub struct Witness {
 /// A cluster that a process serves.
 struct Cluster {
     config: ClusterConfig,
+    /// Where it runs: on the host of its address, unless it is a twin.
+    host: IpAddr,
     /// Its own address as its file names it now, and those of its partners.
     self_addr: RefCell<Address>,
     partner_addrs: RefCell<Vec<Address>>,
@@ -46,6 +49,8 @@ struct Cluster {
 pub struct Setup<'a> {
     pub name: &'a str,
     pub address: &'a Address,
+    /// Where it runs, if not on the host of that address.
+    pub host: Option<IpAddr>,
     /// All members.
     pub members: &'a [Address],
     /// Whether it starts elections later than data nodes do, or is their equal.
@@ -117,6 +122,7 @@ impl Witness {
             commands: Commands::default(),
         };
         let cluster = Cluster {
+            host: setup.host.unwrap_or_else(|| me.host().parse().unwrap()),
             self_addr: RefCell::new(config.self_addr.clone()),
             partner_addrs: RefCell::new(config.partner_addrs.clone()),
             config,
@@ -178,7 +184,7 @@ impl Cluster {
             partner_addrs,
             ..self.config.clone()
         };
-        let host = self.config.self_addr.host().parse().unwrap();
+        let host = self.host;
         loop {
             let keys = std::future::ready(self.registry.keys().to_vec());
             match Member::start(config.clone(), keys, &worker).await {
@@ -190,6 +196,13 @@ impl Cluster {
                     let runs = member.clone().run();
                     match config.etcd3.clone() {
                         None => runs.await,
+                        Some(_) if self.registry.patronis.are_there() => {
+                            member.follow_changes();
+                            let write =
+                                async |command, limit| member.commit(command, limit).await.is_ok();
+                            let patroni = patroni::run(&self.registry.patronis, host, write);
+                            smol::future::or(runs, patroni).await;
+                        }
                         Some(etcd3) => {
                             let (leaders, incidents) =
                                 (self.registry.leaders.clone(), self.incidents.clone());
@@ -214,6 +227,10 @@ impl Node for Witness {
 
     fn address(&self) -> &Address {
         &self.cluster.config.self_addr
+    }
+
+    fn host(&self) -> IpAddr {
+        self.cluster.host
     }
 
     fn start(&self, nodes: &mut Processes) {

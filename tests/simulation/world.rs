@@ -4,11 +4,12 @@
 //! Who the members are is drawn too: the real case, two PySyncObj nodes and a witness,
 //! most often. `damage` holds the faults, `peace` what is asked and done when they have
 //! ended, `operator` what operators do meanwhile. `second` is another cluster in the process of the
-//! witness.
+//! witness. A world with a `script` has one fault, and rules that hold during it.
 
 mod damage;
 mod operator;
 mod peace;
+mod script;
 mod second;
 
 use std::net::IpAddr;
@@ -30,6 +31,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::registry::Registry;
 use crate::trial::Plan;
 use operator::Operator;
+pub use script::{Measured, Script};
 use second::Second;
 
 /// How long faults come and go before all are healed, in seconds.
@@ -75,6 +77,8 @@ pub struct Report {
     pub time: Duration,
     /// What PySyncObj lost, and by what; it ended the world.
     pub lost_by_pysyncobj: Option<String>,
+    /// What its script has measured.
+    pub measured: Option<Measured>,
 }
 
 impl World {
@@ -83,8 +87,8 @@ impl World {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
         let mut nodes = Processes::begin(plan.seed);
         let mut operator = Operator::new(&plan);
-        let adopted = !operator.does(Fault::FirstStart);
-        let cast = Cast::draw(plan.kind(), adopted, &mut rng, &mut nodes);
+        let adopted = plan.script.is_some() || !operator.does(Fault::FirstStart);
+        let cast = Cast::draw(&plan, adopted, &mut rng, &mut nodes);
         let mut world = Self {
             second: None,
             operator,
@@ -103,7 +107,9 @@ impl World {
             incidents: cast.incidents,
             oracle: Oracle::default(),
         };
-        world.start_client();
+        if world.plan.script.is_none() {
+            world.start_client();
+        }
         let second = cast.second;
         world.second = second.map(|cast| Second::begin(*cast, &mut world.nodes));
         world
@@ -121,7 +127,11 @@ impl World {
     pub fn run(plan: Plan) -> Result<Report, Violation> {
         let mut world = Self::begin(plan);
         let mut slowest = Duration::ZERO;
-        let ended = world.pass_all(&mut slowest);
+        let mut measured = None;
+        let ended = match world.plan.script {
+            Some(script) => world.play(script).map(|it| measured = Some(it)),
+            None => world.pass_all(&mut slowest),
+        };
         let lost_by_pysyncobj = world.excused(ended)?;
         if lost_by_pysyncobj.is_some() {
             let restarted = world.restart_witnesses();
@@ -134,6 +144,7 @@ impl World {
             slowest_recovery: slowest,
             time: simulated::passed(),
             lost_by_pysyncobj,
+            measured,
         })
     }
 

@@ -5,6 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use event_listener::Event;
@@ -18,9 +19,8 @@ use rand::seq::SliceRandom as _;
 use super::Life;
 use super::codec::{Reader, write_frame};
 use super::observer::{Cause, Sender};
-use crate::client;
-use crate::journal;
 use crate::pysyncobj::{Effect, Files, Moment, Node as Model, Socket, content};
+use crate::{client, journal, patroni};
 
 /// `autoTickPeriod`: how long a poll waits for something to arrive.
 const POLL: Duration = Duration::from_millis(50);
@@ -109,7 +109,17 @@ pub(super) async fn run(life: Rc<Life>) {
         }
     })
     .detach();
-    reactor::spawn(write_for_ever(process.clone())).detach();
+    let (writer, patronis) = (process.clone(), process.life.registry.patronis.clone());
+    reactor::spawn(async move {
+        if patronis.are_there() {
+            patroni::run(&patronis, address.ip(), async |command, limit| {
+                writer.write(command, limit).await
+            })
+            .await;
+        }
+        write_for_ever(writer).await;
+    })
+    .detach();
     process.poll_for_ever().await;
 }
 
@@ -249,6 +259,30 @@ impl Process {
         }
     }
 
+    /// Proposes a command. Whether the node acknowledges it in time.
+    async fn write(self: &Rc<Self>, command: Arc<[u8]>, limit: Duration) -> bool {
+        let ticket = self.tickets.get() + 1;
+        self.tickets.set(ticket);
+        self.proposals.borrow_mut().insert(ticket, false);
+        self.on(&Cause::Itself, |model| {
+            model.propose(command, Some(ticket), now())
+        });
+        let decided = async {
+            loop {
+                let news = self.proposed.listen();
+                match self.proposals.borrow().get(&ticket) {
+                    Some(false) => {}
+                    Some(true) => return true,
+                    None => return false,
+                }
+                news.await;
+            }
+        };
+        let acknowledged = reactor::within(limit, decided).await == Some(true);
+        self.proposals.borrow_mut().remove(&ticket);
+        acknowledged
+    }
+
     fn hold(&self, socket: Socket, peer: IpAddr) {
         let wire = Wire {
             peer,
@@ -352,31 +386,8 @@ async fn write_for_ever(process: Rc<Process>) {
         let value = life.history.next_value();
         let key = format!("/service/demo/{}{}", life.name, value % KEYS);
         life.history.begins(&key, value);
-        let ticket = process.tickets.get() + 1;
-        process.tickets.set(ticket);
-        process.proposals.borrow_mut().insert(ticket, false);
         let command = client::set(&key, value, client::FOR_EVER);
-        process.on(&Cause::Itself, |model| {
-            model.propose(command, Some(ticket), now())
-        });
-        let decided = async {
-            loop {
-                let news = process.proposed.listen();
-                match process.proposals.borrow().get(&ticket) {
-                    Some(false) => {}
-                    Some(true) => return true,
-                    None => return false,
-                }
-                news.await;
-            }
-        };
-        let late = async {
-            Timer::after(RETRY_TIMEOUT).await;
-            false
-        };
-        let acknowledged = smol::future::or(decided, late).await;
-        process.proposals.borrow_mut().remove(&ticket);
-        if acknowledged {
+        if process.write(command, RETRY_TIMEOUT).await {
             life.history.acknowledges(&key, value);
         }
     }

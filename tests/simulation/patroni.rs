@@ -1,0 +1,90 @@
+//! The Patronis of a world with a script. In each loop the primary's refreshes the leader key, and
+//! each one its member key. How long a refresh takes decides whether PostgreSQL stays up: Patroni
+//! demotes the primary after `retry_timeout`, 10 s.
+
+use std::cell::{Cell, RefCell};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use pg_witness::reactor::{Timer, simulated, wall_clock};
+
+use crate::client::set_at;
+
+/// The key that the primary holds.
+pub const LEADER_KEY: &str = "/service/orders/leader";
+/// Patroni's `ttl`.
+pub const TTL: Duration = Duration::from_secs(30);
+/// How long one attempt to refresh the leader key may take: Patroni's `retry_timeout`.
+const REFRESH_TIME: Duration = Duration::from_secs(10);
+/// The same for a member key (spec 6.3).
+const TOUCH_TIME: Duration = Duration::from_secs(2);
+/// From an error to the next attempt (spec 6.6).
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// What all Patronis of a world share.
+#[derive(Default)]
+pub struct Patronis {
+    /// The hosts that have one.
+    pub hosts: RefCell<Vec<IpAddr>>,
+    /// Whose PostgreSQL is the primary.
+    pub primary: Cell<Option<IpAddr>>,
+    /// Patroni's `loop_wait`.
+    pub loop_wait: Cell<Duration>,
+    /// Whether `conn_url` has names, which match no address of the Raft group.
+    pub use_names: Cell<bool>,
+    /// When the refresh began that is under way.
+    began: Cell<Option<Duration>>,
+    longest: Cell<Duration>,
+}
+
+impl Patronis {
+    /// Whether the world has any.
+    pub fn are_there(&self) -> bool {
+        !self.hosts.borrow().is_empty()
+    }
+
+    /// The longest refresh since this was asked last, the one under way included.
+    pub fn take_longest_refresh(&self) -> Duration {
+        let under_way = self.began.get().map(|began| simulated::passed() - began);
+        self.longest.take().max(under_way.unwrap_or_default())
+    }
+}
+
+/// The Patroni of one host, for ever. `write`: whether a command is acknowledged within a time.
+pub async fn run(
+    patronis: &Patronis,
+    host: IpAddr,
+    write: impl AsyncFn(Arc<[u8]>, Duration) -> bool,
+) {
+    if !patronis.hosts.borrow().contains(&host) {
+        return std::future::pending().await;
+    }
+    let name = format!("pg-{host}");
+    let url_host = match patronis.use_names.get() {
+        true => format!("{name}.example"),
+        false => host.to_string(),
+    };
+    let member_key = format!("/service/orders/members/{name}");
+    let member = format!(r#"{{"conn_url":"postgres://{url_host}:5432/postgres"}}"#);
+    loop {
+        if patronis.primary.get() == Some(host) {
+            let began = simulated::passed();
+            patronis.began.set(Some(began));
+            while !write(set(LEADER_KEY, &name), REFRESH_TIME).await {
+                Timer::after(RETRY_PAUSE).await;
+            }
+            patronis.began.set(None);
+            let took = simulated::passed() - began;
+            patronis.longest.update(|longest| longest.max(took));
+        }
+        write(set(&member_key, &member), TOUCH_TIME).await;
+        Timer::after(patronis.loop_wait.get()).await;
+    }
+}
+
+/// A key as it is written by the clock of this host.
+fn set(key: &str, value: &str) -> Arc<[u8]> {
+    let now = wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap();
+    set_at(key, value, TTL, now.as_secs_f64())
+}

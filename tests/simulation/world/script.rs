@@ -1,0 +1,266 @@
+//! Worlds with a script: a healthy cluster with a primary and a standby, one fault, and rules that
+//! hold *during* that fault (S22 to S24). The seed chooses a row of the script, and all else.
+//!
+//! `lines` has the scripts about lines, `disks` those about the witness's disk, and `machines` the
+//! others. This file sets the stage.
+
+mod disks;
+mod lines;
+mod machines;
+
+use std::time::Duration;
+
+use pg_witness::links::utility_client::ask;
+use pg_witness::reactor::simulated;
+use pg_witness::wire::utility::UtilityRequest;
+use rand::RngExt as _;
+use rand::seq::IndexedRandom as _;
+
+use super::{World, client_host};
+use crate::cast::Kind;
+use crate::journal;
+use crate::oracle::{Violation, ensure};
+
+/// How long the primary may wait for a write while its node reaches another member. Patroni gives
+/// up after 10 s.
+const WRITE_TIME_MAX: Duration = Duration::from_secs(8);
+
+/// How long a cluster runs before the fault: nobody counts as having just come back then.
+const WARM_UP: Duration = Duration::from_secs(80);
+
+/// How long it may take to get the leader that a script wants.
+const CASTING_TIME: Duration = Duration::from_secs(300);
+
+/// Patroni's default `loop_wait`, and those of clusters that write more.
+const LOOP_WAITS_MS: [u64; 3] = [10_000, 2_000, 300];
+
+/// What happens in a world.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Script {
+    /// One line is cut for minutes, both ways or one.
+    CutLine,
+    /// The line between the data nodes comes and goes.
+    FlappingLine,
+    /// The Raft leader loses its power while the witness's disk is slow, or hangs.
+    LeaderDies,
+    /// The witness, whose disk is slow, ends and comes back.
+    WitnessReturns,
+    /// The witness's disk cannot be written for minutes.
+    UnwritableDisk,
+    /// A data node that does not lead is away, and comes back.
+    NodeReturns,
+    /// The clock of a data node is wrong by an hour.
+    WrongClock,
+    /// A second machine starts with the witness's address.
+    Twin,
+}
+
+impl Script {
+    /// All of them.
+    pub const ALL: [Self; 8] = [
+        Self::CutLine,
+        Self::FlappingLine,
+        Self::LeaderDies,
+        Self::WitnessReturns,
+        Self::UnwritableDisk,
+        Self::NodeReturns,
+        Self::WrongClock,
+        Self::Twin,
+    ];
+}
+
+/// What a script has measured.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Measured {
+    /// What was played, in words.
+    pub row: String,
+    /// The time that the script is about.
+    pub time: Duration,
+    /// How often the witness took the lead during the fault.
+    pub witness_led: usize,
+}
+
+/// What a member is to a script.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Primary,
+    Standby,
+    /// The last member: the witness, or the PySyncObj node in its place.
+    Witness,
+}
+
+impl Role {
+    const ALL: [Self; 3] = [Self::Primary, Self::Standby, Self::Witness];
+}
+
+/// Which member has which role.
+#[derive(Debug, Clone, Copy)]
+struct Roles([usize; 3]);
+
+impl std::ops::Index<Role> for Roles {
+    type Output = usize;
+
+    fn index(&self, role: Role) -> &usize {
+        &self.0[role as usize]
+    }
+}
+
+/// Chooses among the rows of a script, so that consecutive seeds go through all of them.
+struct Rows(u64);
+
+impl Rows {
+    fn pick<T: Copy>(&mut self, all: &[T]) -> T {
+        let count = all.len() as u64;
+        let picked = all[usize::try_from(self.0 % count).unwrap()];
+        self.0 /= count;
+        picked
+    }
+}
+
+impl World {
+    /// Plays a script. What it has measured, unless one of its rules was broken.
+    pub(super) fn play(&mut self, script: Script) -> Result<Measured, Violation> {
+        let rows = Rows(self.plan.seed);
+        match script {
+            Script::CutLine => self.cut_line(rows),
+            Script::FlappingLine => self.flapping_line(rows),
+            Script::LeaderDies => self.leader_dies(rows),
+            Script::WitnessReturns => self.witness_returns(rows),
+            Script::UnwritableDisk => self.unwritable_disk(rows),
+            Script::NodeReturns => self.node_returns(rows),
+            Script::WrongClock => self.wrong_clock(rows),
+            Script::Twin => self.twin(rows),
+        }
+    }
+
+    /// Starts a cluster, and lets it run until the member with this role leads it.
+    fn stage(&mut self, leader: Role) -> Result<Roles, Violation> {
+        let witness = self.members.len() - 1;
+        let patronis = self.registry.patronis.clone();
+        let hosts = self.members[..witness].iter().map(|member| member.host());
+        patronis.hosts.replace(hosts.collect());
+        patronis.use_names.set(self.rng.random_bool(0.25));
+        let loop_wait = *LOOP_WAITS_MS.choose(&mut self.rng).unwrap();
+        patronis.loop_wait.set(Duration::from_millis(loop_wait));
+        self.history.writing.set(false);
+        for n in 0..=witness {
+            // Only recent releases hand leadership over.
+            while leader == Role::Witness && self.members[n].can_upgrade() {
+                self.members[n].upgrade();
+            }
+            self.start(n);
+        }
+        self.pass(WARM_UP)?;
+        // Who leads is drawn by the election: the roles follow it.
+        self.await_leader(|leader| leader < witness)?;
+        let first = self.leader().unwrap();
+        let second = usize::from(first == 0);
+        let roles = match leader {
+            Role::Primary => Roles([first, second, witness]),
+            Role::Standby | Role::Witness => Roles([second, first, witness]),
+        };
+        let primary = self.members[roles[Role::Primary]].host();
+        patronis.primary.set(Some(primary));
+        self.pass(Duration::from_secs(11))?;
+        self.await_leader(|now| now == roles[leader])?;
+        let phase = Duration::from_millis(self.rng.random_range(5_000..25_000));
+        self.pass(phase)?;
+        patronis.take_longest_refresh();
+        Ok(roles)
+    }
+
+    /// Has the leader hand over, or restarts it if it cannot, until one leads that is `wanted`.
+    fn await_leader(&mut self, wanted: impl Fn(usize) -> bool) -> Result<(), Violation> {
+        let end = simulated::passed() + CASTING_TIME;
+        while !self.leader().is_some_and(&wanted) {
+            ensure(simulated::passed() < end, || {
+                "the script gets no leader".into()
+            })?;
+            match self.leader() {
+                Some(leader) if self.members[leader].can_upgrade() => {
+                    self.stop(leader, false);
+                    self.pass(Duration::from_secs(10))?;
+                    self.start(leader);
+                }
+                Some(leader) => {
+                    let heir = (0..self.members.len()).find(|n| wanted(*n)).unwrap();
+                    self.transfer(leader, heir);
+                }
+                None => {}
+            }
+            self.pass(Duration::from_secs(10))?;
+        }
+        Ok(())
+    }
+
+    /// Asks a leader to hand leadership over, as an operator does.
+    fn transfer(&mut self, from: usize, to: usize) {
+        let [from, to] = [from, to].map(|n| self.members[n].address().clone());
+        let registry = self.registry.clone();
+        let asks = async move {
+            let request = UtilityRequest::Transfer(Some(to));
+            ask(&from, registry.keys(), request, Duration::from_secs(5)).await;
+        };
+        self.nodes.spawn(client_host(), asks).detach();
+    }
+
+    /// The latest term that somebody leads, and who.
+    fn leadership(&self) -> Option<(u64, usize)> {
+        let members = self.members.iter().enumerate();
+        let leaders = members.filter_map(|(n, member)| Some((member.view()?.leads?, n)));
+        leaders.max()
+    }
+
+    fn leader(&self) -> Option<usize> {
+        self.leadership().map(|(_, leader)| leader)
+    }
+
+    /// Lets time pass. Who has begun to lead meanwhile, in their order.
+    fn pass_with_leaders(&mut self, time: Duration) -> Result<Vec<usize>, Violation> {
+        let (end, mut leaders) = (simulated::passed() + time, Vec::new());
+        let mut last = self.leadership();
+        while simulated::passed() < end {
+            self.pass(super::WATCH)?;
+            if let Some((term, leader)) = self.leadership().filter(|now| Some(*now) > last) {
+                last = Some((term, leader));
+                leaders.push(leader);
+            }
+        }
+        Ok(leaders)
+    }
+
+    /// Lets time pass until something is so, at most `limit`. How long that took.
+    fn time_until(
+        &mut self,
+        limit: Duration,
+        is_so: impl Fn(&Self) -> bool,
+    ) -> Result<Duration, Violation> {
+        let began = simulated::passed();
+        while !is_so(self) && simulated::passed() <= began + limit {
+            self.pass(Duration::from_millis(50))?;
+        }
+        Ok(simulated::passed() - began)
+    }
+
+    /// The fault of this row begins.
+    fn begin_row(&mut self, row: String) -> String {
+        journal::write(&format!("WORLD {row}"));
+        self.faults.count();
+        row
+    }
+
+    /// The longest time that the primary has waited for a write, unless that is beyond `limit`.
+    /// Nothing is promised of a PySyncObj node in the witness's place.
+    fn writes_within(&self, limit: Duration, row: &str) -> Result<Duration, Violation> {
+        let longest = self.registry.patronis.take_longest_refresh();
+        ensure(longest <= limit || self.kind == Kind::Controller, || {
+            format!("S22: {row}: the primary has waited {longest:?} for a write")
+        })?;
+        Ok(longest)
+    }
+}
+
+/// How often this member is among the leaders.
+fn count(leaders: &[usize], member: usize) -> usize {
+    leaders.iter().filter(|leader| **leader == member).count()
+}

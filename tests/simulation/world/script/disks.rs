@@ -1,0 +1,148 @@
+//! S23: a slow disk costs little, and one that cannot be written costs no link (S14).
+
+use std::time::Duration;
+
+use rand::RngExt as _;
+
+use super::{Measured, Role, Rows, WRITE_TIME_MAX, World};
+use crate::journal;
+use crate::oracle::{Violation, ensure};
+
+/// How long each sync of a worn card takes.
+pub(super) const SYNCS_MS: [u64; 3] = [600, 1_200, 3_000];
+
+/// How long a disk hangs.
+const HANG: Duration = Duration::from_secs(30);
+
+/// A sync that does not end by itself.
+const FOR_EVER: Duration = Duration::from_secs(3_600);
+
+/// How long after its start a witness with a slow disk may acknowledge nothing, in syncs.
+const RETURN_SYNCS: u32 = 8;
+
+/// How long a disk cannot be written.
+const UNWRITABLE_TIME: Duration = Duration::from_secs(500);
+
+/// How many lines of the log that may cause.
+const UNWRITABLE_LINES_MAX: usize = 6;
+
+impl World {
+    /// From now on each sync of a member takes so long. Returns when it has had some of them.
+    pub(super) fn slow_down(&mut self, n: usize, sync: Duration) -> Result<(), Violation> {
+        self.members[n].disk().unwrap().set_delay(sync, sync);
+        self.pass(Duration::from_secs(25))?;
+        self.registry.patronis.take_longest_refresh();
+        Ok(())
+    }
+
+    /// Measures the time to the next leader: from the power cut, or from the end of a hang.
+    pub(super) fn leader_dies(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let syncs = SYNCS_MS.map(|ms| Some(Duration::from_millis(ms)));
+        let sync = rows.pick(&[syncs[0], syncs[1], syncs[2], None]);
+        let roles = self.stage(Role::Primary)?;
+        let (witness, dead) = (roles[Role::Witness], roles[Role::Primary]);
+        let loop_wait = self.registry.patronis.loop_wait.get();
+        let row = match sync {
+            Some(sync) => format!("syncs of {sync:?}, loop_wait {loop_wait:?}"),
+            None => format!("a hang of {HANG:?}"),
+        };
+        let row = self.begin_row(row);
+        let limit = if let Some(sync) = sync {
+            self.slow_down(witness, sync)?;
+            self.stop(dead, true);
+            Duration::from_secs(if sync.as_secs() < 3 { 2 } else { 5 })
+        } else {
+            let disk = self.members[witness].disk().unwrap();
+            disk.set_delay(FOR_EVER, FOR_EVER);
+            let before = self.rng.random_range(Duration::ZERO..HANG);
+            self.pass(before)?;
+            self.stop(dead, true);
+            self.pass(HANG - before)?;
+            self.mend(witness);
+            Duration::from_secs(5)
+        };
+        let time = self.time_until(limit, |world| world.leader().is_some())?;
+        ensure(time <= limit, || {
+            format!("S23: {row}: no leader after {limit:?}")
+        })?;
+        Ok(Measured {
+            row,
+            time,
+            witness_led: usize::from(self.leader() == Some(witness)),
+        })
+    }
+
+    /// Measures how long after its start the witness holds what the leader had committed then.
+    pub(super) fn witness_returns(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let sync = Duration::from_millis(rows.pick(&SYNCS_MS));
+        let (how, power) = rows.pick(&[("power cut", true), ("kill", false)]);
+        let leader = rows.pick(&[Role::Primary, Role::Standby]);
+        let roles = self.stage(leader)?;
+        let witness = roles[Role::Witness];
+        let row = self.begin_row(format!("syncs of {sync:?}, {how}"));
+        self.slow_down(witness, sync)?;
+        let before = self.leadership();
+        self.stop(witness, power);
+        let away = Duration::from_millis(self.rng.random_range(0..40_000));
+        self.pass(away)?;
+        let commit = self.members[roles[leader]].view().unwrap().commit;
+        self.start(witness);
+        let limit = Duration::from_secs(10) + sync * RETURN_SYNCS;
+        let time = self.time_until(limit, |world| {
+            let view = world.members[witness].view();
+            view.is_some_and(|view| view.votes && view.commit > commit)
+        })?;
+        self.pass(Duration::from_secs(30))?;
+        ensure(self.leadership() == before, || {
+            format!("S23: {row}: the witness has unseated the leader")
+        })?;
+        ensure(time <= limit, || {
+            format!("S23: {row}: the witness does not follow after {limit:?}")
+        })?;
+        // Its vote counts again.
+        self.stop(roles[leader], true);
+        let limit = Duration::from_secs(5);
+        let elected = self.time_until(limit, |world| world.leader().is_some())?;
+        ensure(elected <= limit, || {
+            format!("S23: {row}: no leader {limit:?} after the last one has died")
+        })?;
+        Ok(Measured {
+            row,
+            time,
+            witness_led: 0,
+        })
+    }
+
+    /// Measures the primary's longest wait for a write.
+    pub(super) fn unwritable_disk(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let how = rows.pick(&["is full", "is worn out", "hangs"]);
+        let roles = self.stage(Role::Standby)?;
+        let witness = &self.members[roles[Role::Witness]];
+        let (name, disk) = (format!(" {}: ", witness.name()), witness.disk().unwrap());
+        match how {
+            "is full" => disk.fill(),
+            "is worn out" => disk.fail(),
+            _ => disk.set_delay(FOR_EVER, FOR_EVER),
+        }
+        let row = self.begin_row(format!("the disk {how}"));
+        self.pass(UNWRITABLE_TIME)?;
+        let log = journal::end();
+        let (_, since) = log.split_once(&row).unwrap_or(("", &log));
+        let lines: Vec<&str> = since.lines().filter(|line| line.contains(&name)).collect();
+        let is_quiet = lines.len() <= UNWRITABLE_LINES_MAX;
+        ensure(is_quiet && !since.contains("disconnected"), || {
+            format!("S14: {row}: it costs a link, or is told again and again: {lines:#?}")
+        })?;
+        let time = self.writes_within(WRITE_TIME_MAX, &row)?;
+        self.mend(roles[Role::Witness]);
+        self.pass(Duration::from_secs(15))?;
+        self.stop(roles[Role::Standby], true);
+        self.pass(Duration::from_secs(15))?;
+        self.writes_within(WRITE_TIME_MAX, &row)?;
+        Ok(Measured {
+            row,
+            time,
+            witness_led: 0,
+        })
+    }
+}

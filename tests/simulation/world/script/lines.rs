@@ -1,0 +1,106 @@
+//! S22: one line that is cut costs no healthy primary.
+
+use std::time::Duration;
+
+use pg_witness::reactor::simulated::network;
+use rand::RngExt as _;
+
+use super::disks::SYNCS_MS;
+use super::{Measured, Role, Rows, WRITE_TIME_MAX, World, count};
+use crate::cast::Kind;
+use crate::faults::Fault;
+use crate::oracle::{Violation, ensure};
+
+/// How long a line is cut: the witness considers twice to hand leadership over.
+const CUT_TIME: Duration = Duration::from_secs(150);
+
+/// How long a line comes and goes.
+const FLAPPING_TIME: Duration = Duration::from_secs(900);
+
+/// How often the witness may take the lead meanwhile: it keeps it for longer each time.
+const TAKEOVERS_MAX: usize = 3;
+
+const LINES: [[Role; 2]; 3] = [
+    [Role::Primary, Role::Standby],
+    [Role::Primary, Role::Witness],
+    [Role::Standby, Role::Witness],
+];
+
+/// Whether nothing passes there, and whether nothing passes back.
+const WAYS: [(&str, [bool; 2]); 3] = [
+    ("<->", [true, true]),
+    ("->", [true, false]),
+    ("<-", [false, true]),
+];
+
+impl World {
+    /// Measures the primary's longest wait for a write.
+    pub(super) fn cut_line(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let (line, (arrow, ways)) = (rows.pick(&LINES), rows.pick(&WAYS));
+        let leader = rows.pick(&Role::ALL);
+        let roles = self.stage(leader)?;
+        let witness = roles[Role::Witness];
+        let mut row = format!(
+            "{:?} {arrow} {:?} is cut, {leader:?} leads",
+            line[0], line[1]
+        );
+        let mut limit = WRITE_TIME_MAX;
+        if self.plan.only == Some(Fault::SlowDisk) {
+            let sync = Duration::from_millis(rows.pick(&SYNCS_MS));
+            self.slow_down(witness, sync)?;
+            row = format!("syncs of {sync:?}, {row}");
+            // A write may wait for the sync under way, and then for its own.
+            limit += 2 * sync;
+        }
+        let row = self.begin_row(row);
+        self.set_cut(line.map(|role| roles[role]), ways);
+        let leaders = self.pass_with_leaders(CUT_TIME)?;
+        let time = self.writes_within(limit, &row)?;
+        // It has taken the lead because the others do not hear each other, and they still do not.
+        let mut later = leaders.iter().skip_while(|leader| **leader != witness);
+        let gave_way = later.any(|leader| *leader != witness) && leader != Role::Witness;
+        let is_judged = line == LINES[0] && self.kind == Kind::TwoDataNodes;
+        ensure(!(is_judged && gave_way), || {
+            format!("S22: {row}: the witness has given up the lead during the cut: {leaders:?}")
+        })?;
+        Ok(Measured {
+            row,
+            time,
+            witness_led: count(&leaders, witness),
+        })
+    }
+
+    /// Measures the primary's longest wait for a write.
+    pub(super) fn flapping_line(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let leader = rows.pick(&Role::ALL);
+        let roles = self.stage(leader)?;
+        let row = self.begin_row(format!("the line comes and goes, {leader:?} leads"));
+        let (line, mut leaders) = (LINES[0].map(|role| roles[role]), Vec::new());
+        let mut left = FLAPPING_TIME;
+        while !left.is_zero() {
+            for is_cut in [true, false] {
+                let time = Duration::from_secs(self.rng.random_range(2..12));
+                self.set_cut(line, [is_cut; 2]);
+                leaders.extend(self.pass_with_leaders(time)?);
+                left = left.saturating_sub(time);
+            }
+        }
+        let time = self.writes_within(WRITE_TIME_MAX, &row)?;
+        let witness_led = count(&leaders, roles[Role::Witness]);
+        ensure(witness_led <= TAKEOVERS_MAX, || {
+            format!("S22: {row}: the witness has taken the lead {witness_led} times")
+        })?;
+        Ok(Measured {
+            row,
+            time,
+            witness_led,
+        })
+    }
+
+    /// Cuts the line between two members there and back, or mends it.
+    pub(super) fn set_cut(&self, line: [usize; 2], [there, back]: [bool; 2]) {
+        let [one, other] = line.map(|n| self.members[n].host());
+        network::set_line(one, other, |line| line.cut = there);
+        network::set_line(other, one, |line| line.cut = back);
+    }
+}
