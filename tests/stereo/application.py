@@ -51,7 +51,7 @@ class Write:
 class Application:
     """The writing application `name` on `machine`, and what it has seen."""
 
-    def __init__(self, name, machine, folder, hosts, pause_s=0.25):
+    def __init__(self, name, machine, folder, hosts, pause_s):
         self.name = name
         self.machine = machine
         self.journal = folder / f"{name}.acknowledged"
@@ -91,6 +91,10 @@ class Application:
         self.ended()
         self.journal.rename(self.journal.with_suffix(f".before-{clock.now():.0f}"))
         self._parsed, self._offset = [], 0
+
+    def drop_judged(self):
+        """Goes on writing; what was acknowledged so far has been judged and counts no more."""
+        self.acknowledged().clear()
 
     def acknowledged(self):
         """All writes that were acknowledged, oldest first. A line cut short by our kill is

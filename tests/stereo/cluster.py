@@ -48,16 +48,18 @@ RELAY_PORT, RELAY_MARK = 5999, 7
 class Stereo:
     """The cluster, removed without a trace at the end of the `with`. `kind`: the third member,
     `rust`, `python` or `none`. `store`: how the nodes' Patroni reaches the store, by `raft` or
-    by `etcd3`, with a pg-witness beside each."""
+    by `etcd3`, with a pg-witness beside each. `frugal`: it is written to and observed a fifth as
+    often, so that many can run side by side."""
 
     def __init__(self, kind="rust", timing=None, folder=None, pysyncobj=paths.NEWEST, synchronous=True,
-                 password=PASSWORD, store="raft"):
+                 password=PASSWORD, store="raft", frugal=False):
         _sweep()
         self.kind = kind
         self.timing = timing or FAST
         self.pysyncobj = pysyncobj
         self.synchronous = synchronous
         self.password = password
+        self._slower = 5 if frugal else 1
         self._stores = {"raft": {}, "etcd3": {"a": "etcd3", "b": "etcd3"}, "mixed": {"a": "etcd3"}}[store]
         self.folder = Path(folder or tempfile.mkdtemp(prefix=f"{FOLDER_PREFIX}{os.getpid()}-"))
         self.folder.chmod(0o755)
@@ -88,8 +90,8 @@ class Stereo:
 
     def _make(self):
         self.outside = self.network.machine("app", 20)
-        self.observer = Observer(self.outside, self.folder, self.password)
-        self.application = Application("app", self.outside, self.folder, [], pause_s=0.04)
+        self.observer = Observer(self.outside, self.folder, self.password, every_s=0.2 * self._slower)
+        self.application = Application("app", self.outside, self.folder, [], pause_s=0.04 * self._slower)
         for name, byte in (("a", 11), ("b", 12)):
             self._make_node(name, byte)
         if self.kind == "none":
@@ -104,7 +106,8 @@ class Stereo:
                "postgresql": {"use_pg_rewind": True}}
         self.nodes[name] = Node(
             name, self.network.machine(name, byte), self.folder / name, self.step,
-            self._partners, self.password, dcs, self.pysyncobj, self._stores.get(name, "raft"))
+            self._partners, self.password, dcs, self.pysyncobj, self._stores.get(name, "raft"),
+            pause_s=0.25 * self._slower)
         return self.nodes[name]
 
     def _partners(self, member):
@@ -282,6 +285,10 @@ class Stereo:
     def standby(self):
         primary = self.primary()
         return next((node for node in self.nodes.values() if primary and node is not primary), None)
+
+    def in_role(self, role):
+        """The member that is `primary`, `standby` or `witness` now."""
+        return {"primary": self.primary(), "standby": self.standby(), "witness": self.witness}[role]
 
     def other(self, node):
         return next(other for other in self.nodes.values() if other is not node)

@@ -71,8 +71,10 @@ class Member:
 class Node(Member):
     """`raft_password` and `dcs`: what a new cluster is made with; `partners()`: the Raft
     addresses of the others that its configuration names. With `store` `etcd3` its member of the
-    Raft group is a pg-witness beside Patroni, else Patroni itself."""
-    def __init__(self, name, machine, folder, step, partners, raft_password, dcs, pysyncobj, store="raft"):
+    Raft group is a pg-witness beside Patroni, else Patroni itself. `pause_s`: between two writes of
+    its application."""
+
+    def __init__(self, name, machine, folder, step, partners, raft_password, dcs, pysyncobj, store, pause_s):
         super().__init__(name, machine, folder, step)
         self.pysyncobj = pysyncobj
         self._partners = partners
@@ -90,11 +92,15 @@ class Node(Member):
         self.postgres = Postgres(name, self.postgres_data, step)
         self.store = self._store_of(store)
         #: It writes to its own machine's PostgreSQL, whoever else can reach that.
-        self.application = Application(f"on-{name}", machine, folder, [machine.address])
+        self.application = Application(f"on-{name}", machine, folder, [machine.address], pause_s)
 
     @property
     def running(self):
         return self.patroni.running
+
+    def demotions(self):
+        """How often its Patroni has demoted PostgreSQL, also if it promoted it again at once."""
+        return self.log.read_bytes().count(b"Demoting self") if self.log.exists() else 0
 
     def programs(self):
         """What must live while it runs, in the order in which it starts."""

@@ -18,21 +18,21 @@ from rig.patroni_store import KVStoreTTL
 from rig.patience import Patience
 from rig.process import Process, await_that
 
-EVERY_S = 0.2  # PostgreSQL; Patroni a little less often
-
 #: Whether it is a standby, and who has every commit of it.
 STANDING = """SELECT pg_is_in_recovery(), coalesce(array_agg(application_name), '{}')
     FROM pg_stat_replication WHERE state = 'streaming' AND sync_state = 'sync'"""
 
 
 class Observer:
-    """What it sees of the members and nodes that it was told of last (`watch`)."""
+    """What it sees of the members and nodes that it was told of last (`watch`). It asks each
+    `every_s`, and Patroni half as often."""
 
-    def __init__(self, machine, folder, password):
+    def __init__(self, machine, folder, password, every_s):
         self.machine = machine
         self.notes = folder / "events"
         self.log = folder / "observer.log"
         self._password = password
+        self._every_s = every_s
         self._events = []
         self._offset = 0
         self.process = None
@@ -43,29 +43,34 @@ class Observer:
             self.process.kill()
         self.notes.touch()
         root = str(Path(__file__).resolve().parent.parent)
-        config = {"notes": str(self.notes), "members": members, "nodes": nodes, "password": self._password}
+        config = {"notes": str(self.notes), "members": members, "nodes": nodes, "password": self._password,
+                  "every_s": self._every_s}
         self.process = Process([paths.python(), __file__, json.dumps(config)],
                                self.log, self.machine, env={"PYTHONPATH": root})
 
     def events(self, kind=None, since=0.0, **wanted):
         """Events of a kind whose fields are as wanted, oldest first."""
+        return [event for event in self._read() if event["time"] >= since and _fits(event, kind, wanted)]
+
+    def last(self, kind, **wanted):
+        return next((event for event in reversed(self._read()) if _fits(event, kind, wanted)), None)
+
+    def await_event(self, kind, since, limit_s, **wanted):
+        return await_that(lambda: self.events(kind, since, **wanted), limit_s,
+                          lambda: f"{kind} {wanted}; seen: {self.events(since=since)}")[0]
+
+    def _read(self):
         if self.notes.exists():
             with open(self.notes) as notes:
                 notes.seek(self._offset)
                 while (line := notes.readline()).endswith("\n"):
                     self._events.append(json.loads(line))
                     self._offset = notes.tell()
-        return [event for event in self._events
-                if (kind is None or event["kind"] == kind) and event["time"] >= since
-                and all(event.get(name) == value for name, value in wanted.items())]
+        return self._events
 
-    def last(self, kind, **wanted):
-        events = self.events(kind, **wanted)
-        return events[-1] if events else None
 
-    def await_event(self, kind, since, limit_s, **wanted):
-        return await_that(lambda: self.events(kind, since, **wanted), limit_s,
-                          lambda: f"{kind} {wanted}; seen: {self.events(since=since)}")[0]
+def _fits(event, kind, wanted):
+    return kind in (None, event["kind"]) and all(event.get(name) == value for name, value in wanted.items())
 
 
 class Notes:
@@ -105,7 +110,7 @@ def watch_keys(notes, members, password):
     store.startAutoTick()
 
 
-def watch_member(notes, name, address, password):
+def watch_member(notes, name, address, password, every_s):
     """`raft`: what a member says of itself and of its leader."""
     utility = TcpUtility(password, 1)
     while True:
@@ -116,10 +121,10 @@ def watch_member(notes, name, address, password):
                        leader=getattr(leader, "id", leader))
         except Exception:
             notes.note("raft", name, leads=False, term=None, leader=None)
-        time.sleep(EVERY_S)
+        time.sleep(every_s)
 
 
-def watch_node(notes, name, host):
+def watch_node(notes, name, host, every_s):
     """`postgres`: `primary`, `standby` or `down`; `replication`: whom it waits for."""
     patience = Patience(1.5)
     while True:
@@ -130,14 +135,14 @@ def watch_node(notes, name, host):
                     standby, waits_for = patience.row(connection, STANDING)
                     notes.note("postgres", name, role="standby" if standby else "primary")
                     notes.note("replication", name, waits_for=waits_for)
-                    time.sleep(EVERY_S)
+                    time.sleep(every_s)
         except psycopg.Error:
             notes.note("postgres", name, role="down")
             notes.note("replication", name, waits_for=[])
-        time.sleep(EVERY_S)
+        time.sleep(every_s)
 
 
-def watch_patroni(notes, name, host):
+def watch_patroni(notes, name, host, every_s):
     """`view`: the nodes' roles as this Patroni has them from the store, or none: it does
     not answer. `sync_standby` says that `/sync` names it."""
     while True:
@@ -147,17 +152,17 @@ def watch_patroni(notes, name, host):
         except (OSError, ValueError):
             roles = None
         notes.note("view", name, roles=roles)
-        time.sleep(2 * EVERY_S)
+        time.sleep(2 * every_s)
 
 
 def main():
     config = json.loads(sys.argv[1])
-    notes = Notes(config["notes"])
-    threads = [threading.Thread(target=watch_member, args=(notes, name, address, config["password"]))
+    notes, every_s = Notes(config["notes"]), config["every_s"]
+    threads = [threading.Thread(target=watch_member, args=(notes, name, address, config["password"], every_s))
                for name, address in config["members"].items()]
-    threads += [threading.Thread(target=watch_node, args=(notes, name, host))
+    threads += [threading.Thread(target=watch_node, args=(notes, name, host, every_s))
                 for name, host in config["nodes"].items()]
-    threads += [threading.Thread(target=watch_patroni, args=(notes, name, host))
+    threads += [threading.Thread(target=watch_patroni, args=(notes, name, host, every_s))
                 for name, host in config["nodes"].items()]
     for thread in threads:
         thread.start()

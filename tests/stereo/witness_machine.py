@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 
-from rig import paths, witness
+from rig import clock, paths, witness
 
 from .node import Member
 from .parts import Program
@@ -25,6 +25,7 @@ class WitnessMachine(Member):
         #: Where its log begins that it has written since its last start.
         self.begun = 0
         self.program = Program(name, self._command, self.log, machine, step)
+        self._links_seen = {}  # own address and port -> when it was first seen
 
     def _command(self):
         self.begun = self.log_end()
@@ -82,6 +83,13 @@ class WitnessMachine(Member):
                               capture_output=True, text=True, timeout=30)
         assert done.returncode == 0, done.stderr
         return done.stdout
+
+    def link_age_s(self, node):
+        """How old its Raft link to `node` is at least: the time since a call of this first saw it."""
+        told = self.machine.run("ss", "-Htn", "state", "established", "dst", node.raft_address,
+                                capture_output=True, text=True).stdout
+        now = clock.now()
+        return max((now - self._links_seen.setdefault(link.split()[2], now) for link in told.splitlines()), default=0)
 
     def log_end(self):
         """A position in its log: what follows is said later."""
