@@ -52,6 +52,18 @@ class Variant:
     #: How the nodes' Patroni reaches the store: `raft`, `etcd3` or `mixed`, one of each.
     store: str
     arguments: tuple = ()
+    #: PostgreSQL's setting; None: its default. Set by `prepare`.
+    wal_sender_timeout: str | None = None
+    #: `prepare(stereo, variant)` brings a cluster that others have used to the state in which this
+    #: begins. None: it needs a cluster of its own.
+    prepare: object = None
+    #: `expect(variant, outcome)` raises AssertionError if what was measured is not good enough.
+    expect: object = None
+
+    def can_follow(self, other):
+        """Whether it can run on the cluster that `other` has left."""
+        return bool(self.prepare and other.prepare) and (
+            (self.timing, self.pysyncobj, self.store) == (other.timing, other.pysyncobj, other.store))
 
     @property
     def name(self):
@@ -62,6 +74,8 @@ class Variant:
             told.append(f"PySyncObj {self.pysyncobj}")
         if not self.synchronous:
             told.append("asynchronous")
+        if self.wal_sender_timeout:
+            told.append(f"wal_sender_timeout {self.wal_sender_timeout}")
         if self.store != "raft":
             told.append(self.store)
         if self.timing != "20/2/5":
@@ -83,12 +97,17 @@ class Outcome:
     #: Who led the Raft group, one after the other.
     raft: str = ""
     lost: int = 0
+    #: Whether a primary was demoted or lost the leader key.
+    demoted: bool = False
+    #: Whether the cluster got as far as the scenario's first step.
+    begun: bool = False
     seconds: float = 0.0
     remains: str = ""
 
 
 def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchronous=(True,), formed=True,
-             ci=False, only_ours=False, reference=None, store=("raft",), **arguments):
+             ci=False, only_ours=False, reference=None, store=("raft",), wal_sender_timeout=None,
+             prepare=None, expect=None, **arguments):
     """Registers the function, once for each combination. `ci`: True, or the names of the
     variants that CI runs. `arguments`: further parameters of the function and their values."""
     def register(steps):
@@ -97,7 +116,7 @@ def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchr
             bound = functools.partial(steps, **dict(zip(arguments, values)))
             functools.update_wrapper(bound, steps)
             variant = Variant(bound, leader, timers, version, sync, formed, False, only_ours, reference,
-                              kind, tuple(values))
+                              kind, tuple(values), wal_sender_timeout, prepare, expect)
             chosen = ci is True or (ci is not False and variant.name in ci)
             variant = Variant(**{**vars(variant), "ci": chosen})
             assert variant.name not in _registry, variant.name
@@ -116,20 +135,28 @@ def all_scenarios():
     return dict(_registry)
 
 
-def run(variant, kind):
-    """Runs it with this witness, in this process, and judges. Never raises for a failure."""
-    outcome = Outcome(variant.name, kind)
+def run(variants, kind):
+    """Runs them with this witness, in this process and on one cluster, and yields the outcome of
+    each. A failure is not raised; it is the last outcome."""
     began = time.monotonic()
-    timing = dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, variant.timing.split("/"))))
-    with Stereo(kind, timing, pysyncobj=variant.pysyncobj,
-                synchronous=variant.synchronous, store=variant.store) as stereo:
-        try:
-            _run(variant, stereo, outcome)
-        except Exception as error:
-            outcome.verdict = f"failed: {_reason(error)}"
-            outcome.remains = str(keep_remains(stereo, outcome, error))
-    outcome.seconds = round(time.monotonic() - began, 1)
-    return outcome
+    first = next(variants)
+    timing = dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, first.timing.split("/"))))
+    with Stereo(kind, timing, pysyncobj=first.pysyncobj, synchronous=first.synchronous, store=first.store,
+                frugal=bool(first.prepare)) as stereo:
+        for variant in itertools.chain([first], variants):
+            outcome = Outcome(variant.name, kind)
+            try:
+                if variant.formed and not stereo.steps:
+                    stereo.start()
+                _run(variant, stereo, outcome)
+            except Exception as error:
+                outcome.verdict = f"failed: {_reason(error)}"
+                outcome.remains = str(keep_remains(stereo, outcome, error))
+            outcome.seconds = round(time.monotonic() - began, 1)
+            yield outcome
+            if outcome.verdict != "passed":
+                return
+            began = time.monotonic()
 
 
 def _reason(error):
@@ -141,27 +168,34 @@ def _reason(error):
     return f"{type(error).__name__} in {line.name}: {line.line}" + (f": {words}" if words else "")
 
 
-def _run(variant, stereo, outcome):
-    if variant.formed:
-        stereo.start()
+def _prepare(stereo, variant):
     if variant.raft:
-        # In words of the roles at the beginning.
-        names = {"primary": stereo.primary, "standby": stereo.standby, "witness": lambda: stereo.witness}
-        stereo.give_raft_to(names[variant.raft]().name)
+        stereo.give_raft_to(stereo.in_role(variant.raft).name)
         stereo.await_well()
     if variant.formed:
         stereo.application.await_writes(50)
         # The new Raft leader may have cost the primary a restart meanwhile.
         stereo.await_well()
+
+
+def _run(variant, stereo, outcome):
+    (variant.prepare or _prepare)(stereo, variant)
+    demotions = {node: node.demotions() for node in stereo.nodes.values()}
     began = stereo.began = clock.now()
     stereo.step("the scenario begins")
+    outcome.begun = True
     try:
         variant.steps(stereo)
     finally:
         ended = clock.now()
         stereo.step("the scenario ends; what must hold now")
         _measure(stereo, began, ended, outcome)
+        # The observer notes the key only when it changes or is deleted.
+        outcome.demoted = (any(node.demotions() > before for node, before in demotions.items())
+                           or bool(stereo.observer.events("key", began, subject="leader")))
     outcome.lost = judgement.judge(stereo)
+    if variant.expect:
+        variant.expect(variant, outcome)
 
 
 def _measure(stereo, began, ended, outcome):

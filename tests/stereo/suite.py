@@ -1,13 +1,11 @@
-"""Runs scenarios, each in a process and in namespaces of its own, and makes a table of
-what came out. With both witnesses a scenario runs with one and then with the other,
-so that both find the same machine. See `tests/stereo/suite --help`."""
+"""Runs scenarios, each cluster in a process and in namespaces of its own, and makes a table of
+what came out. See `tests/stereo/suite --help`."""
 
 import argparse
 import json
 import os
 import platform
 import signal
-import subprocess
 import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -17,12 +15,16 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
 from rig.network import sweep  # noqa: E402
-from rig.room import await_room  # noqa: E402
-from stereo.scenario import Outcome, all_scenarios, run  # noqa: E402
+from stereo import cut_table, worker  # noqa: E402
+from stereo.agenda import Agenda  # noqa: E402
+from stereo.scenario import Outcome, all_scenarios  # noqa: E402
 from stereo.table import table  # noqa: E402
 
-#: A scenario that takes longer hangs; the longest take a third of that.
-LIMIT_S = 600
+EXAMPLE = """The table of cut lines in RESULTS.md, in about 80 minutes on two cores:
+
+  tests/stereo/suite -k line_cut --witness both --rounds 5 --jobs 10 --outcomes cuts.jsonl
+
+The same command continues after an interruption. --tabulate cuts.jsonl prints the table so far."""
 
 
 def main():
@@ -30,36 +32,27 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     os.environ["TZ"] = "UTC"
     scenarios = all_scenarios()
-    if given.one:
-        print(json.dumps(asdict(run(scenarios[given.one], given.witness))), flush=True)
+    if given.serve:
+        worker.serve(scenarios, given.witness)
         return 0
-    chosen = [variant for variant in scenarios.values() if is_chosen(variant, given)]
+    chosen = {name: variant for name, variant in scenarios.items() if is_chosen(variant, given)}
     if given.tabulate:
-        lines = Path(given.tabulate).read_text().splitlines()
-        print(table([Outcome(**json.loads(line)) for line in lines], scenarios))
+        print(tables([outcome for file in given.tabulate for outcome in read(file)], chosen))
         return 0
     if given.list:
-        for variant in chosen:
-            print(variant.name)
+        for name in chosen:
+            print(name)
         return 0
-    sweep()
     kinds = ["rust", "python"] if given.witness == "both" else [given.witness]
-    runs = [(variant, kind) for variant in chosen for _ in range(given.rounds) for kind in kinds
-            if kind == "rust" or not variant.only_ours]
+    # A run that did not get as far as its first step is made again.
+    outcomes = [outcome for outcome in (read(given.outcomes) if given.outcomes and given.outcomes.exists() else [])
+                if outcome.begun and outcome.scenario in chosen and outcome.witness in kinds]
     began = time.monotonic()
-    pool = ThreadPoolExecutor(given.jobs)
-    try:
-        outcomes = list(pool.map(lambda one: run_apart(*one, given), runs))
-    except BaseException:
-        pool.shutdown(wait=False, cancel_futures=True)
-        end_all()
-        raise
-    finally:
-        sweep()
+    outcomes += run_all(Agenda(chosen.values(), kinds, given.rounds, outcomes), given)
     seconds = time.monotonic() - began
     print(f"\n{time.strftime('%Y-%m-%d')}, {platform.freedesktop_os_release()['PRETTY_NAME']}, "
           f"{os.cpu_count()} cores, {given.jobs} at a time, {seconds / 60:.0f} minutes\n")
-    print(table(outcomes, scenarios))
+    print(tables(outcomes, chosen))
     failed = [outcome for outcome in outcomes if is_failure(outcome, scenarios)]
     for outcome in failed:
         print(f"FAILED {outcome.scenario} ({outcome.witness}): {outcome.verdict}\n  all logs: {outcome.remains}")
@@ -69,9 +62,10 @@ def main():
 
 
 def arguments():
-    parser = argparse.ArgumentParser(prog="tests/stereo/suite", description=__doc__)
+    parser = argparse.ArgumentParser(prog="tests/stereo/suite", description=__doc__, epilog=EXAMPLE,
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--witness", choices=["rust", "python", "both"], default="rust",
-                        help="pg-witness, Patroni's patroni_raft_controller, or one after the other "
+                        help="pg-witness, Patroni's patroni_raft_controller, or side by side "
                              "(default: %(default)s)")
     parser.add_argument("--ci", action="store_true", help="only the selection that CI runs")
     parser.add_argument("-k", metavar="WORD", action="append", default=[],
@@ -79,11 +73,14 @@ def arguments():
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
     parser.add_argument("--jobs", type=int, default=2,
                         help="how many at a time (default: %(default)s; outages suffer from more than "
-                             "one for each core)")
-    parser.add_argument("--rounds", type=int, default=1, help="how often each (default: %(default)s)")
-    parser.add_argument("--outcomes", metavar="FILE", help="append each outcome there, as a line of JSON")
-    parser.add_argument("--tabulate", metavar="FILE", help="print the table of what --outcomes kept; run nothing")
-    parser.add_argument("--one", metavar="NAME", help=argparse.SUPPRESS)
+                             "one for each core, those of line_cut from more than six)")
+    parser.add_argument("--rounds", type=int, default=1,
+                        help="how often each, round by round (default: %(default)s)")
+    parser.add_argument("--outcomes", metavar="FILE", type=Path,
+                        help="append each outcome there, as a line of JSON; runs that it holds are skipped")
+    parser.add_argument("--tabulate", metavar="FILE", type=Path, nargs="+",
+                        help="print the table of what --outcomes kept; run nothing")
+    parser.add_argument("--serve", action="store_true", help=argparse.SUPPRESS)
     return parser.parse_args()
 
 
@@ -97,40 +94,48 @@ def is_failure(outcome, scenarios):
     return outcome.verdict != "passed" and not known
 
 
-#: All that were started, by number.
-children = {}
+def read(file):
+    return [Outcome(**json.loads(line)) for line in file.read_text().splitlines()]
 
 
-def end_all():
-    """Each clears away its own cluster."""
-    for child in children.values():
-        child.terminate()
-    for child in children.values():
-        child.wait(60)
+def tables(outcomes, scenarios):
+    """Cut lines have a table of their own."""
+    cut = {name: variant for name, variant in scenarios.items() if cut_table.is_row(variant)}
+    others = {name: variant for name, variant in scenarios.items() if name not in cut}
+    return "\n".join(filter(None, [table(outcomes, others), cut_table.table(outcomes, cut)]))
 
 
-def run_apart(variant, kind, given):
-    """One run in a process of its own, which takes all with it when it ends."""
-    waited_s = await_room(60)
-    child = children[len(children)] = subprocess.Popen(
-        [sys.executable, __file__, "--one", variant.name, "--witness", kind],
-        stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True,
-        start_new_session=True)
-    try:
-        out, errors = child.communicate(timeout=LIMIT_S)
-        outcome = Outcome(**json.loads(out.splitlines()[-1]))
-    except (subprocess.TimeoutExpired, IndexError, ValueError):
-        child.kill()
-        _, errors = child.communicate()
-        outcome = Outcome(variant.name, kind, f"failed: {' '.join(errors.split()[-20:]) or 'it hung'}")
-    told = [f"{outcome.seconds:.0f} s after {waited_s:.0f} s of waiting for room", f"outage {outcome.outage_s} s",
-            f"promotion {outcome.promotion_s} s", f"Raft {outcome.raft}"]
-    print(f"{time.strftime('%H:%M:%S')} {kind:6} {variant.name}: {outcome.verdict} ({', '.join(told)})"
+def run_all(agenda, given):
+    """The outcomes of all runs of the agenda."""
+    workers = [worker.Worker([sys.executable, __file__, "--serve"]) for _ in range(given.jobs)]
+
+    def work(one):
+        outcomes = []
+        while run := agenda.take(one.can_run):
+            outcomes.append(one.run(run))
+            report(outcomes[-1], given.outcomes)
+        one.close()
+        return outcomes
+
+    sweep()
+    with ThreadPoolExecutor(given.jobs) as pool:
+        try:
+            return [outcome for outcomes in pool.map(work, workers) for outcome in outcomes]
+        finally:
+            for one in workers:
+                one.interrupt()
+            pool.shutdown()
+            sweep()
+
+
+def report(outcome, file):
+    told = [f"{outcome.seconds:.0f} s", f"outage {outcome.outage_s} s", f"promotion {outcome.promotion_s} s",
+            f"Raft {outcome.raft}", *(["demoted"] if outcome.demoted else [])]
+    print(f"{time.strftime('%H:%M:%S')} {outcome.witness:6} {outcome.scenario}: {outcome.verdict} ({', '.join(told)})"
           + (f"\n    all logs: {outcome.remains}" if outcome.remains else ""), flush=True)
-    if given.outcomes:
-        with open(given.outcomes, "a") as file:
-            file.write(json.dumps(asdict(outcome)) + "\n")
-    return outcome
+    if file:
+        with open(file, "a") as kept:
+            kept.write(json.dumps(asdict(outcome)) + "\n")
 
 
 if __name__ == "__main__":

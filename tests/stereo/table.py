@@ -11,14 +11,20 @@ def table(outcomes, scenarios):
     kinds = [kind for kind in KINDS if any(outcome.witness == kind for outcome in outcomes)]
     head = ["scenario"] + [f"{KINDS[kind]}: {what}" for kind in kinds
                            for what in ("outage s", "promotion s", "led Raft", "verdict")]
-    lines = ["| " + " | ".join(head) + " |", "|---" * len(head) + "|"]
+    rows = []
     for name in scenarios:
         of_this = [outcome for outcome in outcomes if outcome.scenario == name]
         if of_this:
             cells = [cell for kind in kinds
                      for cell in _cells([outcome for outcome in of_this if outcome.witness == kind])]
-            lines.append("| " + " | ".join([name, *cells]) + " |")
-    return "\n".join(lines) + "\n"
+            rows.append([name, *cells])
+    return markdown(head, rows)
+
+
+def markdown(head, rows):
+    """A table of these cells; nothing if there are no rows."""
+    first, *others = ["| " + " | ".join(cells) + " |\n" for cells in (head, *rows)]
+    return "".join([first, "|---" * len(head) + "|\n", *others]) if rows else ""
 
 
 def _cells(outcomes):

@@ -1,55 +1,23 @@
 """Single lines fail while all machines live: nobody is alone, and not all reach all."""
 
+from .. import cuts
 from ..scenario import LEADING_WITNESS_GOES, scenario
 
+CUT = {"raft": ("primary", "standby", "witness"), "timing": ("30/10/10",),
+       "prepare": cuts.prepare, "expect": cuts.expect}
 
-@scenario(raft=("primary", "standby", "witness"), ci=("primary_and_standby_apart[witness leads Raft]",))
-def primary_and_standby_apart(s):
-    # The witness reaches both. Whoever is primary in the end, it was one at a time.
-    s.cut(s.primary(), s.standby())
-    s.endure(40)
+
+@scenario(**CUT, synchronous=(False, True), cut=cuts.ways("primary", "witness") + cuts.ways("standby", "witness"))
+@scenario(**CUT, wal_sender_timeout="5s", cut=cuts.ways("primary", "standby"))
+@scenario(**CUT, synchronous=(False, True), cut=cuts.ways("primary", "standby"),
+          ci=("line_cut[primary and standby, standby leads Raft, asynchronous, 30/10/10]",))
+def line_cut(s, cut):
+    s.cut(s.in_role(cut.one), s.in_role(cut.other), cut.one_way)
+    s.endure(cut.seconds)
     s.heal()
-
-
-@scenario(raft=("primary", "standby"))
-@scenario(**LEADING_WITNESS_GOES)
-def witness_and_primary_apart(s):
-    primary = s.primary()
-    s.cut(s.witness, primary)
-    s.endure(20)
-    s.commit_something()
-    s.heal()
-    s.await_unnoticed(primary)
-
-
-@scenario(raft=("primary", "standby"))
-@scenario(**LEADING_WITNESS_GOES)
-def witness_and_standby_apart(s):
-    primary = s.primary()
-    s.cut(s.witness, s.standby())
-    s.endure(20)
-    s.commit_something()
-    s.heal()
-    s.await_unnoticed(primary)
-
-
-@scenario(raft=("primary", "witness"), silent=("primary", "standby"))
-def one_way_between_the_nodes(s, silent):
-    # What one sends to the other is lost; what the other sends arrives.
-    one = s.primary() if silent == "primary" else s.standby()
-    s.cut(one, s.other(one), one_way=True)
-    s.endure(40)
-    s.heal()
-
-
-@scenario(raft=("primary", "witness"), silent=("witness", "primary"))
-def one_way_to_the_witness(s, silent):
-    primary = s.primary()
-    pair = (s.witness, primary) if silent == "witness" else (primary, s.witness)
-    s.cut(*pair, one_way=True)
-    s.endure(20)
-    s.heal()
-    s.await_unchanged(primary)
+    # What the healing costs counts too.
+    cuts.await_whole(s)
+    s.application.await_writes(1)
 
 
 @scenario(raft=("primary",))
