@@ -190,9 +190,8 @@ def _run(variant, stereo, outcome):
         ended = clock.now()
         stereo.step("the scenario ends; what must hold now")
         _measure(stereo, began, ended, outcome)
-        # The observer notes the key only when it changes or is deleted.
-        outcome.demoted = (any(node.demotions() > before for node, before in demotions.items())
-                           or bool(stereo.observer.events("key", began, subject="leader")))
+        outcome.demoted = _lost_the_key(stereo, began) or any(
+            node.demotions() > before for node, before in demotions.items())
     outcome.lost = judgement.judge(stereo)
     if variant.expect:
         variant.expect(variant, outcome)
@@ -207,6 +206,12 @@ def _measure(stereo, began, ended, outcome):
     since = [event["subject"] for event in leads if event["time"] >= began]
     outcome.raft = " → ".join(name for name, _ in itertools.groupby([*at_begin, *since]))
     outcome.promotion_s = _promotion_s(stereo, began)
+
+
+def _lost_the_key(stereo, began):
+    """Whether the leader key was deleted or went to another node since then."""
+    changes = stereo.observer.events("key", subject="leader")
+    return any(before["value"] and after["time"] >= began for before, after in itertools.pairwise(changes))
 
 
 def _promotion_s(stereo, began):
