@@ -41,6 +41,8 @@ pub enum Bug {
     ProbesBelow,
     /// `lease-without-keys`: a lease is renewed, and its keys are not (S19).
     LeaseWithoutKeys,
+    /// `votes-behind-a-sync`: each vote waits for a sync of its own (S23).
+    VotesBehindASync,
     /// `never-a-voter`: however long a witness follows its leader, its vote does not count.
     NeverAVoter,
     /// `never-catches-up`: a witness answers its leader, and takes nothing from it.
@@ -55,6 +57,8 @@ enum FoundIn {
     Any,
     /// Those of this kind, which is to be named.
     Kind(&'static str),
+    /// Those with this script.
+    Script(&'static str),
     /// None: it breaks no safety rule.
     Nowhere,
 }
@@ -62,8 +66,8 @@ enum FoundIn {
 #[cfg(feature = "deliberate-bugs")]
 impl Bug {
     /// All bugs with their names in `PG_WITNESS_BUG`.
-    const ALL: [(&str, Self, FoundIn); 13] = {
-        use FoundIn::{Any, Kind, Nowhere};
+    const ALL: [(&str, Self, FoundIn); 14] = {
+        use FoundIn::{Any, Kind, Nowhere, Script};
         [
             (
                 "acknowledge-before-fsync",
@@ -86,18 +90,24 @@ impl Bug {
             ("joins-without-all", Self::JoinsWithoutAll, Any),
             ("probes-below", Self::ProbesBelow, Any),
             ("lease-without-keys", Self::LeaseWithoutKeys, Kind("stores")),
+            (
+                "votes-behind-a-sync",
+                Self::VotesBehindASync,
+                Script("leader-dies"),
+            ),
             ("never-a-voter", Self::NeverAVoter, Nowhere),
             ("never-catches-up", Self::NeverCatchesUp, Nowhere),
         ]
     };
 }
 
-/// The bugs that `tests/simulate` must find, each with the kind of worlds that it must be told.
+/// The bugs that `tests/simulate` must find, each with the option that it must be given.
 #[cfg(feature = "deliberate-bugs")]
-pub fn to_be_found() -> Vec<(&'static str, Option<&'static str>)> {
+pub fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
     let found = Bug::ALL.iter().filter_map(|(name, _, found)| match found {
         FoundIn::Any => Some((*name, None)),
-        FoundIn::Kind(kind) => Some((*name, Some(*kind))),
+        FoundIn::Kind(kind) => Some((*name, Some(["--kind", *kind]))),
+        FoundIn::Script(script) => Some((*name, Some(["--script", *script]))),
         FoundIn::Nowhere => None,
     });
     found.collect()
@@ -105,7 +115,7 @@ pub fn to_be_found() -> Vec<(&'static str, Option<&'static str>)> {
 
 /// The bugs that `tests/simulate` must find: none is compiled in.
 #[cfg(not(feature = "deliberate-bugs"))]
-pub const fn to_be_found() -> Vec<(&'static str, Option<&'static str>)> {
+pub const fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
     Vec::new()
 }
 

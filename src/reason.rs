@@ -8,9 +8,11 @@ use std::fmt;
 
 use serde::{Serialize, Serializer};
 
+pub use self::concern::Concern;
 pub use self::vote_state::VoteState;
 use crate::config::{Commands, RemedyStep};
 
+mod concern;
 mod vote_state;
 
 /// How severe something is.
@@ -87,6 +89,8 @@ pub struct RemedyContext<'a> {
 pub enum Reason {
     /// Its state could not be opened when that was tried last.
     DiskUnusable,
+    /// A write has not ended for so long that no commit can wait for it (S23).
+    DiskHangs,
     /// A leader contradicted what is committed here (S2).
     Diverged,
     /// Its state is of a group to which no configured partner belongs.
@@ -145,8 +149,9 @@ impl Evidence {
 }
 
 impl Reason {
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::DiskUnusable,
+        Self::DiskHangs,
         Self::Diverged,
         Self::OtherGroup,
         Self::Orphaned,
@@ -168,6 +173,7 @@ impl Reason {
     pub const fn name(self) -> &'static str {
         match self {
             Self::DiskUnusable => "disk-unusable",
+            Self::DiskHangs => "disk-hangs",
             Self::Diverged => "diverged",
             Self::OtherGroup => "other-group",
             Self::Orphaned => "orphaned",
@@ -185,6 +191,7 @@ impl Reason {
     pub const fn words(self) -> &'static str {
         match self {
             Self::DiskUnusable => "cannot use its disk",
+            Self::DiskHangs => "waits for its disk",
             Self::Diverged => {
                 "has diverged: the leader has other entries in the place of some that are committed here"
             }
@@ -205,13 +212,17 @@ impl Reason {
     /// Whether nothing that a leader sends is taken in: what the store says is
     /// then as old as that.
     pub const fn stops_following(self) -> bool {
-        matches!(self, Self::DiskUnusable | Self::Diverged | Self::Orphaned)
+        matches!(
+            self,
+            Self::DiskUnusable | Self::DiskHangs | Self::Diverged | Self::Orphaned
+        )
     }
 
     /// How severe it is.
     pub const fn level(self) -> Level {
         match self {
             Self::DiskUnusable
+            | Self::DiskHangs
             | Self::Diverged
             | Self::OtherGroup
             | Self::Orphaned
@@ -228,6 +239,10 @@ impl Reason {
         let (advice, step) = match self {
             Self::DiskUnusable => (
                 "Free space in data_dir or replace the medium; pg-witness retries every second",
+                None,
+            ),
+            Self::DiskHangs => (
+                "Replace the medium, or stop what keeps it busy; the vote comes back when the write ends",
                 None,
             ),
             Self::Diverged => (
@@ -299,107 +314,6 @@ impl fmt::Display for VoteRefusal {
             Self::Unverified => f.write_str("the candidate has not answered a status request yet"),
             Self::Led => f.write_str("the leader is heard from here"),
         }
-    }
-}
-
-/// What an operator should know and that takes no vote away by itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Concern {
-    /// The Raft port cannot be opened.
-    PortUnusable,
-    /// What a member sends cannot be decrypted, or it hangs up on what we send.
-    PasswordMismatch,
-    /// The group has no password, and the port can be reached by others.
-    NoPassword,
-    /// No leader is there, and this witness starts no election, though it votes.
-    NotStanding,
-    /// A member holds the log and cannot apply it.
-    CannotApply,
-    /// Another member is a witness too.
-    SecondWitness,
-    /// `vote: auto`, and this witness's vote is not needed.
-    VoteNotWanted,
-}
-
-impl Concern {
-    /// For scripts, as [`Reason::name`].
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::PortUnusable => "port-unusable",
-            Self::PasswordMismatch => "password-mismatch",
-            Self::NoPassword => "no-password",
-            Self::NotStanding => "not-standing",
-            Self::CannotApply => "cannot-apply",
-            Self::SecondWitness => "second-witness",
-            Self::VoteNotWanted => "vote-not-wanted",
-        }
-    }
-
-    /// How severe it is.
-    pub const fn level(self) -> Level {
-        match self {
-            Self::PortUnusable => Level::Alarm,
-            Self::PasswordMismatch
-            | Self::NotStanding
-            | Self::CannotApply
-            | Self::SecondWitness => Level::Warning,
-            Self::NoPassword | Self::VoteNotWanted => Level::Advice,
-        }
-    }
-
-    /// A sentence. `about`: the port and the error; what became of which connection;
-    /// our port and who may reach it; what speaks against an election; that member; the other
-    /// witness; the data nodes, and when the vote is withdrawn or why it is not.
-    pub fn sentence(self, about: &str) -> String {
-        match self {
-            Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
-            Self::PasswordMismatch => about.into(),
-            Self::NoPassword => format!(
-                "This Raft group has no password: whoever reaches {about} can write and change the members."
-            ),
-            Self::NotStanding => format!("This witness starts no election: {about}."),
-            Self::CannotApply => format!(
-                "{about} cannot apply what is committed: its Raft dump is lost or damaged, and Patroni waits there."
-            ),
-            Self::SecondWitness => format!(
-                "{about} is a second witness: with both, one more member must be up for a majority."
-            ),
-            Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
-        }
-    }
-
-    /// What ends it. `about`: as in [`Self::sentence`].
-    pub fn remedy(self, about: &str, context: &RemedyContext<'_>) -> Remedy {
-        let advice = match self {
-            Self::PortUnusable => {
-                "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second"
-            }
-            Self::PasswordMismatch => {
-                "Set the same raft password on all nodes, and restart those that were changed"
-            }
-            Self::NoPassword => {
-                "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
-            }
-            Self::NotStanding => "Bring up all data nodes and the lines between them",
-            Self::CannotApply => {
-                return Remedy::new(
-                    "This witness tries to lead and to restore it. If this stays, stop Patroni on that node, delete the node's files in its raft data_dir, and start it again, but only while another data node is well. If none is, do so on all of them, and Patroni writes its keys again; to start empty here too, ",
-                    Some(context.commands.reset()),
-                );
-            }
-            Self::SecondWitness => {
-                let advice = "Stop the witness that is not needed, and take it out of partner_addrs on the data nodes";
-                return match context.member {
-                    Some(member) => Remedy::new(
-                        &format!("{advice}; if it is {about}, then "),
-                        Some(context.commands.remove_from(member, about)),
-                    ),
-                    None => Remedy::new(advice, None),
-                };
-            }
-            Self::VoteNotWanted => "Nothing; it asks to be removed from the Raft group by itself",
-        };
-        Remedy::new(advice, None)
     }
 }
 

@@ -73,7 +73,8 @@ const WORLD: [&str; 11] = [
 ];
 
 /// The pure rooms, and the pure files of others.
-const PURE: [&str; 21] = [
+const PURE: [&str; 24] = [
+    "src/disk/pace.rs",
     "src/election",
     "src/kv",
     "src/links/epoch.rs",
@@ -91,6 +92,8 @@ const PURE: [&str; 21] = [
     "src/notify/smtp.rs",
     "src/notify/syslog.rs",
     "src/notify/watch.rs",
+    "src/raft/promise.rs",
+    "src/reason",
     "src/reason.rs",
     "src/servers",
     "src/status",
@@ -204,8 +207,11 @@ const SPEAKING: [&str; 7] = [
     "src/config/commands.rs",
     "src/config/doubts.rs",
     "src/disk/error.rs",
+    "src/disk/pace.rs",
     "src/election",
     "src/member",
+    "src/raft/promise.rs",
+    "src/reason",
     "src/reason.rs",
 ];
 

@@ -156,9 +156,10 @@ impl ElectionTimer {
         }
     }
 
-    /// Whether the deadline has passed and nothing holds it.
+    /// Whether the deadline has passed and nothing holds it. An election that is forced is not held:
+    /// a slow disk may never be idle.
     pub fn is_due(&self, now: Instant) -> bool {
-        self.holds == 0 && self.deadline(now) <= now
+        (self.holds == 0 || self.is_forced) && self.deadline(now) <= now
     }
 
     /// When to look again at one that is not due.

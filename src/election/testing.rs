@@ -65,3 +65,13 @@ pub fn status(
         enabled_code_version: 0,
     }
 }
+
+/// The `status` of a member, as `A: B c`: connected to B and not to C.
+pub fn member(text: &str) -> StatusReply {
+    let (this, partners) = text.split_once(':').unwrap();
+    let mut status = status(this, &partners.to_uppercase(), 9, 9, 9);
+    for (partner, name) in status.partners.iter_mut().zip(partners.split_whitespace()) {
+        partner.connected = name == name.to_uppercase();
+    }
+    status
+}

@@ -29,6 +29,17 @@ pub const DISK_ROUND_BYTES: usize = 4 << 20;
 /// it operations are refused.
 pub const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
 
+/// A write that has not ended for so long is shown and logged.
+pub const DISK_SLOW_TIME: Duration = Duration::from_secs(2);
+
+/// While one has not ended for so long, the witness counts as one without a vote: Patroni gives up on
+/// a write that needs it after its `retry_timeout`, 10 s.
+pub const DISK_HANG_TIME: Duration = Duration::from_secs(10);
+
+/// For so long an engine that waits for a write counts as alive. A restart would not end the wait,
+/// but that of a board may.
+pub const DISK_PATIENCE: Duration = Duration::from_secs(120);
+
 /// Key-value state above this many bytes, as [`kv::Store::bytes`] counts them, is
 /// worth a warning in `status`: Patroni's own takes some ten thousand.
 ///

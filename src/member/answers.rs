@@ -54,6 +54,24 @@ impl Member {
         }
     }
 
+    /// Answers an append that is not taken because the disk takes nothing, so that the link stays
+    /// (S14). Behind answers that wait for the disk it gets none: those would only grow in number.
+    pub(super) fn answer_without_disk(
+        self: &Rc<Self>,
+        peer: &Address,
+        connection: &Rc<Connection>,
+    ) {
+        let waiting = self
+            .sockets
+            .links
+            .borrow()
+            .get(peer)
+            .map(|link| link.exchange.answers_waiting.get());
+        if waiting == Some(0) {
+            self.answer(peer, connection, self.nothing_promised(), None);
+        }
+    }
+
     /// Whether what we hold may be acknowledged to this leader.
     pub(super) fn acknowledges(&self, leader: &Address) -> bool {
         let (ours, peers) = (self.evidence(), self.elector.peers.borrow());

@@ -46,6 +46,9 @@ impl Member {
         for why in self.mismatched() {
             add(Concern::PasswordMismatch, &why, None);
         }
+        if let Some(about) = self.slow_write().filter(|_| !self.is_disk_out()) {
+            add(Concern::SlowDisk, &about, None);
+        }
         if self.is_open() {
             let about = reach(&self.me, &self.config.allow_from);
             add(Concern::NoPassword, &about, None);

@@ -8,6 +8,7 @@ use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::disk::Standing;
 use crate::election::quota::StoreFill;
+use crate::election::slow_disk::DiskSpeed;
 use crate::ids::Term;
 use crate::limits;
 use crate::reactor::{Instant, Timer};
@@ -19,6 +20,7 @@ impl Member {
         let standing = self.standing();
         Evidence::new(|reason| match reason {
             Reason::DiskUnusable => self.machinery.disk_error.borrow().is_some(),
+            Reason::DiskHangs => self.disk_speed() == DiskSpeed::Hangs,
             Reason::Diverged => self.has_diverged(),
             Reason::OtherGroup => self.is_of_other_group(),
             Reason::Orphaned => standing == Standing::Orphaned,
@@ -62,6 +64,7 @@ impl Member {
                 let error = self.machinery.disk_error.borrow();
                 error.as_deref().map(ToString::to_string)
             }
+            Reason::DiskHangs => self.slow_write(),
             Reason::NoMember => {
                 let joining = self.elector.joining.borrow();
                 joining.obstacle().map(ToString::to_string)

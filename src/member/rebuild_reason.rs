@@ -6,6 +6,7 @@ use std::fmt;
 
 use crate::address::Address;
 use crate::election::past::OtherLeader;
+use crate::ids::Term;
 use crate::links::follower::Divergence;
 
 /// What makes the supervisor rebuild the engine from disk.
@@ -43,6 +44,13 @@ pub enum RebuildReason {
     Orphaned,
     /// What a log that is still empty begins with has changed (S7).
     NewInitialState,
+    /// This leader has proved that nobody can use the votes that an earlier run promised (S23).
+    PromiseVoid {
+        /// Who leads.
+        leader: Address,
+        /// Its term.
+        term: Term,
+    },
 }
 
 impl RebuildReason {
@@ -60,6 +68,7 @@ impl RebuildReason {
             Self::Stopped(_) => 8,
             Self::Stalled => 9,
             Self::NewInitialState => 10,
+            Self::PromiseVoid { .. } => 11,
         }
     }
 
@@ -108,6 +117,9 @@ impl fmt::Display for RebuildReason {
                 write!(f, "another member leads under the address {address}")
             }
             Self::NewInitialState => f.write_str("the group is known now"),
+            Self::PromiseVoid { leader, term } => {
+                write!(f, "{leader} commits without this witness in term {term}")
+            }
             Self::VoteWithheld => f.write_str("this witness must not lead"),
             Self::MembersTruncated => f.write_str("changes of the members were undone"),
         }

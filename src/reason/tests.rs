@@ -27,20 +27,26 @@ fn no_vote_without_a_reason_where_nothing_may_be_acknowledged() {
         assert!(evidence.may_acknowledge() || evidence.first().is_some());
         forbidden += usize::from(!evidence.may_acknowledge());
     }
-    // Five of the eleven forbid it.
-    assert_eq!(forbidden, (1 << TABLE.len()) - (1 << 6));
+    // All but seven forbid it.
+    assert_eq!(forbidden, (1 << TABLE.len()) - (1 << 7));
     let for_where_it_stands =
         Evidence::new(|reason| matches!(reason, NeverVotes | SharedZone | NotWanted));
     assert!(for_where_it_stands.may_acknowledge());
 }
 
 /// Reason, name, level, remedy; the most urgent reason first.
-const TABLE: [(Reason, &str, Level, &str); 11] = [
+const TABLE: [(Reason, &str, Level, &str); 12] = [
     (
         Reason::DiskUnusable,
         "disk-unusable",
         Level::Alarm,
         "Free space in data_dir or replace the medium; pg-witness retries every second",
+    ),
+    (
+        Reason::DiskHangs,
+        "disk-hangs",
+        Level::Alarm,
+        "Replace the medium, or stop what keeps it busy; the vote comes back when the write ends",
     ),
     (
         Reason::Diverged,

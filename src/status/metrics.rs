@@ -228,6 +228,18 @@ const CLUSTER: &[(&str, &str, &str, OfCluster)] = &[
         "Sectors of 512 bytes written since midnight UTC.",
         |c| c.raft.disk.sectors_today.to_string(),
     ),
+    (
+        "pg_witness_disk_waiting_seconds",
+        "gauge",
+        "For how long the write under way has not ended.",
+        |c| thousandths(c.raft.disk.waiting_ms).to_string(),
+    ),
+    (
+        "pg_witness_disk_slow",
+        "gauge",
+        "Whether a write has not ended for 2 s, now or in the last minute.",
+        |c| u8::from(c.raft.disk.slow).to_string(),
+    ),
 ];
 
 type ClientCount = fn(&Etcd3Overview) -> u64;

@@ -210,6 +210,10 @@ pub struct DiskOverview {
     pub sync_last_us: u64,
     /// How long the slowest took, in microseconds.
     pub sync_max_us: u64,
+    /// For how long the write under way has not ended, in milliseconds; 0 without one.
+    pub waiting_ms: u64,
+    /// Whether a write has not ended for 2 s, now or in the last minute.
+    pub slow: bool,
     /// How long all of them took.
     #[serde(skip)]
     pub sync_times: DurationHistogram,

@@ -81,7 +81,7 @@ use std::time::Duration;
 use cast::Kind;
 use faults::Fault;
 use trial::Plan;
-use world::Report;
+use world::{Report, Script};
 
 /// Time that passes in one world: faults come and are healed once.
 const TIME: Duration = Duration::from_secs(30);
@@ -138,9 +138,12 @@ fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
 /// What `tests/simulate --all-bugs` is told of each bug.
 #[test]
 fn bugs_are_searched_for_in_worlds_that_exist() {
-    for (bug, kind) in pg_witness::bugs::to_be_found() {
-        let is_known = |kind: &str| Kind::ALL.iter().any(|known| trial::name_of(known) == kind);
-        assert!(kind.is_none_or(is_known), "{bug}: {kind:?}");
+    let kinds = Kind::ALL.map(|kind| ["--kind".into(), trial::name_of(&kind)]);
+    let scripts = Script::ALL.map(|script| ["--script".into(), trial::name_of(&script)]);
+    let known: Vec<[String; 2]> = kinds.into_iter().chain(scripts).collect();
+    for (bug, option) in pg_witness::bugs::to_be_found() {
+        let is_known = |option| known.iter().any(|known| *known == option);
+        assert!(option.is_none_or(is_known), "{bug}: {option:?}");
     }
 }
 

@@ -78,7 +78,7 @@ pub trait Node {
     }
 
     /// The term that the group is in, if a line of its log tells that it votes again after
-    /// it had lost its state (S7).
+    /// it had lost its state (S7), or may have given votes that it does not remember (S23).
     fn votes_again_from(&self, _line: &str) -> Option<u64> {
         None
     }

@@ -225,11 +225,11 @@ fn find_all_bugs(options: &Options) -> bool {
     let hours = options.time.unwrap_or(BUG_TIME).as_secs_f64() / 3_600.0;
     let numbers = [hours.to_string(), options.jobs.to_string()];
     let (mut found, mut missing) = (0, Vec::new());
-    for (bug, kind) in pg_witness::bugs::to_be_found() {
+    for (bug, option) in pg_witness::bugs::to_be_found() {
         println!("\n== {bug}");
         let mut search = Command::new(std::env::current_exe().unwrap());
         search.args(["--bug", bug, "--hours", &numbers[0], "--jobs", &numbers[1]]);
-        search.args(kind.into_iter().flat_map(|kind| ["--kind", kind]));
+        search.args(option.into_iter().flatten());
         match search.status().unwrap().success() {
             true => found += 1,
             false => missing.push(bug),

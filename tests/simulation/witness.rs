@@ -305,8 +305,9 @@ impl Node for Witness {
     }
 
     fn votes_again_from(&self, line: &str) -> Option<u64> {
-        let voter = format!(" {}: this witness is a voter now: ", self.name());
-        let (_, proof) = line.split_once(&voter)?;
+        let (_, proof) = line.split_once(&format!(" {}: ", self.name()))?;
+        let proofs = ["this witness is a voter now: ", "takes back the votes"];
+        proofs.iter().find(|words| proof.contains(**words))?;
         let (_, rest) = proof.split_once("; term ")?;
         rest.split_once('.')
             .map_or(rest, |(term, _)| term)

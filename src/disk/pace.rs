@@ -1,0 +1,84 @@
+//! How long the writes of one cluster take as their callers see it: with the rounds of other
+//! clusters, and while they have not ended. Instants come in from outside.
+
+use std::time::Duration;
+
+use crate::reactor::Instant;
+
+/// A write that takes so long may outlast a candidate, who asks anew after 0.4 s.
+const SLOW_WRITE: Duration = Duration::from_millis(200);
+
+/// For so many writes after such a one the disk counts as slow: a worn card is not slow each time.
+const SLOW_FOR_WRITES: u8 = 16;
+
+/// The writes that somebody waits for.
+#[derive(Debug, Default)]
+pub(super) struct Pace {
+    unfinished: usize,
+    /// When the first of them was asked for, or the one before it has ended.
+    since: Option<Instant>,
+    /// The longest that has ended since [`Self::take_longest`].
+    longest: Duration,
+    /// For how many more writes the disk counts as slow.
+    slow_for: u8,
+}
+
+impl Pace {
+    /// One is asked for.
+    pub(super) fn begin(&mut self, now: Instant) {
+        self.unfinished = self.unfinished.saturating_add(1);
+        self.since.get_or_insert(now);
+    }
+
+    /// So many have ended together.
+    pub(super) fn end(&mut self, writes: usize, now: Instant) {
+        let took = self.waiting(now);
+        self.longest = self.longest.max(took);
+        self.slow_for = match took >= SLOW_WRITE {
+            true => SLOW_FOR_WRITES,
+            false => self.slow_for.saturating_sub(1),
+        };
+        self.unfinished = self.unfinished.saturating_sub(writes);
+        self.since = (self.unfinished > 0).then_some(now);
+    }
+
+    /// For how long the one under way has not ended; zero without one.
+    pub(super) fn waiting(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.since.unwrap_or(now))
+    }
+
+    /// The longest since this was asked last, the one under way included.
+    pub(super) fn take_longest(&mut self, now: Instant) -> Duration {
+        std::mem::take(&mut self.longest).max(self.waiting(now))
+    }
+
+    pub(super) fn is_slow(&self) -> bool {
+        self.slow_for > 0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_timed_from_its_turn_on() {
+        let (start, mut pace) = (Instant::now(), Pace::default());
+        let at = |s| start + Duration::from_secs(s);
+        pace.begin(at(0));
+        pace.begin(at(1));
+        assert_eq!(pace.waiting(at(2)).as_secs(), 2);
+        pace.end(1, at(3));
+        assert_eq!(pace.waiting(at(4)).as_secs(), 1);
+        assert_eq!(pace.take_longest(at(4)).as_secs(), 3);
+        assert_eq!(pace.take_longest(at(4)).as_secs(), 1);
+        pace.end(1, at(5));
+        assert_eq!(pace.waiting(at(9)), Duration::ZERO);
+        for _ in 0..SLOW_FOR_WRITES {
+            assert!(pace.is_slow());
+            pace.begin(at(9));
+            pace.end(1, at(9));
+        }
+        assert!(!pace.is_slow());
+    }
+}

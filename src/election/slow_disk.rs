@@ -1,0 +1,93 @@
+//! Whether the disk is so slow that an operator is told, or that our vote is of no use (S23).
+
+use std::time::Duration;
+
+use crate::limits::{DISK_HANG_TIME, DISK_SLOW_TIME};
+use crate::reactor::Instant;
+
+/// For how long one slow write is shown. Patroni writes every ten seconds.
+const SHOWN_FOR: Duration = Duration::from_secs(60);
+
+/// How the disk keeps up.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum DiskSpeed {
+    /// Well enough.
+    #[default]
+    Usual,
+    /// A write has not ended for [`DISK_SLOW_TIME`], now or lately.
+    Slow,
+    /// One has not ended for [`DISK_HANG_TIME`], and still has not.
+    Hangs,
+}
+
+/// What was seen of the disk.
+#[derive(Debug, Default)]
+pub struct SlowDisk {
+    speed: DiskSpeed,
+    /// The last slow write: how long it took, and when it was seen.
+    last: Option<(Duration, Instant)>,
+}
+
+impl SlowDisk {
+    /// Takes a look. `waiting`: for how long the write under way has not ended; `longest`: the
+    /// longest since the last look. Returns the speed if it has changed.
+    pub fn look(
+        &mut self,
+        waiting: Duration,
+        longest: Duration,
+        now: Instant,
+    ) -> Option<DiskSpeed> {
+        if longest >= DISK_SLOW_TIME {
+            self.last = Some((longest, now));
+        }
+        self.last
+            .take_if(|(_, at)| now.saturating_duration_since(*at) >= SHOWN_FOR);
+        let speed = match self.last {
+            _ if waiting >= DISK_HANG_TIME => DiskSpeed::Hangs,
+            Some(_) => DiskSpeed::Slow,
+            None => DiskSpeed::Usual,
+        };
+        (std::mem::replace(&mut self.speed, speed) != speed).then_some(speed)
+    }
+
+    /// As of the last look.
+    pub fn speed(&self) -> DiskSpeed {
+        self.speed
+    }
+
+    /// How long the last slow write has taken, as long as that is shown.
+    pub fn slow_write(&self) -> Option<Duration> {
+        self.last.map(|(took, _)| took)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each row: the second of a look, the write under way, the longest since the look before, and
+    /// what is news.
+    #[test]
+    fn each_change_is_news_once() {
+        use DiskSpeed::{Hangs, Slow, Usual};
+        let (start, mut disk) = (Instant::now(), SlowDisk::default());
+        for (second, waiting_s, longest_s, news) in [
+            (0, 1, 1, None),
+            (1, 0, 2, Some(Slow)),
+            (10, 9, 9, None),
+            (11, 10, 10, Some(Hangs)),
+            (100, 99, 99, None),
+            (101, 0, 100, Some(Slow)),
+            (160, 0, 1, None),
+            (161, 0, 0, Some(Usual)),
+        ] {
+            let [passed, waiting, longest] =
+                [second, waiting_s, longest_s].map(Duration::from_secs);
+            assert_eq!(
+                disk.look(waiting, longest, start + passed),
+                news,
+                "{second} s"
+            );
+        }
+    }
+}

@@ -1,0 +1,112 @@
+//! What an operator should know although this witness votes: name, words and remedy of each.
+
+use super::{Level, Remedy, RemedyContext};
+
+/// What an operator should know and that takes no vote away by itself.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Concern {
+    /// The Raft port cannot be opened.
+    PortUnusable,
+    /// What a member sends cannot be decrypted, or it hangs up on what we send.
+    PasswordMismatch,
+    /// The group has no password, and the port can be reached by others.
+    NoPassword,
+    /// No leader is there, and this witness starts no election, though it votes.
+    NotStanding,
+    /// A member holds the log and cannot apply it.
+    CannotApply,
+    /// Another member is a witness too.
+    SecondWitness,
+    /// `vote: auto`, and this witness's vote is not needed.
+    VoteNotWanted,
+    /// A write has not ended for seconds, now or lately.
+    SlowDisk,
+}
+
+impl Concern {
+    /// For scripts, as [`Reason::name`].
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::PortUnusable => "port-unusable",
+            Self::PasswordMismatch => "password-mismatch",
+            Self::NoPassword => "no-password",
+            Self::NotStanding => "not-standing",
+            Self::CannotApply => "cannot-apply",
+            Self::SecondWitness => "second-witness",
+            Self::VoteNotWanted => "vote-not-wanted",
+            Self::SlowDisk => "slow-disk",
+        }
+    }
+
+    /// How severe it is.
+    pub const fn level(self) -> Level {
+        match self {
+            Self::PortUnusable => Level::Alarm,
+            Self::PasswordMismatch
+            | Self::NotStanding
+            | Self::CannotApply
+            | Self::SecondWitness
+            | Self::SlowDisk => Level::Warning,
+            Self::NoPassword | Self::VoteNotWanted => Level::Advice,
+        }
+    }
+
+    /// A sentence. `about`: the port and the error; what became of which connection;
+    /// our port and who may reach it; what speaks against an election; that member; the other
+    /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write.
+    pub fn sentence(self, about: &str) -> String {
+        match self {
+            Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
+            Self::PasswordMismatch => about.into(),
+            Self::NoPassword => format!(
+                "This Raft group has no password: whoever reaches {about} can write and change the members."
+            ),
+            Self::NotStanding => format!("This witness starts no election: {about}."),
+            Self::CannotApply => format!(
+                "{about} cannot apply what is committed: its Raft dump is lost or damaged, and Patroni waits there."
+            ),
+            Self::SecondWitness => format!(
+                "{about} is a second witness: with both, one more member must be up for a majority."
+            ),
+            Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
+            Self::SlowDisk => format!(
+                "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
+            ),
+        }
+    }
+
+    /// What ends it. `about`: as in [`Self::sentence`].
+    pub fn remedy(self, about: &str, context: &RemedyContext<'_>) -> Remedy {
+        let advice = match self {
+            Self::PortUnusable => {
+                "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second"
+            }
+            Self::PasswordMismatch => {
+                "Set the same raft password on all nodes, and restart those that were changed"
+            }
+            Self::NoPassword => {
+                "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
+            }
+            Self::NotStanding => "Bring up all data nodes and the lines between them",
+            Self::CannotApply => {
+                return Remedy::new(
+                    "This witness tries to lead and to restore it. If this stays, stop Patroni on that node, delete the node's files in its raft data_dir, and start it again, but only while another data node is well. If none is, do so on all of them, and Patroni writes its keys again; to start empty here too, ",
+                    Some(context.commands.reset()),
+                );
+            }
+            Self::SecondWitness => {
+                let advice = "Stop the witness that is not needed, and take it out of partner_addrs on the data nodes";
+                return match context.member {
+                    Some(member) => Remedy::new(
+                        &format!("{advice}; if it is {about}, then "),
+                        Some(context.commands.remove_from(member, about)),
+                    ),
+                    None => Remedy::new(advice, None),
+                };
+            }
+            Self::VoteNotWanted => "Nothing; it asks to be removed from the Raft group by itself",
+            Self::SlowDisk => "Replace the medium, or stop what keeps it busy",
+        };
+        Remedy::new(advice, None)
+    }
+}
