@@ -43,6 +43,8 @@ pub enum Bug {
     LeaseWithoutKeys,
     /// `votes-behind-a-sync`: each vote waits for a sync of its own (S23).
     VotesBehindASync,
+    /// `hands-over-blindly`: leadership goes to a data node whether or not that hears the others (S22).
+    HandsOverBlindly,
     /// `never-a-voter`: however long a witness follows its leader, its vote does not count.
     NeverAVoter,
     /// `never-catches-up`: a witness answers its leader, and takes nothing from it.
@@ -66,7 +68,7 @@ enum FoundIn {
 #[cfg(feature = "deliberate-bugs")]
 impl Bug {
     /// All bugs with their names in `PG_WITNESS_BUG`.
-    const ALL: [(&str, Self, FoundIn); 14] = {
+    const ALL: [(&str, Self, FoundIn); 15] = {
         use FoundIn::{Any, Kind, Nowhere, Script};
         [
             (
@@ -94,6 +96,11 @@ impl Bug {
                 "votes-behind-a-sync",
                 Self::VotesBehindASync,
                 Script("leader-dies"),
+            ),
+            (
+                "hands-over-blindly",
+                Self::HandsOverBlindly,
+                Script("cut-line"),
             ),
             ("never-a-voter", Self::NeverAVoter, Nowhere),
             ("never-catches-up", Self::NeverCatchesUp, Nowhere),

@@ -3,6 +3,8 @@
 //!
 //! `kv` says what is due, and the engine whether a proposal is accepted. openraft refuses while its
 //! quorum has not answered for a while, so a refusal is normal.
+//!
+//! A follower proposes only what its leader has left out: [`Overdue`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +15,35 @@ use crate::reactor::Instant;
 
 /// The least time until something that was refused is proposed again.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
+
+/// How long a key may outlive its time before a follower proposes its expiry: a leader with a right
+/// clock has done that by then.
+pub const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+
+/// From one such proposal to the next.
+const OVERDUE_PAUSE: Duration = Duration::from_secs(2);
+
+/// How many keys are proposed at once.
+const OVERDUE_KEYS_MAX: usize = 32;
+
+/// When a follower has last proposed expiries.
+#[derive(Debug, Default)]
+pub struct Overdue(Option<Instant>);
+
+impl Overdue {
+    /// Which of the `overdue` writes to propose now.
+    pub fn take<W>(&mut self, overdue: impl Iterator<Item = W>, now: Instant) -> Vec<W> {
+        let is_paused = self
+            .0
+            .is_some_and(|at| now.saturating_duration_since(at) < OVERDUE_PAUSE);
+        let most = if is_paused { 0 } else { OVERDUE_KEYS_MAX };
+        let taken: Vec<W> = overdue.take(most).collect();
+        if !taken.is_empty() {
+            self.0 = Some(now);
+        }
+        taken
+    }
+}
 
 /// Whether a leader may propose expiries at a tick at `now`, after one at `before`. After a gap it
 /// may not: refreshes that came meanwhile wait in the sockets, and are read first.
@@ -233,6 +264,15 @@ mod tests {
     }
 
     /// S8
+    #[test]
+    fn a_follower_proposes_few_expiries_and_rarely() {
+        let (now, mut overdue) = (Instant::now(), Overdue::default());
+        assert!(overdue.take(0..0, now).is_empty());
+        assert_eq!(overdue.take(0..1_000, now).len(), OVERDUE_KEYS_MAX);
+        assert!(overdue.take(0..3, now + OVERDUE_PAUSE / 2).is_empty());
+        assert_eq!(overdue.take(0..3, now + OVERDUE_PAUSE), [0, 1, 2]);
+    }
+
     #[test]
     fn nothing_is_proposed_after_a_gap() {
         let start = Instant::now();

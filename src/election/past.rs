@@ -376,6 +376,7 @@ mod tests {
             let (peer, mut peers) = (address("B"), PeerTable::default());
             let last_status = commit.map(|commit| LastStatus {
                 version: "".into(),
+                misses: Box::default(),
                 commit,
                 term: term(5),
                 has_vote: true,
@@ -422,6 +423,7 @@ mod tests {
             shown.version = version.into();
             let last_status = LastStatus {
                 version: "".into(),
+                misses: Box::default(),
                 commit,
                 term: shown.raft_term,
                 has_vote: true,

@@ -36,6 +36,8 @@ pub struct LastStatus {
     pub term: Term,
     /// False if it says that it has no vote.
     pub has_vote: bool,
+    /// The members to which it is not connected.
+    pub misses: Box<[Address]>,
     /// When it said so.
     pub at: Instant,
 }

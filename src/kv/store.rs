@@ -291,6 +291,13 @@ impl Store {
             })
     }
 
+    /// The writes that have expired at least so long ago, in order of expiry.
+    pub fn overdue(&self, by: Duration, now: Instant) -> impl Iterator<Item = ExpiringWrite> {
+        let counted = self.clock.get().at(now);
+        let expiring = self.expiring.iter().copied();
+        expiring.take_while(move |write| write.due_at.saturating_add(by) <= counted)
+    }
+
     /// When the next write expires if no tick is late; at most `now` if one has
     /// expired. None if there is none. Skips writes for which `done` is true.
     pub fn next_due(&self, now: Instant, done: impl Fn(ExpiringWrite) -> bool) -> Option<Instant> {

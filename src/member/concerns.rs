@@ -56,6 +56,9 @@ impl Member {
         if let Some(why) = self.lasting_objection() {
             add(Concern::NotStanding, why, None);
         }
+        for about in self.cut_lines() {
+            add(Concern::CutLine, &about, None);
+        }
         for peer in self.unable_to_apply() {
             add(Concern::CannotApply, peer.as_str(), Some(&peer));
         }

@@ -9,7 +9,7 @@ use crate::address::Address;
 use crate::election::hearing;
 use crate::limits;
 use crate::links::utility_client::ask_status;
-use crate::reactor;
+use crate::reactor::{self, Instant, Timer};
 use crate::wire::message::Message;
 use crate::wire::utility::StatusReply;
 
@@ -25,8 +25,10 @@ impl Member {
         }
         let (member, candidate) = (self.clone(), candidate.clone());
         reactor::spawn(async move {
-            let mut told = member.ask_all(vec![candidate.clone(), leader.clone()]).await;
-            member.elector.asks_both.set(false);
+            Timer::after(hearing::REQUEST_TIME).await;
+let both = vec![candidate.clone(), leader.clone()];
+let mut told = member.ask_until(both, |_| false).await;
+member.elector.asks_both.set(false);
             let (leads, asks) = (told.remove(&leader), told.remove(&candidate));
             let is_heard = |it: &Address| *it == member.me || member.connection(it).is_some();
             let is_better = asks.zip(leads).is_some_and(|(asks, leads)| {
@@ -39,14 +41,37 @@ impl Member {
                 let name = &member.name;
                 log::info!("{name}: {candidate} does not hear {leader}, and this witness hears both: taking the lead{times}");
             }
-            member.elector.timer.borrow_mut().force();
+            member.elector.takeovers.borrow_mut().add(Instant::now());
+member.elector.timer.borrow_mut().force();
             member.notify();
         })
         .detach();
     }
 
-    /// What these members answer when they are asked for their `status`, all at once.
-    pub(super) async fn ask_all(&self, members: Vec<Address>) -> BTreeMap<Address, StatusReply> {
+    /// The members that are there and do not hear each other, as they have just said.
+    pub(super) fn cut_lines(&self) -> Vec<String> {
+        let (leader, others) = (self.known_leader(), self.others());
+        let peers = self.elector.peers.borrow();
+        let told = others.iter().filter_map(|peer| {
+            let (last, link) = (peers.last_status(peer)?, self.connection(peer)?);
+            let (age, is_there) = (last.at.elapsed(), self.is_there(peer, leader.as_ref()));
+            // Who had just come back may not have been dialled yet.
+            let counts = hearing::is_settled(link.age().saturating_sub(age), true);
+            (is_there && counts && age <= limits::TOLD_FRESH * 2).then_some((peer, &*last.misses))
+        });
+        let cut = hearing::cut_lines(&told.collect::<Vec<_>>());
+        cut.iter()
+            .map(|[one, other]| format!("{one} and {other}"))
+            .collect()
+    }
+
+    /// What these members answer when they are asked for their `status`, all at once, until an
+    /// answer `is_enough`.
+    pub(super) async fn ask_until(
+        &self,
+        members: Vec<Address>,
+        is_enough: impl Fn(&StatusReply) -> bool,
+    ) -> BTreeMap<Address, StatusReply> {
         let (answers, said) = smol::channel::unbounded();
         for peer in members {
             let (answers, keys) = (answers.clone(), self.keys.borrow().clone());
@@ -60,7 +85,11 @@ impl Member {
         drop(answers);
         let mut told = BTreeMap::new();
         while let Ok((peer, status)) = said.recv().await {
+            let ends = is_enough(&status);
             told.insert(peer, status);
+            if ends {
+                break;
+            }
         }
         told
     }

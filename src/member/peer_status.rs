@@ -22,11 +22,13 @@ use crate::wire::utility::StatusReply;
 
 /// What is kept of a peer's answer.
 fn last_status(status: &StatusReply) -> LastStatus {
+    let missed = status.partners.iter().filter(|partner| !partner.connected);
     LastStatus {
         version: shown(&status.version).into(),
         commit: status.commit_idx,
         term: status.raft_term,
         has_vote: status.has_vote,
+        misses: missed.map(|partner| partner.address.clone()).collect(),
         at: Instant::now(),
     }
 }

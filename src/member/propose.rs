@@ -10,6 +10,7 @@ use futures_lite::future;
 
 use super::{Member, RebuildReason};
 use crate::address::Address;
+use crate::election::expiry;
 use crate::ids::{EntryId, LogIndex};
 use crate::links::connection::Connection;
 use crate::raft::proposal::Responder;
@@ -53,6 +54,9 @@ impl Member {
         let leads = self.leadership.borrow().is_some()
             && !member.is_some_and(|member| self.is_behind(member));
         let accepted = leads.then(|| self.accepts_proposals());
+        if let Some(member) = member.filter(|_| leads) {
+            self.note_primary(member, &command);
+        }
         // Only ever on the connection that asked: on a later one it could come after the
         // entry (H3).
         let connection = Rc::downgrade(connection);
@@ -229,6 +233,45 @@ impl Member {
                 expiry.borrow_mut().answered(write, accepted);
             });
             self.propose(command, Some(responder));
+        }
+    }
+
+    /// Has a PySyncObj leader expire the keys that it should have expired by now. It goes by its wall
+    /// clock, which may be behind the writer's (H19). An expiry has no effect behind a refresh (S8).
+    pub(super) fn expire_overdue(&self, now: Instant) {
+        let commands: Vec<_> = {
+            let store = &self.replica.borrow().store;
+            let overdue = self
+                .elector
+                .overdue
+                .borrow_mut()
+                .take(store.overdue(expiry::OVERDUE_AFTER, now), now);
+            overdue
+                .into_iter()
+                .filter_map(|write| store.expire_command(write))
+                .collect()
+        };
+        // The usual case.
+        if commands.is_empty() || !self.may_vote() {
+            return;
+        }
+        let is_python = |leader: &Address| !self.elector.peers.borrow().may_be_pg_witness(leader);
+        let leader = self.known_leader().filter(is_python);
+        let Some((connection, leader)) = leader.and_then(|it| Some((self.connection(&it)?, it)))
+        else {
+            return;
+        };
+        if let Some(times) = self.counts.tallies.count_of_member("overdue") {
+            log::warn!(
+                "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the data nodes{times}",
+                self.name
+            );
+        }
+        for command in commands {
+            connection.send(&Message::ApplyCommand {
+                command,
+                request_id: None,
+            });
         }
     }
 

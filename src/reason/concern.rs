@@ -21,6 +21,8 @@ pub enum Concern {
     VoteNotWanted,
     /// A write has not ended for seconds, now or lately.
     SlowDisk,
+    /// Two members that this witness hears do not hear each other.
+    CutLine,
 }
 
 impl Concern {
@@ -35,6 +37,7 @@ impl Concern {
             Self::SecondWitness => "second-witness",
             Self::VoteNotWanted => "vote-not-wanted",
             Self::SlowDisk => "slow-disk",
+            Self::CutLine => "cut-line",
         }
     }
 
@@ -46,14 +49,16 @@ impl Concern {
             | Self::NotStanding
             | Self::CannotApply
             | Self::SecondWitness
-            | Self::SlowDisk => Level::Warning,
+            | Self::SlowDisk
+            | Self::CutLine => Level::Warning,
             Self::NoPassword | Self::VoteNotWanted => Level::Advice,
         }
     }
 
     /// A sentence. `about`: the port and the error; what became of which connection;
     /// our port and who may reach it; what speaks against an election; that member; the other
-    /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write.
+    /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write;
+    /// the two members.
     pub fn sentence(self, about: &str) -> String {
         match self {
             Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
@@ -69,6 +74,9 @@ impl Concern {
                 "{about} is a second witness: with both, one more member must be up for a majority."
             ),
             Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
+            Self::CutLine => format!(
+                "{about} do not hear each other, and this witness hears both: the Raft group depends on it now."
+            ),
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
             ),
@@ -105,6 +113,9 @@ impl Concern {
                 };
             }
             Self::VoteNotWanted => "Nothing; it asks to be removed from the Raft group by itself",
+            Self::CutLine => {
+                "Repair the line between the two, or open their Raft ports to each other"
+            }
             Self::SlowDisk => "Replace the medium, or stop what keeps it busy",
         };
         Remedy::new(advice, None)

@@ -1,14 +1,25 @@
 //! What does not fit together, or should be known: Raft's view, Patroni's keys and
 //! the probes' answers held against each other.
 
+use std::time::Duration;
+
 use super::candidacy::probes_see_nothing;
 use super::scope::{PgMember, Scope, SyncMode};
 use super::{Level, Note, Raft, words};
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
+use crate::reason::Remedy;
+use crate::text::shell_word;
 
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
 const CLOCK_MS_MAX: i64 = 5_000;
+
+/// PostgreSQL's default of `wal_sender_timeout`.
+const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Up to here that timeout is worth no word: with Patroni's next loop, a cut line then stops writes
+/// for no longer than a failover does.
+const WAL_SENDER_TIMEOUT_MAX: Duration = Duration::from_secs(20);
 
 /// The notes of one PostgreSQL cluster.
 pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
@@ -34,6 +45,7 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
         of_member(member, &mut notes);
     }
     of_primary(scope, &mut notes);
+    notes.extend(of_wal_sender_timeout(scope));
     if probes_see_nothing(scope) && scope.members.iter().all(|m| !m.stale) {
         let down = |m: &PgMember| m.probe.as_ref().is_some_and(|p| p.health == "unhealthy");
         if scope.members.iter().any(down) {
@@ -78,6 +90,34 @@ pub fn of_store(raft: &Raft) -> Option<Note> {
             words::bytes(KV_BYTES_QUOTA)
         );
         Note::new(Level::Warning, text)
+    })
+}
+
+/// With synchronous replication a cut line between the servers costs no failover (S22), and so stops
+/// commits until the primary gives up its standby.
+fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
+    let timeout = scope.wal_sender_timeout.unwrap_or(WAL_SENDER_TIMEOUT);
+    let is_short = !timeout.is_zero() && timeout <= WAL_SENDER_TIMEOUT_MAX;
+    if scope.synchronous_mode == SyncMode::Off || is_short {
+        return None;
+    }
+    let time = match timeout.is_zero() {
+        true => "until it is repaired".into(),
+        false => format!("for {}", words::seconds(words::ms(timeout))),
+    };
+    let text = format!(
+        "If the line between the servers is cut, commits wait {time} (wal_sender_timeout)."
+    );
+    let name = shell_word(&scope.scope);
+    let remedy = Remedy {
+        advice: "Unless the servers set a shorter time themselves, run on one of them".into(),
+        command: Some(format!(
+            "patronictl edit-config {name} --force -p wal_sender_timeout=5s"
+        )),
+    };
+    Some(Note {
+        reason: Some("wal-sender-timeout"),
+        ..Note::new(Level::Advice, text).with_remedy(remedy)
     })
 }
 

@@ -149,6 +149,10 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
             .unwrap_or_default(),
         synchronous_mode: sync_mode(config, standby_cluster),
         sync: object("sync").and_then(|it| sync(&it)),
+        wal_sender_timeout: milliseconds(
+            config,
+            &["postgresql", "parameters", "wal_sender_timeout"],
+        ),
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),
@@ -266,6 +270,23 @@ fn is_on(config: &Object<'_>, mode: &str) -> bool {
         let word = word.unwrap_or_default().to_lowercase();
         matches!(&*word, "on" | "true" | "yes" | "1")
     })
+}
+
+/// A time as PostgreSQL reads a parameter whose own unit is the millisecond.
+fn milliseconds(config: &Object<'_>, path: &[&str]) -> Option<Duration> {
+    let number = || Some(config.get::<f64>(path)?.to_string());
+    let text = config.get::<String>(path).or_else(number)?;
+    let number = text.trim_end().trim_end_matches(char::is_alphabetic);
+    let unit_s = match text.trim_end().strip_prefix(number)? {
+        "us" => 1e-6,
+        "" | "ms" => 1e-3,
+        "s" => 1.0,
+        "min" => 60.0,
+        "h" => 3_600.0,
+        "d" => 86_400.0,
+        _ => return None,
+    };
+    Duration::try_from_secs_f64(number.trim().parse::<f64>().ok()? * unit_s).ok()
 }
 
 /// Whether it follows another cluster, as Patroni sees it (`is_standby_cluster`).

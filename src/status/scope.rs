@@ -46,6 +46,10 @@ pub struct Scope {
     pub synchronous_mode: SyncMode,
     /// Who has every commit, if a commit waits.
     pub sync: Option<Sync>,
+    /// After how long the primary gives up a standby that it does not hear, if Patroni's dynamic
+    /// configuration says so; zero: never.
+    #[serde(skip)]
+    pub wal_sender_timeout: Option<Duration>,
     /// A replica that is further behind is not promoted, in bytes.
     pub maximum_lag_on_failover: u64,
     /// Whether that setting is negative. It is then 0 here.

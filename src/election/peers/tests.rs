@@ -8,6 +8,7 @@ const SECOND: Duration = Duration::from_secs(1);
 fn last_status(at: Instant) -> LastStatus {
     LastStatus {
         version: "0.3.17".into(),
+        misses: Box::default(),
         commit: 9,
         term: Term::ZERO,
         has_vote: true,
