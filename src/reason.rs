@@ -83,10 +83,13 @@ pub struct RemedyContext<'a> {
     pub member: Option<&'a str>,
 }
 
-/// Why a witness does not vote, the most urgent first: what cannot be read says nothing else, then
+/// Why a witness does not vote, the most urgent first: a witness too many, and one that cannot
+/// read its state, say nothing else; then
 /// comes what an operator must decide, then what passes by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reason {
+    /// Another machine takes part under its address (S24).
+    AddressTaken,
     /// Its state could not be opened when that was tried last.
     DiskUnusable,
     /// A write has not ended for so long that no commit can wait for it (S23).
@@ -135,8 +138,15 @@ impl Evidence {
     /// Whether an entry may be acknowledged. A vote that is withheld for where
     /// the witness stands takes no durability from the group.
     pub fn may_acknowledge(&self) -> bool {
-        use Reason::{Diverged, NoMember, Orphaned, OtherGroup, Recovering};
-        let forbidding = [Diverged, OtherGroup, Orphaned, NoMember, Recovering];
+        use Reason::{AddressTaken, Diverged, NoMember, Orphaned, OtherGroup, Recovering};
+        let forbidding = [
+            AddressTaken,
+            Diverged,
+            OtherGroup,
+            Orphaned,
+            NoMember,
+            Recovering,
+        ];
         !self.reasons().any(|reason| forbidding.contains(&reason))
     }
 
@@ -149,7 +159,8 @@ impl Evidence {
 }
 
 impl Reason {
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 13] = [
+        Self::AddressTaken,
         Self::DiskUnusable,
         Self::DiskHangs,
         Self::Diverged,
@@ -172,6 +183,7 @@ impl Reason {
     /// For scripts: the same in JSON and as a label of the metrics.
     pub const fn name(self) -> &'static str {
         match self {
+            Self::AddressTaken => "address-taken",
             Self::DiskUnusable => "disk-unusable",
             Self::DiskHangs => "disk-hangs",
             Self::Diverged => "diverged",
@@ -190,6 +202,7 @@ impl Reason {
     /// In words that follow "this witness" or "it".
     pub const fn words(self) -> &'static str {
         match self {
+            Self::AddressTaken => "has an address under which another machine takes part already",
             Self::DiskUnusable => "cannot use its disk",
             Self::DiskHangs => "waits for its disk",
             Self::Diverged => {
@@ -221,7 +234,8 @@ impl Reason {
     /// How severe it is.
     pub const fn level(self) -> Level {
         match self {
-            Self::DiskUnusable
+            Self::AddressTaken
+            | Self::DiskUnusable
             | Self::DiskHangs
             | Self::Diverged
             | Self::OtherGroup
@@ -237,6 +251,10 @@ impl Reason {
     pub fn remedy(self, context: &RemedyContext<'_>) -> Remedy {
         let commands = context.commands;
         let (advice, step) = match self {
+            Self::AddressTaken => (
+                "Switch one of the two off for good; the other then votes by itself. If that machine is a data node, correct self_addr here",
+                None,
+            ),
             Self::DiskUnusable => (
                 "Free space in data_dir or replace the medium; pg-witness retries every second",
                 None,

@@ -23,7 +23,7 @@ pub struct GroupStatus {
     pub commits: bool,
     /// The members as it lists them.
     pub members: Vec<Address>,
-    /// What the other members answered, until one did not.
+    /// What the members answered, we apart, until one did not.
     pub statuses: Vec<StatusReply>,
     /// That one, and who answered in its place.
     pub silent: Option<(Address, Option<Address>)>,
@@ -61,6 +61,13 @@ pub enum JoinObstacle {
         /// Who leads.
         leader: Address,
     },
+    /// Another witness is a member, and answers.
+    SecondWitness {
+        /// That witness.
+        first: Address,
+        /// Who leads.
+        leader: Address,
+    },
 }
 
 /// Why not to ask to be added; none if all is well. `acknowledges`: we would
@@ -84,6 +91,15 @@ pub fn obstacle(group: &GroupStatus, me: &Address, acknowledges: bool) -> Option
     (needs_us && !acknowledges).then_some(JoinObstacle::NeedsUs { leader })
 }
 
+/// Why a witness does not ask to be added although all is well: the data nodes have one already, and
+/// a second would only raise their majority. An operator who wants both adds it.
+pub fn second_witness(group: &GroupStatus) -> Option<JoinObstacle> {
+    let first = group.statuses.iter().find(|it| it.is_of_witness())?;
+    let has_data_node = group.statuses.iter().any(|it| !it.is_of_witness());
+    let (first, leader) = (first.this.clone()?, group.leader.clone());
+    has_data_node.then_some(JoinObstacle::SecondWitness { first, leader })
+}
+
 impl fmt::Display for JoinObstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -102,6 +118,9 @@ impl fmt::Display for JoinObstacle {
             ),
             Self::Silent { member, .. } => {
                 write!(f, "the group expects {member}, and nobody answers there")
+            }
+            Self::SecondWitness { first, .. } => {
+                write!(f, "the group has a witness already, {first}")
             }
             Self::NotCommitting { leader } => write!(f, "{leader} leads and does not commit"),
             Self::NeedsUs { leader } => write!(
@@ -129,6 +148,12 @@ impl JoinObstacle {
                     "If this witness is meant to be {member}, set self_addr to it and restart; if {member} is down, start it; if it is gone for good, "
                 ),
                 Some(commands.remove_from(leader.as_str(), member.as_str())),
+            ),
+            Self::SecondWitness { first, leader } => (
+                format!(
+                    "If this witness replaces {first}, switch that one off for good, and then remove it from the group; only if both are to vote, "
+                ),
+                Some(commands.add_to(leader.as_str())),
             ),
             Self::NotCommitting { .. } => ("Bring up the other data nodes".into(), None),
             Self::NeedsUs { .. } => ("To begin anew, ".into(), Some(commands.reset())),
@@ -267,6 +292,25 @@ mod tests {
             let found = obstacle(&group, &address("W"), acknowledges);
             let said = found.map(|o| o.to_string().replace(":2222", ""));
             assert_eq!(said.unwrap_or_default(), wanted, "{group:?}");
+        }
+    }
+
+    #[test]
+    fn data_nodes_get_no_second_witness() {
+        let (witness, store) = ("pg-witness 0.2.0", "pg-witness 0.2.0 (etcd3)");
+        for (versions, is_second) in [
+            (["0.3.17", "0.3.17"], false),
+            (["0.3.17", witness], true),
+            ([witness, store], true),
+            ([store, store], false),
+            ([witness, witness], false),
+        ] {
+            let mut group = group("A B", None, true);
+            group.statuses = vec![status("A", "B", 9, 9, 9), status("B", "A", 9, 9, 9)];
+            for (status, version) in group.statuses.iter_mut().zip(versions) {
+                status.version = version.into();
+            }
+            assert_eq!(second_witness(&group).is_some(), is_second, "{versions:?}");
         }
     }
 

@@ -183,11 +183,7 @@ impl Member {
                 false => log::info!("{name}: connecting as a member of the Raft group{times}"),
             }
         }
-        let links = self.sockets.links.borrow();
-        for connection in links.values().filter_map(|it| it.connection.as_ref()) {
-            connection.close();
-        }
-        drop(links);
+        self.hang_up();
         self.sync_links();
         self.notify();
     }

@@ -9,7 +9,9 @@ use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::config::VotePolicy;
-use crate::election::joining::{GroupStatus, JoinObstacle, JoinStep, has_committed, obstacle};
+use crate::election::joining::{
+    GroupStatus, JoinObstacle, JoinStep, has_committed, obstacle, second_witness,
+};
 use crate::election::leader_search::LeaderSearch;
 use crate::ids::{LogIndex, Term};
 use crate::limits;
@@ -124,7 +126,9 @@ impl Member {
     /// Asks the leader to add us, unless the group has shown an obstacle.
     pub(super) async fn ask_to_be_added(self: &Rc<Self>, group: &GroupStatus) {
         let acknowledges = !self.is_recovering() || self.elector.eligibility.borrow().is_unlisted();
-        let obstacle = obstacle(group, &self.me, acknowledges);
+        let is_witness = self.config.etcd3.is_none();
+        let second = || second_witness(group).filter(|_| is_witness);
+        let obstacle = obstacle(group, &self.me, acknowledges).or_else(second);
         let clear = obstacle.is_none();
         self.note_obstacle(obstacle);
         if !clear || self.machinery.initial_state.borrow().is_some() {
@@ -149,12 +153,13 @@ impl Member {
         let (term, end) = ask_log_end(leader, &keys, limits::STATUS_TIME_MAX)
             .await
             .ok()?;
-        let mut commits = false;
+        let (mut commits, mut last) = (false, None);
         for _ in 0..COMMIT_LOOKS {
             let status = ask_status(leader, &keys, limits::STATUS_TIME_MAX)
                 .await
                 .ok()?;
             commits = has_committed(&status, term, end)?;
+            last = Some(status);
             if commits {
                 break;
             }
@@ -162,6 +167,7 @@ impl Member {
         }
         let mut group = self.ask_others(leader, term, reply).await;
         group.commits = commits;
+        group.statuses.extend(last);
         Some(group)
     }
 

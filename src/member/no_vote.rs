@@ -19,6 +19,7 @@ impl Member {
     pub(super) fn evidence(&self) -> Evidence {
         let standing = self.standing();
         Evidence::new(|reason| match reason {
+            Reason::AddressTaken => self.twin().is_found(),
             Reason::DiskUnusable => self.machinery.disk_error.borrow().is_some(),
             Reason::DiskHangs => self.disk_speed() == DiskSpeed::Hangs,
             Reason::Diverged => self.has_diverged(),
@@ -64,6 +65,7 @@ impl Member {
                 let error = self.machinery.disk_error.borrow();
                 error.as_deref().map(ToString::to_string)
             }
+            Reason::AddressTaken => Some(self.me.to_string()),
             Reason::DiskHangs => self.slow_write(),
             Reason::NoMember => {
                 let joining = self.elector.joining.borrow();

@@ -80,6 +80,7 @@ impl Member {
                 if self.is_recovering() {
                     self.seek_newcomer(&peer, status);
                 }
+                self.suspect_twin(&peer, status);
                 self.on_status(&peer, status);
             }
             Err(error) => self.on_no_status(&peer, error),

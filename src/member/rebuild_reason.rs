@@ -40,6 +40,8 @@ pub enum RebuildReason {
     VoteWithheld,
     /// What leads under this address is another member.
     LedByAnother(Address),
+    /// Another machine with our address has acknowledged entries that we lack (S24).
+    OutrunByTwin,
     /// No other member holds what is committed here.
     Orphaned,
     /// What a log that is still empty begins with has changed (S7).
@@ -68,7 +70,8 @@ impl RebuildReason {
             Self::Stopped(_) => 8,
             Self::Stalled => 9,
             Self::NewInitialState => 10,
-            Self::PromiseVoid { .. } => 11,
+            Self::OutrunByTwin => 11,
+            Self::PromiseVoid { .. } => 12,
         }
     }
 
@@ -120,7 +123,8 @@ impl fmt::Display for RebuildReason {
             Self::PromiseVoid { leader, term } => {
                 write!(f, "{leader} commits without this witness in term {term}")
             }
-            Self::VoteWithheld => f.write_str("this witness must not lead"),
+            Self::OutrunByTwin => f.write_str("another machine has acknowledged entries under this address that this witness lacks"),
+Self::VoteWithheld => f.write_str("this witness must not lead"),
             Self::MembersTruncated => f.write_str("changes of the members were undone"),
         }
     }

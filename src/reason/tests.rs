@@ -35,7 +35,13 @@ fn no_vote_without_a_reason_where_nothing_may_be_acknowledged() {
 }
 
 /// Reason, name, level, remedy; the most urgent reason first.
-const TABLE: [(Reason, &str, Level, &str); 12] = [
+const TABLE: [(Reason, &str, Level, &str); 13] = [
+    (
+        Reason::AddressTaken,
+        "address-taken",
+        Level::Alarm,
+        "Switch one of the two off for good; the other then votes by itself. If that machine is a data node, correct self_addr here",
+    ),
     (
         Reason::DiskUnusable,
         "disk-unusable",

@@ -14,6 +14,7 @@ use super::verdict::{FailoverAnswer, Verdict};
 use super::words::{bytes, capital, seconds, title};
 use super::{ClusterOverview, Note, Raft, RaftMember, notes};
 use crate::limits::FAILED_OVER_TIME;
+use crate::reason::Reason;
 
 /// The reason of a verdict that rests on the vote which this witness lacks.
 const NO_VOTE: &str = "no-vote";
@@ -75,6 +76,10 @@ fn without_patroni(raft: &Raft) -> Verdict {
 /// What speaks against any other verdict: we do not know how things are.
 fn blind(raft: &Raft) -> Option<Verdict> {
     let total = raft.members.len();
+    // The other machine knows, and may well vote.
+    if raft.reason == Some(Reason::AddressTaken.name()) {
+        return Some(without_own_vote(raft, FailoverAnswer::Unknown, "Unknown"));
+    }
     if total > 1 && raft.connected_others() == 0 {
         return Some(Verdict::new(
             FailoverAnswer::Unknown,
@@ -114,11 +119,15 @@ fn blind(raft: &Raft) -> Option<Verdict> {
 }
 
 fn no_vote(raft: &Raft) -> Verdict {
+    without_own_vote(raft, FailoverAnswer::No, "No")
+}
+
+fn without_own_vote(raft: &Raft, answer: FailoverAnswer, word: &str) -> Verdict {
     let why = raft.why.as_deref().unwrap_or("it waits");
-    let sentence = format!("No. This witness has no vote: {why}.");
+    let sentence = format!("{word}. This witness has no vote: {why}.");
     Verdict {
         remedy: raft.remedy.clone(),
-        ..Verdict::new(FailoverAnswer::No, NO_VOTE, sentence)
+        ..Verdict::new(answer, NO_VOTE, sentence)
     }
 }
 

@@ -50,9 +50,17 @@ const KEEPS_ITS_TERM: [u32; 3] = [0, 3, 16];
 /// Whether a node that reports this version keeps its term over a restart, and can hand leadership
 /// over; none if that is no release of pysyncobj.
 pub fn keeps_its_term(version: &str) -> Option<bool> {
+    Some(release(version)? >= KEEPS_ITS_TERM)
+}
+
+/// Whether a node that reports this version closes a silent link when it sends over it (spec 1.5).
+pub fn closes_silent_links(version: &str) -> bool {
+    release(version).is_none_or(|release| release >= [0, 3, 12])
+}
+
+fn release(version: &str) -> Option<[u32; 3]> {
     let mut parts = version.split('.').map(|part| part.parse::<u32>().ok());
-    let release = [parts.next()??, parts.next()??, parts.next()??];
-    Some(release >= KEEPS_ITS_TERM)
+    Some([parts.next()??, parts.next()??, parts.next()??])
 }
 
 /// The reply to `status`, with one field for each key. Decoding requires `raft_term`,
