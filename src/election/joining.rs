@@ -6,6 +6,7 @@
 
 use std::fmt;
 
+use super::removal::Removal;
 use crate::address::Address;
 use crate::config::Commands;
 use crate::ids::{LogIndex, Term, majority_of};
@@ -171,6 +172,8 @@ pub enum JoinStep {
     Wait,
     /// Ask to be added, unless there is an obstacle.
     Ask,
+    /// We were in: look for our removal in its log.
+    Search,
 }
 
 /// How far we are with becoming a member.
@@ -180,8 +183,10 @@ pub struct Joining {
     /// to add us since.
     unlisted: bool,
     /// Whether a leader was followed since the start while our vote counted: if its
-    /// group does not list us after that, we were removed.
+    /// group does not list us after that, we may have been removed.
     followed: bool,
+    /// We were, and no leader has listed us since.
+    removed: bool,
     /// Why we do not ask to be added.
     obstacle: Option<JoinObstacle>,
 }
@@ -201,11 +206,22 @@ impl Joining {
     /// A leader lists us or not; `committed`: our log lists us as far as it is committed.
     pub fn on_members(&mut self, listed: bool, committed: bool) -> JoinStep {
         self.unlisted = !listed && (self.unlisted || !self.followed);
+        self.removed &= !listed;
         match (listed, committed) {
             (true, true) => JoinStep::End,
             (true, false) => JoinStep::Wait,
-            (false, _) if self.followed => JoinStep::End,
+            (false, _) if self.removed => JoinStep::End,
+            (false, _) if self.followed => JoinStep::Search,
             (false, _) => JoinStep::Ask,
+        }
+    }
+
+    /// What the log of a leader that does not list us shows.
+    pub fn on_search(&mut self, removal: Removal) {
+        match removal {
+            Removal::Made => self.removed = true,
+            Removal::Pending => {}
+            Removal::Absent => self.followed = false,
         }
     }
 
@@ -348,15 +364,32 @@ mod tests {
 
     #[test]
     fn who_was_removed_does_not_ask_again() {
-        use JoinStep::{Ask, End, Wait};
+        for (removal, next) in [
+            (Removal::Made, JoinStep::End),
+            (Removal::Pending, JoinStep::Search),
+            (Removal::Absent, JoinStep::Ask),
+        ] {
+            let mut joining = Joining::default();
+            joining.hears_leader(true, true);
+            joining.on_search(removal);
+            assert_eq!(joining.on_members(false, true), next, "{removal:?}");
+            // Added by hand, and lost.
+            joining.on_members(true, true);
+            assert_ne!(joining.on_members(false, true), JoinStep::End);
+        }
+    }
+
+    #[test]
+    fn who_is_not_listed_asks_unless_it_was_a_member() {
+        use JoinStep::{Ask, End, Search, Wait};
         for (followed, listed, committed, next, unlisted) in [
             (false, false, false, Ask, true),
             (false, true, false, Wait, false),
             (false, true, true, End, false),
             (true, true, false, Wait, false),
             (true, true, true, End, false),
-            (true, false, true, End, false),
-            (true, false, false, End, false),
+            (true, false, true, Search, false),
+            (true, false, false, Search, false),
         ] {
             let mut joining = Joining::default();
             joining.hears_leader(followed, followed);
@@ -374,7 +407,7 @@ mod tests {
         for (counts, is_member, next) in [
             (false, true, JoinStep::Ask),
             (true, false, JoinStep::Ask),
-            (true, true, JoinStep::End),
+            (true, true, JoinStep::Search),
         ] {
             let mut joining = Joining::default();
             joining.hears_leader(counts, is_member);

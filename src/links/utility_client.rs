@@ -4,6 +4,7 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::io::ErrorKind;
+use std::ops::ControlFlow;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +16,7 @@ use crate::bugs::{Bug, planted};
 use crate::ids::{LogIndex, Term};
 use crate::limits;
 use crate::reactor::{self, TcpStream, within};
-use crate::wire::message::{Append, AppendBody, Hello, Message};
+use crate::wire::message::{Append, AppendBody, Hello, Message, NextNodeIdx};
 use crate::wire::utility::{MembersReply, StatusReply, UtilityRequest};
 use crate::wire::{Key, Session, Value};
 
@@ -118,12 +119,34 @@ pub async fn ask_log_end(
     keys: &[Arc<Key>],
     limit: Duration,
 ) -> Result<(Term, LogIndex), NoReply> {
+    let end =
+        |append: &Append| end_of(append).map_or(ControlFlow::Continue(None), ControlFlow::Break);
+    read_log(node, keys, limit, end).await
+}
+
+/// Reads the log of the node that leads, as a read-only client. `on_append` gives the result, or the
+/// answer to an append if it gets one.
+///
+/// # Errors
+/// The node cannot be reached, or does not lead.
+pub async fn read_log<T>(
+    node: &Address,
+    keys: &[Arc<Key>],
+    limit: Duration,
+    on_append: impl Fn(&Append) -> ControlFlow<T, Option<NextNodeIdx>>,
+) -> Result<T, NoReply> {
     let attempts = each_key(keys, async |key| {
         let stream = resolve::connect(node).await.map_err(NoReply::Unreachable)?;
         let session = Session::dial(Hello::ReadOnly, key, reactor::draw());
-        first(stream, session, |value| match Message::decode(&value) {
-            Ok(Message::AppendEntries(append)) => end_of(&append),
-            _ => None,
+        first(stream, session, |value, connection| {
+            let Ok(Message::AppendEntries(append)) = Message::decode(&value) else {
+                return None;
+            };
+            let step = on_append(&append);
+            if let ControlFlow::Continue(Some(answer)) = step {
+                connection.send(&Message::NextNodeIdx(answer));
+            }
+            step.break_value()
         })
         .await
     });
@@ -153,7 +176,7 @@ pub async fn ask_or_why(
     let attempts = each_key(keys, async |key| {
         let stream = resolve::connect(node).await.map_err(NoReply::Unreachable)?;
         let session = Session::dial(Hello::Utility(request.clone()), key, reactor::draw());
-        first(stream, session, Some).await
+        first(stream, session, |value, _| Some(value)).await
     });
     limited(attempts, limit).await
 }
@@ -202,13 +225,14 @@ async fn limited<T>(
 async fn first<T>(
     stream: TcpStream,
     session: Session,
-    wanted: impl Fn(Value) -> Option<T>,
+    wanted: impl Fn(Value, &Connection) -> Option<T>,
 ) -> Result<T, NoReply> {
     let connection = Connection::new(stream, session);
     let found = Rc::new(RefCell::new(None));
     let closed = connection
         .serve(|value| {
-            if let Some(value) = wanted(value) {
+            let is_open = found.borrow().is_none();
+            if is_open && let Some(value) = wanted(value, &connection) {
                 *found.borrow_mut() = Some(value);
                 connection.close();
             }

@@ -1,6 +1,7 @@
 //! Joins the group as `election::joining` decides (S17): looks at its members, and asks to
 //! be added.
 
+use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,14 +14,20 @@ use crate::election::joining::{
     GroupStatus, JoinObstacle, JoinStep, has_committed, obstacle, second_witness,
 };
 use crate::election::leader_search::LeaderSearch;
+use crate::election::removal::{Removal, RemovalSearch};
 use crate::ids::{LogIndex, Term};
 use crate::limits;
-use crate::links::utility_client::{NoReply, ask_for_change, ask_log_end, ask_members, ask_status};
+use crate::links::utility_client::{
+    NoReply, ask_for_change, ask_log_end, ask_members, ask_status, read_log,
+};
 use crate::reactor::Timer;
 use crate::wire::utility::{MemberStatus, MemberTarget, MembersReply, UtilityRequest};
 
 /// From one look at the group to the next.
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a member looks whether it still hears a leader.
+const WATCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// How often a leader is asked whether it has committed what it held.
 const COMMIT_LOOKS: u32 = 10;
@@ -37,14 +44,26 @@ impl Member {
             return;
         }
         match self.config.placement.vote {
-            VotePolicy::Always => self.join_once().await,
-            VotePolicy::Auto => self.follow_rule().await,
+            VotePolicy::Always => self.stay_member().await,
+            VotePolicy::Auto => Box::pin(self.follow_rule()).await,
             VotePolicy::Never => {}
         }
     }
 
+    /// Joins, and looks again whenever no leader is heard: the group may have lost our `add`.
+    async fn stay_member(self: Rc<Self>) {
+        loop {
+            // Boxed: this task nearly always sleeps.
+            Box::pin(self.join_once()).await;
+            Timer::some_time_after(WATCH_PAUSE).await;
+            while self.known_leader().is_some() || self.own_state().is_withdrawn() {
+                Timer::some_time_after(WATCH_PAUSE).await;
+            }
+        }
+    }
+
     /// Asks until a leader lists us and that is committed, or we turn out to have been removed.
-    async fn join_once(self: Rc<Self>) {
+    async fn join_once(self: &Rc<Self>) {
         while self.leadership.borrow().is_none() {
             let found = match self.is_of_other_group() {
                 true => None,
@@ -58,6 +77,7 @@ impl Member {
                 match next {
                     JoinStep::End => return self.note_obstacle(None),
                     JoinStep::Wait => {}
+                    JoinStep::Search => self.search_removal(&leader).await,
                     JoinStep::Ask => {
                         if let Some(group) = self.ask_group(&leader, &reply).await {
                             self.ask_to_be_added(&group).await;
@@ -66,6 +86,28 @@ impl Member {
                 }
             }
             Timer::after(LOOK_PAUSE).await;
+        }
+    }
+
+    /// Looks for our removal: in our own log, or else in the leader's.
+    async fn search_removal(&self, leader: &Address) {
+        let (keys, commit) = (
+            self.keys.borrow().clone(),
+            self.replica.borrow().log.commit(),
+        );
+        let search = RefCell::new(RemovalSearch::new(&self.me, commit));
+        let on_append = |append: &_| search.borrow_mut().on_append(append).map_continue(Some);
+        let found = match self.is_member_as_committed() {
+            true => read_log(leader, &keys, limits::MEMBERSHIP_TIME_MAX, on_append).await,
+            false => Ok(Removal::Made),
+        };
+        let Ok(removal) = found else { return };
+        self.elector.joining.borrow_mut().on_search(removal);
+        if removal == Removal::Absent {
+            log::warn!(
+                "{}: {leader} does not list this witness, and has not removed it: the group has lost its add",
+                self.name
+            );
         }
     }
 
