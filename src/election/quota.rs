@@ -1,8 +1,13 @@
-//! How much the key-value store may hold (S15). What is committed is applied, also if another
+//! How much the key-value store, and the log before it, may hold (S10, S15). What is committed is applied, also if another
 //! leader accepted it, so the store can outgrow its quota. Then we do not vote. Beyond what
 //! we can hold at all, no further entries are stored. Both end when the store shrinks.
 
-use crate::limits::{KV_BYTES_MAX, KV_BYTES_QUOTA_EXPIRING, KV_BYTES_WARN, KV_FULL_PAUSE};
+use std::fmt;
+
+use crate::limits::{
+    KV_BYTES_MAX, KV_BYTES_QUOTA_EXPIRING, KV_BYTES_WARN, KV_FULL_PAUSE, MEMBERS_MAX,
+    UNAPPLIED_CHANGES_MAX, UNAPPLIED_ENTRIES_MAX,
+};
 use crate::reactor::Instant;
 
 /// How much the store holds.
@@ -30,10 +35,62 @@ impl StoreFill {
     }
 }
 
-/// Whether nothing more can be stored: `held` bytes are, and as many as `waiting` are in the log to
-/// be applied.
-pub const fn is_full(held: u64, waiting: u64) -> bool {
-    held.saturating_add(waiting) > KV_BYTES_MAX
+/// What we hold where a leader wants to append.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Load {
+    /// Bytes of the store, and of the commands that wait to be applied.
+    pub bytes: u64,
+    /// Entries that wait for that.
+    pub entries: usize,
+    /// Changes of the members that wait for that, with those of the append.
+    pub changes: usize,
+    /// The members, with those that the append adds and without those that it removes.
+    pub members: usize,
+}
+
+/// Of what there is too much to store more.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Overload {
+    /// Keys and values.
+    Bytes,
+    /// Entries that are not committed.
+    Entries,
+    /// Members, or changes of them.
+    Members,
+}
+
+impl Load {
+    /// Why the append is not stored; none if it is.
+    pub const fn overload(self) -> Option<Overload> {
+        if self.bytes > KV_BYTES_MAX {
+            Some(Overload::Bytes)
+        } else if self.entries >= UNAPPLIED_ENTRIES_MAX {
+            Some(Overload::Entries)
+        } else if self.changes > UNAPPLIED_CHANGES_MAX || self.members > MEMBERS_MAX {
+            Some(Overload::Members)
+        } else {
+            None
+        }
+    }
+}
+
+impl fmt::Display for Overload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Bytes => write!(
+                f,
+                "the store is full, and nothing more is stored until the leader sends a smaller snapshot: more than {KV_BYTES_MAX} bytes"
+            ),
+            Self::Entries => write!(
+                f,
+                "the log is full, and nothing more is stored until the leader commits: {UNAPPLIED_ENTRIES_MAX} entries wait"
+            ),
+            Self::Members => write!(
+                f,
+                "the leader's entries are not stored: they come to more than {MEMBERS_MAX} members, or {UNAPPLIED_CHANGES_MAX} changes of them"
+            ),
+        }
+    }
 }
 
 /// What is remembered of it.
@@ -82,15 +139,45 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_in_the_log_counts_as_stored() {
-        for (held, waiting, full) in [
-            (0, 0, false),
-            (KV_BYTES_MAX, 0, false),
-            (KV_BYTES_MAX - 7, 7, false),
-            (KV_BYTES_MAX - 7, 8, true),
-            (u64::MAX, u64::MAX, true),
+    fn the_log_is_capped_in_bytes_and_in_number() {
+        let most = Load {
+            bytes: KV_BYTES_MAX,
+            entries: UNAPPLIED_ENTRIES_MAX - 1,
+            changes: UNAPPLIED_CHANGES_MAX,
+            members: MEMBERS_MAX,
+        };
+        for (load, overload) in [
+            (most, None),
+            (
+                Load {
+                    bytes: most.bytes + 1,
+                    ..most
+                },
+                Some(Overload::Bytes),
+            ),
+            (
+                Load {
+                    entries: most.entries + 1,
+                    ..most
+                },
+                Some(Overload::Entries),
+            ),
+            (
+                Load {
+                    changes: most.changes + 1,
+                    ..most
+                },
+                Some(Overload::Members),
+            ),
+            (
+                Load {
+                    members: most.members + 1,
+                    ..most
+                },
+                Some(Overload::Members),
+            ),
         ] {
-            assert_eq!(is_full(held, waiting), full, "{held} {waiting}");
+            assert_eq!(load.overload(), overload, "{load:?}");
         }
     }
 

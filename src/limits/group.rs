@@ -13,6 +13,13 @@ pub const LOG_ENTRIES_MAX: usize = 1024;
 /// Patroni take some hundred each.
 pub const LOG_BYTES_MAX: usize = 8 << 20;
 
+/// Entries that may wait in the log to be committed and applied; behind them no more are taken, as
+/// leader or as follower. Each costs some hundred bytes, however short it is.
+pub const UNAPPLIED_ENTRIES_MAX: usize = 16_384;
+
+/// The same for changes of the members, each of which holds all members.
+pub const UNAPPLIED_CHANGES_MAX: usize = 1024;
+
 /// Commands that may wait while we lead, for the first commit or until a follower can be sent more,
 /// and the bytes that they may come to. Patroni has a handful under way.
 pub const PROPOSALS_WAITING_MAX: usize = 4096;

@@ -1,11 +1,16 @@
 //! Logs how large the key-value store is, and refuses what does not fit in any more
 //! (`election::quota`).
 
+use std::borrow::Cow;
+
 use super::Member;
-use crate::election::quota::{self, StoreFill};
-use crate::limits::{KV_BYTES_MAX, KV_BYTES_QUOTA_EXPIRING};
+use crate::election::quota::{Load, Overload, StoreFill};
+use crate::ids::{Entry, EntryId};
+use crate::limits::KV_BYTES_QUOTA_EXPIRING;
 use crate::links::follower::noncommittal;
+use crate::raft::log::members_after;
 use crate::reactor::Instant;
+use crate::wire::command::Command;
 use crate::wire::message::NextNodeIdx;
 
 impl Member {
@@ -36,26 +41,45 @@ impl Member {
         }
     }
 
-    /// Whether no further entries can be stored.
-    pub(super) fn is_store_full(&self) -> bool {
+    /// Why these entries cannot be stored behind `prev`, if they cannot. What we hold behind `prev`
+    /// does not count: they may replace it.
+    pub(super) fn overload(&self, prev: EntryId, entries: &[Entry]) -> Option<Overload> {
         let replica = self.replica.borrow();
-        let waiting = replica.log.from(replica.applied.next());
-        let waiting = waiting.map(|stored| stored.entry.command.len() as u64);
-        quota::is_full(replica.store.bytes(), waiting.sum())
+        let log = &replica.log;
+        let mut load = Load {
+            bytes: replica.store.bytes(),
+            ..Load::default()
+        };
+        let waiting = log.from(replica.applied.next()).map(|stored| &stored.entry);
+        for entry in waiting.take_while(|entry| entry.id.index <= prev.index) {
+            load.bytes = load.bytes.saturating_add(entry.command.len() as u64);
+            load.entries += 1;
+            load.changes += usize::from(Command::is_membership(&entry.command));
+        }
+        let mut members = Cow::Borrowed(log.members_at(prev.index));
+        for change in entries
+            .iter()
+            .filter(|it| Command::is_membership(&it.command))
+        {
+            if load.overload().is_some() {
+                break;
+            }
+            members = members_after(&members, &change.command).map_or(members, Cow::Owned);
+            load.changes += 1;
+            load.members = members.len();
+        }
+        load.overload()
     }
 
     /// The answer to a leader whose entries are not stored: no success, and now and then a reset to
     /// the end of our log, so that it sends a snapshot if it has compacted its own log since.
-    pub(super) fn refuse_for_size(&self) -> NextNodeIdx {
+    pub(super) fn refuse_for_size(&self, overload: Overload) -> NextNodeIdx {
         // We are not stuck: to rebuild the engine would not help.
         let now = Instant::now();
         self.accepted.set(now);
         let reset = self.elector.quota.borrow_mut().asks_for_less(now);
         if reset {
-            log::error!(
-                "{}: the store is full, and nothing more is stored until the leader sends a smaller snapshot: more than {KV_BYTES_MAX} bytes",
-                self.name
-            );
+            log::error!("{}: {overload}", self.name);
         }
         NextNodeIdx {
             reset,

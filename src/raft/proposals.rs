@@ -138,7 +138,8 @@ impl Proposals {
         command: &[u8],
     ) -> Result<Admitted, ApplyError> {
         self.catch_up(held);
-        if self.tail_is_wrong {
+        let unapplied = self.next.get().saturating_sub(held.applied.get());
+        if self.tail_is_wrong || unapplied > limits::UNAPPLIED_ENTRIES_MAX as u64 {
             return Err(ApplyError::QueueFull);
         }
         let mut members = None;

@@ -129,6 +129,10 @@ fn decode_members(members: &Value) -> Result<Vec<Address>, SnapshotError> {
     let (Value::Set(items) | Value::List(items) | Value::Tuple(items)) = members else {
         return Err(SnapshotError::Shape("member set"));
     };
+    // Each of them would be dialled (S10).
+    if items.len() > crate::limits::MEMBERS_MAX {
+        return Err(SnapshotError::Shape("member set"));
+    }
     let mut addresses: Vec<Address> = Vec::new();
     for item in items.iter() {
         let address = match item {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pg_witness::ids::Entry;
-use pg_witness::limits::KV_BYTES_MAX;
+use pg_witness::limits::{KV_BYTES_MAX, MEMBERS_MAX, UNAPPLIED_ENTRIES_MAX};
 use pg_witness::wire::message::Message;
 use pg_witness::wire::snapshot::Snapshot;
 use pg_witness::wire::{Value, command};
@@ -14,6 +14,7 @@ use crate::amnesia::lived;
 use crate::fake::{Fake, id, noop, set_to};
 use crate::hostile::linked;
 use crate::rig::{Rig, Running, addresses, run, until};
+use crate::storage::following;
 
 /// An entry that sets a key to a text of this length.
 fn large(i: u64, bytes: usize) -> Entry {
@@ -151,5 +152,52 @@ fn beyond_the_most_only_a_snapshot_is_stored() {
         a.snapshot(5, 6, &snapshot.encode());
         witness.shows("the snapshot", |s| s.last_applied == 6).await;
         store(&witness, &a, noop(7, 5)).await;
+    });
+}
+
+/// S10
+#[test]
+fn entries_that_are_never_committed_are_capped_in_number() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, _b) = following(&rig, &addresses(), false).await;
+        let (batch, mut end) = (4_096, 2);
+        a.drain();
+        loop {
+            let entries: Vec<Entry> = (end + 1..=end + batch).map(|at| noop(at, 1)).collect();
+            a.append(1, id(end, 1), &entries, 2);
+            if !a.answer().await.success {
+                break;
+            }
+            end += batch;
+            assert!(
+                end <= 2 + UNAPPLIED_ENTRIES_MAX as u64,
+                "{end} entries are taken"
+            );
+        }
+        assert_eq!(witness.logged("the log is full").len(), 1);
+        // The next leader may replace them.
+        a.append(2, id(2, 1), &[noop(3, 2)], 3);
+        witness
+            .shows("its entry", |it| (it.log_len, it.commit_idx) == (3, 3))
+            .await;
+    });
+}
+
+/// S10: each member is dialled, and each change holds all of them.
+#[test]
+fn members_are_capped_in_number() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, _b) = following(&rig, &addresses(), false).await;
+        let add = |at: u64| Entry {
+            command: command::membership(true, &format!("127.255.0.1:{at}").parse().unwrap()),
+            ..noop(at, 1)
+        };
+        let entries: Vec<Entry> = (3..).map(add).take(MEMBERS_MAX).collect();
+        a.drain();
+        a.append(1, id(2, 1), &entries, 2);
+        assert!(!a.answer().await.success);
+        assert_eq!(witness.members().await.len(), 3);
     });
 }
