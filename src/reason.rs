@@ -227,7 +227,11 @@ impl Reason {
     pub const fn stops_following(self) -> bool {
         matches!(
             self,
-            Self::DiskUnusable | Self::DiskHangs | Self::Diverged | Self::Orphaned
+            Self::AddressTaken
+                | Self::DiskUnusable
+                | Self::DiskHangs
+                | Self::Diverged
+                | Self::Orphaned
         )
     }
 

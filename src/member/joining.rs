@@ -103,11 +103,13 @@ impl Member {
         };
         let Ok(removal) = found else { return };
         self.elector.joining.borrow_mut().on_search(removal);
-        if removal == Removal::Absent {
-            log::warn!(
-                "{}: {leader} does not list this witness, and has not removed it: the group has lost its add",
-                self.name
-            );
+        let name = &self.name;
+        match removal {
+            Removal::Made => log::warn!("{name}: the group of {leader} has removed this witness"),
+            Removal::Pending => {}
+            Removal::Absent => log::warn!(
+                "{name}: the group of {leader} has not removed this witness, but has lost its add"
+            ),
         }
     }
 

@@ -165,10 +165,10 @@ class Witness(Member):
         self.kind = kind
         self.pysyncobj = pysyncobj
 
-    def start(self, password=...):
+    def start(self, password=..., partners=None):
         file = self.folder / "witness.yml"
         witness.configure(
-            file, self.address, self.cluster.partners_of(self), self.data,
+            file, self.address, partners or self.cluster.partners_of(self), self.data,
             self.cluster.password if password is ... else password, bind=self.bind)
         self.process = Process(witness.command(self.kind, file, self.pysyncobj), self.log, self.machine)
 

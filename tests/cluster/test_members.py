@@ -54,7 +54,10 @@ def test_remove_and_add_the_witness(cluster):
                    f"{node.name} to know it")
     # H16: it must not disturb those who have removed it.
     term = cluster.a.status()["term"]
-    time.sleep(5)
+    if cluster.witness.kind == "rust":
+        await_that(lambda: "has removed this witness" in cluster.witness.output(), LIMIT_S, cluster.describe)
+    else:
+        time.sleep(5)
     assert cluster.a.status()["term"] == term
     cluster.must_write(cluster.b, "/without the witness")
     change(cluster.b, "add", cluster.witness.address)

@@ -112,6 +112,8 @@ pub struct Fake {
     pub members: RefCell<Vec<Address>>,
     /// Whom it was asked to add.
     pub added: RefCell<Vec<Address>>,
+    /// The last entry of its log, if read-only clients are sent that.
+    pub last_entry: RefCell<Option<Entry>>,
     pub plain: Plain,
     link: RefCell<Option<Rc<Connection>>>,
     linked: Event,
@@ -134,6 +136,7 @@ impl Fake {
             status: RefCell::new(Some(fresh_status(address))),
             members: RefCell::default(),
             added: RefCell::default(),
+            last_entry: RefCell::default(),
             plain: Plain::new(noop(1, 0)),
             link: RefCell::default(),
             linked: Event::new(),
@@ -283,12 +286,14 @@ impl Fake {
         let Some(status) = self.status.borrow().clone() else {
             return;
         };
+        let entries = Vec::from_iter(self.last_entry.borrow().clone());
+        let prev = status.log_len - entries.len() as u64;
         let append = Message::AppendEntries(Append {
             term: status.raft_term,
             commit: index(status.commit_idx),
             body: AppendBody::Entries {
-                prev: Some(id(status.log_len, status.raft_term.get())),
-                entries: Vec::new(),
+                prev: Some(id(prev, status.raft_term.get())),
+                entries,
             },
         });
         let connection = connection.clone();

@@ -71,6 +71,7 @@ mod patroni;
 mod promises;
 mod pysyncobj;
 mod registry;
+mod scripts;
 mod trial;
 mod witness;
 mod world;

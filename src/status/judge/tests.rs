@@ -25,7 +25,8 @@ struct Case {
 }
 
 const CONFIG: &str = r#"{"ttl": 30, "loop_wait": 10, "retry_timeout": 10,
-    "maximum_lag_on_failover": 1048576, "synchronous_mode": true}"#;
+    "maximum_lag_on_failover": 1048576, "synchronous_mode": true,
+    "postgresql": {"parameters": {"wal_sender_timeout": "5s"}}}"#;
 
 fn replica(more: &str) -> String {
     format!(

@@ -105,6 +105,44 @@ fn notes_what_does_not_fit_together() {
     }
 }
 
+/// Each row: `synchronous_mode`, `wal_sender_timeout`, and for how long commits are said to wait.
+#[test]
+fn synchronous_commits_need_a_short_wal_sender_timeout() {
+    for (mode, timeout, waits) in [
+        ("true", "null", "for 60 s"),
+        ("false", "null", ""),
+        ("true", "5000", ""),
+        ("true", r#""20000""#, ""),
+        ("true", r#"" 7.5 s ""#, ""),
+        (r#""quorum""#, r#""30s""#, "for 30 s"),
+        ("true", r#""5min""#, "for 5 min"),
+        ("true", "0", "until it is repaired"),
+        ("true", r#""-1""#, "for 60 s"),
+        ("true", r#""1e999d""#, "for 60 s"),
+    ] {
+        let mut case = Case::healthy();
+        let parameters = format!(r#"{{"parameters": {{"wal_sender_timeout": {timeout}}}}}"#);
+        case.set(
+            "config",
+            format!(r#"{{"synchronous_mode": {mode}, "postgresql": {parameters}}}"#),
+        );
+        let notes = case.judged().notes;
+        let Some(note) = notes.first() else {
+            assert_eq!(waits, "", "{timeout}");
+            continue;
+        };
+        assert!(
+            note.text.contains(&format!("commits wait {waits} (")),
+            "{timeout}: {note:?}"
+        );
+        let command = note.remedy.as_ref().and_then(|it| it.command.as_deref());
+        assert_eq!(
+            command,
+            Some("patronictl edit-config orders --force -p wal_sender_timeout=5s")
+        );
+    }
+}
+
 /// What was true when the witness stopped following says nothing of now.
 #[test]
 fn an_old_store_gives_no_note_but_that_it_is_old() {

@@ -1,0 +1,68 @@
+//! Some rows of each script (`world::script`), which fails where one of its rules is broken.
+//! `tests/simulate --all-scripts` plays all rows, with many seeds each.
+
+use super::{Fault, Kind, Plan, Script, plan, run};
+
+/// Plays the rows of these seeds.
+fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&mut Plan)) {
+    for seed in seeds {
+        let mut plan = Plan {
+            script: Some(script),
+            ..plan(seed)
+        };
+        change(&mut plan);
+        println!("seed {seed}: {:?}", run(&plan).measured.unwrap());
+    }
+}
+
+/// S22: each way of the line between the data nodes while the standby leads, and some other rows.
+#[test]
+fn a_cut_line_costs_no_primary() {
+    play(Script::CutLine, [9, 12, 15, 3, 1, 18], |_| {});
+    play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
+    play(Script::CutLine, [36], |plan| {
+        plan.only = Some(Fault::SlowDisk)
+    });
+}
+
+/// S22
+#[test]
+fn a_line_that_comes_and_goes_costs_few_elections() {
+    play(Script::FlappingLine, [1], |_| {});
+}
+
+/// S22
+#[test]
+fn a_node_that_returns_causes_no_election_of_the_witness() {
+    play(Script::NodeReturns, 0..3, |_| {});
+}
+
+/// S23
+#[test]
+fn a_slow_disk_delays_no_election() {
+    play(Script::LeaderDies, 0..4, |_| {});
+}
+
+/// S23
+#[test]
+fn a_witness_that_returns_unseats_nobody() {
+    play(Script::WitnessReturns, [1, 11], |_| {});
+}
+
+/// S14
+#[test]
+fn an_unwritable_disk_costs_no_link() {
+    play(Script::UnwritableDisk, 1..3, |_| {});
+}
+
+/// S8, H19
+#[test]
+fn a_wrong_clock_costs_no_key_and_keeps_none() {
+    play(Script::WrongClock, 1..3, |_| {});
+}
+
+/// S24
+#[test]
+fn of_twins_one_votes() {
+    play(Script::Twin, [0, 2, 4], |_| {});
+}
