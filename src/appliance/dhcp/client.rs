@@ -16,6 +16,12 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Attempts to request an offer or to confirm a previous address.
 const REQUESTS_MAX: u32 = 4;
 
+/// Pause after a declined lease (section 3.1, step 5). From the tenth in a row it is longer
+/// (RFC 5227, section 2.1.1): the server sets each of these addresses aside.
+const DECLINE_PAUSE: Duration = Duration::from_secs(10);
+const DECLINE_PAUSE_LONG: Duration = Duration::from_secs(60);
+const DECLINES_QUICK: u32 = 10;
+
 /// Minimum pause between two renewal requests.
 const RENEWAL_PAUSE_MIN: Duration = Duration::from_secs(60);
 
@@ -94,6 +100,8 @@ pub struct Client {
     began: Instant,
     /// Requests sent in this state.
     asked: u32,
+    /// Leases declined since one was kept until its renewal.
+    declined: u32,
     next: Instant,
     random: Box<dyn FnMut() -> u32>,
 }
@@ -114,6 +122,7 @@ impl Client {
             xid: random(),
             began: now,
             asked: 0,
+            declined: 0,
             next: now,
             random: Box::new(random),
         }
@@ -156,7 +165,10 @@ impl Client {
                     self.next = held.renew;
                     self.state = LeaseState::Bound(held);
                 }
-                LeaseState::Bound(held) => self.enter(now, LeaseState::Renewing(held)),
+                LeaseState::Bound(held) => {
+                    self.declined = 0;
+                    self.enter(now, LeaseState::Renewing(held));
+                }
                 LeaseState::Renewing(held) if now >= held.rebind => {
                     self.enter(now, LeaseState::Rebinding(held));
                 }
@@ -216,6 +228,25 @@ impl Client {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// Gives the lease back, because another machine has its address, and starts over after a pause.
+    pub fn decline(&mut self, now: Instant) -> Vec<DhcpAction> {
+        let Some(held) = self.held() else {
+            return Vec::new();
+        };
+        let mut message = self.message(now, DhcpRequest::Decline);
+        message.secs = 0;
+        message.address = Some(held.lease.address);
+        message.server = Some(held.lease.server);
+        let bytes = message.encode();
+        self.declined = self.declined.saturating_add(1);
+        let pause = match self.declined < DECLINES_QUICK {
+            true => DECLINE_PAUSE,
+            false => DECLINE_PAUSE_LONG,
+        };
+        self.restart(now + pause);
+        vec![DhcpAction::DropLease, DhcpAction::Broadcast(bytes)]
     }
 
     fn held(&self) -> Option<&HeldLease> {

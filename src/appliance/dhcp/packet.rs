@@ -47,6 +47,8 @@ pub enum DhcpRequest {
     Discover = 1,
     /// DHCPREQUEST: requests or renews an address.
     Request = 3,
+    /// DHCPDECLINE: another machine has the address.
+    Decline = 4,
 }
 
 /// A client's message.
@@ -73,13 +75,15 @@ pub struct ClientMessage<'a> {
 impl ClientMessage<'_> {
     /// Encodes the message.
     pub fn encode(&self) -> Datagram {
+        // Table 5: a message without a reply has no flag and asks for nothing.
+        let wants_reply = self.ask != DhcpRequest::Decline;
         // Ethernet, six address bytes, no relays.
         let mut out = Datagram::new();
         out.extend([1, 1, 6, 0]);
         out.extend(self.xid.to_be_bytes());
         out.extend(self.secs.to_be_bytes());
         // Without an address we can only receive broadcasts (section 4.1).
-        let broadcast: u16 = if self.ciaddr.is_unspecified() {
+        let broadcast: u16 = if self.ciaddr.is_unspecified() && wants_reply {
             0x8000
         } else {
             0
@@ -105,7 +109,6 @@ impl ClientMessage<'_> {
         if let Some(server) = self.server {
             add(option::SERVER, &server.octets());
         }
-        add(option::HOSTNAME, self.hostname.as_bytes());
         let wanted = [
             option::MASK,
             option::ROUTER,
@@ -115,7 +118,10 @@ impl ClientMessage<'_> {
             option::RENEWAL_TIME,
             option::REBINDING_TIME,
         ];
-        add(option::WANTED, &wanted);
+        if wants_reply {
+            add(option::HOSTNAME, self.hostname.as_bytes());
+            add(option::WANTED, &wanted);
+        }
         out.extend([option::END]);
         while out.len() < BYTES_MIN && out.push(option::PAD).is_ok() {}
         out

@@ -130,6 +130,33 @@ fn a_refusal_takes_the_address_at_once() {
 }
 
 #[test]
+fn an_address_that_is_taken_is_declined_and_the_search_waits() {
+    let mut rig = Rig::bound(3600);
+    for count in 1..=11 {
+        let start = rig.now;
+        let done = rig.client.decline(start);
+        let [DhcpAction::DropLease, DhcpAction::Broadcast(bytes)] = &done[..] else {
+            panic!("{done:?}");
+        };
+        // RFC 2131, table 5: no seconds, flags or address of its own, and these options alone.
+        assert_eq!(bytes[8..16], [0; 8]);
+        let named = [&[50, 4, 10, 0, 2, 15, 54, 4][..], &SERVER, &[255]].concat();
+        let options = [&[53, 1, 4, 61, 7, 1][..], &MAC, &named].concat();
+        assert!(bytes[240..].starts_with(&options), "{bytes:?}");
+        assert_eq!(rig.client.decline(start), []);
+        assert!(matches!(rig.step()[..], [DhcpAction::Broadcast(_)]));
+        assert_eq!(rig.since(start), if count < 10 { 10 } else { 60 });
+        rig.hear(OFFER, [10, 0, 2, 15], 3600);
+        let done = rig.hear(ACK, [10, 0, 2, 15], 3600);
+        assert!(matches!(done[..], [DhcpAction::UseLease(_)]));
+    }
+    // A lease that lasts until its renewal ends the row.
+    rig.step();
+    rig.client.decline(rig.now);
+    assert_eq!(rig.client.deadline(), rig.now + DECLINE_PAUSE);
+}
+
+#[test]
 fn the_link_returns_to_the_same_network_or_to_another() {
     let mut rig = Rig::bound(3600);
     rig.now += Duration::from_secs(5);
