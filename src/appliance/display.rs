@@ -19,6 +19,8 @@ pub enum BoardState {
     Starting,
     /// The witness cannot run.
     Failed,
+    /// Another machine has its address.
+    AddressTaken,
     /// There is no link or no address.
     NoNetwork,
     /// What the witness says.
@@ -37,6 +39,7 @@ impl BoardState {
         ];
         match witness {
             Some(state) if state >= VoteState::Recovering => Self::Witness(state),
+            _ if notes.has(Topic::Taken) && !notes.has(Topic::Link) => Self::AddressTaken,
             None if is_any(&unable) => Self::Failed,
             _ if is_any(&[Topic::Link, Topic::Network]) => Self::NoNetwork,
             Some(state) => Self::Witness(state),
@@ -51,7 +54,7 @@ impl BoardState {
             Self::Starting | Self::Witness(VoteState::Recovering) => Some(1),
             Self::Witness(VoteState::Searching) => Some(2),
             Self::NoNetwork => Some(3),
-            Self::Failed | Self::Witness(VoteState::Stuck(_)) => Some(4),
+            Self::Failed | Self::AddressTaken | Self::Witness(VoteState::Stuck(_)) => Some(4),
         }
     }
 }
@@ -61,6 +64,7 @@ impl fmt::Display for BoardState {
         let words = match self {
             Self::Starting => "starting",
             Self::Failed => "not voting: the last warning says why",
+            Self::AddressTaken => "not voting: another machine has its address",
             Self::NoNetwork => "without a network",
             Self::Witness(state) => return state.fmt(f),
         };
@@ -141,6 +145,25 @@ mod tests {
         }
         notes.clear(Topic::Link, "in");
         assert_eq!(state(searching), BoardState::Witness(VoteState::Searching));
+    }
+
+    #[test]
+    fn an_address_that_is_taken_needs_a_person() {
+        let notes = Notes::default();
+        notes.say(Topic::Taken, "taken");
+        notes.say(Topic::Network, "no lease");
+        for witness in [None, Some(VoteState::Searching)] {
+            let state = BoardState::new(witness, &notes);
+            assert_eq!(
+                (state, state.flashes()),
+                (BoardState::AddressTaken, Some(4))
+            );
+        }
+        // Its `self_addr` may be an IPv6 address.
+        let voting = BoardState::new(Some(VoteState::Voting), &notes);
+        assert_eq!(voting, BoardState::Witness(VoteState::Voting));
+        notes.say(Topic::Link, "out");
+        assert_eq!(BoardState::new(None, &notes), BoardState::NoNetwork);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! * `boot`: the way to a running witness;
 //! * [`mounts`], [`modules`], [`console`], [`power`]: the machine;
 //! * [`data`]: the data partition, recreated when it is damaged, and erased on demand;
-//! * [`network`], [`ports`], `addresses`, [`netlink`], [`dhcp`]: the network address;
+//! * [`network`], [`ports`], `addresses`, [`netlink`], [`dhcp`], `arp`: the network address;
 //! * [`wireguard`]: an encrypted line to the data nodes;
 //! * [`clock`], [`sntp`]: the wall clock, for the log and WireGuard;
 //! * [`services`]: the threads of the network, the clock and mDNS;
@@ -33,6 +33,7 @@ use crate::machine::start::StartCause;
 use crate::machine::wear::HourlyWear;
 
 mod addresses;
+mod arp;
 mod background;
 mod boot;
 pub mod clock;
@@ -311,6 +312,10 @@ impl Machine {
         }
         self.wear.look();
         if !self.witness.is_due(now) {
+            return;
+        }
+        if self.services.expects_address() {
+            self.next_check = now + TICK / 20;
             return;
         }
         // The witness needs the page's port.

@@ -5,8 +5,8 @@
 //! them, made the program a megabyte larger.
 
 use std::io;
-use std::net::{IpAddr, UdpSocket};
-use std::os::fd::AsFd as _;
+use std::net::IpAddr;
+use std::os::fd::{AsFd as _, BorrowedFd};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -304,16 +304,16 @@ impl LinkEvents {
         Ok(Self(socket))
     }
 
-    /// Waits for an event, a datagram at this socket, or the deadline.
-    pub fn wait(&self, socket: Option<&UdpSocket>, deadline: Instant) {
+    /// Waits for an event, a datagram at one of these sockets, or the deadline.
+    pub fn wait<'a>(&self, sockets: impl IntoIterator<Item = BorrowedFd<'a>>, deadline: Instant) {
         let left = deadline.saturating_duration_since(Instant::now());
         let timeout = Timespec {
             tv_sec: i64::try_from(left.as_secs()).unwrap_or(i64::MAX),
             tv_nsec: left.subsec_nanos().into(),
         };
         let mut watched = vec![PollFd::from_borrowed_fd(self.0.as_fd(), PollFlags::IN)];
-        if let Some(socket) = socket {
-            watched.push(PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN));
+        for socket in sockets {
+            watched.push(PollFd::from_borrowed_fd(socket, PollFlags::IN));
         }
         if let Err(error) = poll(&mut watched, Some(&timeout))
             && error != Errno::INTR

@@ -2,18 +2,24 @@
 //! shown on the page while they last. The manual (card.md) lists them.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use heapless::LinearMap;
 
+use super::dhcp::packet::Mac;
 use crate::limits::NOTES_MAX;
 use crate::machine;
 
 /// The subject of a note. Each has at most one note; they are shown in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Topic {
+    /// Another machine had the IPv4 address first.
+    Taken,
+    /// Another machine uses the IPv4 address that this one had first.
+    Rival,
     /// The boot partition.
     Card,
     /// `pg-witness.json`.
@@ -77,6 +83,31 @@ pub fn refused(error: &str) -> String {
     format!(
         "{error}{end} The witness is not running. Correct the file on the card: it is read again every few seconds."
     )
+}
+
+/// The note for an address that the machine with this hardware address had first.
+pub fn taken(address: Ipv4Addr, other: Mac, is_leased: bool) -> String {
+    let other = hardware_address(other);
+    let place = match is_leased {
+        true => "the DHCP server",
+        false => "pg-witness.json on its card",
+    };
+    format!(
+        "The address is taken: the machine with the hardware address {other} has {address}, so this board does not use it and cannot vote there. If that is the witness that this board replaces, switch it off for good. Otherwise give that machine another address, or this board, in {place}. The board keeps trying."
+    )
+}
+
+/// The note for a machine that came later and uses the address too.
+pub fn rival(address: Ipv4Addr, other: Mac) -> String {
+    let other = hardware_address(other);
+    format!(
+        "Another machine uses this board's address: the one with the hardware address {other} has used {address}. This board keeps it, but the data nodes may reach the wrong one. Switch that machine off, or give it another address."
+    )
+}
+
+/// `02:00:00:00:00:09`
+fn hardware_address(mac: Mac) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 
 /// The note for a recreated data partition.
@@ -167,6 +198,25 @@ mod tests {
         assert_eq!(in_order(&notes.lock()), [NO_CARD, NO_INTERFACE]);
         notes.clear(Topic::Network, "there");
         assert_eq!(notes.lock().len(), 1);
+    }
+
+    #[test]
+    fn a_conflict_is_said_first_and_whole_and_names_both_addresses() {
+        let (address, other) = ([192, 168, 100, 200].into(), [2, 0, 0, 0, 10, 254]);
+        let notes = Notes::default();
+        notes.say(Topic::Card, NO_CARD);
+        for (topic, sentence) in [
+            (Topic::Rival, rival(address, other)),
+            (Topic::Taken, taken(address, other, false)),
+            (Topic::Taken, taken(address, other, true)),
+        ] {
+            assert!(sentence.contains("192.168.100.200") && sentence.contains("02:00:00:00:0a:fe"));
+            assert!(sentence.len() <= crate::limits::NOTE_CHARS_MAX);
+            let first = sentence.split(':').next().unwrap();
+            assert!(include_str!("../manual/card.md").contains(first), "{first}");
+            notes.say(topic, &sentence);
+            assert_eq!(in_order(&notes.lock())[0], sentence);
+        }
     }
 
     #[test]

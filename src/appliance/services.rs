@@ -2,6 +2,8 @@
 //! mDNS. Started once: a configuration that becomes valid later takes effect by a restart.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
 
 use super::background::spawn;
 use super::network::{self, KnownNetwork};
@@ -9,9 +11,14 @@ use super::notes::Notes;
 use super::{clock, mdns};
 use crate::config::{ApplianceConfig, shown};
 
+/// How long the witness's start waits for the check of the address.
+const ADDRESS_WAIT: Duration = Duration::from_millis(1500);
+
 /// The threads, once they run.
 pub struct Services {
     notes: Arc<Notes>,
+    known: Arc<KnownNetwork>,
+    started_at: Instant,
     /// Whether they were started.
     pub are_started: bool,
 }
@@ -19,8 +26,18 @@ pub struct Services {
 impl Services {
     /// Nothing runs yet. Problems go to `notes`.
     pub fn new(notes: Arc<Notes>) -> Self {
-        let are_started = false;
-        Self { notes, are_started }
+        Self {
+            notes,
+            known: Arc::default(),
+            started_at: Instant::now(),
+            are_started: false,
+        }
+    }
+
+    /// Whether the address may be there in a moment. At its start the witness looks for a leader,
+    /// and whether `self_addr` is of this machine.
+    pub fn expects_address(&self) -> bool {
+        !self.known.is_settled.load(Ordering::Acquire) && self.started_at.elapsed() < ADDRESS_WAIT
     }
 
     /// Sets the host name and starts the threads, unless they run.
@@ -38,7 +55,8 @@ impl Services {
             let hostname = settings.hostname.clone();
             spawn("mdns", move || mdns::run(&hostname));
         }
-        let known = Arc::new(KnownNetwork::default());
+        self.started_at = Instant::now();
+        let known = self.known.clone();
         let (ntp, notes, learned) = (settings.ntp.clone(), self.notes.clone(), known.clone());
         spawn("clock", move || clock::run(&ntp, &notes, &learned));
         let notes = self.notes.clone();

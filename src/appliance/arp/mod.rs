@@ -1,0 +1,13 @@
+//! Finds out whether another machine has this board's IPv4 address (RFC 5227). Two witnesses with
+//! one address would be one member with two votes.
+//!
+//! * `packet`: the encoding;
+//! * `claim`: when to send what, and whose the address is;
+//! * `socket`: a claim on a real interface.
+
+mod claim;
+mod packet;
+mod socket;
+
+pub(super) use claim::Ownership;
+pub(super) use socket::AddressCheck;
