@@ -1,5 +1,5 @@
 """The card's network: addresses of both families, from the file and from servers; the
-loss of the link and its return; and what is open."""
+loss of the link and its return; an address that is taken; and what is open."""
 
 import sys
 from pathlib import Path
@@ -104,6 +104,74 @@ def test_addresses_of_servers_and_a_link_that_goes_and_comes(wired):
     witness.await_line(f"self_addr {witness.address} is no longer an address of this machine")
     await_that(lambda: page_at(witness, "10.78.0.10"), BOOT_LIMIT_S, witness.output)
     assert not page_at(witness, Wire.guest)
+    servers.end()
+
+
+class Twin:
+    """Another machine on the wire, which has the board's address until it is switched off."""
+
+    mac = "02:00:00:00:00:77"
+
+    def __init__(self, cluster):
+        self._machine = cluster.machine.network.machine("twin", 2)
+        cluster.machine.run("ip", "link", "add", "twin", "link", Wire.device, "address", self.mac,
+                            "netns", self._machine.namespace, "type", "macvlan")
+        self._machine.run("ip", "link", "set", "twin", "up")
+        self.switch_on()
+
+    def switch_on(self):
+        self._machine.run("ip", "addr", "add", f"{Wire.guest}/24", "dev", "twin")
+
+    def switch_off(self):
+        self._machine.run("ip", "addr", "flush", "dev", "twin")
+
+
+TAKEN = f"The address is taken: the machine with the hardware address {Twin.mac} has {Wire.guest}"
+USED = f"the address is {Wire.guest}/24"
+
+
+@on("virt", cluster="wired")
+def test_an_address_that_is_taken_is_used_once_the_other_machine_is_gone(wired):
+    witness, twin = wired.witness, Twin(wired)
+    witness.configure(appliance={"address": f"{Wire.guest}/24", "gateway": Wire.host})
+    witness.start()
+    witness.await_line(TAKEN)
+    witness.await_line("this board is not voting: another machine has its address")
+    for node in wired.nodes:
+        node.start()
+    wired.await_leader(wired.nodes, limit_s=BOOT_LIMIT_S)
+    witness.await_line("the witness makes progress")
+    assert USED not in witness.output() and witness.status() is None
+
+    twin.switch_off()
+    wired.settle()
+    witness.await_line("this board is voting")
+    assert witness.output().count(TAKEN) == 1
+    assert not any("address" in note for note in witness.notes())
+
+    # The other one returns while the cable is out, and now it is the first.
+    witness.monitor("set_link net off")
+    witness.await_line("No link on the network interface")
+    twin.switch_on()
+    witness.monitor("set_link net on")
+    witness.await_line(TAKEN, times=2)
+    witness.await_line("this board is not voting: another machine has its address", times=2)
+    assert witness.output().count(USED) == 1
+
+
+@on("virt", cluster="wired")
+def test_a_lease_that_is_taken_is_declined(wired):
+    witness, twin = wired.witness, Twin(wired)
+    servers = Servers(wired, Wire.guest)
+    witness.configure()
+    witness.start()
+    witness.await_line(TAKEN)
+    servers.await_said(f"DHCPDECLINE({Wire.device}) {Wire.guest}")
+    assert USED not in witness.output()
+    twin.switch_off()
+    witness.await_line(USED)
+    notes = await_that(witness.notes, BOOT_LIMIT_S, witness.output)
+    assert not any("address" in note for note in notes)
     servers.end()
 
 
