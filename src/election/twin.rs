@@ -22,17 +22,22 @@ const CLAIM_TIME: Duration = Duration::from_secs(5);
 /// makes one every ten seconds.
 const WRITE_TIME: Duration = Duration::from_secs(12);
 
-/// How long nobody may claim a twin until it counts as gone: longer than an election (S18).
-const GONE_TIME: Duration = Duration::from_secs(10);
+/// How long there may be no sign of a twin until it counts as gone: two such writes and an election.
+const GONE_TIME: Duration = Duration::from_secs(25);
 
 fn us<'a>(status: &'a StatusReply, me: &Address) -> Option<&'a PartnerStatus> {
     status.partners.iter().find(|it| it.address == *me)
 }
 
-/// Whether a member says that it leads our address, or is led by it, over a connection.
+/// Whether a member says that it leads our address, or is led by it, over a connection. Something must
+/// have come over that: PySyncObj calls a member that it has removed and added again connected.
 pub fn claims(status: &StatusReply, me: &Address) -> bool {
-    let talks = status.state == NodeState::Leader || status.leader.as_ref() == Some(me);
-    talks && us(status, me).is_some_and(|us| us.connected)
+    held_in_our_name(status, me) > 0 && us(status, me).is_some_and(|us| us.connected)
+}
+
+/// Whether this claim would end if nobody answered over its connection.
+fn would_end(claim: &StatusReply) -> bool {
+    claim.state != NodeState::Leader || closes_silent_links(&claim.version)
 }
 
 /// Whether this answer makes those of the other members needless: it is a claim; or it knows no
@@ -76,8 +81,10 @@ pub enum Twin {
     },
     /// There is one: we take no part.
     Found {
-        /// When it was claimed last.
-        claimed: Instant,
+        /// When there was the last sign of it.
+        seen: Instant,
+        /// What was held in our name then.
+        held: u64,
     },
 }
 
@@ -88,30 +95,24 @@ impl Twin {
         let claim = asked.unlinked.iter().find(|status| claims(status, me));
         let has_answer = asked.any_linked || !asked.unlinked.is_empty();
         let passed = |since| now.saturating_duration_since(since);
-        *self = match (*self, claim) {
-            (Self::Found { .. }, Some(_)) => Self::Found { claimed: now },
-            (Self::Found { claimed }, None) if has_answer && passed(claimed) >= GONE_TIME => {
-                Self::Absent
+        let held = claim.map_or(0, |claim| held_in_our_name(claim, me));
+        let (would_end, found) = (
+            claim.is_some_and(would_end),
+            Self::Found { seen: now, held },
+        );
+        *self = match *self {
+            Self::Found { held: before, .. } if would_end || held > before => found,
+            Self::Found { seen, .. } if has_answer && passed(seen) >= GONE_TIME => Self::Absent,
+            Self::Found { .. } => *self,
+            _ if claim.is_none() && has_answer => Self::Absent,
+            Self::Suspected { .. } if claim.is_none() => Self::Unchecked,
+            Self::Suspected { held: before, .. } if held > before.max(end.get()) => found,
+            Self::Suspected { since, .. } if would_end && passed(since) >= CLAIM_TIME => found,
+            Self::Suspected { since, .. } if passed(since) >= WRITE_TIME => Self::Absent,
+            Self::Unchecked | Self::Absent if claim.is_some() => {
+                Self::Suspected { since: now, held }
             }
-            (Self::Found { .. }, None) => *self,
-            (_, None) if has_answer => Self::Absent,
-            (Self::Suspected { .. }, None) => Self::Unchecked,
-            (_, None) => *self,
-            (Self::Suspected { since, held }, Some(claim)) => {
-                let is_written = held_in_our_name(claim, me) > held.max(end.get());
-                let would_end =
-                    claim.state != NodeState::Leader || closes_silent_links(&claim.version);
-                match passed(since) {
-                    _ if is_written => Self::Found { claimed: now },
-                    time if time >= CLAIM_TIME && would_end => Self::Found { claimed: now },
-                    time if time >= WRITE_TIME => Self::Absent,
-                    _ => *self,
-                }
-            }
-            (Self::Unchecked | Self::Absent, Some(claim)) => Self::Suspected {
-                since: now,
-                held: held_in_our_name(claim, me),
-            },
+            _ => *self,
         };
     }
 
@@ -224,9 +225,23 @@ mod tests {
             // It is gone when the members have long been silent about it.
             (
                 "0.3.17",
-                &[(0, yes(90)), (5, yes(90)), (14, no), (20, None), (21, no)],
+                &[(0, yes(90)), (5, yes(90)), (29, no), (35, None), (36, no)],
                 "SFFFA",
             ),
+            // Or, with a release that keeps its dead connection, when it acknowledges nothing.
+            (
+                "0.3.11",
+                &[
+                    (0, yes(90)),
+                    (1, yes(91)),
+                    (25, yes(92)),
+                    (49, yes(92)),
+                    (50, yes(92)),
+                ],
+                "SFFFA",
+            ),
+            // We were removed, and are added again.
+            ("0.3.17", &[(0, yes(0))], "A"),
         ] {
             assert_eq!(search(version, rounds), known, "{version} {rounds:?}");
         }

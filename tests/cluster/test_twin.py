@@ -31,6 +31,6 @@ def test_a_clone_does_not_vote_until_the_first_is_gone(cluster):
         cluster.settle()
 
         first.kill()
-        await_that(lambda: says("this witness is a voter now"), LIMIT_S, clone.output, every_s=0.5)
+        await_that(lambda: says("this witness is a voter now"), 2 * LIMIT_S, clone.output, every_s=0.5)
     finally:
         clone.kill()

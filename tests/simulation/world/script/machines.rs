@@ -118,7 +118,7 @@ impl World {
 
         // It takes the place of the first, once it has caught up with what that has acknowledged.
         self.stop(first, true);
-        let limit = Duration::from_secs(40);
+        let limit = Duration::from_secs(60);
         let replaced = self.time_until(limit, |_| reason().is_none())?;
         ensure(replaced <= limit, || {
             format!("S24: {row}: it does not vote when the first is gone")
