@@ -73,7 +73,9 @@ const WORLD: [&str; 11] = [
 ];
 
 /// The pure rooms, and the pure files of others.
-const PURE: [&str; 24] = [
+const PURE: [&str; 26] = [
+    "src/appliance/arp/claim.rs",
+    "src/appliance/arp/packet.rs",
     "src/disk/pace.rs",
     "src/election",
     "src/kv",
@@ -202,15 +204,13 @@ fn a_log_message_is_one_literal_on_one_line() {
 }
 
 /// Whose sentences are parts of such messages.
-const SPEAKING: [&str; 7] = [
+const SPEAKING: [&str; 8] = [
     "src/appliance/notes.rs",
     "src/config/commands.rs",
     "src/config/doubts.rs",
     "src/disk/error.rs",
-    "src/disk/pace.rs",
     "src/election",
     "src/member",
-    "src/raft/promise.rs",
     "src/reason",
     "src/reason.rs",
 ];

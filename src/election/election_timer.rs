@@ -269,10 +269,10 @@ mod tests {
             ("1 force, 2 hear 4", "2 at once, 5"),
             ("1 force, 1 defer 9", "1 at once, 4"),
             ("1 force, 1 take-over", "1 at once, 4"),
-            // E6: not while the disk is awaited, whoever wants it.
+            // E6: not while the disk is awaited, unless it is forced.
             ("1 hold", ""),
             ("1 hold, 1 take-over", ""),
-            ("1 hold, 1 force", ""),
+            ("1 hold, 1 force", "1 at once"),
             ("1 hold, 9 release 4", "13, 16"),
             ("1 hold, 2 hold, 9 release 4", ""),
             ("1 hold, 2 hold, 9 release 4, 11 release 4", "15, 18"),

@@ -67,7 +67,12 @@ impl Member {
     /// Hands leadership over to a data node that can take it: a witness leads only as long as no
     /// data node does that as well.
     pub(super) fn hand_over(self: &Rc<Self>, now: Instant) {
-        if self.elector.takeovers.borrow().keeps_lead(now) {
+        let takeover = &self.elector.takeover;
+        if takeover
+            .borrow()
+            .as_ref()
+            .is_some_and(|it| it.keeps_lead(now))
+        {
             return;
         }
         let ready = {

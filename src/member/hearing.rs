@@ -6,10 +6,12 @@ use std::rc::Rc;
 
 use super::Member;
 use crate::address::Address;
-use crate::election::hearing;
+use crate::election::hearing::{self, Takeover};
+use crate::ids::Term;
 use crate::limits;
 use crate::links::utility_client::ask_status;
 use crate::reactor::{self, Instant, Timer};
+use crate::status::words::{ms, seconds};
 use crate::wire::message::Message;
 use crate::wire::utility::StatusReply;
 
@@ -17,38 +19,78 @@ impl Member {
     /// The candidate does not hear the leader that we hear: takes the lead if that lasts, as both
     /// say.
     pub(super) fn consider_leading_both(self: &Rc<Self>, candidate: &Address) {
-        let Some(leader) = self.known_leader() else {
-            return;
-        };
-        if self.elector.asks_both.replace(true) {
+        if !self.is_left_out(candidate) || self.elector.asks_both.replace(true) {
             return;
         }
         let (member, candidate) = (self.clone(), candidate.clone());
         reactor::spawn(async move {
-            Timer::after(hearing::REQUEST_TIME).await;
-let both = vec![candidate.clone(), leader.clone()];
-let mut told = member.ask_until(both, |_| false).await;
-member.elector.asks_both.set(false);
-            let (leads, asks) = (told.remove(&leader), told.remove(&candidate));
-            let is_heard = |it: &Address| *it == member.me || member.connection(it).is_some();
-            let is_better = asks.zip(leads).is_some_and(|(asks, leads)| {
-                hearing::leads_better(&asks, &leads, is_heard)
-            });
-            if !is_better || member.known_leader().as_ref() != Some(&leader) {
-                return;
+            let first = member.unheard_leader(&candidate).await;
+            if let Some((leader, _)) = &first
+                && member.unheard_leader(&candidate).await == first
+            {
+                member.take_lead(&candidate, leader);
             }
-            if let Some(times) = member.counts.tallies.count_of_member("leading both") {
-                let name = &member.name;
-                log::info!("{name}: {candidate} does not hear {leader}, and this witness hears both: taking the lead{times}");
-            }
-            member.elector.takeovers.borrow_mut().add(Instant::now());
-member.elector.timer.borrow_mut().force();
-            member.notify();
+            member.elector.asks_both.set(false);
         })
         .detach();
     }
 
-    /// The members that are there and do not hear each other, as they have just said.
+    /// Asks the candidate and our leader, after a pause. The leader and its term, if we would lead
+    /// better.
+    async fn unheard_leader(&self, candidate: &Address) -> Option<(Address, Term)> {
+        Timer::after(hearing::QUESTION_PAUSE).await;
+        let leader = self
+            .known_leader()
+            .filter(|it| it != candidate && *it != self.me)?;
+        let told = self
+            .ask_until(vec![candidate.clone(), leader.clone()], |_| false)
+            .await;
+        let is_heard = |it: &Address| *it == self.me || self.connection(it).is_some();
+        let term = hearing::unheard_term(told.get(candidate)?, told.get(&leader)?, is_heard)?;
+        let is_as_before =
+            self.is_left_out(candidate) && self.known_leader().as_ref() == Some(&leader);
+        is_as_before.then_some((leader, term))
+    }
+
+    /// Whether a candidate has been connected here for so long that it should hear the leader. One that
+    /// was frozen asks over its old link, and closes that at once.
+    fn is_left_out(&self, candidate: &Address) -> bool {
+        let link = self.connection(candidate);
+        link.is_some_and(|link| hearing::is_settled(link.age(), self.may_be_primary(candidate)))
+    }
+
+    fn take_lead(&self, candidate: &Address, leader: &Address) {
+        if let Some(times) = self.counts.tallies.count_of_member("leading both") {
+            log::info!(
+                "{}: {candidate} does not hear {leader}, and this witness hears both: taking the lead{times}",
+                self.name
+            );
+        }
+        let (mut last, line) = (
+            self.elector.takeover.borrow_mut(),
+            [candidate.clone(), leader.clone()],
+        );
+        *last = Some(Takeover::after(last.as_ref(), line, Instant::now()));
+        self.elector.timer.borrow_mut().force();
+        self.notify();
+    }
+
+    /// Why we lead, if that is because a line was cut.
+    fn last_cut_line(&self) -> Option<String> {
+        let since = self.elector.leaders.borrow().leads_since(&self.me)?;
+        let takeover = self.elector.takeover.borrow();
+        let Takeover {
+            line: [one, other],
+            at,
+            ..
+        } = takeover.as_ref().filter(|it| it.has_begun(since))?;
+        Some(format!(
+            "{one} did not hear {other} {} ago",
+            seconds(ms(at.elapsed()))
+        ))
+    }
+
+    /// Who does not hear whom, in words: as they have just said, or else when we took the lead.
     pub(super) fn cut_lines(&self) -> Vec<String> {
         let (leader, others) = (self.known_leader(), self.others());
         let peers = self.elector.peers.borrow();
@@ -60,9 +102,13 @@ member.elector.timer.borrow_mut().force();
             (is_there && counts && age <= limits::TOLD_FRESH * 2).then_some((peer, &*last.misses))
         });
         let cut = hearing::cut_lines(&told.collect::<Vec<_>>());
-        cut.iter()
-            .map(|[one, other]| format!("{one} and {other}"))
-            .collect()
+        match cut.is_empty() {
+            true => Vec::from_iter(self.last_cut_line()),
+            false => cut
+                .iter()
+                .map(|[one, other]| format!("{one} and {other} do not hear each other"))
+                .collect(),
+        }
     }
 
     /// What these members answer when they are asked for their `status`, all at once, until an

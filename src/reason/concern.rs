@@ -58,7 +58,7 @@ impl Concern {
     /// A sentence. `about`: the port and the error; what became of which connection;
     /// our port and who may reach it; what speaks against an election; that member; the other
     /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write;
-    /// the two members.
+    /// who does not hear whom.
     pub fn sentence(self, about: &str) -> String {
         match self {
             Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
@@ -75,7 +75,7 @@ impl Concern {
             ),
             Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
             Self::CutLine => format!(
-                "{about} do not hear each other, and this witness hears both: the Raft group depends on it now."
+                "{about}. This witness hears both, and the Raft group depends on it while their line is cut."
             ),
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."

@@ -164,7 +164,12 @@ fn a_leader_that_its_own_snapshot_does_not_list_is_followed() {
             fakes.push(fake);
         }
         let leader = &fakes[2];
+        // Until it is dialled it knows no connection to the witness (S24).
+        let listed = leader.status.borrow().clone();
+        leader.status.borrow_mut().as_mut().unwrap().partners[0].connected = false;
         let witness = rig.start(rig.config(&w, &[&a, &b])).await;
+        leader.linked().await;
+        leader.status.replace(listed);
         let snapshot = Snapshot {
             data: Vec::new(),
             last: noop(6, 5),

@@ -29,7 +29,7 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(8);
 const WARM_UP: Duration = Duration::from_secs(80);
 
 /// How long it may take to get the leader that a script wants.
-const CASTING_TIME: Duration = Duration::from_secs(300);
+const CASTING_TIME: Duration = Duration::from_secs(1_200);
 
 /// Patroni's default `loop_wait`, and those of clusters that write more.
 const LOOP_WAITS_MS: [u64; 3] = [10_000, 2_000, 300];

@@ -11,8 +11,12 @@ use crate::cast::Kind;
 use crate::faults::Fault;
 use crate::oracle::{Violation, ensure};
 
-/// How long a line is cut: the witness considers twice to hand leadership over.
+/// How long a line is cut at least: the witness considers twice to hand leadership over. In a longer
+/// world it is cut for the world's time.
 const CUT_TIME: Duration = Duration::from_secs(150);
+
+/// For how many milliseconds new data passes the other way. Then TCP waits for acknowledgements.
+const ONE_WAY_MS: std::ops::Range<u64> = 300..4_000;
 
 /// How long a line comes and goes.
 const FLAPPING_TIME: Duration = Duration::from_secs(900);
@@ -53,20 +57,26 @@ impl World {
             limit += 2 * sync;
         }
         let row = self.begin_row(row);
-        self.set_cut(line.map(|role| roles[role]), ways);
-        let leaders = self.pass_with_leaders(CUT_TIME)?;
+        let ends = line.map(|role| roles[role]);
+        self.set_cut(ends, ways);
+        let one_way = Duration::from_millis(self.rng.random_range(ONE_WAY_MS));
+        let mut leaders = vec![roles[leader]];
+        leaders.extend(self.pass_with_leaders(one_way)?);
+        self.set_cut(ends, [true; 2]);
+        leaders.extend(self.pass_with_leaders(CUT_TIME.max(self.plan.time))?);
         let time = self.writes_within(limit, &row)?;
-        // It has taken the lead because the others do not hear each other, and they still do not.
-        let mut later = leaders.iter().skip_while(|leader| **leader != witness);
-        let gave_way = later.any(|leader| *leader != witness) && leader != Role::Witness;
+        // After one attempt the data nodes know that they do not hear each other.
+        let gave_way = leaders
+            .windows(2)
+            .filter(|pair| pair[0] == witness && pair[1] != witness);
         let is_judged = line == LINES[0] && self.kind == Kind::TwoDataNodes;
-        ensure(!(is_judged && gave_way), || {
-            format!("S22: {row}: the witness has given up the lead during the cut: {leaders:?}")
+        ensure(!is_judged || gave_way.count() <= 1, || {
+            format!("S22: {row}: the witness gives up the lead again and again: {leaders:?}")
         })?;
         Ok(Measured {
             row,
             time,
-            witness_led: count(&leaders, witness),
+            witness_led: count(&leaders[1..], witness),
         })
     }
 
