@@ -191,10 +191,11 @@ def plan(options):
             Stage("notify", notify, 300, after=rust),
             Stage("etcd3", etcd3, 300, after=rust)] if options.witness == "rust" else []
     if options.long:
+        worlds = ["--compare", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
         return [[rust, bugs, Stage("probe", probe, 1200),
                  Stage("cluster", [*cluster, "--size", "long"], 3 * 3600),
-                 Stage("stereo", stereo, 4 * 3600),
-                 Stage("worlds", ["bash", "-c", "tests/simulate --compare && tests/simulate --all-bugs --jobs 2"],
+                 Stage("stereo", stereo, 6 * 3600),
+                 Stage("worlds", ["bash", "-c", " && ".join(f"tests/simulate {it}" for it in worlds)],
                        3 * 3600), *seen]]
     default = ["-m", "not on_demand"]
     made = "tests/appliance/test_images.py"

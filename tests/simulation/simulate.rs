@@ -45,6 +45,8 @@ equal logs.
     tests/simulate --hours 100                  worlds for 100 simulated hours; lists all violations
     tests/simulate --hours 10 --bug vote-twice  how soon that bug of src/bugs.rs is found
     tests/simulate --all-bugs --jobs 2          whether each bug is found within ten hours
+    tests/simulate --all-scripts --jobs 2       each script for twenty hours, and whether a cut line
+                                                costs more than with a PySyncObj node as the witness
     tests/simulate --compare                    whether builds with and without optimizations give
                                                 equal logs
 
@@ -53,9 +55,9 @@ equal logs.
 --seconds N    simulated time of each world (default 600)
 --fault NAME   no other fault; the members are of a kind that can have it
 --kind NAME    no other members
-  --script NAME  one fault, and rules that hold during it; with --hours, a table of what it cost.
-                 cut-line can be played with --fault slow-disk, and by the kinds stores, new-witness
-                 and controller, which has a PySyncObj node in the witness's place
+--script NAME  one fault, and rules that hold during it; with --hours, a table of what it cost.
+               cut-line can be played with --fault slow-disk, and by the kinds stores, new-witness
+               and controller, which has a PySyncObj node in the witness's place
 --no-operators nobody changes members or makes mistakes, as in the worlds of once_violated
 --bug NAME     plants a bug of src/bugs.rs; with --hours, ends when it is found
 --jobs N       so many worlds at a time (default 1)
@@ -71,10 +73,18 @@ struct Options {
     jobs: usize,
     /// Searches for all bugs, one after the other.
     all_bugs: bool,
+    /// Plays all scripts, one after the other.
+    all_scripts: bool,
 }
 
 /// How long a bug is searched for, unless `--hours` is given.
 const BUG_TIME: Duration = Duration::from_secs(10 * 3_600);
+
+/// How long a script is played, unless `--hours` is given.
+const SCRIPT_TIME: Duration = Duration::from_secs(20 * 3_600);
+
+/// By how much the worst worlds of two equal programs may differ: one election timeout.
+const CHANCE: Duration = Duration::from_millis(1_400);
 
 impl Options {
     fn parse(mut parser: Parser) -> Result<Option<Self>, lexopt::Error> {
@@ -91,6 +101,7 @@ impl Options {
             time: None,
             jobs: 1,
             all_bugs: false,
+            all_scripts: false,
         };
         let mut seeded = false;
         while let Some(arg) = parser.next()? {
@@ -127,11 +138,14 @@ impl Options {
                     options.plan.bug = Some(bug);
                 }
                 Arg::Long("all-bugs") => options.all_bugs = true,
+                Arg::Long("all-scripts") => options.all_scripts = true,
                 Arg::Long("jobs") => options.jobs = parser.value()?.parse()?,
                 other => return Err(other.unexpected()),
             }
         }
-        if seeded || options.time.is_some() || options.all_bugs {
+        if options.plan.kind == Some(Kind::Controller) && options.plan.script.is_none() {
+            Err("--kind controller needs --script cut-line".into())
+        } else if seeded || options.time.is_some() || options.all_bugs || options.all_scripts {
             Ok(Some(options))
         } else {
             Err("--seed or --hours is missing".into())
@@ -162,8 +176,12 @@ fn main() -> ExitCode {
     };
     let holds = match options.time {
         _ if options.all_bugs => find_all_bugs(&options),
+        _ if options.all_scripts => play_all_scripts(&options),
         None => replay(&options.plan),
-        Some(time) => run_many(&options, time),
+        Some(time) => {
+            let total = run_many(&options.plan, time, options.jobs);
+            total.failures.is_empty() == options.plan.bug.is_none()
+        }
     };
     if holds {
         ExitCode::SUCCESS
@@ -184,17 +202,16 @@ fn replay(plan: &Plan) -> bool {
     true
 }
 
-/// Runs worlds until so much time has passed in them, or a planted bug is found. Whether
-/// all held; with a bug, whether it was found.
-fn run_many(options: &Options, time: Duration) -> bool {
+/// Runs worlds until so much time has passed in them, or a planted bug is found.
+fn run_many(plan: &Plan, time: Duration, jobs: usize) -> Total {
     let began = cpu_time();
     let total = Mutex::new(Total {
-        next_seed: options.plan.seed,
+        next_seed: plan.seed,
         ..Total::default()
     });
     let next_seed = || {
         let mut total = total.lock().unwrap();
-        let found = options.plan.bug.is_some() && !total.failures.is_empty();
+        let found = plan.bug.is_some() && !total.failures.is_empty();
         let ended = found || total.passed >= time;
         total.next_seed += 1;
         (!ended).then(|| total.next_seed - 1)
@@ -203,20 +220,59 @@ fn run_many(options: &Options, time: Duration) -> bool {
         while let Some(seed) = next_seed() {
             let plan = Plan {
                 seed,
-                ..options.plan.clone()
+                ..plan.clone()
             };
             let ended = trial::run(&plan, false);
             total.lock().unwrap().add(seed, ended);
         }
     };
     std::thread::scope(|scope| {
-        for _ in 0..options.jobs {
+        for _ in 0..jobs {
             scope.spawn(run);
         }
     });
     let total = total.into_inner().unwrap();
     total.print(cpu_time() - began);
-    total.failures.is_empty() == options.plan.bug.is_none()
+    total
+}
+
+/// Plays each script, and the cut line with other members too. Whether all held, and no row of the cut
+/// line was worse than with a PySyncObj node in the witness's place.
+fn play_all_scripts(options: &Options) -> bool {
+    let play = |script, kind, only| {
+        println!("\n== {script:?}, kind {kind:?}, fault {only:?}");
+        let plan = Plan {
+            script: Some(script),
+            kind,
+            only,
+            ..options.plan.clone()
+        };
+        run_many(&plan, options.time.unwrap_or(SCRIPT_TIME), options.jobs)
+    };
+    let mut totals = Vec::from(Script::ALL.map(|script| play(script, None, None)));
+    totals.push(play(Script::CutLine, None, Some(Fault::SlowDisk)));
+    totals.extend([Kind::Stores, Kind::NewWitness].map(|it| play(Script::CutLine, Some(it), None)));
+    let mut held: Vec<_> = totals.iter().map(|it| it.failures.is_empty()).collect();
+
+    let worst = |worlds: &[Measured]| worlds.iter().map(|world| world.time).max();
+    for (row, theirs) in &play(Script::CutLine, Some(Kind::Controller), None).rows {
+        let ours = totals[0].rows.get(row).and_then(|ours| worst(ours));
+        let is_worse = ours > worst(theirs).map(|theirs| theirs + CHANCE);
+        if is_worse {
+            println!("S22: {row}: the primary waits longer than with the controller");
+        }
+        held.push(!is_worse);
+    }
+    print_result(&held)
+}
+
+/// Ends as cargo does, for `tests/suite.py`. Whether all held.
+fn print_result(held: &[bool]) -> bool {
+    let passed = held.iter().filter(|held| **held).count();
+    let failed = held.len() - passed;
+    let word = if failed == 0 { "ok" } else { "FAILED" };
+    println!("test result: {word}. {passed} passed; {failed} failed; 0 ignored");
+    passed > 0 && failed == 0
 }
 
 /// Searches for each bug in a process of its own, as no more than one can be planted. Whether all were
@@ -224,23 +280,18 @@ fn run_many(options: &Options, time: Duration) -> bool {
 fn find_all_bugs(options: &Options) -> bool {
     let hours = options.time.unwrap_or(BUG_TIME).as_secs_f64() / 3_600.0;
     let numbers = [hours.to_string(), options.jobs.to_string()];
-    let (mut found, mut missing) = (0, Vec::new());
+    let (mut found, mut missing) = (Vec::new(), Vec::new());
     for (bug, option) in pg_witness::bugs::to_be_found() {
         println!("\n== {bug}");
         let mut search = Command::new(std::env::current_exe().unwrap());
         search.args(["--bug", bug, "--hours", &numbers[0], "--jobs", &numbers[1]]);
         search.args(option.into_iter().flatten());
-        match search.status().unwrap().success() {
-            true => found += 1,
-            false => missing.push(bug),
-        }
+        let is_found = search.status().unwrap().success();
+        found.push(is_found);
+        missing.extend((!is_found).then_some(bug));
     }
-    let word = if missing.is_empty() { "ok" } else { "FAILED" };
     println!("\nnot found: {missing:?}");
-    // As cargo writes it, for `tests/suite.py`.
-    let failed = missing.len();
-    println!("test result: {word}. {found} passed; {failed} failed; 0 ignored");
-    found > 0 && missing.is_empty()
+    print_result(&found)
 }
 
 /// The CPU time of this process.
