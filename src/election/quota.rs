@@ -1,6 +1,6 @@
-//! How much the key-value store, and the log before it, may hold (S10, S15). What is committed is applied, also if another
-//! leader accepted it, so the store can outgrow its quota. Then we do not vote. Beyond what
-//! we can hold at all, no further entries are stored. Both end when the store shrinks.
+//! How much the key-value store, and the log before it, may hold (S10, S15). What is committed is
+//! applied, also if another leader accepted it, so the store can outgrow its quota. Then we do not vote.
+//! Beyond what we can hold at all, no further entries are stored. Both end when the store shrinks.
 
 use std::fmt;
 
