@@ -26,7 +26,7 @@ pub enum Concern {
 }
 
 impl Concern {
-    /// For scripts, as [`Reason::name`].
+    /// For scripts, as [`super::Reason::name`].
     pub const fn name(self) -> &'static str {
         match self {
             Self::PortUnusable => "port-unusable",
