@@ -14,9 +14,9 @@ use crate::ids::LogIndex;
 use crate::reactor::Instant;
 use crate::wire::utility::{NodeState, PartnerStatus, StatusReply, closes_silent_links};
 
-/// A claim that lasts so long proves a twin: a leader closes a silent link after 3.5 s, and a
-/// follower gives up its leader sooner.
-const CLAIM_TIME: Duration = Duration::from_secs(5);
+/// A claim that outlasts `connection_timeout` by so much proves a twin: a leader closes a silent link
+/// after that time, and a follower gives up its leader sooner.
+const CLAIM_MARGIN: Duration = Duration::from_millis(1_500);
 
 /// How long a release that keeps silent links open has to show a write under our address. Patroni
 /// makes one every ten seconds.
@@ -94,6 +94,7 @@ impl Twin {
         let TwinSearch { me, end, .. } = *asked;
         let claim = asked.unlinked.iter().find(|status| claims(status, me));
         let has_answer = asked.any_linked || !asked.unlinked.is_empty();
+        let claim_time = asked.connection_timeout.saturating_add(CLAIM_MARGIN);
         let passed = |since| now.saturating_duration_since(since);
         let held = claim.map_or(0, |claim| held_in_our_name(claim, me));
         let (would_end, found) = (
@@ -107,8 +108,10 @@ impl Twin {
             _ if claim.is_none() && has_answer => Self::Absent,
             Self::Suspected { .. } if claim.is_none() => Self::Unchecked,
             Self::Suspected { held: before, .. } if held > before.max(end.get()) => found,
-            Self::Suspected { since, .. } if would_end && passed(since) >= CLAIM_TIME => found,
-            Self::Suspected { since, .. } if passed(since) >= WRITE_TIME => Self::Absent,
+            Self::Suspected { since, .. } if would_end && passed(since) >= claim_time => found,
+            Self::Suspected { since, .. } if !would_end && passed(since) >= WRITE_TIME => {
+                Self::Absent
+            }
             Self::Unchecked | Self::Absent if claim.is_some() => {
                 Self::Suspected { since: now, held }
             }
@@ -138,6 +141,8 @@ pub struct TwinSearch<'a> {
     pub unlinked: &'a [StatusReply],
     /// Whether such another has answered.
     pub any_linked: bool,
+    /// Ours, which is that of all members.
+    pub connection_timeout: Duration,
 }
 
 #[cfg(test)]
@@ -182,7 +187,7 @@ mod tests {
     /// Rounds: the second, and what leader A says: whether it is connected, and what we have
     /// acknowledged; none: nobody answers. Our log ends at 90. What is known after each, by its
     /// first letter.
-    fn search(version: &str, rounds: &[(u64, Option<(bool, u64)>)]) -> String {
+    fn search(version: &str, timeout_ms: u64, rounds: &[(u64, Option<(bool, u64)>)]) -> String {
         let (start, me, mut twin) = (Instant::now(), address("W"), Twin::default());
         let known = rounds.iter().map(|(second, said)| {
             let answer = said.map(|(connected, held)| StatusReply {
@@ -194,6 +199,7 @@ mod tests {
                 end: index(90),
                 unlinked: answer.as_slice(),
                 any_linked: false,
+                connection_timeout: Duration::from_millis(timeout_ms),
             };
             twin.on_answers(&asked, start + Duration::from_secs(*second));
             format!("{twin:?}").remove(0)
@@ -243,8 +249,18 @@ mod tests {
             // We were removed, and are added again.
             ("0.3.17", &[(0, yes(0))], "A"),
         ] {
-            assert_eq!(search(version, rounds), known, "{version} {rounds:?}");
+            assert_eq!(
+                search(version, 3_500, rounds),
+                known,
+                "{version} {rounds:?}"
+            );
         }
+    }
+
+    #[test]
+    fn a_claim_may_last_as_long_as_a_silent_link() {
+        let rounds = [0, 5, 16, 17].map(|second| (second, Some((true, 90))));
+        assert_eq!(search("0.3.17", 15_000, &rounds), "SSSF");
     }
 
     #[test]

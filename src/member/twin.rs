@@ -62,6 +62,7 @@ impl Member {
             end,
             unlinked,
             any_linked,
+            connection_timeout: self.config.timing.connection_timeout,
         };
         twin.on_answers(&search, Instant::now());
         self.elector.twin.set(twin);
