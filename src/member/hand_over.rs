@@ -67,8 +67,8 @@ impl Member {
     /// Hands leadership over to a data node that can take it: a witness leads only as long as no
     /// data node does that as well.
     pub(super) fn hand_over(self: &Rc<Self>, now: Instant) {
-        let takeover = &self.elector.takeover;
-        if takeover
+        let lead_taken = &self.elector.lead_taken;
+        if lead_taken
             .borrow()
             .as_ref()
             .is_some_and(|it| it.keeps_lead(now))

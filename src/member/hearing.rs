@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::Member;
 use crate::address::Address;
-use crate::election::hearing::{self, Takeover};
+use crate::election::hearing::{self, LeadTaken};
 use crate::ids::Term;
 use crate::limits;
 use crate::links::utility_client::ask_status;
@@ -67,10 +67,10 @@ impl Member {
             );
         }
         let (mut last, line) = (
-            self.elector.takeover.borrow_mut(),
+            self.elector.lead_taken.borrow_mut(),
             [candidate.clone(), leader.clone()],
         );
-        *last = Some(Takeover::after(last.as_ref(), line, Instant::now()));
+        *last = Some(LeadTaken::after(last.as_ref(), line, Instant::now()));
         self.elector.timer.borrow_mut().force();
         self.notify();
     }
@@ -78,12 +78,12 @@ impl Member {
     /// Why we lead, if that is because a line was cut.
     fn last_cut_line(&self) -> Option<String> {
         let since = self.elector.leaders.borrow().leads_since(&self.me)?;
-        let takeover = self.elector.takeover.borrow();
-        let Takeover {
+        let lead_taken = self.elector.lead_taken.borrow();
+        let LeadTaken {
             line: [one, other],
             at,
             ..
-        } = takeover.as_ref().filter(|it| it.has_begun(since))?;
+        } = lead_taken.as_ref().filter(|it| it.has_begun(since))?;
         Some(format!(
             "{one} did not hear {other} {} ago",
             seconds(ms(at.elapsed()))
