@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use event_listener::Event;
 use pg_witness::address::Address;
-use pg_witness::ids::{Entry, EntryId};
+use pg_witness::ids::{Entry, EntryId, Term};
 use pg_witness::links::connection::Connection;
 use pg_witness::links::{resolve, utility_client};
 use pg_witness::reactor::{self, Timer, draw, rng, simulated};
@@ -262,8 +262,8 @@ impl Reader {
         }
     }
 
-    /// Takes what a leader sends; what to answer.
-    fn take(&self, leader: IpAddr, prev: EntryId, entries: &[Entry]) -> NextNodeIdx {
+    /// Takes what the leader of a term sends; what to answer.
+    fn take(&self, leader: (IpAddr, Term), prev: EntryId, entries: &[Entry]) -> NextNodeIdx {
         let prev = number(prev);
         let mut log = self.log.borrow_mut();
         let end = log.last_key_value().map(|(index, _)| *index);
@@ -290,14 +290,15 @@ impl Reader {
     }
 
     /// Deletes all entries from one on. A witness makes nobody cut what it holds (S3),
-    /// even if it sends it again.
-    fn cut(&self, log: &mut BTreeMap<i64, i64>, leader: IpAddr, from: i64) {
+    /// even if it sends it again. Entries of later terms do not count: who holds one ignores that leader.
+    fn cut(&self, log: &mut BTreeMap<i64, i64>, (leader, leads): (IpAddr, Term), from: i64) {
         let cut = log.split_off(&from);
         if !self.registry.is_witness(leader) {
             return;
         }
         let held = |(index, term): &(&i64, &i64)| {
-            self.registry.held(leader, **index) == Held::Term(**term)
+            **term <= leads.get().cast_signed()
+                && self.registry.held(leader, **index) == Held::Term(**term)
         };
         if let Some((index, term)) = cut.iter().find(held) {
             // Where data nodes forgot their term, it may be another entry of the same number.
@@ -383,7 +384,7 @@ impl Link {
                 prev: Some(prev),
                 entries,
             } => {
-                let answer = self.reader.take(self.leader, *prev, entries);
+                let answer = self.reader.take((self.leader, append.term), *prev, entries);
                 self.connection.send(&Message::NextNodeIdx(answer));
             }
             // What it wants was compacted: it begins anew.
