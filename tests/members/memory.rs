@@ -85,6 +85,16 @@ fn a_vote_is_remembered() {
 
         let witness = world.start().await;
         assert_eq!(first_vote(&world.a, &[5, 6, 7], id(1, 0)).await, 7);
+        // Also over a power cut: what is written at the end does not reach the disk.
+        let logs = ["log-a", "log-b"].map(|name| world.config.data_dir.join(name));
+        let on_disk = logs.each_ref().map(|log| std::fs::read(log).unwrap());
+        witness.stop().await;
+        for (log, bytes) in logs.iter().zip(on_disk) {
+            std::fs::write(log, bytes).unwrap();
+        }
+
+        let witness = world.start().await;
+        assert_eq!(first_vote(&world.b, &[7, 100], id(1, 0)).await, 100);
         witness.stop().await;
     });
 }
