@@ -156,7 +156,7 @@ fn worlds_hold() {
 }
 
 /// Worlds in which `tests/simulate` has found a defect. Each is a test of its own, so that they run
-/// beside each other.
+/// beside each other. `tests/run` has them only with `--long`.
 mod once_violated {
     use super::*;
 
