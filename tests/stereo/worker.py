@@ -2,6 +2,7 @@
 one a line, and answers each with its outcome, a line of JSON."""
 
 import json
+import os
 import select
 import subprocess
 import sys
@@ -23,9 +24,12 @@ LIMIT_S = 600
 
 def serve(scenarios: dict[str, Variant], kind: str) -> None:
     """The process itself. It ends with its input, or after a failure."""
-    with closing(scenario.run((scenarios[line.strip()] for line in sys.stdin), kind)) as outcomes:
+    # What the programs of a scenario print is no answer.
+    answers = os.fdopen(os.dup(sys.stdout.fileno()), "w")
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    with answers, closing(scenario.run((scenarios[line.strip()] for line in sys.stdin), kind)) as outcomes:
         for outcome in outcomes:
-            print(json.dumps(asdict(outcome)), flush=True)
+            print(json.dumps(asdict(outcome)), file=answers, flush=True)
 
 
 class Worker:
