@@ -86,11 +86,11 @@ fn a_vote_is_remembered() {
         let witness = world.start().await;
         assert_eq!(first_vote(&world.a, &[5, 6, 7], id(1, 0)).await, 7);
         // Also over a power cut: what is written at the end does not reach the disk.
-        let logs = ["log-a", "log-b"].map(|name| world.config.data_dir.join(name));
-        let on_disk = logs.each_ref().map(|log| std::fs::read(log).unwrap());
+        let files = ["hard-state", "log-a", "log-b"].map(|name| world.config.data_dir.join(name));
+        let on_disk = files.each_ref().map(|file| std::fs::read(file).unwrap());
         witness.stop().await;
-        for (log, bytes) in logs.iter().zip(on_disk) {
-            std::fs::write(log, bytes).unwrap();
+        for (file, bytes) in files.iter().zip(on_disk) {
+            std::fs::write(file, bytes).unwrap();
         }
 
         let witness = world.start().await;
