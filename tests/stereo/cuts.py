@@ -15,11 +15,6 @@ from .scenario import Outcome, Variant
 #: With pg-witness, unless commits wait for PostgreSQL's default `wal_sender_timeout`.
 WITHOUT_WRITES_MAX_S = 15
 
-#: A `wal_sender_timeout` of 5 s may end just after Patroni has looked. Its next round begins 10 s later,
-#: and needs so long to let the commits through.
-ROUND_S = 0.5
-
-
 #: As PostgreSQL shows it.
 DEFAULT_WAL_SENDER_TIMEOUT = "1min"
 
@@ -67,8 +62,7 @@ def expect(variant: Variant, outcome: Outcome) -> None:
         return
     assert not outcome.demoted, "the primary was demoted without need"
     if not variant.synchronous or variant.wal_sender_timeout:
-        limit_s = WITHOUT_WRITES_MAX_S + (ROUND_S if variant.wal_sender_timeout else 0)
-        assert outcome.outage_s <= limit_s, f"no write was acknowledged for {outcome.outage_s:.1f} s"
+        assert outcome.outage_s <= WITHOUT_WRITES_MAX_S, f"no write was acknowledged for {outcome.outage_s:.1f} s"
 
 
 def await_whole(stereo: Stereo) -> None:
