@@ -42,7 +42,8 @@ def test_what_answers_and_does_not_vote_is_undone(wired, key, web, card, tmp_pat
         web("92.0.0", second)
         for version in ("91.0.0", "92.0.0"):
             told = await_that(lambda: refusal(version), BOOT_LIMIT_S, witness.output)[1]
-            assert re.match(r"main: \S+ leads, and this member has acknowledged \d+ of \d+ entries", told), told
+            expected = r"main: \S+ leads, and this member has acknowledged \d+ of \d+ entries"
+            assert re.match(expected, told), witness.output()
 
 
 @pytest.fixture

@@ -15,6 +15,10 @@ const SYSTEM_PROOF_TIME_MAX: Duration = Duration::from_secs(300);
 /// How long it must then run without a fault.
 const QUIET_TIME: Duration = Duration::from_secs(600);
 
+/// How long progress must be missed until that counts. After a stall of the whole machine it is missed
+/// until the witness has had its turn. The hardware watchdog waits longer.
+const SILENCE_TIME: Duration = Duration::from_secs(4);
+
 /// What became of a trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrialResult {
@@ -34,6 +38,8 @@ pub struct Trial {
     since: Instant,
     is_of_system: bool,
     proven_at: Option<Instant>,
+    /// Since when it has made no progress.
+    silent_since: Option<Instant>,
 }
 
 impl Trial {
@@ -52,6 +58,7 @@ impl Trial {
             since: now,
             is_of_system,
             proven_at: None,
+            silent_since: None,
         }
     }
 
@@ -68,6 +75,13 @@ impl Trial {
             false => PROOF_TIME_MAX,
         };
         let passed = |since: Instant, time| now.saturating_duration_since(since) >= time;
+        self.silent_since = state.is_none().then(|| self.silent_since.unwrap_or(now));
+        if self
+            .silent_since
+            .is_some_and(|since| !passed(since, SILENCE_TIME))
+        {
+            return None;
+        }
         if state.is_some() && missing.is_none() {
             self.proven_at = self.proven_at.or(Some(now));
         }
@@ -137,7 +151,7 @@ mod tests {
 
     #[test]
     fn it_is_kept_after_a_proof_and_ten_quiet_minutes() {
-        let cases: [(&[Moment], Option<TrialResult>); 9] = [
+        let cases: [(&[Moment], Option<TrialResult>); 12] = [
             (&[(1, None, Some("m")), (59, VOTES, Some("m"))], None),
             (
                 &[(1, None, Some("m")), (60, VOTES, Some("m"))],
@@ -148,8 +162,29 @@ mod tests {
                 &[(60, VOTES, Some("?"))],
                 Some(TrialResult::PutOff("?".into())),
             ),
-            (&[(60, None, Some("?"))], refused("it made no progress")),
-            (&[(60, None, None)], refused("it made no progress")),
+            (
+                &[(1, None, Some("?")), (60, None, Some("?"))],
+                refused("it made no progress"),
+            ),
+            (
+                &[(1, None, None), (60, None, None)],
+                refused("it made no progress"),
+            ),
+            // The machine stalls.
+            (&[(30, VOTES, Some("m")), (60, None, Some("m"))], None),
+            (
+                &[(60, None, Some("m")), (61, VOTES, Some("m"))],
+                refused("m"),
+            ),
+            (
+                &[
+                    (9, VOTES, None),
+                    (300, None, None),
+                    (301, VOTES, None),
+                    (310, None, None),
+                ],
+                None,
+            ),
             (&[(59, VOTES, None), (658, VOTES, None)], None),
             (
                 &[(59, VOTES, None), (659, VOTES, None)],
@@ -158,7 +193,7 @@ mod tests {
             // The proof is given once: later a data node may be down.
             (&[(9, VOTES, None), (300, VOTES, Some("m"))], None),
             (
-                &[(9, VOTES, None), (300, None, None)],
+                &[(9, VOTES, None), (300, None, None), (304, None, None)],
                 refused("it made no progress any more"),
             ),
         ];
