@@ -112,7 +112,7 @@ fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
     let remedy = Remedy {
         advice: "Unless the servers set a shorter time themselves, run on one of them".into(),
         command: Some(format!(
-            "patronictl edit-config {name} --force -p wal_sender_timeout=5s"
+            "patronictl edit-config {name} --force -p wal_sender_timeout=4s"
         )),
     };
     Some(Note {

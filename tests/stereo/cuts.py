@@ -8,11 +8,11 @@ from dataclasses import dataclass
 
 from pysyncobj.tcp_connection import CONNECTION_STATE
 
-from .cluster import Stereo, await_that
+from .cluster import UNNOTICED_S, Stereo, await_that
 from .node import REST_PORT, Node
 from .scenario import Outcome, Variant
 
-#: With pg-witness, unless commits wait for PostgreSQL's default `wal_sender_timeout`.
+#: With pg-witness, where commits wait for the `wal_sender_timeout` that its status asks for.
 WITHOUT_WRITES_MAX_S = 15
 
 #: As PostgreSQL shows it.
@@ -61,8 +61,11 @@ def expect(variant: Variant, outcome: Outcome) -> None:
     if outcome.witness != "rust":
         return
     assert not outcome.demoted, "the primary was demoted without need"
-    if not variant.synchronous or variant.wal_sender_timeout:
-        assert outcome.outage_s <= WITHOUT_WRITES_MAX_S, f"no write was acknowledged for {outcome.outage_s:.1f} s"
+    cut, = variant.arguments
+    commits_wait = variant.synchronous and cut.stops_replication
+    if not commits_wait or variant.wal_sender_timeout:
+        limit_s = WITHOUT_WRITES_MAX_S if commits_wait else UNNOTICED_S
+        assert outcome.outage_s <= limit_s, f"no write was acknowledged for {outcome.outage_s:.1f} s"
 
 
 def await_whole(stereo: Stereo) -> None:

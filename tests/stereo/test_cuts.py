@@ -8,11 +8,11 @@ from stereo.scenario import Outcome, all_scenarios
 
 SCENARIOS = all_scenarios()
 ASYNC, SYNC, TIMEOUT = (SCENARIOS[f"line_cut[primary and standby, standby leads Raft, {told}30/10/10]"]
-                        for told in ("asynchronous, ", "", "wal_sender_timeout 5s, "))
+                        for told in ("asynchronous, ", "", "wal_sender_timeout 4s, "))
 
 
 @pytest.mark.parametrize("variant, measured", [
-    (ASYNC, {"outage_s": 16}), (TIMEOUT, {"outage_s": 16}), (SYNC, {"outage_s": 0, "demoted": True})])
+    (ASYNC, {"outage_s": 1}), (TIMEOUT, {"outage_s": 16}), (SYNC, {"outage_s": 0, "demoted": True})])
 def test_what_fails_pg_witness_does_not_fail_the_controller(variant, measured) -> None:
     cuts.expect(variant, Outcome(variant.name, "python", **measured))
     with pytest.raises(AssertionError):

@@ -8,7 +8,7 @@ CUT = {"raft": ("primary", "standby", "witness"), "timing": ("30/10/10",),
 
 
 @scenario(**CUT, synchronous=(False, True), cut=cuts.ways("primary", "witness") + cuts.ways("standby", "witness"))
-@scenario(**CUT, wal_sender_timeout="5s", cut=cuts.ways("primary", "standby"))
+@scenario(**CUT, wal_sender_timeout="4s", cut=cuts.ways("primary", "standby"))
 @scenario(**CUT, synchronous=(False, True), cut=cuts.ways("primary", "standby"),
           ci=("line_cut[primary and standby, standby leads Raft, asynchronous, 30/10/10]",))
 def line_cut(s, cut):

@@ -138,7 +138,7 @@ fn synchronous_commits_need_a_short_wal_sender_timeout() {
         let command = note.remedy.as_ref().and_then(|it| it.command.as_deref());
         assert_eq!(
             command,
-            Some("patronictl edit-config orders --force -p wal_sender_timeout=5s")
+            Some("patronictl edit-config orders --force -p wal_sender_timeout=4s")
         );
     }
 }
