@@ -3,7 +3,6 @@ and what it promises is held."""
 
 import json
 import re
-import time
 from datetime import datetime
 
 import pytest
