@@ -1,7 +1,6 @@
-//! The pages of the manual, for `pg-witness help PAGE`. They are in the program as they
-//! are, so that a container, a copied binary and a package all have the manual of their
-//! own version. Compressed they would save less than 2% of the program and need a build
-//! script; memory they take none until somebody reads them.
+//! The pages of the manual, for `pg-witness help PAGE`. They are in the program, deflated by
+//! `src/build.rs`, so that a container, a copied binary and a package all have the manual of their
+//! own version.
 
 /// Longest line of a help text, in characters.
 const WIDTH: usize = 80;
@@ -11,15 +10,22 @@ const WIDTH: usize = 80;
 pub struct ManualPage {
     /// How it is asked for; also the name of its file.
     pub name: &'static str,
+    deflated: &'static [u8],
+}
+
+impl ManualPage {
     /// Its Markdown.
-    pub text: &'static str,
+    pub fn text(&self) -> String {
+        let text = miniz_oxide::inflate::decompress_to_vec(self.deflated);
+        String::from_utf8(text.unwrap_or_default()).unwrap_or_default()
+    }
 }
 
 macro_rules! pages {
     ($($name:literal),* $(,)?) => {
         &[$(ManualPage {
             name: $name,
-            text: include_str!(concat!("../manual/", $name, ".md")),
+            deflated: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".deflated")),
         }),*]
     };
 }
@@ -124,8 +130,12 @@ mod tests {
         }
         pages.sort();
         assert_eq!(names(), pages, "add it to pages! above");
-        let bytes: usize = PAGES.iter().map(|page| page.text.len()).sum();
+        let bytes: usize = PAGES.iter().map(|page| page.text().len()).sum();
         assert!(bytes < BYTES_MAX, "{bytes}");
+        assert_eq!(
+            find("faq").unwrap().text(),
+            include_str!("../manual/faq.md")
+        );
     }
 
     #[test]

@@ -175,7 +175,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
                 HelpTopic::Overview => help::overview(),
                 HelpTopic::Controller => help::CONTROLLER.into(),
                 HelpTopic::Command(command) => help::command(command),
-                HelpTopic::Page(page) => manual::shown(page.text),
+                HelpTopic::Page(page) => manual::shown(&page.text()),
             });
             Ok(())
         }
