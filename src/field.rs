@@ -1,5 +1,5 @@
 //! The fields of a JSON object that somebody else wrote: Patroni's values in the
-//! replicated store. The text is gone through once; each field is then read by
+//! replicated store, and its answers. The text is gone through once; each field is then read by
 //! itself, so that one which is not as expected costs only itself. What is too
 //! long or too deep is not looked at.
 
@@ -12,7 +12,7 @@ use crate::limits::{STATUS_JSON_BYTES_MAX, STATUS_JSON_DEPTH_MAX, STATUS_JSON_FI
 #[cfg(test)]
 thread_local! {
     /// Bytes that [`Object::parse`] has gone through on this thread.
-    pub(super) static PARSED_BYTES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+    pub static PARSED_BYTES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
 /// An object, its fields found and not read yet.
@@ -84,6 +84,19 @@ impl<'a> Object<'a> {
     /// The object in a field.
     pub fn object(&self, name: &str) -> Option<Object<'a>> {
         Object::parse(self.value(name)?)
+    }
+
+    /// The objects of the list in a field, as far as it is one.
+    pub fn objects(&self, name: &str) -> impl Iterator<Item = Object<'a>> {
+        let list = self.value(name).and_then(|list| list.strip_prefix('['));
+        let (list, mut nesting, mut start) = (list.unwrap_or_default(), Nesting::default(), 0);
+        let ends = list.bytes().enumerate().filter_map(move |(at, byte)| {
+            let depth = nesting.depth;
+            (matches!(nesting.step(byte), Some(b',' | b']')) && depth == 0).then_some(at)
+        });
+        ends.filter_map(move |end| {
+            Object::parse(list.get(std::mem::replace(&mut start, end + 1)..end)?)
+        })
     }
 
     /// The names of its fields, at most `max` of them.

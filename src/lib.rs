@@ -31,6 +31,7 @@ pub mod config;
 pub mod disk;
 pub mod election;
 pub mod etcd3;
+pub mod field;
 pub mod histogram;
 pub mod http;
 pub mod ids;

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::concern::Concern;
 pub use self::vote_state::VoteState;
-use crate::config::{Commands, RemedyStep};
+use crate::config::{Commands, RemedyAction, RemedyStep};
 
 mod concern;
 mod vote_state;
@@ -43,8 +43,8 @@ impl From<Level> for log::Level {
 pub struct Remedy {
     /// In words, without a full stop before a command.
     pub advice: String,
-    /// A command line that works when pasted, where there is one.
-    pub command: Option<String>,
+    /// A command that works when pasted, where there is one.
+    pub action: Option<RemedyAction>,
 }
 
 impl Remedy {
@@ -53,15 +53,23 @@ impl Remedy {
         let how = step.as_ref().map_or("", |step| step.how);
         Self {
             advice: format!("{advice}{how}"),
-            command: step.and_then(|step| step.command),
+            action: step.and_then(|step| step.action),
+        }
+    }
+
+    /// `advice`, which ends where the command begins.
+    pub fn running(advice: &str, action: RemedyAction) -> Self {
+        Self {
+            advice: advice.into(),
+            action: Some(action),
         }
     }
 }
 
 impl fmt::Display for Remedy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match &self.command {
-            Some(command) => write!(f, "{}: {command}", self.advice),
+        match &self.action {
+            Some(action) => write!(f, "{}: {}", self.advice, action.command),
             None => f.write_str(&self.advice),
         }
     }
@@ -79,8 +87,13 @@ impl Serialize for Remedy {
 pub struct RemedyContext<'a> {
     /// The commands for its cluster.
     pub commands: &'a Commands,
-    /// Another member of the Raft group, to be asked.
+    /// Another member of the Raft group, to be asked; one that is there, if any is.
     pub member: Option<&'a str>,
+    /// Whether all members are there. Else the vote of any may be needed.
+    pub are_all_there: bool,
+    /// Whether nobody hears a member, and nothing hints that this witness is set up wrongly: only then
+    /// `adopt` helps, and harms no more than it says.
+    pub may_adopt: bool,
 }
 
 /// Why a witness does not vote, the most urgent first: a witness too many, and one that cannot
@@ -299,9 +312,13 @@ impl Reason {
                 ),
                 None => ("Restart this witness, which then asks to be added", None),
             },
-            Self::Recovering => (
+            Self::Recovering if context.may_adopt => (
                 "Bring up all data nodes; if one will never come back, ",
                 Some(commands.adopt()),
+            ),
+            Self::Recovering => (
+                "Bring up all data nodes and the lines between them and this witness",
+                None,
             ),
             Self::Restarting => ("Nothing; this takes a moment", None),
         };

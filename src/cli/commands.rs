@@ -371,7 +371,7 @@ pub const COMMANDS: &[CliCommand] = &[
             "A witness that lost its state votes again by itself once a data node has shown that \
              nothing is missing. Use this command only if that cannot happen, because a data node \
              is down for good: writes that only the lost state held are given up. Stop the witness \
-             first.",
+             first. The command refuses if another member runs under its self_addr.",
         ],
         options: &[ACCEPT_LOSS, CONFIG],
         exit_codes: &[],

@@ -5,10 +5,11 @@
 
 use std::path::Path;
 
+use super::action::{ActionKind, RemedyAction};
 use super::env::Env;
 use super::variables::ON_A_BOARD;
 use super::{ClusterConfig, DEFAULT_FILE, Source};
-use crate::address::Address;
+
 use crate::machine;
 use crate::text::shell_word;
 
@@ -73,8 +74,8 @@ fn unit(group: &str) -> Option<&str> {
 pub struct RemedyStep {
     /// Such as `stop this witness and run`.
     pub how: &'static str,
-    /// The command line.
-    pub command: Option<String>,
+    /// The command.
+    pub action: Option<RemedyAction>,
 }
 
 /// The commands for one cluster of this process.
@@ -131,8 +132,8 @@ impl Commands {
             false => (process.program.as_str(), String::new()),
         };
         Self {
-            cluster: shell_word(&cluster.name),
-            self_addr: shell_word(cluster.self_addr.as_str()),
+            cluster: cluster.name.clone(),
+            self_addr: cluster.self_addr.to_string(),
             has_password: cluster.password.is_some(),
             on_a_board,
             code: None,
@@ -147,7 +148,7 @@ impl Commands {
     }
 
     /// Those of a program in the path with the package's file.
-    #[cfg(test)]
+    #[cfg(any(test, feature = "test-hooks"))]
     pub fn of_a_test(cluster: &str, self_addr: &str) -> Self {
         Self {
             cluster: cluster.into(),
@@ -169,88 +170,63 @@ impl Commands {
 
     /// Lets this witness vote although its state was lost.
     pub fn adopt(&self) -> RemedyStep {
-        let on_card = self.on_card("adopt");
-        on_card.unwrap_or_else(|| self.while_stopped("adopt --accept-loss"))
+        let on_card = self.on_card(ActionKind::ADOPT);
+        on_card.unwrap_or_else(|| self.while_stopped(ActionKind::ADOPT, " --accept-loss"))
     }
 
     /// Has this witness begin anew; its state is kept aside.
     pub fn reset(&self) -> RemedyStep {
-        match self.on_card("reset") {
+        match self.on_card(ActionKind::RESET) {
             Some(step) => step,
             None if self.on_a_board => RemedyStep {
                 how: "write the image to this board's card again, with the same pg-witness.json",
-                command: None,
+                action: None,
             },
-            None => self.while_stopped("reset"),
+            None => self.while_stopped(ActionKind::RESET, ""),
         }
     }
 
     /// A board has no shell: it is told by its configuration.
-    fn on_card(&self, key: &str) -> Option<RemedyStep> {
+    fn on_card(&self, kind: ActionKind) -> Option<RemedyStep> {
         let code = self.code.as_ref().filter(|_| self.on_a_board)?;
         Some(RemedyStep {
             how: "turn this board off, add this to the cluster in pg-witness.json on its card, and turn it on",
-            command: Some(format!("\"{key}\": \"{code}\"")),
+            action: Some(kind.action(&[&self.cluster], format!("\"{}\": \"{code}\"", kind.name()))),
         })
     }
 
     /// Has the Raft group of `member` take this witness in.
     pub fn add_to(&self, member: &str) -> RemedyStep {
-        self.raft("add", member, &self.self_addr)
+        self.raft(ActionKind::ADD, member, &self.self_addr)
     }
 
     /// Has the Raft group of `member` give up another member for good.
     pub fn remove_from(&self, member: &str, other: &str) -> RemedyStep {
-        self.raft("remove", member, &shell_word(other))
+        self.raft(ActionKind::REMOVE, member, other)
     }
 
     /// Has the Raft group of `member` give up this witness.
     pub fn remove_this_from(&self, member: &str) -> RemedyStep {
-        self.raft("remove", member, &self.self_addr)
+        self.raft(ActionKind::REMOVE, member, &self.self_addr)
     }
 
-    /// Has the Raft group replace `before` by `after`, this witness apart. None where
-    /// one command for each does not do: nothing changes, more than one member goes
-    /// or comes, or nobody stays who could be asked.
-    pub fn replace(&self, before: &[Address], after: &[Address]) -> Option<RemedyStep> {
-        let mut staying = before.iter().filter(|member| after.contains(member));
-        let mut going = before.iter().filter(|member| !after.contains(member));
-        let mut coming = after.iter().filter(|member| !before.contains(member));
-        let asked = staying.next()?.as_str();
-        let (gone, new) = (going.next(), coming.next());
-        if going.next().is_some() || coming.next().is_some() {
-            return None;
-        }
-        // First the one that may be dead: a majority is then one of fewer.
-        let remove = gone.map(|gone| self.remove_from(asked, gone.as_str()));
-        let add = new.map(|new| self.raft("add", asked, &shell_word(new.as_str())));
-        match (remove, add) {
-            (Some(remove), Some(add)) => Some(RemedyStep {
-                how: remove.how,
-                command: remove
-                    .command
-                    .zip(add.command)
-                    .map(|(remove, add)| format!("{remove} && {add}")),
-            }),
-            (remove, add) => remove.or(add),
-        }
-    }
-
-    fn raft(&self, word: &str, member: &str, about: &str) -> RemedyStep {
+    fn raft(&self, kind: ActionKind, member: &str, about: &str) -> RemedyStep {
         let program = &self.program;
         let (how, config) = match self.on_a_board {
             true if self.has_password => ("run on another host", " --password-file FILE"),
             true => ("run on another host", ""),
             false => ("run", self.config.as_str()),
         };
-        let member = shell_word(member);
+        let arguments = [member, about];
+        let [member, about] = arguments.map(shell_word);
+        let command = format!("{program} {} {member} {about}{config}", kind.name());
         RemedyStep {
             how,
-            command: Some(format!("{program} raft {word} {member} {about}{config}")),
+            action: Some(kind.action(&arguments, command)),
         }
     }
 
-    fn while_stopped(&self, command: &str) -> RemedyStep {
+    fn while_stopped(&self, kind: ActionKind, option: &str) -> RemedyStep {
         let Self {
             cluster,
             program,
@@ -258,7 +234,8 @@ impl Commands {
             config,
             ..
         } = self;
-        let command = format!("{before}{program} {command} {cluster}{config}");
+        let (name, word) = (kind.name(), shell_word(cluster));
+        let command = format!("{before}{program} {name}{option} {word}{config}");
         let (how, command) = match &self.unit {
             _ if self.on_a_board => (
                 "turn this board off, put its card into a Linux host that has pg-witness, and run there as root",
@@ -278,7 +255,7 @@ impl Commands {
         };
         RemedyStep {
             how,
-            command: Some(command),
+            action: Some(kind.action(&[cluster], command)),
         }
     }
 }
@@ -312,7 +289,7 @@ mod tests {
     }
 
     fn line(step: RemedyStep) -> String {
-        format!("{}: {}", step.how, step.command.unwrap_or_default())
+        format!("{}: {}", step.how, step.action.unwrap().command)
     }
 
     #[test]
@@ -371,9 +348,12 @@ mod tests {
                     \"partner_addrs\": [\"10.0.0.1:2222\"], \"password\": \"hunter2\"}]}";
         let file = folder.write("pg-witness.json", 0o600, json);
         let mut commands = commands(&file, &Env::default().with(ON_A_BOARD, "1"), None);
-        assert_eq!(commands.reset().command, None);
+        assert_eq!(commands.reset().action, None);
         commands.name_code(Some("k7fm3x".into()));
-        assert_eq!(commands.reset().command.unwrap(), "\"reset\": \"k7fm3x\"");
+        assert_eq!(
+            commands.reset().action.unwrap().command,
+            "\"reset\": \"k7fm3x\""
+        );
         commands.name_code(None);
         let adopt = line(commands.adopt());
         let command = "PG_WITNESS_APPLIANCE=1 pg-witness adopt --accept-loss main --config \
@@ -384,32 +364,6 @@ mod tests {
             "run on another host: pg-witness raft add 10.0.0.1:2222 10.0.0.9:2222 \
              --password-file FILE"
         );
-    }
-
-    #[test]
-    fn members_are_replaced_where_a_command_for_each_does() {
-        let addresses = |names: &str| -> Vec<Address> {
-            let names = names.split_whitespace();
-            names
-                .map(|name| format!("{name}:2222").parse().unwrap())
-                .collect()
-        };
-        let commands = Commands::of_a_test("orders", "W:2222");
-        for (before, after, wanted) in [
-            ("A B", "A B", ""),
-            ("A B", "A B C", "add A C"),
-            ("A B", "B", "remove B A"),
-            ("A B", "C A", "remove A B && add A C"),
-            ("A B", "C D", ""),
-            ("A B C", "A", ""),
-            ("A", "A B C", ""),
-            ("", "A", ""),
-        ] {
-            let step = commands.replace(&addresses(before), &addresses(after));
-            let line = step.and_then(|step| step.command).unwrap_or_default();
-            let words = line.replace("pg-witness raft ", "").replace(":2222", "");
-            assert_eq!(words, wanted, "{before} to {after}");
-        }
     }
 
     /// Nobody else writes a command: it would lack what this configuration needs.

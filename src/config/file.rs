@@ -89,6 +89,10 @@ fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
             format!("chown {name} {word} && chmod 600 {word}")
         }
         _ if us == 0 || us == owner => format!("chmod 600 {word}"),
+        // Its owner, such as Patroni, may need it.
+        _ if owner != 0 => {
+            format!("chmod 600 {word} as its owner, and give this program a copy of its own")
+        }
         _ => format!("chown {us} {word} && chmod 600 {word}, as root"),
     }
 }

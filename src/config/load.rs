@@ -1,6 +1,7 @@
 //! Which file or variables are read, and what must hold between the clusters.
 
 use std::collections::{BTreeMap, HashMap};
+use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
@@ -18,8 +19,8 @@ use super::raw::{Dialect, RawCluster};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
 use super::{Bind, ClusterConfig, Config, ConfigSource, LogConfig};
 use super::{Source, doubts, file, json, level, patroni, service, variables, yaml};
-use crate::limits;
 use crate::logging::LogFormat;
+use crate::{limits, reactor};
 
 /// `off`: whatever is not configured is missing, and no demo runs in its stead. The
 /// container image sets it.
@@ -86,6 +87,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
             ));
         }
         let read = patroni::read(yaml::parse(text, &place)?, &place, &mut warnings)?;
+        read.refuse_copy(|host| is_this_machine(host, env))?;
         let level = read.level;
         return one(read.cluster, level, Source::PatroniVariable, env, warnings);
     }
@@ -180,12 +182,24 @@ fn load_patroni(
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
     patroni::overlay(&mut read.cluster, env, &mut warnings)?;
+    read.refuse_copy(|host| is_this_machine(host, env))?;
     if let Some(scope) = patroni::scope(env)? {
         read.cluster.name = Some(scope);
     }
     let level = patroni::level_variable(env)?.or(read.level);
     let source = Source::Patroni(path.into());
     one(read.cluster, level, source, env, warnings)
+}
+
+/// Whether a host is this machine. None if that cannot be told: a board reads its file before it has
+/// an address.
+fn is_this_machine(host: &str, env: &Env) -> Option<bool> {
+    if env.path(variables::ON_A_BOARD).is_some() {
+        return None;
+    }
+    let mut addresses = (host, 0).to_socket_addrs().ok()?.peekable();
+    addresses.peek()?;
+    addresses.try_fold(false, |found, it| Some(found || reactor::is_ours(it.ip())?))
 }
 
 /// A file with a password is refused where everybody may read it, and warned about

@@ -14,6 +14,7 @@ use crate::address::Address;
 use crate::logging::LogFormat;
 use crate::secret::Secret;
 
+mod action;
 mod address;
 mod addressing;
 pub mod appliance;
@@ -50,6 +51,7 @@ mod variables;
 pub mod wireguard;
 mod yaml;
 
+pub use action::RemedyAction;
 pub use addressing::Addressing;
 pub use appliance::{ApplianceConfig, Ntp};
 pub use commands::{Commands, RemedyStep};

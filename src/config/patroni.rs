@@ -58,6 +58,8 @@ pub struct Patroni {
     pub cluster: RawCluster,
     /// `log.level`, when it was given.
     pub level: Option<LevelFilter>,
+    /// The hosts of `connect_address`, of `restapi` and of `postgresql`: those of a data node.
+    pub server_hosts: Vec<String>,
 }
 
 /// Understands a tree; `warnings` gets what is odd but harmless.
@@ -99,7 +101,57 @@ pub fn read(
         _ => None,
     };
     let level = section("log").and_then(|log| log_level(log, place, warnings));
-    Ok(Patroni { cluster, level })
+    let server_hosts = ["restapi", "postgresql"].into_iter();
+    let server_hosts = server_hosts
+        .filter_map(|name| connect_host(&section(name)?))
+        .collect();
+    Ok(Patroni {
+        cluster,
+        level,
+        server_hosts,
+    })
+}
+
+/// The host of a section's `connect_address`.
+fn connect_host(section: &YamlNode) -> Option<String> {
+    let YamlNode::Map(section) = section else {
+        return None;
+    };
+    match section.get(&YamlKey::Text("connect_address".into()))? {
+        YamlNode::Text(address) => Some(host_of(address).into()),
+        _ => None,
+    }
+}
+
+fn host_of(address: &str) -> &str {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    host.trim_matches(['[', ']'])
+}
+
+impl Patroni {
+    /// Refuses the file of a data node that was copied to another machine as it is: the witness would
+    /// vote under that node's name. `is_ours`: whether a host is this machine, if that can be told.
+    pub fn refuse_copy(&self, is_ours: impl Fn(&str) -> Option<bool>) -> Result<(), ConfigError> {
+        let Some(self_addr) = &self.cluster.self_addr else {
+            return Ok(());
+        };
+        let host = host_of(&self_addr.value);
+        let is_of_server = self
+            .server_hosts
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(host));
+        match is_of_server && is_ours(host) == Some(false) {
+            true => Err(ConfigError::Invalid {
+                place: self_addr.place.clone(),
+                value: Some(self_addr.value.clone()),
+                why: "the host of connect_address, and no address of this machine: this is a data \
+                      node's file. Write this machine's address here, and that one into partner_addrs; \
+                      if self_addr is right (NAT), remove connect_address"
+                    .into(),
+            }),
+            false => Ok(()),
+        }
+    }
 }
 
 /// A scope that may stand in a log line and on a command line.

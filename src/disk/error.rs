@@ -26,8 +26,8 @@ pub enum DiskError {
         path: PathBuf,
         /// User id of this process.
         uid: u32,
-        /// True if the path does not exist and could not be created.
-        missing: bool,
+        /// What is there.
+        found: Unwritable,
     },
     /// The file system is mounted read-only, or became read-only after an error.
     ReadOnly {
@@ -84,8 +84,9 @@ impl DiskError {
             Some(Errno::NOSPC | Errno::DQUOT | Errno::FBIG) => Self::Full { path },
             Some(Errno::ROFS) => Self::ReadOnly { path },
             Some(Errno::ACCESS | Errno::PERM) => Self::NotWritable {
-                missing: matches!(path.try_exists(), Ok(false)),
-                path,
+                found: Unwritable::at(&path),
+                // A command that names it is run elsewhere.
+                path: std::path::absolute(&path).unwrap_or(path),
                 uid: rustix::process::geteuid().as_raw(),
             },
             _ => Self::Io {
@@ -93,6 +94,42 @@ impl DiskError {
                 action,
                 error: error.to_string(),
             },
+        }
+    }
+}
+
+/// What is found where something cannot be written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Unwritable {
+    /// Nothing, and it cannot be created.
+    Nothing,
+    /// Nothing that anybody else needs: another owner harms nobody.
+    Ours,
+    /// What may belong to others.
+    Foreign,
+}
+
+impl Unwritable {
+    fn at(path: &Path) -> Self {
+        if matches!(path.try_exists(), Ok(false)) {
+            return Self::Nothing;
+        }
+        let is_ours =
+            |name: &std::ffi::OsStr| name.to_str().is_some_and(super::folder::is_our_file);
+        // Such as /srv or /mnt.
+        let is_near_root = path
+            .canonicalize()
+            .is_ok_and(|path| path.components().count() <= 2);
+        let holds_only_ours = match std::fs::read_dir(path) {
+            Ok(mut entries) => entries.all(|entry| entry.is_ok_and(|it| is_ours(&it.file_name()))),
+            // One of our files; or a folder that root has made for the witness, for itself alone.
+            Err(_) if path.is_file() => path.file_name().is_some_and(is_ours),
+            Err(_) => path.iter().any(|part| part == env!("CARGO_PKG_NAME")),
+        };
+        if holds_only_ours && !is_near_root {
+            Self::Ours
+        } else {
+            Self::Foreign
         }
     }
 }
@@ -107,16 +144,20 @@ impl fmt::Display for DiskError {
                     None => f.write_str("another process"),
                 }
             }
-            Self::NotWritable { path, uid, missing } => {
+            Self::NotWritable { path, uid, found } => {
                 let (name, word) = (path.display(), shell_word(&path.display().to_string()));
-                match missing {
-                    true => write!(
+                match found {
+                    Unwritable::Nothing => write!(
                         f,
                         "{name} does not exist, and uid {uid} may not create it: run, as root: mkdir -p {word} && chown {uid} {word}"
                     ),
-                    false => write!(
+                    Unwritable::Ours => write!(
                         f,
                         "{name} is not writable by uid {uid}: run, as root: chown -R {uid} {word}"
+                    ),
+                    Unwritable::Foreign => write!(
+                        f,
+                        "{name} is not writable by uid {uid}, and may serve others too: set data_dir to a folder of its own, such as /var/lib/pg-witness"
                     ),
                 }
             }
@@ -160,7 +201,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn remedy_creates_a_missing_folder() {
+    fn a_remedy_gives_away_no_folder_of_others() {
         let folder = tempfile::tempdir().unwrap();
         let denied = |path: &Path| {
             let error = io::Error::from(Errno::ACCESS);
@@ -172,8 +213,15 @@ mod tests {
         let told = denied(&missing);
         let remedy = format!("as root: mkdir -p {word} && chown {uid} {word}");
         assert!(told.ends_with(&remedy), "{told}");
+        std::fs::write(folder.path().join("hard-state"), "").unwrap();
         let told = denied(folder.path());
         let remedy = format!("as root: chown -R {uid} {}", folder.path().display());
         assert!(told.ends_with(&remedy), "{told}");
+        std::fs::write(folder.path().join("10.0.0.1:2222.journal"), "").unwrap();
+        let foreign = [".", "/", "/etc", "/var/lib", "/tmp", "/etc/passwd"].map(Path::new);
+        for path in foreign.into_iter().chain([folder.path()]) {
+            let told = denied(path);
+            assert!(told.starts_with('/') && !told.contains("chown"), "{told}");
+        }
     }
 }

@@ -17,6 +17,21 @@ pub(super) const SEGMENTS: [&str; 2] = ["log-a", "log-b"];
 /// Term and vote.
 pub(super) const HARD_STATE: &str = "hard-state";
 const LOCK: &str = "lock";
+
+/// Whether a name is one of those in a cluster's folder, the members' own included.
+pub(super) fn is_our_file(name: &str) -> bool {
+    let kept = [
+        HARD_STATE,
+        LOCK,
+        "history",
+        "addresses",
+        "notified",
+        "repair-code",
+    ];
+    let set_aside = [DAMAGED, "stale-", "reset"];
+    kept.iter().chain(&SEGMENTS).any(|ours| name == *ours)
+        || set_aside.iter().any(|it| name.starts_with(it))
+}
 const DAMAGED: &str = "damaged-";
 const STALE: &str = "stale-";
 

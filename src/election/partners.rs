@@ -9,7 +9,7 @@ use std::fmt;
 
 use super::eligibility::AddressList;
 use crate::address::Address;
-use crate::config::Commands;
+
 use crate::reason::Remedy;
 
 /// How the configured partners differ from the group's other members; shown as two lists.
@@ -56,18 +56,10 @@ impl fmt::Display for Difference {
     }
 }
 
-/// What ends a difference: the file follows the members, or they follow the file.
-pub fn remedy(partners: &[Address], others: &[Address], commands: &Commands) -> Remedy {
-    match commands.replace(others, partners) {
-        Some(step) => Remedy::new(
-            "Correct partner_addrs and restart; if partner_addrs is right, ",
-            Some(step),
-        ),
-        None => Remedy::new(
-            "Correct partner_addrs and restart, or change the members one by one, by raft add and raft remove",
-            None,
-        ),
-    }
+/// What ends a difference. It offers no command: the file is more often out of date than the group,
+/// and to follow it would remove a member that lives, or add one that does not.
+pub fn remedy() -> Remedy {
+    Remedy::new("List the members in partner_addrs, and restart", None)
 }
 
 #[cfg(test)]
@@ -100,22 +92,6 @@ mod tests {
             assert_eq!(found.as_ref().is_some_and(|d| d.disjoint), disjoint);
             let said = found.map(|d| d.to_string().replace(":2222", ""));
             assert_eq!(said.unwrap_or_default(), named, "{partners}: {others}");
-        }
-    }
-
-    #[test]
-    fn the_remedy_is_a_command_where_one_does() {
-        let commands = Commands::of_a_test("orders", "W:2222");
-        for (partners, wanted) in [
-            (
-                "A C",
-                "if partner_addrs is right, run: pg-witness raft remove A:2222 B:2222 && \
-                 pg-witness raft add A:2222 C:2222",
-            ),
-            ("C D", "one by one, by raft add and raft remove"),
-        ] {
-            let remedy = remedy(&addresses(partners), &addresses("A B"), &commands);
-            assert!(remedy.to_string().ends_with(wanted), "{remedy}");
         }
     }
 }

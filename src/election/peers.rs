@@ -10,7 +10,7 @@ use super::lack::Lack;
 use super::link_record::LinkRecord;
 use crate::address::Address;
 use crate::ids::Term;
-use crate::limits::PEER_RECORDS_MAX;
+use crate::limits::{PEER_RECORDS_MAX, TOLD_FRESH};
 use crate::reactor::Instant;
 use crate::reason::VoteRefusal;
 use crate::wire::utility::{PG_WITNESS, StatusReply, is_of_witness, keeps_its_term};
@@ -201,6 +201,20 @@ impl PeerTable {
     /// What its `status` said last.
     pub fn last_status(&self, peer: &Address) -> Option<&LastStatus> {
         self.get(peer)?.last_status.as_ref()
+    }
+
+    /// The same, unless that is old although somebody looks.
+    pub fn recent_status(&self, peer: &Address, now: Instant) -> Option<&LastStatus> {
+        let last = self.last_status(peer);
+        last.filter(|last| now.saturating_duration_since(last.at) <= TOLD_FRESH * 2)
+    }
+
+    /// Whether this `other` has answered last at the peer's address.
+    pub fn is_answered_by(&self, peer: &Address, other: &Address) -> bool {
+        let by = self
+            .get(peer)
+            .and_then(|record| record.answered_by.as_ref()?.as_ref());
+        by == Some(other)
     }
 
     /// Forgets the peers that are not `known`, if there are more than [`PEER_RECORDS_MAX`]. Not

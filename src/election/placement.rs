@@ -146,7 +146,8 @@ impl Placement {
                 remedy: Remedy::new("Move it to a zone of its own", None),
             });
         }
-        if let Some(others) = self.needless_among {
+        // A member that is away may be dead, and this vote needed.
+        if let Some(others) = self.needless_among.filter(|_| context.are_all_there) {
             advice.push(Advice {
                 text: format!(
                     "the other {others} members are an odd number already: this vote raises the majority from {} to {} and so lowers partition tolerance",
@@ -198,6 +199,8 @@ mod tests {
         let context = RemedyContext {
             commands: &commands,
             member: Some("A:2222"),
+            are_all_there: true,
+            may_adopt: false,
         };
         let advice = judged.advice(&context).into_iter();
         advice

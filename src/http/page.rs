@@ -3,8 +3,8 @@
 use base64::Engine as _;
 use sha2::{Digest as _, Sha256};
 
-/// The document.
-pub const PAGE: &str = include_str!("page.html");
+/// The document: `page.html` without comments and indentation (`src/build.rs`).
+pub const PAGE: &str = include_str!(concat!(env!("OUT_DIR"), "/page.html"));
 
 /// What it is.
 pub const CONTENT_TYPE: &str = "text/html; charset=utf-8";
@@ -25,6 +25,13 @@ pub fn security() -> String {
 /// Its style sheet, for `plain`.
 pub(super) fn style() -> &'static str {
     inner("style")
+}
+
+/// Its drawing of three machines, with blanks such as `{name0}`.
+pub(super) fn drawing() -> &'static str {
+    let behind = PAGE.split_once("<template id=\"drawing\">");
+    let within = behind.and_then(|(_, rest)| rest.split_once("</template>"));
+    within.map_or("", |(within, _)| within)
 }
 
 /// What stands between the tags of that name.

@@ -6,12 +6,14 @@ use std::iter::once;
 use super::page;
 use super::request::encoded;
 use crate::status::summary::{ClusterSummary, Summary};
-use crate::status::{FailoverAnswer, Overview, table};
+use crate::status::what_if::WhatIf;
+use crate::status::words::seconds;
+use crate::status::{FailoverAnswer, Overview, Scope, table};
 
 /// The clusters, the worst first, each with a link to its details.
 pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
     let answer = summary.worst().answer;
-    let head = head(&summary.sentence(), answer, &summary.sentence(), "");
+    let head = head(&summary.sentence(), answer, &summary.sentence(), &[]);
     let rows = summary.clusters.iter().map(row);
     once(head + "<ul id=\"list\">")
         .chain(rows)
@@ -20,43 +22,99 @@ pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
 
 fn row(line: &ClusterSummary) -> String {
     format!(
-        "<li class=\"{}\"><a href=\"/status.html?cluster={}\"><b>{}</b> <span>{}</span></a></li>\n",
-        tone(line.failover.answer),
+        "<li class=\"{}\"><a href=\"/status.html?cluster={}\"><b>{}</b> <span>{}</span> <span>{}</span></a></li>\n",
+        if line.is_alarming() {
+            "wary"
+        } else {
+            tone(line.failover.answer)
+        },
         encoded(&line.cluster),
         escaped(&line.cluster),
-        escaped(&line.failover.sentence)
+        escaped(&line.sentence()),
+        line.failover
+            .since_ms
+            .map(|since| format!("for {}", seconds(since)))
+            .unwrap_or_default()
     )
 }
 
 /// One cluster: the answer, then the tables as text.
 pub(super) fn details(overview: &Overview) -> impl Iterator<Item = String> {
     let worst = overview.worst();
-    let remedy = worst.remedy.as_ref().map(ToString::to_string);
+    let remedy = worst.remedy.iter().map(ToString::to_string);
+    let below: Vec<String> = remedy.chain([table::provisos(&worst)]).collect();
     let name = overview.clusters.first().map_or("", |c| &c.cluster);
     let head = head(
         &format!("{name}: {}", worst.sentence),
         worst.answer,
         &worst.sentence,
-        &remedy.unwrap_or_default(),
+        &below,
     );
     let text = table::status(overview, table::Style::default());
-    once(head + "<pre tabindex=\"0\" role=\"region\" aria-label=\"Details\">")
+    let scopes = overview
+        .clusters
+        .iter()
+        .flat_map(|cluster| &cluster.postgresql);
+    once(head)
+        .chain(scopes.filter(|scope| !scope.machines.is_empty()).map(risks))
+        .chain(once(
+            "<pre tabindex=\"0\" role=\"region\" aria-label=\"Details\">".into(),
+        ))
         .chain(text.map(|piece| escaped(&piece)))
         .chain(once(format!("</pre>{END}")))
 }
 
-fn head(title: &str, answer: FailoverAnswer, sentence: &str, remedy: &str) -> String {
+/// Longest name in the drawing, in characters.
+const DRAWN_NAME_MAX: usize = 16;
+
+/// What follows from the next failure, as on the page.
+fn risks(scope: &Scope) -> String {
+    let item = |it: &WhatIf| {
+        format!(
+            "<li class=\"{}\">{}</li>\n",
+            it.outcome,
+            escaped(&it.sentence)
+        )
+    };
+    let list: String = scope.what_ifs().map(item).collect();
+    let mut drawing = String::from(if scope.lines.is_empty() {
+        ""
+    } else {
+        page::drawing()
+    });
+    for (at, (machine, line)) in scope.machines.iter().zip(&scope.lines).enumerate() {
+        let name = escaped(&table::cut(&machine.name, DRAWN_NAME_MAX)).replace('{', "&#123;");
+        let blanks = [
+            ("line", line.up.as_str()),
+            ("up", machine.up.as_str()),
+            ("role", machine.role),
+            ("name", &name),
+        ];
+        for (blank, value) in blanks {
+            drawing = drawing.replace(&format!("{{{blank}{at}}}"), value);
+        }
+    }
+    let scope = escaped(&scope.scope);
+    format!(
+        "<h2>What if <small>{scope}</small></h2><div class=\"risks\"><ul>{list}</ul>{drawing}</div>\n"
+    )
+}
+
+fn head(title: &str, answer: FailoverAnswer, sentence: &str, below: &[String]) -> String {
+    let below: String = below
+        .iter()
+        .map(|text| format!("<p>{}</p>", escaped(text)))
+        .collect();
     format!(
         "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
          <meta name=\"color-scheme\" content=\"light dark\">\n<title>{}</title>\n\
          <style>{}</style>\n<body>\n<header><a href=\"/status.html\">pg-witness</a></header>\n\
-         <main>\n<section id=\"verdict\" class=\"{}\"><div><h1>{}</h1><p>{}</p></div></section>\n",
+         <main>\n<section id=\"verdict\" class=\"{}\"><div><h1>{}</h1>{below}</div></section>\n",
         escaped(title),
         page::style(),
         tone(answer),
-        escaped(sentence),
-        escaped(remedy)
+        escaped(sentence)
     )
 }
 
@@ -99,6 +157,7 @@ mod tests {
             cluster: name.into(),
             failover: Verdict::new(answer, "x", sentence),
             primaries: Vec::new(),
+            alarm: None,
         };
         let clusters = vec![
             line("a", FailoverAnswer::Yes, "Yes."),

@@ -18,7 +18,7 @@ use crate::member::liveness::ProgressWatch;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant};
 use crate::status::summary::{ClusterSummary, Summary};
-use crate::status::{ClusterOverview, NotificationOverview, Overview, Watcher};
+use crate::status::{ClusterOverview, NotificationOverview, Overview, Watcher, what_if};
 
 /// The text of `/diagnose.txt`: machine, configuration and state, without secrets. It may
 /// take a while.
@@ -192,7 +192,9 @@ impl Site {
             .collect();
         for member in &asked.running {
             let reports = self.prober.reports(&member.name);
-            clusters.push(member.condition(&reports, self.prober.fresh()));
+            let mut cluster = member.condition(&reports, self.prober.fresh());
+            what_if::foresee(&mut cluster);
+            clusters.push(cluster);
             smol::future::yield_now().await;
         }
         let watcher = self.watcher();

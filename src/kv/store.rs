@@ -78,6 +78,8 @@ pub struct KeyLifetime<'a> {
     pub remaining: Option<Duration>,
     /// How far the writer's wall clock is ahead of ours.
     pub clock_ahead_ms: Option<i64>,
+    /// Whether the write before showed the same. One that was held up makes a clock seem behind.
+    pub is_clock_confirmed: bool,
 }
 
 /// A change of the state.
@@ -166,9 +168,11 @@ impl Store {
         let old = found.and_then(|place| Some((place, self.table.at(place)?)));
         // Client retries write an identical value again. That neither resets its age
         // nor counts as another write.
-        let age = match old.filter(|(_, old)| same_write(&old.stored, &stored)) {
-            Some((_, old)) => old.meta.age.clone(),
-            None => Age::new(&stored, self.clock.get().at(now), !self.replaying),
+        let new = || Age::new(&stored, self.clock.get().at(now), !self.replaying);
+        let age = match old {
+            Some((_, old)) if same_write(&old.stored, &stored) => old.meta.age.clone(),
+            Some((_, old)) => new().after(&stored, (&old.stored, &old.meta.age)),
+            None => new(),
         };
         if let Some((place, old)) = old {
             self.bytes -= old.meta.bytes;
@@ -259,6 +263,7 @@ impl Store {
                 age: elapsed,
                 remaining: age.remaining(counted),
                 clock_ahead_ms: age.is_true().then(ahead).flatten(),
+                is_clock_confirmed: age.is_clock_confirmed(),
             }
         })
     }

@@ -32,6 +32,12 @@ pub const PG_MESSAGE_BYTES_MAX: usize = 8 << 10;
 /// Most bytes read from a PostgreSQL server in one probe.
 pub const PG_PROBE_BYTES_MAX: usize = 64 << 10;
 
+/// Longest response of Patroni's REST API, in bytes; it has some hundred for each standby.
+pub const REST_API_BYTES_MAX: usize = 64 << 10;
+
+/// Longest that it is waited for, as by Patroni itself.
+pub const REST_API_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// Most bytes kept of one text of a PostgreSQL server.
 pub const PG_TEXT_BYTES_MAX: usize = 256;
 

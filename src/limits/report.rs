@@ -8,9 +8,9 @@ pub const NOTES_MAX: usize = 16;
 /// Longest of them, in characters.
 pub const NOTE_CHARS_MAX: usize = 400;
 
-/// Longest value of Patroni's that the status looks into, in bytes; its own
-/// largest, the dynamic configuration, takes a few thousand.
-pub const STATUS_JSON_BYTES_MAX: usize = 64 << 10;
+/// Longest value of Patroni's that the status looks into, in bytes. Its largest, the dynamic
+/// configuration, takes a few thousand, and 50 for each line of `pg_hba`.
+pub const STATUS_JSON_BYTES_MAX: usize = 512 << 10;
 
 /// Deepest nesting in such a value.
 pub const STATUS_JSON_DEPTH_MAX: usize = 32;
@@ -43,8 +43,8 @@ pub const JSON_BYTES_MAX: usize = 2 << 20;
 /// Lines of the log that are kept in memory.
 pub const EVENTS_MAX: usize = 100;
 
-/// Longest of them, in characters.
-pub const EVENT_CHARS_MAX: usize = 240;
+/// Longest of them, in characters: a reason with its remedy fits.
+pub const EVENT_CHARS_MAX: usize = 800;
 
 /// How long a kind of line must not have been due to be news again.
 pub const TALLY_QUIET: Duration = Duration::from_secs(600);

@@ -51,6 +51,19 @@ pub struct KeptEvent {
     pub times: u64,
 }
 
+/// A line of at most [`EVENT_CHARS_MAX`]. No part of a command is left: pasted, it may do something else.
+fn bounded(line: &str) -> String {
+    if line.chars().nth(EVENT_CHARS_MAX).is_none() {
+        return line.into();
+    }
+    let words = line.split(" run").next().unwrap_or_default();
+    words
+        .chars()
+        .take(EVENT_CHARS_MAX - 1)
+        .chain(['…'])
+        .collect()
+}
+
 impl Ring {
     pub(super) const fn new() -> Self {
         Self {
@@ -62,7 +75,7 @@ impl Ring {
 
     /// Keeps one more; if it is kept already, once more.
     pub(super) fn keep(&mut self, time: SystemTime, level: Level, message: &str) {
-        let text: String = escaped(message).chars().take(EVENT_CHARS_MAX).collect();
+        let text = bounded(&escaped(message));
         let before = self.remove(level, &text);
         self.push(KeptEvent {
             number: 0,
@@ -127,6 +140,18 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use super::*;
+
+    #[test]
+    fn a_command_is_whole_or_left_out() {
+        let line = |folder: usize| {
+            format!(
+                "no vote. Stop it and run: chown 7 /var/{}",
+                "x".repeat(folder)
+            )
+        };
+        assert_eq!(bounded(&line(700)), line(700));
+        assert_eq!(bounded(&line(EVENT_CHARS_MAX)), "no vote. Stop it and…");
+    }
 
     fn said(ring: &Ring) -> Vec<(String, u64)> {
         let events = ring.after(0).into_iter();

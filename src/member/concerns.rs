@@ -2,14 +2,20 @@
 //! with its remedy, as long as it holds.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use super::Member;
 use crate::address::Address;
 use crate::config::Subnet;
 use crate::limits;
+use crate::reactor::Instant;
 use crate::reason::Concern;
 use crate::status::Note;
 use crate::status::words::harmless;
+
+/// How long a member may take to dial us: PySyncObj tries every 5 s. After a power cut here it may take
+/// two minutes (H22), and is named meanwhile.
+const DIAL_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Most networks of `allow_from` that are shown.
 const NETWORKS_SHOWN_MAX: usize = 4;
@@ -56,7 +62,16 @@ impl Member {
         if let Some(why) = self.lasting_objection() {
             add(Concern::NotStanding, why, None);
         }
-        for about in self.cut_lines() {
+        for peer in self.own_addresses() {
+            add(Concern::OwnAddress, peer.as_str(), None);
+        }
+        for peer in self.not_dialling() {
+            add(Concern::NotDialled, peer.as_str(), None);
+        }
+        for peer in self.dead_members() {
+            add(Concern::DeadMember, peer.as_str(), Some(&peer));
+        }
+        for about in self.cut_lines_in_words() {
             add(Concern::CutLine, &about, None);
         }
         for peer in self.unable_to_apply() {
@@ -74,7 +89,7 @@ impl Member {
     }
 
     /// The concern as a note. `peer`: the member that it is about.
-    fn note(&self, concern: Concern, about: &str, peer: Option<&Address>) -> Note {
+    pub(super) fn note(&self, concern: Concern, about: &str, peer: Option<&Address>) -> Note {
         let about = harmless(about.chars());
         let remedy = self.with_remedy_context(peer, |context| concern.remedy(&about, context));
         Note {
@@ -83,12 +98,35 @@ impl Member {
         }
     }
 
+    /// The members that nobody hears, and that the group can do without.
+    pub(super) fn dead_members(&self) -> Vec<Address> {
+        self.with_presence(&self.others(), |it| it.removable().cloned().collect())
+    }
+
+    /// The members that answer our questions, and should have dialled us by now.
+    fn not_dialling(&self) -> Vec<Address> {
+        let (mut others, peers) = (self.others(), self.elector.peers.borrow());
+        let links = self.sockets.links.borrow();
+        let is_late = |peer: &Address| {
+            let since = links
+                .get(peer)
+                .and_then(|link| link.report.answers_unlinked);
+            let last = peers.recent_status(peer, Instant::now());
+            since
+                .zip(last)
+                .is_some_and(|(since, last)| last.at >= since + DIAL_TIME_MAX)
+        };
+        let is_open = self.is_member(&self.me) && self.sockets.listen_error.borrow().is_none();
+        others.retain(|peer| is_open && !self.dials(peer) && is_late(peer));
+        others
+    }
+
     /// The members without a link whose last connection was not understood, and why;
     /// and whoever sent an unreadable message meanwhile.
     fn mismatched(&self) -> Vec<String> {
         let links = self.sockets.links.borrow();
         let refused = links.iter().filter_map(|(peer, link)| {
-            let why = link.report.mismatch.as_ref()?;
+            let why = link.report.mismatch(Instant::now())?;
             Some(format!("{peer} is not connected: {why}"))
         });
         let missing = links.values().any(|link| link.connection.is_none());

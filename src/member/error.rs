@@ -17,6 +17,8 @@ pub enum StartError {
     Checkpoint(CheckpointError),
     /// The engine refuses to run.
     Engine(Stopped),
+    /// It is to be adopted, and another machine takes part under its address (S24).
+    AddressTaken(Address),
     /// It was a voter, and its `self_addr` is another member's now (S7).
     OtherMembersAddress {
         /// The address that is configured.
@@ -34,6 +36,10 @@ impl fmt::Display for StartError {
             Self::Disk(error) => error.fmt(f),
             Self::Checkpoint(error) => error.fmt(f),
             Self::Engine(error) => error.fmt(f),
+            Self::AddressTaken(me) => write!(
+                f,
+                "not adopted: another member runs under {me}, and the two would vote as one. If that is a data node, correct self_addr; else switch it off for good"
+            ),
             Self::OtherMembersAddress {
                 self_addr,
                 latest,

@@ -90,18 +90,26 @@ impl Member {
         ))
     }
 
-    /// Who does not hear whom, in words: as they have just said, or else when we took the lead.
-    pub(super) fn cut_lines(&self) -> Vec<String> {
+    /// The pairs of members that have just said that they do not hear each other.
+    pub(super) fn cut_lines(&self) -> Vec<[String; 2]> {
         let (leader, others) = (self.known_leader(), self.others());
         let peers = self.elector.peers.borrow();
         let told = others.iter().filter_map(|peer| {
-            let (last, link) = (peers.last_status(peer)?, self.connection(peer)?);
-            let (age, is_there) = (last.at.elapsed(), self.is_there(peer, leader.as_ref()));
+            let (last, link) = (
+                peers.recent_status(peer, Instant::now())?,
+                self.connection(peer)?,
+            );
             // Who had just come back may not have been dialled yet.
-            let counts = hearing::is_settled(link.age().saturating_sub(age), true);
-            (is_there && counts && age <= limits::TOLD_FRESH * 2).then_some((peer, &*last.misses))
+            let counts = hearing::is_settled(link.age().saturating_sub(last.at.elapsed()), true);
+            (counts && self.is_there(peer, leader.as_ref())).then_some((peer, &*last.misses))
         });
-        let cut = hearing::cut_lines(&told.collect::<Vec<_>>());
+        let cut = hearing::cut_lines(&told.collect::<Vec<_>>()).into_iter();
+        cut.map(|line| line.map(ToString::to_string)).collect()
+    }
+
+    /// The same in words, or else why we took the lead.
+    pub(super) fn cut_lines_in_words(&self) -> Vec<String> {
+        let cut = self.cut_lines();
         match cut.is_empty() {
             true => Vec::from_iter(self.last_cut_line()),
             false => cut

@@ -2,17 +2,22 @@
 //! [`crate::reason`], and logs the result.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::Member;
 use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::disk::Standing;
+use crate::election::presence::{Presence, Sighting};
 use crate::election::quota::StoreFill;
 use crate::election::slow_disk::DiskSpeed;
 use crate::ids::Term;
 use crate::limits;
 use crate::reactor::{Instant, Timer};
 use crate::reason::{Evidence, Reason, Remedy, RemedyContext, VoteRefusal};
+
+/// How long after the start all members that run have been reached.
+const SETTLING_TIME: Duration = Duration::from_secs(5);
 
 impl Member {
     /// What speaks against our vote.
@@ -96,12 +101,62 @@ impl Member {
         about: Option<&Address>,
         tell: impl FnOnce(&RemedyContext<'_>) -> T,
     ) -> T {
-        let replica = self.replica.borrow();
-        let other = replica.others().find(|&member| Some(member) != about);
+        let is_ours = self.own_addresses().is_empty() && !self.twin().may_be_there();
+        let is_settled = is_ours && self.started.elapsed() >= SETTLING_TIME;
+        let others = self.others();
+        let (member, are_all_there, lacks_one) = self.with_presence(&others, |presence| {
+            let member = presence
+                .there()
+                .chain(&others)
+                .find(|&it| Some(it) != about);
+            (
+                member.cloned(),
+                presence.are_all_there(),
+                presence.absent().next().is_some(),
+            )
+        });
         tell(&RemedyContext {
             commands: &self.config.commands,
-            member: other.map(Address::as_str),
+            member: member.as_ref().map(Address::as_str),
+            are_all_there,
+            may_adopt: is_settled && lacks_one,
         })
+    }
+
+    /// Calls `tell` with what is known of these members.
+    pub(super) fn with_presence<T>(
+        &self,
+        others: &[Address],
+        tell: impl FnOnce(&Presence<'_>) -> T,
+    ) -> T {
+        let (leader, peers) = (self.known_leader(), self.elector.peers.borrow());
+        let sighting = |address| Sighting {
+            address,
+            is_there: self.is_there(address, leader.as_ref()),
+            misses: peers
+                .recent_status(address, Instant::now())
+                .map(|it| &*it.misses),
+        };
+        tell(&Presence(others.iter().map(sighting).collect()))
+    }
+
+    /// The members at whose address this witness itself answers.
+    pub(super) fn own_addresses(&self) -> Vec<Address> {
+        let (mut others, peers) = (self.others(), self.elector.peers.borrow());
+        others.retain(|peer| peers.is_answered_by(peer, &self.me));
+        others
+    }
+
+    /// Whether nothing keeps this reason from ending by itself within seconds.
+    pub(super) fn passes_soon(&self, reason: Reason) -> bool {
+        let is_new = self.started.elapsed() < SETTLING_TIME;
+        let are_all_there = || self.with_presence(&self.others(), |it| it.are_all_there());
+        match reason {
+            Reason::Restarting => true,
+            Reason::Recovering => is_new || are_all_there(),
+            Reason::NoMember => is_new && self.elector.joining.borrow().obstacle().is_none(),
+            _ => false,
+        }
     }
 
     /// Logs why a candidate gets no vote, unless that was the answer last time.

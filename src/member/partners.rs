@@ -2,7 +2,7 @@
 
 use super::Member;
 use crate::election::partners::{self, Difference};
-use crate::reason::Remedy;
+
 use crate::status::{Level, Note};
 
 impl Member {
@@ -10,18 +10,15 @@ impl Member {
         partners::difference(&self.config.partner_addrs, &self.others())
     }
 
-    /// What differs, and what to do, once the members are those of the group.
-    fn known_difference(&self) -> Option<(Difference, Remedy)> {
-        let is_known = !self.own_state().has_yet_to_begin();
-        let difference = self.difference().filter(|_| is_known)?;
-        let (config, others) = (&self.config, self.others());
-        let remedy = partners::remedy(&config.partner_addrs, &others, &config.commands);
-        Some((difference, remedy))
+    /// What differs, once the members are those of the group.
+    fn known_difference(&self) -> Option<Difference> {
+        self.difference()
+            .filter(|_| !self.own_state().has_yet_to_begin())
     }
 
     /// Compares at the start, when the file is read, and says what differs.
     pub(super) fn compare_partners(&self) {
-        let Some((difference, remedy)) = self.known_difference() else {
+        let Some(difference) = self.known_difference() else {
             return;
         };
         self.elector.other_group.set(difference.disjoint);
@@ -29,8 +26,9 @@ impl Member {
             self.report_no_vote();
         } else {
             log::warn!(
-                "{}: partner_addrs differs from the members of the Raft group, which count; {difference}. {remedy}",
-                self.name
+                "{}: partner_addrs differs from the members of the Raft group, which count; {difference}. {}",
+                self.name,
+                partners::remedy()
             );
         }
     }
@@ -43,10 +41,10 @@ impl Member {
 
     /// What differs, for the page.
     pub(super) fn partners_note(&self) -> Option<Note> {
-        let (difference, remedy) = self.known_difference()?;
+        let difference = self.known_difference()?;
         let text = format!(
             "partner_addrs differs from the members of the Raft group, which count; {difference}."
         );
-        Some(Note::new(Level::Warning, text).with_remedy(remedy))
+        Some(Note::new(Level::Warning, text).with_remedy(partners::remedy()))
     }
 }

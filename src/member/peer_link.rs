@@ -9,10 +9,12 @@ use std::rc::Rc;
 use super::assembly::Assembly;
 use crate::histogram::DurationHistogram;
 use crate::ids::Term;
+use crate::limits::UNREADABLE_NEWS_TIME;
 use crate::links::budget::cpu::Account;
 use crate::links::connection::Connection;
 use crate::logging::tally::Tally;
 use crate::raft::engine::Stopped;
+use crate::reactor::Instant;
 use crate::wire::message::NextNodeIdx;
 
 /// The connection to another member, with what belongs to it and decides nothing. What the member
@@ -99,6 +101,31 @@ pub struct Reported {
     pub said: bool,
     /// Whether it was logged that it cannot be reached, which is done once in each outage.
     pub reported_down: bool,
-    /// Why the last connection that we made was not understood; none while one is.
-    pub mismatch: Option<Rc<str>>,
+    /// Since when it has answered our questions without having a link here.
+    pub answers_unlinked: Option<Instant>,
+    /// Its last connection that ended before it was understood.
+    pub failed_hello: Option<FailedHello>,
+}
+
+/// A connection that ended before it was understood.
+pub struct FailedHello {
+    /// What may be wrong.
+    pub why: Rc<str>,
+    /// When it ended.
+    pub at: Instant,
+    /// Whether the one before did so too. A process that ends does it once.
+    pub is_repeated: bool,
+}
+
+impl Reported {
+    /// Why its connections are not understood, if that happens again and again.
+    pub fn mismatch(&self, now: Instant) -> Option<&str> {
+        let is_recent =
+            |it: &FailedHello| now.saturating_duration_since(it.at) <= UNREADABLE_NEWS_TIME;
+        let failed = self
+            .failed_hello
+            .as_ref()
+            .filter(|it| it.is_repeated && is_recent(it));
+        failed.map(|failed| &*failed.why)
+    }
 }

@@ -103,7 +103,24 @@ impl Member {
         };
         let now = Instant::now();
         let mut awaited = Vec::new();
-        for peer in self.connected_members() {
+        let connected = self.connected_members();
+        // One that is to dial us may only be unable to.
+        let awaited_here = self
+            .others()
+            .into_iter()
+            .filter(|it| !self.dials(it) && self.connection(it).is_none());
+        for peer in awaited_here.filter(|_| clusters <= limits::REFRESHED_CLUSTERS_MAX) {
+            if self
+                .elector
+                .peers
+                .borrow_mut()
+                .begin_refresh(&peer, fresh, now)
+            {
+                let member = self.clone();
+                reactor::spawn(async move { member.refresh(&peer).await }).detach();
+            }
+        }
+        for peer in connected {
             let begins = {
                 let mut peers = self.elector.peers.borrow_mut();
                 if clusters > limits::REFRESHED_CLUSTERS_MAX && !peers.was_missing(&peer) {
@@ -133,8 +150,18 @@ impl Member {
     }
 
     async fn refresh(&self, peer: &Address) {
+        let was_linked = self.connection(peer).is_some();
         let answer = self.ask_peer(peer, limits::TOLD_TIME_MAX).await;
-        let status = answer.as_ref().ok().map(last_status);
+        // One that had no link may have come meanwhile: it is not silent.
+        let as_before = || {
+            self.elector
+                .peers
+                .borrow()
+                .last_status(peer)
+                .filter(|_| !was_linked)
+                .cloned()
+        };
+        let status = answer.as_ref().ok().map(last_status).or_else(as_before);
         self.elector.peers.borrow_mut().end_refresh(peer, status);
         self.refreshed.notify(usize::MAX);
     }
@@ -148,10 +175,13 @@ impl Member {
         let keys = self.keys.borrow().clone();
         let asked = Instant::now();
         let answer = ask_status(peer, &keys, limit).await;
-        if answer.is_ok()
-            && let Some(link) = self.sockets.links.borrow_mut().get_mut(peer)
-        {
-            link.answer_times.add(asked.elapsed());
+        if let Some(link) = self.sockets.links.borrow_mut().get_mut(peer) {
+            let is_unlinked = answer.is_ok() && link.connection.is_none();
+            let since = &mut link.report.answers_unlinked;
+            *since = is_unlinked.then(|| since.unwrap_or(asked));
+            if answer.is_ok() {
+                link.answer_times.add(asked.elapsed());
+            }
         }
         self.note_responder(peer, answer.as_ref().err());
         answer

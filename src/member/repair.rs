@@ -125,7 +125,7 @@ mod tests {
             let mut config = configured(more);
             reactor::block_on(carry_out(&mut config, &worker)).unwrap();
             // The remedy has the code that would be needed now.
-            let command = config.commands.reset().command.unwrap();
+            let command = config.commands.reset().action.unwrap().command;
             command.split('"').nth(3).unwrap().to_owned()
         };
         let state = |name: &str| folder.path().join("main").join(name).exists();

@@ -13,7 +13,7 @@ use crate::reactor::{self, Instant, Timer};
 use crate::wire::utility::StatusReply;
 
 /// From one round of questions to the next while there may be one.
-const ROUND_PAUSE: Duration = Duration::from_millis(500);
+pub(super) const ROUND_PAUSE: Duration = Duration::from_millis(500);
 
 impl Member {
     pub(super) fn twin(&self) -> Twin {

@@ -3,7 +3,8 @@
 //!
 //! For every server in a cluster's replicated store (Patroni's `conn_url`) the probe
 //! connects, sends the startup packet, reads the first response and closes the
-//! connection. This proves "accepts connections", and nothing more is claimed.
+//! connection. This proves "accepts connections", and nothing more is claimed. Patroni's REST API
+//! is asked at the same time ([`rest_api`]).
 //!
 //! No TLS: the first response does not need it, and the pure-Rust implementation (rustls with
 //! rustls-rustcrypto) has not been audited and would add 818 KB. The login is optional and never
@@ -23,8 +24,10 @@ pub mod ask;
 pub mod conn_url;
 pub mod conversation;
 mod prober;
+pub mod rest_api;
 pub mod schedule;
 mod verdict;
+mod words;
 
 pub use prober::Prober;
 
@@ -37,6 +40,8 @@ pub struct Target {
     pub member: Rc<str>,
     /// The member's `conn_url` as stored; untrusted.
     pub conn_url: Rc<str>,
+    /// The same for `api_url`.
+    pub api_url: Option<Rc<str>>,
 }
 
 /// The latest report on one member's server.
@@ -66,6 +71,8 @@ pub struct Report {
     pub answer: Option<ProbeAnswer>,
     /// Result of the login, if a password is configured.
     pub login: Option<Login>,
+    /// What Patroni's REST API said meanwhile; none before the first probe.
+    pub patroni: Option<rest_api::PatroniReport>,
     /// Consecutive probes that failed; 0 while it accepts connections.
     pub tries: u32,
     /// The health that results.
@@ -229,6 +236,7 @@ impl Report {
             latency: None,
             answer: None,
             login: None,
+            patroni: None,
             tries: 0,
             health: Health::Unknown,
             since: None,

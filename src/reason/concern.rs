@@ -23,6 +23,12 @@ pub enum Concern {
     SlowDisk,
     /// Two members that this witness hears do not hear each other.
     CutLine,
+    /// Nobody hears a member, and the group can do without it.
+    DeadMember,
+    /// A member that is to dial this witness answers it, and does not come.
+    NotDialled,
+    /// A partner's address leads to this witness itself.
+    OwnAddress,
 }
 
 impl Concern {
@@ -38,19 +44,23 @@ impl Concern {
             Self::VoteNotWanted => "vote-not-wanted",
             Self::SlowDisk => "slow-disk",
             Self::CutLine => "cut-line",
+            Self::DeadMember => "dead-member",
+            Self::NotDialled => "not-dialled",
+            Self::OwnAddress => "own-address",
         }
     }
 
     /// How severe it is.
     pub const fn level(self) -> Level {
         match self {
-            Self::PortUnusable => Level::Alarm,
+            Self::PortUnusable | Self::NotDialled | Self::OwnAddress => Level::Alarm,
             Self::PasswordMismatch
             | Self::NotStanding
             | Self::CannotApply
             | Self::SecondWitness
             | Self::SlowDisk
-            | Self::CutLine => Level::Warning,
+            | Self::CutLine
+            | Self::DeadMember => Level::Warning,
             Self::NoPassword | Self::VoteNotWanted => Level::Advice,
         }
     }
@@ -58,7 +68,7 @@ impl Concern {
     /// A sentence. `about`: the port and the error; what became of which connection;
     /// our port and who may reach it; what speaks against an election; that member; the other
     /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write;
-    /// who does not hear whom.
+    /// who does not hear whom; for the rest, that member.
     pub fn sentence(self, about: &str) -> String {
         match self {
             Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
@@ -76,6 +86,15 @@ impl Concern {
             Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
             Self::CutLine => format!(
                 "{about}. This witness hears both, and the Raft group depends on it while their line is cut."
+            ),
+            Self::DeadMember => {
+                format!("No member hears {about}, and it still counts towards the majority.")
+            }
+            Self::NotDialled => {
+                format!("{about} answers this witness, but does not connect to it.")
+            }
+            Self::OwnAddress => format!(
+                "The partner {about} is this witness itself: its configuration may be a data node's."
             ),
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
@@ -104,13 +123,25 @@ impl Concern {
             }
             Self::SecondWitness => {
                 let advice = "Stop the witness that is not needed, and take it out of partner_addrs on the data nodes";
-                return match context.member {
+                return match context.member.filter(|_| context.are_all_there) {
                     Some(member) => Remedy::new(
                         &format!("{advice}; if it is {about}, then "),
                         Some(context.commands.remove_from(member, about)),
                     ),
                     None => Remedy::new(advice, None),
                 };
+            }
+            Self::DeadMember => {
+                let step = context
+                    .member
+                    .map(|member| context.commands.remove_from(member, about));
+                return Remedy::new("Bring it back; if it is gone for good, ", step);
+            }
+            Self::NotDialled => {
+                "Open this witness's Raft port to the data nodes, and list its self_addr in their partner_addrs"
+            }
+            Self::OwnAddress => {
+                "Set self_addr to this machine's address, list the data nodes in partner_addrs, and restart"
             }
             Self::VoteNotWanted => "Nothing; it asks to be removed from the Raft group by itself",
             Self::CutLine => {

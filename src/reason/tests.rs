@@ -128,6 +128,8 @@ fn each_has_a_name_words_a_level_and_a_remedy() {
     let context = RemedyContext {
         commands: &commands,
         member: Some("10.0.1.1:2222"),
+        are_all_there: true,
+        may_adopt: true,
     };
     for (reason, name, level, remedy) in TABLE {
         assert_eq!((reason.name(), reason.level()), (name, level));

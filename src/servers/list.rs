@@ -9,10 +9,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::field::Object;
 use crate::kv::Store;
 use crate::limits::{CONN_URL_BYTES_MAX, ZONE_BYTES_MAX};
-use crate::status::field::Object;
-use crate::status::patroni::name_of;
+use crate::status::patroni::{name_of, replicates, says_primary};
 use crate::wire::Value;
 
 /// Patroni's `loop_wait` unless configured, in seconds.
@@ -32,6 +32,12 @@ pub struct PostgresServer {
     pub name: Rc<str>,
     /// `conn_url`, if it is there.
     pub conn_url: Option<Rc<str>>,
+    /// `api_url`, if it is there.
+    pub api_url: Option<Rc<str>>,
+    /// Whether it says that it is a primary.
+    pub says_primary: bool,
+    /// Whether it says that it is a replica, and that it gets no write-ahead log.
+    pub is_unreplicated: bool,
     /// The tag `zone`, if it is there.
     pub zone: Option<Rc<str>>,
     /// The timeline that it reports, if any.
@@ -48,7 +54,10 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<
             path: path.into(),
             scope: name_of(path).into(),
             name: name.into(),
-            conn_url: conn_url(&json).map(Into::into),
+            conn_url: url(&json, "conn_url"),
+            api_url: url(&json, "api_url"),
+            says_primary: says_primary(&json),
+            is_unreplicated: replicates(&json) == Some(false),
             zone: zone(&json).map(Into::into),
             timeline: json.get(&["timeline"]),
         })
@@ -76,9 +85,9 @@ fn member_key(key: &str) -> Option<(&str, &str)> {
     (named && !name_of(path).is_empty()).then_some((path, name))
 }
 
-fn conn_url(json: &Object<'_>) -> Option<String> {
-    json.get(&["conn_url"])
-        .filter(|url: &String| url.len() <= CONN_URL_BYTES_MAX)
+fn url(json: &Object<'_>, key: &str) -> Option<Rc<str>> {
+    let url = json.get::<String>(&[key])?;
+    (url.len() <= CONN_URL_BYTES_MAX).then(|| url.into())
 }
 
 /// The zone, which YAML may have made a number.

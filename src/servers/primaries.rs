@@ -17,7 +17,7 @@ use crate::raft::replica::Freed;
 use crate::reactor::Instant;
 use crate::status::patroni::{self, name_of};
 use crate::status::words::ms;
-use crate::status::{Failover, FailoverCause, Scope, shown};
+use crate::status::{Failover, FailoverCause, PgMember, Scope, shown};
 
 /// A leader key that somebody holds, as the store has it now.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -110,6 +110,8 @@ struct KnownServer {
     latest: PostgresServer,
     /// Since when its key is gone.
     gone: Option<Instant>,
+    /// Since when it has not replicated.
+    unreplicated: Option<Instant>,
 }
 
 /// All that was seen of primaries and servers.
@@ -244,12 +246,24 @@ impl Primaries {
         }
         for server in servers {
             let key = (server.path.clone(), server.name.clone());
-            let known = self.servers.contains_key(&key);
-            if known || self.servers.len() < STATUS_SERVERS_MAX {
-                let latest = server.clone();
-                self.servers.insert(key, KnownServer { latest, gone: None });
+            let known = self.servers.get(&key).map(|known| known.unreplicated);
+            if known.is_some() || self.servers.len() < STATUS_SERVERS_MAX {
+                let known = KnownServer {
+                    latest: server.clone(),
+                    gone: None,
+                    unreplicated: server
+                        .is_unreplicated
+                        .then(|| known.flatten().unwrap_or(now)),
+                };
+                self.servers.insert(key, known);
             }
         }
+    }
+
+    /// The servers that the store named lately, and not at the last look.
+    pub fn gone_servers(&self) -> impl Iterator<Item = &PostgresServer> {
+        let gone = self.servers.values().filter(|server| server.gone.is_some());
+        gone.map(|server| &server.latest)
     }
 
     /// Whether nothing changes as time passes: no server is gone, and no new primary is awaited.
@@ -278,17 +292,23 @@ impl Primaries {
             let since = since.or_else(saved).filter(|_| seen.holder.is_some());
             scope.primary_since_ms = since.map(ms);
         }
-        for KnownServer { latest, gone } in self.servers.values() {
-            let name = shown(&latest.name);
-            let is_full = scope.members.len() >= STATUS_MEMBERS_MAX;
-            let is_there = scope.members.iter().any(|member| member.name == name);
-            if is_full || is_there || shown(&latest.path) != scope.path {
-                continue;
+        let ago = |at: Instant| now.saturating_duration_since(at);
+        for known in self
+            .servers
+            .values()
+            .filter(|it| shown(&it.latest.path) == scope.path)
+        {
+            let (latest, name) = (&known.latest, shown(&known.latest.name));
+            if let Some(member) = scope.members.iter_mut().find(|member| member.name == name) {
+                member.unreplicated_ms = known.unreplicated.map(ago).map(ms);
+            } else if scope.members.len() < STATUS_MEMBERS_MAX {
+                let age = known.gone.map(ago).unwrap_or_default();
+                scope.members.push(PgMember {
+                    says_primary: latest.says_primary,
+                    api_host: latest.api_url.as_deref().and_then(patroni::api_host),
+                    ..patroni::gone(&name, latest.conn_url.as_deref(), age)
+                });
             }
-            let age = gone.map(|gone| now.saturating_duration_since(gone));
-            let url = latest.conn_url.as_deref();
-            let member = patroni::gone(&name, url, age.unwrap_or_default());
-            scope.members.push(member);
         }
     }
 

@@ -1,189 +1,284 @@
 //! Who could take over: Patroni's own rules (4.1.5, `ha.py`: `is_healthiest_node`
-//! and what it asks), seen from the third machine.
+//! and what it asks), seen from the third machine. `tests/patroni_differential.rs` compares them.
 
 use std::time::Duration;
 
 use super::scope::{Candidacy, PgMember, Scope, SyncMode, is_late};
 use super::{Raft, words};
+use crate::probe::rest_api::STANDBY_NAME_BYTES_MAX;
 
 /// Fills `candidacy` of every member.
 pub fn consider(raft: &Raft, scope: &mut Scope) {
-    let unseen = probes_see_nothing(scope);
-    let writable = could_write(raft, scope);
-    let judged: Vec<Candidacy> = scope
-        .members
-        .iter()
-        .map(|member| {
-            if scope.primary.as_ref() == Some(&member.name) {
-                return Candidacy::default();
-            }
-            let out_of_sight =
-                "has been out of sight since this witness stopped following the leader";
-            let why = match raft.store_outdated {
-                true => Some(out_of_sight.into()),
-                false => obstacle(scope, member, unseen, writable),
-            };
-            Candidacy {
-                ready: why.is_none(),
-                why,
-            }
-        })
-        .collect();
+    let own = |member: &PgMember| match raft.store_outdated {
+        _ if scope.is_primary(member) => Candidacy::default(),
+        true => unknown("has been out of sight since this witness stopped following the leader"),
+        false => absence(raft, scope, member)
+            .or_else(|| bar(scope, member))
+            .or_else(|| loss(scope, member))
+            .unwrap_or(READY),
+    };
+    let judged = scope.members.iter().map(own).collect();
+    set(scope, judged);
+    let among_others = |member: &PgMember| {
+        let rival = member.candidacy.ready.then(|| rival(scope, member));
+        rival.flatten().unwrap_or_else(|| member.candidacy.clone())
+    };
+    let judged = scope.members.iter().map(among_others).collect();
+    set(scope, judged);
+}
+
+fn set(scope: &mut Scope, judged: Vec<Candidacy>) {
     for (member, candidacy) in scope.members.iter_mut().zip(judged) {
         member.candidacy = candidacy;
     }
 }
 
-/// Whether a member that is there must have refreshed its key by now: a Raft
-/// group that has just elected its leader could not take a write for a while.
-fn could_write(raft: &Raft, scope: &Scope) -> bool {
-    let since = raft.leader_since_ms.map(Duration::from_millis);
-    since.is_none_or(|since| is_late(scope, since))
+const READY: Candidacy = Candidacy {
+    ready: true,
+    why: None,
+    unknown: false,
+    is_promoted: true,
+    advice: None,
+};
+
+/// It is not promoted. `why`: the rest of "b ...".
+fn barred(why: impl Into<String>) -> Candidacy {
+    Candidacy {
+        why: Some(why.into()),
+        ..Candidacy::default()
+    }
 }
 
-/// What keeps a replica from being promoted, as the rest of "b ...".
-fn obstacle(scope: &Scope, member: &PgMember, unseen: bool, writable: bool) -> Option<String> {
-    if member.gone {
-        let age = words::seconds(member.key.age_ms);
-        return Some(format!("has been gone for {age}"));
+fn unknown(why: impl Into<String>) -> Candidacy {
+    Candidacy {
+        unknown: true,
+        ..barred(why)
     }
-    if !member.readable {
-        return Some("wrote what cannot be read".into());
-    }
-    if member.stale && writable {
-        return Some(format!(
-            "was last heard of {} ago",
-            words::seconds(member.key.age_ms)
-        ));
-    }
-    if !matches!(member.raw_state.as_str(), "running" | "streaming") {
-        let state = match member.raw_state.as_str() {
-            "" => "in an unknown state",
-            state => state,
-        };
-        return Some(format!("is {state}"));
-    }
-    if member.nofailover {
-        return Some("is tagged never to be promoted".into());
-    }
-    if let Some(why) = not_in_sync(scope, member) {
-        return Some(why);
-    }
-    let failsafe = &scope.failsafe_members;
-    if scope.failsafe_mode && !failsafe.is_empty() && !failsafe.contains(&member.name) {
-        return Some("is not yet known to failsafe_mode".into());
-    }
-    // Patroni asks for it only with `check_timeline`; promoted from an older
-    // timeline it would lose what was committed since.
-    match (member.timeline, scope.timeline) {
-        (Some(own), Some(theirs)) if own < theirs => {
-            return Some(format!("is on timeline {own}, the primary on {theirs}"));
-        }
-        (None, Some(_)) if scope.check_timeline => return Some("shows no timeline".into()),
-        _ => {}
-    }
-    match member.lag_bytes {
-        Some(_) if scope.maximum_lag_is_negative => {
-            return Some(
-                "is promoted only if it is ahead of the primary's last report: \
-                 maximum_lag_on_failover is negative"
-                    .into(),
-            );
-        }
-        Some(lag) if lag > scope.maximum_lag_on_failover => {
-            return Some(format!(
-                "is {} behind, and {} are allowed",
-                words::bytes(lag),
-                words::bytes(scope.maximum_lag_on_failover)
-            ));
-        }
-        None if scope.lsn.is_some() => return Some("shows no position in the log".into()),
-        _ => {}
-    }
-    let probe = member.probe.as_ref().filter(|probe| !probe.stale)?;
-    let speaks = !matches!(probe.answer, Some("silent" | "unreachable" | "no-target"));
-    let bad = probe.health == "unhealthy" && (speaks || !unseen);
-    bad.then(|| {
-        format!(
-            "does not accept connections ({})",
-            words::answer(probe.answer)
-        )
-    })
 }
 
-/// Whether no server answers our probes, not even a primary that refreshes its
-/// key: then the way from here is closed, and that is no news of the servers.
-pub fn probes_see_nothing(scope: &Scope) -> bool {
-    let mut probes = scope
-        .members
-        .iter()
-        .filter_map(|m| m.probe.as_ref())
-        .peekable();
-    probes.peek().is_some()
-        && probes.all(|probe| {
-            matches!(
-                probe.answer,
-                None | Some("silent" | "unreachable" | "no-target")
-            )
-        })
+impl Candidacy {
+    fn advising(self, advice: String) -> Self {
+        let advice = Some(advice);
+        Self { advice, ..self }
+    }
 }
 
-/// In synchronous mode only who has every commit is promoted. The mode is in
-/// force once the `sync` key names a leader (`sync_mode_is_active`).
-fn not_in_sync(scope: &Scope, member: &PgMember) -> Option<String> {
-    let sync = scope.sync.as_ref()?;
-    if scope.synchronous_mode == SyncMode::Off {
+/// It has no key, or does not refresh it.
+fn absence(raft: &Raft, scope: &Scope, member: &PgMember) -> Option<Candidacy> {
+    // A Raft group that has just elected its leader could not take a write for a while.
+    let led = raft.leader_since_ms.map(Duration::from_millis);
+    let is_silent = member.stale && led.is_none_or(|led| is_late(scope, led));
+    if !member.gone && !is_silent {
         return None;
     }
-    let listed = |name: &str| {
-        sync.standbys
-            .iter()
-            .any(|standby| standby.eq_ignore_ascii_case(name))
+    let (name, age) = (&member.name, words::seconds(member.key.age_ms));
+    if patroni_runs(raft, scope, member) {
+        let why = format!("runs, but has not written its key for {age}");
+        let advice = format!("Look at Patroni's log on {name}, and at the clocks of the servers");
+        return Some(unknown(why).advising(advice));
+    }
+    let why = match (member.gone, member.accepts_connections()) {
+        (true, true) => format!("accepts connections, but has had no key for {age}"),
+        (true, false) => format!("has been gone for {age}"),
+        (false, _) => format!("was last heard of {age} ago"),
     };
-    let named = sync.leader.eq_ignore_ascii_case(&member.name) || listed(&member.name);
-    match scope.synchronous_mode {
-        SyncMode::On if !named => Some("is not in sync".into()),
-        // Others must show that it has every commit: `quorum` of those listed,
-        // itself counted if it is one.
-        SyncMode::Quorum => {
-            let primary = scope.primary.as_deref().unwrap_or_default();
-            let there = scope.members.iter().filter(|other| {
-                other.name != primary
-                    && listed(&other.name)
-                    && !other.stale
-                    && (other.name == member.name || other.raw_state == "running")
-            });
-            // `quorum_votes` begins at -1 for one that is not listed itself.
-            let votes = there.count() as u64;
-            (votes < sync.quorum.saturating_add(1))
-                .then(|| "cannot be shown to have every commit".into())
+    Some(barred(why).advising(format!("Start Patroni on {name}, or repair its lines")))
+}
+
+/// Whether its Patroni has answered here since it last wrote its key, or does as a Raft member.
+fn patroni_runs(raft: &Raft, scope: &Scope, server: &PgMember) -> bool {
+    let members = raft.members_of(scope, server);
+    let is_there = |at: &usize| {
+        let member = raft.members.get(*at);
+        member.is_some_and(|member| member.connected && member.is_patroni())
+    };
+    server.patroni_within(server.key.age_ms).is_some()
+        || !members.is_empty() && members.iter().all(is_there)
+}
+
+/// What keeps Patroni from promoting it.
+fn bar(scope: &Scope, member: &PgMember) -> Option<Candidacy> {
+    let name = &member.name;
+    if !member.readable {
+        return Some(barred("wrote what cannot be read"));
+    }
+    if !member.is_running() {
+        return Some(match member.raw_state.as_str() {
+            "" => barred("is in an unknown state"),
+            state => barred(format!("is {state}")),
+        });
+    }
+    // Only what PostgreSQL says itself: silence may be that of the line from here.
+    let answer = member.failed_probe().and_then(|probe| probe.answer);
+    if matches!(
+        answer,
+        Some("starting-up" | "shutting-down" | "not-accepting")
+    ) {
+        let answer = words::answer(answer);
+        return Some(barred(format!("does not accept connections ({answer})")));
+    }
+    if member.nofailover {
+        return Some(barred("is tagged never to be promoted"));
+    }
+    // While a switchover is asked for, Patroni checks less.
+    let request = scope.requested.as_ref();
+    let is_listed = scope.sync_in_force().is_none_or(|sync| sync.names(name));
+    if !is_listed
+        && request.map_or(scope.synchronous_mode == SyncMode::On, |it| {
+            it.from.is_some()
+        })
+    {
+        return Some(barred("is not in sync"));
+    }
+    if request.is_some_and(|request| request.to.as_ref() == Some(name)) {
+        return None;
+    }
+    if request.is_none() && member.watchdog_failed() {
+        let advice =
+            format!("Let Patroni on {name} use its watchdog device, or change watchdog.mode there");
+        return Some(barred("cannot use the watchdog that it requires").advising(advice));
+    }
+    let failsafe = &scope.failsafe_members;
+    if request.is_none() && scope.failsafe_mode && !failsafe.is_empty() && !failsafe.contains(name)
+    {
+        return Some(barred("is not yet known to failsafe_mode"));
+    }
+    if scope.check_timeline && !scope.standby_cluster {
+        let unshown = member
+            .timeline
+            .is_none()
+            .then(|| "shows no timeline".into());
+        if let Some(why) = unshown.or_else(|| older_timeline(scope, member)) {
+            return Some(barred(why));
         }
+    }
+    let lag = || request.is_none().then(|| lag(scope, member)).flatten();
+    lacks_quorum(scope, member).or_else(lag).map(barred)
+}
+
+fn older_timeline(scope: &Scope, member: &PgMember) -> Option<String> {
+    let (own, theirs) = member.timeline.zip(scope.timeline)?;
+    (own < theirs).then(|| format!("is on timeline {own}, the primary on {theirs}"))
+}
+
+fn lag(scope: &Scope, member: &PgMember) -> Option<String> {
+    match member.lag_bytes {
+        Some(_) if scope.maximum_lag_is_negative => Some(
+            "is promoted only if it is ahead of the primary's last report: \
+             maximum_lag_on_failover is negative"
+                .into(),
+        ),
+        Some(lag) if lag > scope.maximum_lag_on_failover => Some(format!(
+            "is {} behind, and {} are allowed",
+            words::bytes(lag),
+            words::bytes(scope.maximum_lag_on_failover)
+        )),
+        None if scope.lsn.is_some() => Some("shows no position in the log".into()),
         _ => None,
     }
 }
 
+/// The replicas whose word counts when Patroni compares them: they could be promoted themselves, and
+/// in synchronous mode they are in sync.
+fn contenders(scope: &Scope) -> impl Iterator<Item = &PgMember> {
+    scope.replicas().filter(|other| {
+        let is_listed = scope
+            .sync_in_force()
+            .is_none_or(|sync| sync.names(&other.name));
+        is_listed
+            && other.is_running()
+            && !(other.stale || other.nofailover || other.watchdog_failed())
+    })
+}
+
+/// With quorum commit, one more than `quorum` of those in sync must show that it has every commit.
+fn lacks_quorum(scope: &Scope, member: &PgMember) -> Option<String> {
+    let sync = scope.sync.as_ref().filter(|_| scope.counts_quorum)?;
+    let others =
+        contenders(scope).filter(|other| other.name != member.name && sync.names(&other.name));
+    let votes = others.count() as u64 + u64::from(sync.names(&member.name));
+    (votes <= sync.quorum).then(|| "cannot be shown to have every commit".into())
+}
+
+/// Patroni would promote it, but without what the primary has committed since some time ago.
+fn loss(scope: &Scope, member: &PgMember) -> Option<Candidacy> {
+    let name = &member.name;
+    let unreplicated = || is_cut_off(scope, member).then(|| "does not replicate".into());
+    let why = older_timeline(scope, member).or_else(unreplicated)?;
+    let advice = format!("Look at PostgreSQL's log on {name}: it must reach the primary's port");
+    Some(Candidacy {
+        is_promoted: true,
+        ..barred(why).advising(advice)
+    })
+}
+
+/// Whether the primary works on without this replica. One that is in sync has every commit all the same.
+fn is_cut_off(scope: &Scope, member: &PgMember) -> bool {
+    let Some(key) = scope.leader_key.filter(|_| scope.sync_in_force().is_none()) else {
+        return false;
+    };
+    // A primary that has just died is replicated by nobody either.
+    let outlived = |since: u64| {
+        let since = scope.primary_since_ms.map_or(since, |it| it.min(since));
+        since.saturating_sub(key.age_ms) / 1_000 > scope.loop_wait_s
+    };
+    match member.replicates {
+        Some(_) => member.unreplicated_ms.is_some_and(outlived),
+        None => primary_sends_to(scope, member) == Some(false),
+    }
+}
+
+/// Whether the primary's Patroni lists this replica as a standby, if that tells: of several, one may
+/// replicate from another.
+pub fn primary_sends_to(scope: &Scope, member: &PgMember) -> Option<bool> {
+    let within = scope.primary_since_ms.unwrap_or(u64::MAX);
+    let told = scope.primary_member()?.patroni_within(within)?;
+    let is_listed = told.standbys.contains(&member.name);
+    let has_to_be = scope.replicas().filter(|it| !it.gone).count() == 1
+        && member.name.is_ascii()
+        && member.name.len() <= STANDBY_NAME_BYTES_MAX;
+    (told.is_primary && (is_listed || has_to_be)).then_some(is_listed)
+}
+
+/// Another server to which it gives way, although that one does not take over either.
+fn rival(scope: &Scope, member: &PgMember) -> Option<Candidacy> {
+    let named = scope.requested.as_ref().and_then(|it| it.to.as_ref());
+    if named == Some(&member.name) {
+        return None;
+    }
+    let unready = |other: &&PgMember| !other.candidacy.ready;
+    let gives_way = |other: &PgMember, why: &str| Candidacy {
+        is_promoted: other.candidacy.is_promoted,
+        ..barred(format!("gives way to {}, which {why}", other.name))
+    };
+    let mut replicas = scope.replicas().filter(unready);
+    let candidate = replicas.find(|other| {
+        let may_be_promoted = !(other.stale || other.nofailover || other.watchdog_failed());
+        named == Some(&other.name) && other.is_running() && may_be_promoted
+    });
+    if let Some(candidate) = candidate {
+        return Some(gives_way(candidate, "is named in the switchover"));
+    }
+    let rank = |server: &PgMember| (server.lsn, server.failover_priority);
+    let mut others = contenders(scope).filter(unready);
+    let first = others.find(|other| rank(other) > rank(member))?;
+    Some(gives_way(first, "is ahead or has a higher priority"))
+}
+
 /// Why nobody could take over, as the rest of a sentence.
 pub fn nobody(scope: &Scope) -> String {
-    let replicas: Vec<&PgMember> = scope
-        .members
-        .iter()
-        .filter(|member| scope.primary.as_ref() != Some(&member.name))
-        .collect();
-    match replicas.as_slice() {
+    fn why(member: &PgMember) -> &str {
+        member.candidacy.why.as_deref().unwrap_or("is not ready")
+    }
+    match scope.replicas().collect::<Vec<_>>().as_slice() {
         [] => "there is no replica".into(),
-        [only] => {
-            let why = only.candidacy.why.as_deref().unwrap_or("is not ready");
-            format!("the only replica, {}, {why}", only.name)
-        }
+        [only] => format!("the only replica, {}, {}", only.name, why(only)),
         several => {
-            let each: Vec<String> = several
-                .iter()
-                .map(|member| {
-                    let why = member.candidacy.why.as_deref().unwrap_or("is not ready");
-                    format!("{} {why}", member.name)
-                })
-                .collect();
-            format!("no replica could take over: {}", each.join("; "))
+            let each = several.iter().map(|it| format!("{} {}", it.name, why(it)));
+            format!(
+                "no replica is ready: {}",
+                each.collect::<Vec<_>>().join("; ")
+            )
         }
     }
 }

@@ -118,6 +118,12 @@ const CLUSTER: &[(&str, &str, &str, OfCluster)] = &[
         |c| u8::from(c.failover.answer == FailoverAnswer::Yes).to_string(),
     ),
     (
+        "pg_witness_failover_answer_age_seconds",
+        "gauge",
+        "For how long the answer has been the same; at most since the start.",
+        |c| thousandths(c.failover.since_ms.unwrap_or(0)),
+    ),
+    (
         "pg_witness_raft_voter",
         "gauge",
         "Whether this witness's vote counts.",

@@ -7,13 +7,13 @@
 //!
 //! * `overview`, `scope`, `probe`, `verdict`: the model;
 //! * [`patroni`]: what Patroni wrote into the replicated store;
-//! * [`judge`]: the one sentence, from who could take over (`candidacy`), with
-//!   what does not fit together (`notes`);
+//! * [`judge`]: the one sentence, from who could take over (`candidacy`) and who hears whom (`lines`),
+//!   with since when it holds (`lasting`) and what does not fit together (`notes`);
+//! * [`what_if`]: what follows from the next failure;
 //! * [`words`]: how a person says figures, and somebody else's text made harmless;
 //! * [`summary`]: a line for each of many clusters;
 //! * `failover`: one change of primary; [`history`]: a list of them as text;
-//! * [`table`], [`json`], [`charm`], [`metrics`], [`nagios`]: its faces;
-//! * [`field`]: the fields of a JSON text that somebody else wrote.
+//! * [`table`], [`json`], [`charm`], [`metrics`], [`nagios`]: its faces.
 //!
 //! Names, states and messages come from the network: [`shown`] bounds them, and
 //! every face escapes them.
@@ -21,10 +21,12 @@
 mod candidacy;
 pub mod charm;
 mod failover;
-pub mod field;
+
 pub mod history;
 pub mod json;
 pub mod judge;
+mod lasting;
+mod lines;
 pub mod metrics;
 pub mod nagios;
 mod notes;
@@ -36,10 +38,12 @@ mod scope;
 pub mod summary;
 pub mod table;
 mod verdict;
+pub mod what_if;
 pub mod words;
 
 pub use crate::reason::{Level, Remedy};
 pub use failover::{Failover, FailoverCause};
+pub use lines::Seen;
 pub use overview::{
     ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, Note, NotificationOverview,
     Overview, Raft, RaftMember, Watcher,

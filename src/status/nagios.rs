@@ -1,6 +1,7 @@
 //! The status as the one line of a Nagios plugin: state, sentence and performance data.
 
 use super::summary::Summary;
+use super::words::seconds;
 use super::{FailoverAnswer, Overview, Verdict};
 
 /// The state for each answer. Its index is the exit status of the plugin.
@@ -53,7 +54,11 @@ fn line(worst: &Verdict, ready: usize, clusters: usize) -> String {
     let state = states.find(|(answer, _)| *answer == worst.answer);
     let state = state.map_or("UNKNOWN", |(_, state)| state);
     let sentence = text(&worst.sentence);
-    format!("PG-WITNESS {state} - {sentence} | failover_possible={ready};;;0;{clusters}")
+    let since = worst
+        .since_ms
+        .map(|since| format!(" (for {})", seconds(since)));
+    let since = since.unwrap_or_default();
+    format!("PG-WITNESS {state} - {sentence}{since} | failover_possible={ready};;;0;{clusters}")
 }
 
 /// Text before the performance data, which begins at the first bar.
@@ -79,6 +84,7 @@ mod tests {
                 cluster: name.into(),
                 failover: Verdict::new(answer, "x", "Of c|d."),
                 primaries: Vec::new(),
+                alarm: None,
             });
             let summary = Summary::new(Watcher::default(), clusters.into());
             let ready = if status == 0 { 2 } else { 0 };

@@ -3,21 +3,18 @@
 
 use std::time::Duration;
 
-use super::candidacy::probes_see_nothing;
+use super::lines::Seen;
 use super::scope::{PgMember, Scope, SyncMode};
 use super::{Level, Note, Raft, words};
+use crate::config::RemedyAction;
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
 use crate::reason::Remedy;
-use crate::text::shell_word;
 
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
 const CLOCK_MS_MAX: i64 = 5_000;
 
-/// PostgreSQL's default of `wal_sender_timeout`.
-const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Up to here that timeout is worth no word: with Patroni's next loop, a cut line then stops writes
+/// Up to here `wal_sender_timeout` is worth no word: with Patroni's next loop, a cut line then stops writes
 /// for no longer than a failover does.
 const WAL_SENDER_TIMEOUT_MAX: Duration = Duration::from_secs(20);
 
@@ -46,15 +43,13 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     }
     of_primary(scope, &mut notes);
     notes.extend(of_wal_sender_timeout(scope));
-    if probes_see_nothing(scope) && scope.members.iter().all(|m| !m.stale) {
-        let down = |m: &PgMember| m.probe.as_ref().is_some_and(|p| p.health == "unhealthy");
-        if scope.members.iter().any(down) {
-            notes.push(Note::new(
-                Level::Warning,
-                "No PostgreSQL server answers the probe, but Patroni runs on them: is their port \
-                 closed to this machine?",
-            ));
-        }
+    notes.extend(of_strict_mode(scope));
+    if scope.members.len() > 1 && scope.members.iter().all(is_closed_to_us) {
+        notes.push(Note::new(
+            Level::Warning,
+            "No PostgreSQL server answers the probe, but Patroni runs on them: is their port \
+             closed to this machine?",
+        ));
     }
     if let Some(request) = &scope.requested {
         let text = format!(
@@ -96,7 +91,7 @@ pub fn of_store(raft: &Raft) -> Option<Note> {
 /// With synchronous replication a cut line between the servers costs no failover (S22), and so stops
 /// commits until the primary gives up its standby.
 fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
-    let timeout = scope.wal_sender_timeout.unwrap_or(WAL_SENDER_TIMEOUT);
+    let timeout = scope.wal_sender_timeout;
     let is_short = !timeout.is_zero() && timeout <= WAL_SENDER_TIMEOUT_MAX;
     if scope.synchronous_mode == SyncMode::Off || is_short {
         return None;
@@ -108,17 +103,44 @@ fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
     let text = format!(
         "If the line between the servers is cut, commits wait {time} (wal_sender_timeout)."
     );
-    let name = shell_word(&scope.scope);
-    let remedy = Remedy {
-        advice: "Unless the servers set a shorter time themselves, run on one of them".into(),
-        command: Some(format!(
-            "patronictl edit-config {name} --force -p wal_sender_timeout=4s"
-        )),
-    };
+    let advice = "Unless the servers set a shorter time themselves, run on one of them";
+    let remedy = Remedy::running(
+        advice,
+        RemedyAction::shorten_wal_sender_timeout(&scope.scope),
+    );
     Some(Note {
         reason: Some("wal-sender-timeout"),
         ..Note::new(Level::Advice, text).with_remedy(remedy)
     })
+}
+
+/// With `synchronous_mode_strict` no commit ends while there is no standby.
+fn of_strict_mode(scope: &Scope) -> Option<Note> {
+    let is_strict = scope.synchronous_mode_strict && scope.synchronous_mode != SyncMode::Off;
+    let has_standby = scope
+        .replicas()
+        .any(|it| it.could_be_in_sync() || it.candidacy.unknown);
+    (is_strict && scope.primary.is_some() && !has_standby).then(|| {
+        let text = "All writes wait now: synchronous_mode_strict is on, and there is no standby.";
+        let advice = "Bring a standby back; or, if one copy of a commit is enough meanwhile, run on a server";
+        let remedy = Remedy::running(advice, RemedyAction::end_strict_mode(&scope.scope));
+        Note {
+            reason: Some("strict-without-standby"),
+            ..Note::new(Level::Alarm, text).with_remedy(remedy)
+        }
+    })
+}
+
+/// Whether Patroni says that PostgreSQL runs, and nothing of that comes here.
+fn is_closed_to_us(member: &PgMember) -> bool {
+    let answer = member.failed_probe().and_then(|probe| probe.answer);
+    let runs = match answer {
+        Some("silent" | "unreachable") => member.is_running(),
+        // A firewall may refuse too. The key may be older than the end of PostgreSQL.
+        Some("refused") => member.rest_api().is_some_and(|told| told.is_running),
+        _ => false,
+    };
+    runs && !member.stale
 }
 
 /// Where the probe and the leader key disagree.
@@ -127,13 +149,23 @@ fn probe_against_key(scope: &Scope, member: &PgMember, notes: &mut Vec<Note>) {
         return;
     };
     let name = &member.name;
-    let holds_key = scope.primary.as_ref() == Some(name);
-    if holds_key && matches!(probe.health, "unhealthy" | "suspect") {
+    let holds_key = scope.is_primary(member);
+    let answer = words::answer(probe.answer);
+    if is_closed_to_us(member) {
+        let text = format!(
+            "PostgreSQL on {name} runs, but not for the probe ({answer}): is {} closed to this machine?",
+            probe.target
+        );
+        let is_alone = scope.members.len() == 1 || !scope.members.iter().all(is_closed_to_us);
+        notes.extend(is_alone.then(|| Note::new(Level::Warning, text)));
+    } else if !holds_key && probe.answer == Some("too-many-connections") {
+        let text = format!("All connections of PostgreSQL on {name} are in use.");
+        notes.push(Note::new(Level::Warning, text));
+    } else if holds_key && matches!(probe.health, "unhealthy" | "suspect") {
         let text = format!(
             "{name} holds the leader key, but its PostgreSQL at {} does not accept connections \
-             ({}).",
+             ({answer}).",
             probe.target,
-            words::answer(probe.answer)
         );
         notes.push(Note::new(Level::Alarm, text));
     }
@@ -143,18 +175,21 @@ fn probe_against_key(scope: &Scope, member: &PgMember, notes: &mut Vec<Note>) {
         );
         notes.push(Note::new(Level::Advice, text));
     }
-    match (probe.in_recovery, holds_key) {
-        (Some(false), false) => {
-            let text = format!(
-                "{name} does not hold the leader key, but its PostgreSQL says that it is a primary."
-            );
-            notes.push(Note::new(Level::Alarm, text));
+    let says = match scope.is_second_primary(member) {
+        _ if scope.failover.reason == "second-primary" => None,
+        Seen::Yes => Some("says that it is a primary"),
+        Seen::Unknown => {
+            Some("may still be a primary: it accepts connections without a word from Patroni")
         }
-        (Some(true), true) if !scope.standby_cluster => {
-            let text = format!("{name} holds the leader key, but its PostgreSQL is in recovery.");
-            notes.push(Note::new(Level::Warning, text));
-        }
-        _ => {}
+        Seen::No => None,
+    };
+    if let Some(says) = says {
+        let text = format!("{name} does not hold the leader key, but its PostgreSQL {says}.");
+        notes.push(Note::new(Level::Alarm, text));
+    }
+    if holds_key && probe.in_recovery == Some(true) && !scope.standby_cluster {
+        let text = format!("{name} holds the leader key, but its PostgreSQL is in recovery.");
+        notes.push(Note::new(Level::Warning, text));
     }
 }
 
@@ -196,13 +231,15 @@ fn of_primary(scope: &Scope, notes: &mut Vec<Note>) {
     let Some(primary) = &scope.primary else {
         return;
     };
-    if !scope.members.iter().any(|member| member.name == *primary) {
+    if scope.primary_member().is_none() {
         let text = format!("{primary} holds the leader key, but has no key of its own.");
         notes.push(Note::new(Level::Warning, text));
     }
     let foreign = |leader: &str| !leader.eq_ignore_ascii_case(primary);
-    let sync = scope.sync.as_ref();
-    if scope.synchronous_mode != SyncMode::Off && sync.is_some_and(|sync| foreign(&sync.leader)) {
+    if scope
+        .sync_in_force()
+        .is_some_and(|sync| foreign(&sync.leader))
+    {
         let text = format!("The sync key is not {primary}'s, who holds the leader key.");
         notes.push(Note::new(Level::Warning, text));
     }

@@ -3,8 +3,10 @@
 
 use serde::Serialize;
 
+use super::lines::{Failed, Seen};
 use super::scope::Scope;
 use super::verdict::Verdict;
+use crate::config::RemedyAction;
 use crate::histogram::DurationHistogram;
 use crate::ids::majority_of;
 use crate::machine::start::StartCause;
@@ -123,6 +125,9 @@ pub struct Raft {
     /// How bad that is.
     #[serde(skip)]
     pub reason_level: Level,
+    /// Whether nothing keeps it from ending by itself within seconds.
+    #[serde(skip)]
+    pub vote_is_coming: bool,
     /// The current term.
     pub term: u64,
     /// The leader, if one was heard from lately.
@@ -143,6 +148,8 @@ pub struct Raft {
     pub store_outdated: bool,
     /// All members by address, this witness included.
     pub members: Vec<RaftMember>,
+    /// The pairs of other members that have just said that they do not hear each other.
+    pub cut_lines: Vec<[String; 2]>,
     /// How many members make a majority.
     pub needed: usize,
     /// How many members are connected, this witness included.
@@ -242,6 +249,12 @@ pub struct RaftMember {
     /// How long it took to answer.
     #[serde(skip)]
     pub answer_times: DurationHistogram,
+    /// The members to which it is not connected, if it has just said so.
+    #[serde(skip)]
+    pub misses: Option<Vec<String>>,
+    /// How it is removed, if it seems dead and the group can do without it.
+    #[serde(skip)]
+    pub removal: Option<Remedy>,
 }
 
 /// Something that an operator should know.
@@ -256,6 +269,8 @@ pub struct Note {
     pub reason: Option<&'static str>,
     /// What to do about it, where that is known.
     pub remedy: Option<Remedy>,
+    /// The command in that remedy.
+    pub action: Option<RemedyAction>,
 }
 
 impl Note {
@@ -266,13 +281,15 @@ impl Note {
             text: text.into(),
             reason: None,
             remedy: None,
+            action: None,
         }
     }
 
     /// With what to do about it.
     #[must_use]
-    pub fn with_remedy(mut self, remedy: Remedy) -> Self {
-        self.remedy = Some(remedy);
+    pub fn with_remedy(mut self, remedy: impl Into<Option<Remedy>>) -> Self {
+        self.remedy = remedy.into();
+        self.action = self.remedy.as_ref().and_then(|it| it.action.clone());
         self
     }
 }
@@ -287,7 +304,10 @@ impl Raft {
         let (votes, others) = (self.votes_there(), self.voting_others());
         self.quorum = self.leader.is_some() && votes >= self.needed;
         // Any one: another member, or we ourselves.
-        self.survives_one_more_loss = self.quorum && votes > self.needed && others >= self.needed;
+        let has_spare = self.quorum && votes > self.needed && others >= self.needed;
+        let mut losses = (0..self.members.len()).map(|lost| Failed::default().and(Some(lost)));
+        self.survives_one_more_loss = has_spare
+            && (self.cut_lines.is_empty() || losses.all(|it| self.commits(it, None) != Seen::No));
     }
 
     /// Whether we have left the group because it wants no vote of ours: then it is whole

@@ -5,11 +5,17 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::field::{Object, count};
 use super::scope::{KeyLife, PgMember, Requested, Scope, Sync, SyncMode, is_late};
 use super::words::{ms, shown};
+use crate::field::{Object, count};
 use crate::limits::{ABANDONED_TIME, STATUS_MEMBERS_MAX, STATUS_SCOPES_MAX, STATUS_SERVERS_MAX};
 use crate::probe::conn_url;
+
+/// PostgreSQL's default of `wal_sender_timeout`.
+const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The first release of Patroni that writes `replication_state`.
+const TELLS_REPLICATION: [u32; 3] = [3, 0, 4];
 
 /// One row of the store.
 #[derive(Debug, Clone, Copy)]
@@ -123,10 +129,12 @@ pub fn name_of(path: &str) -> &str {
 fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
     let value = |word: &str| keys.value(word);
     let object = |word| value(word).and_then(Object::parse);
-    let config = &object("config").unwrap_or_default();
+    let config = object("config");
+    let config_is_unreadable = config.is_none() && value("config").is_some();
+    let config = &config.unwrap_or_default();
     let status = &object("status").unwrap_or_default();
-    let number = |name| config.get::<u64>(&[name]);
-    let lag_max = config.get::<i64>(&["maximum_lag_on_failover"]);
+    let number = |name| u64::try_from(integer(config, &[name])?).ok();
+    let lag_max = integer(config, &["maximum_lag_on_failover"]);
     let standby_cluster = is_standby(config);
     let leader = keys.leader();
     let mut scope = Scope {
@@ -138,9 +146,10 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         path: shown(path),
         primary: leader.map(|row| shown(row.value)),
         leader_key: leader.map(StoreRow::life),
-        lsn: status
-            .get(&["optime"])
-            .or_else(|| value("optime/leader")?.parse().ok()),
+        lsn: integer(status, &["optime"])
+            .and_then(|lsn| lsn.try_into().ok())
+            .or_else(|| value("status").or(value("optime/leader"))?.parse().ok()),
+        config_is_unreadable,
         paused: is_on(config, "pause"),
         standby_cluster,
         failsafe_mode: is_on(config, "failsafe_mode"),
@@ -148,11 +157,14 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
             .map(|members| members.names(STATUS_MEMBERS_MAX))
             .unwrap_or_default(),
         synchronous_mode: sync_mode(config, standby_cluster),
+        counts_quorum: sync_mode(config, false) == SyncMode::Quorum,
+        synchronous_mode_strict: is_on(config, "synchronous_mode_strict"),
         sync: object("sync").and_then(|it| sync(&it)),
         wal_sender_timeout: milliseconds(
             config,
             &["postgresql", "parameters", "wal_sender_timeout"],
-        ),
+        )
+        .unwrap_or(WAL_SENDER_TIMEOUT),
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),
@@ -170,11 +182,8 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         .map(|(name, row)| member(&scope, name, row))
         .collect();
     scope.members_hidden = keys.members.len().saturating_sub(members.len());
-    scope.timeline = members
-        .iter()
-        .find(|member| scope.primary.as_ref() == Some(&member.name))
-        .and_then(|member| member.timeline);
     scope.members = members;
+    scope.timeline = scope.primary_member().and_then(|primary| primary.timeline);
     scope
 }
 
@@ -206,7 +215,14 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
         clock_ahead_ms: row.clock_ahead_ms,
         patroni: text("version"),
         pending_restart: truth(json, &["pending_restart"]).unwrap_or(false),
-        nofailover: never_promoted(json),
+        nofailover: is_tagged(json, "nofailover", "failover_priority"),
+        nosync: is_tagged(json, "nosync", "sync_priority"),
+        failover_priority: integer(json, &["tags", "failover_priority"]).unwrap_or(1),
+        api_host: json
+            .get::<String>(&["api_url"])
+            .and_then(|url| api_host(&url)),
+        says_primary: says_primary(json),
+        replicates: replicates(json),
         zone: json
             .get::<String>(&["tags", "zone"])
             .map(|zone| shown(&zone)),
@@ -214,6 +230,32 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
         name,
         ..PgMember::default()
     }
+}
+
+/// Whether the member with this key says that it is a primary.
+pub fn says_primary(json: &Object<'_>) -> bool {
+    let role = json.get::<String>(&["role"]);
+    matches!(role.as_deref(), Some("master" | "primary"))
+}
+
+/// Whether it gets the write-ahead log, by streaming or from the archive. None if it is no replica that
+/// runs, or its Patroni does not tell.
+pub fn replicates(json: &Object<'_>) -> Option<bool> {
+    let text = |key| json.get::<String>(&[key]);
+    if text("role")? != "replica" || text("state")? != "running" {
+        return None;
+    }
+    let replicates = text("replication_state").is_some();
+    let release = text("version").unwrap_or_default();
+    let release = release
+        .split('.')
+        .map_while(|number| number.parse::<u32>().ok());
+    (replicates || release.ge(TELLS_REPLICATION)).then_some(replicates)
+}
+
+/// The host of an `api_url`.
+pub fn api_host(url: &str) -> Option<String> {
+    host_and_port(&format!("postgres://{}", url.split_once("://")?.1)).0
 }
 
 /// A server whose key is gone for `age`. Of what it wrote only `conn_url` is known.
@@ -303,23 +345,41 @@ fn truth(json: &Object<'_>, path: &[&str]) -> Option<bool> {
         .or_else(|| json.get::<String>(path).map(|text| !text.is_empty()))
 }
 
-/// Patroni's `nofailover`: the tag of that name, else a priority of 0 or less.
-fn never_promoted(json: &Object<'_>) -> bool {
-    truth(json, &["tags", "nofailover"]).unwrap_or_else(|| {
-        let priority = json.get::<f64>(&["tags", "failover_priority"]);
-        priority.is_some_and(|it| it <= 0.0)
-    })
+/// A whole number as Patroni reads one (`parse_int`): it may be a text, and have a fraction.
+fn integer(json: &Object<'_>, path: &[&str]) -> Option<i64> {
+    let rounded = |number: f64| format!("{number:.0}").parse().ok();
+    let text = || {
+        let text = json.get::<String>(path)?;
+        let text = text.trim();
+        let octal = text
+            .strip_prefix('0')
+            .and_then(|it| i64::from_str_radix(it, 8).ok());
+        match text.strip_prefix("0x") {
+            Some(digits) => i64::from_str_radix(digits, 16).ok(),
+            None => octal.or_else(|| rounded(text.parse().ok()?)),
+        }
+    };
+    // A log position may have more digits than a float.
+    let whole = json
+        .get::<i64>(path)
+        .filter(|it| it.unsigned_abs() > 1 << 53);
+    whole.or_else(|| rounded(json.get(path)?)).or_else(text)
+}
+
+/// Patroni's `nofailover` or `nosync`: the tag of that name, else a priority of 0 or less.
+fn is_tagged(json: &Object<'_>, tag: &str, priority: &str) -> bool {
+    let has_none = || integer(json, &["tags", priority]).is_some_and(|it| it <= 0);
+    truth(json, &["tags", tag]).unwrap_or_else(has_none)
 }
 
 fn sync_mode(config: &Object<'_>, standby_cluster: bool) -> SyncMode {
     let mode = config.get::<String>(&["synchronous_mode"]);
-    if mode.is_some_and(|mode| mode.eq_ignore_ascii_case("quorum")) {
-        return SyncMode::Quorum;
-    }
-    // A cluster that follows another one leaves the old `sync` key as it is.
-    match !standby_cluster && is_on(config, "synchronous_mode") {
-        true => SyncMode::On,
-        false => SyncMode::Off,
+    match mode {
+        // A cluster that follows another one leaves the old `sync` key as it is.
+        _ if standby_cluster => SyncMode::Off,
+        Some(mode) if mode.eq_ignore_ascii_case("quorum") => SyncMode::Quorum,
+        _ if is_on(config, "synchronous_mode") => SyncMode::On,
+        _ => SyncMode::Off,
     }
 }
 
@@ -335,7 +395,9 @@ fn sync(json: &Object<'_>) -> Option<Sync> {
             .take(STATUS_MEMBERS_MAX)
             .map(shown)
             .collect(),
-        quorum: json.get(&["quorum"]).unwrap_or(0),
+        quorum: integer(json, &["quorum"])
+            .and_then(|it| it.try_into().ok())
+            .unwrap_or(0),
     })
     .filter(|sync| !sync.leader.is_empty())
 }
@@ -361,7 +423,7 @@ pub fn host_and_port(url: &str) -> (Option<String>, Option<u16>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::field::PARSED_BYTES;
+    use crate::field::PARSED_BYTES;
 
     #[test]
     fn a_large_value_is_gone_through_once() {

@@ -1,10 +1,12 @@
 //! What the probe of a server got, as the model shows it.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use super::words::{ms, us};
+use crate::probe::rest_api::PatroniAnswer;
 use crate::probe::{Login, ProbeAnswer, Report};
 use crate::reactor::Instant;
 
@@ -33,6 +35,11 @@ pub struct ProbeOverview {
     /// Why the probe could not log in, if it should.
     #[serde(skip)]
     pub login_failure: Option<String>,
+    /// What Patroni's REST API said.
+    #[serde(skip)]
+    pub rest_api: Option<Rc<PatroniAnswer>>,
+    /// Why it said nothing.
+    pub rest_api_failure: Option<String>,
     /// Whether the answer is older than it should be.
     pub stale: bool,
 }
@@ -68,6 +75,11 @@ impl ProbeOverview {
                 Some(Login::Failed(why)) => Some(why.to_string()),
                 Some(Login::Queried { .. }) | None => None,
             },
+            rest_api: report.patroni.clone().and_then(Result::ok),
+            rest_api_failure: report
+                .patroni
+                .as_ref()
+                .and_then(|it| Some(it.as_ref().err()?.to_string())),
             stale: age.is_none_or(|age| age > fresh),
         }
     }

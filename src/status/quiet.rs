@@ -58,8 +58,11 @@ pub fn why_not_now(cluster: &ClusterOverview, quiet: Duration) -> Option<String>
             ));
         }
     }
-    // Without Patroni there is nothing to fail over.
-    if !cluster.postgresql.is_empty() && cluster.failover.answer != FailoverAnswer::Yes {
+    // Without Patroni there is nothing to fail over; and a setting does not pass.
+    let verdict = &cluster.failover;
+    let is_well =
+        verdict.answer == FailoverAnswer::Yes || verdict.reason == "strict-without-standby";
+    if !cluster.postgresql.is_empty() && !is_well {
         return Some(format!("{name}: {}", cluster.failover.sentence));
     }
     None

@@ -6,8 +6,11 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::failover::Failover;
+use super::lines::Seen;
 use super::probe::ProbeOverview;
 use super::verdict::Verdict;
+use super::what_if::{LineRisk, MachineRisk};
+use crate::probe::rest_api::PatroniAnswer;
 
 /// One PostgreSQL cluster as Patroni describes it. The fields are together because they are the
 /// keys of its object in `/status.json`; those left out there help to judge a failover.
@@ -25,6 +28,13 @@ pub struct Scope {
     pub abandoned: bool,
     /// Whether a failover would work now.
     pub failover: Verdict,
+    /// What follows if a machine fails, the primary's first; empty where that is not told.
+    pub machines: Vec<MachineRisk>,
+    /// The same for the lines between them, if the machines are three.
+    pub lines: Vec<LineRisk>,
+    /// Whether Patroni's dynamic configuration is there, and cannot be read.
+    #[serde(skip)]
+    pub config_is_unreadable: bool,
     /// The server that holds the leader key.
     pub primary: Option<String>,
     /// The leader key, if somebody holds it.
@@ -44,12 +54,17 @@ pub struct Scope {
     pub failsafe_members: Vec<String>,
     /// Whether a commit waits for a standby.
     pub synchronous_mode: SyncMode,
+    /// Whether it waits even while there is none.
+    pub synchronous_mode_strict: bool,
+    /// Whether Patroni counts votes by the `sync` key. It does even in a cluster that follows another one.
+    #[serde(skip)]
+    pub counts_quorum: bool,
     /// Who has every commit, if a commit waits.
     pub sync: Option<Sync>,
-    /// After how long the primary gives up a standby that it does not hear, if Patroni's dynamic
-    /// configuration says so; zero: never.
+    /// After how long the primary gives up a standby that it does not hear, by Patroni's dynamic
+    /// configuration or PostgreSQL's default; zero: never.
     #[serde(skip)]
-    pub wal_sender_timeout: Option<Duration>,
+    pub wal_sender_timeout: Duration,
     /// A replica that is further behind is not promoted, in bytes.
     pub maximum_lag_on_failover: u64,
     /// Whether that setting is negative. It is then 0 here.
@@ -184,6 +199,24 @@ pub struct PgMember {
     /// What it writes as `state`, replication apart.
     #[serde(skip)]
     pub raw_state: String,
+    /// The host of its `api_url`.
+    #[serde(skip)]
+    pub api_host: Option<String>,
+    /// Whether it last wrote that it is a primary.
+    #[serde(skip)]
+    pub says_primary: bool,
+    /// Whether it gets the write-ahead log, if its Patroni tells that.
+    #[serde(skip)]
+    pub replicates: Option<bool>,
+    /// For how long it has not, in milliseconds.
+    #[serde(skip)]
+    pub unreplicated_ms: Option<u64>,
+    /// Of replicas that are equally far, the one with the highest is promoted.
+    #[serde(skip)]
+    pub failover_priority: i64,
+    /// Whether it is never to be a synchronous standby.
+    #[serde(skip)]
+    pub nosync: bool,
 }
 
 /// Whether a server could take over now.
@@ -194,6 +227,126 @@ pub struct Candidacy {
     pub ready: bool,
     /// What speaks against it, for a replica that could not.
     pub why: Option<String>,
+    /// Whether it cannot be told from here. It is not `ready` then.
+    pub unknown: bool,
+    /// Whether Patroni would promote a server, even one that lacks commits.
+    #[serde(skip)]
+    pub is_promoted: bool,
+    /// What makes it ready, where that is known.
+    #[serde(skip)]
+    pub advice: Option<String>,
+}
+
+impl Scope {
+    /// Whether this server holds the leader key.
+    pub fn is_primary(&self, member: &PgMember) -> bool {
+        self.primary.as_ref() == Some(&member.name)
+    }
+
+    /// The server that holds it, if that is a member.
+    pub fn primary_member(&self) -> Option<&PgMember> {
+        self.members.iter().find(|member| self.is_primary(member))
+    }
+
+    /// All other servers.
+    pub fn replicas(&self) -> impl Iterator<Item = &PgMember> {
+        self.members
+            .iter()
+            .filter(|member| !self.is_primary(member))
+    }
+
+    /// Those that could take over, as "b or c".
+    pub fn candidates(&self) -> String {
+        let ready = self.members.iter().filter(|member| member.candidacy.ready);
+        ready
+            .map(|member| member.name.as_str())
+            .collect::<Vec<_>>()
+            .join(" or ")
+    }
+
+    /// The `sync` key, if it counts (Patroni's `sync_mode_is_active`).
+    pub fn sync_in_force(&self) -> Option<&Sync> {
+        self.sync
+            .as_ref()
+            .filter(|_| self.synchronous_mode != SyncMode::Off)
+    }
+
+    /// Whether a server takes writes although another holds the leader key. Unknown: it did when it last
+    /// wrote its key, and still accepts connections.
+    pub fn is_second_primary(&self, member: &PgMember) -> Seen {
+        let is_led_by_another = self.primary.is_some() && !self.is_primary(member);
+        let probe = member.probe_within(self.primary_since_ms.unwrap_or(u64::MAX));
+        let Some(probe) = probe.filter(|_| is_led_by_another) else {
+            return Seen::No;
+        };
+        let by_login = probe.in_recovery.map(|in_recovery| !in_recovery);
+        let by_patroni = probe.rest_api.as_ref().map(|it| it.is_primary);
+        match by_login.or(by_patroni) {
+            Some(is_primary) => is_primary.into(),
+            None if member.says_primary && member.stale && member.accepts_connections() => {
+                Seen::Unknown
+            }
+            None => Seen::No,
+        }
+    }
+}
+
+impl Sync {
+    /// Whether it names this server, as its leader or as a standby.
+    pub fn names(&self, name: &str) -> bool {
+        let mut named = self.standbys.iter().chain([&self.leader]);
+        named.any(|named| named.eq_ignore_ascii_case(name))
+    }
+}
+
+impl PgMember {
+    /// Whether its key says that PostgreSQL runs.
+    pub fn is_running(&self) -> bool {
+        matches!(self.raw_state.as_str(), "running" | "streaming")
+    }
+
+    /// Whether commits wait for it.
+    pub fn is_in_sync(&self) -> bool {
+        matches!(self.role, "sync_standby" | "quorum_standby")
+    }
+
+    /// Whether Patroni could make it a synchronous standby.
+    pub fn could_be_in_sync(&self) -> bool {
+        self.is_running() && !self.stale && !self.nosync
+    }
+
+    /// Its last probe, unless that is old, or older than so many milliseconds.
+    fn probe_within(&self, ms: u64) -> Option<&ProbeOverview> {
+        let probe = self.probe.as_ref().filter(|probe| !probe.stale);
+        probe.filter(|probe| probe.age_ms.unwrap_or(0) < ms)
+    }
+
+    /// Its last probe, if it has accepted no connection several times in a row.
+    pub fn failed_probe(&self) -> Option<&ProbeOverview> {
+        self.probe_within(u64::MAX)
+            .filter(|probe| probe.health == "unhealthy")
+    }
+
+    /// Whether its PostgreSQL accepted the last probe.
+    pub fn accepts_connections(&self) -> bool {
+        self.probe_within(u64::MAX)
+            .is_some_and(|probe| probe.health == "healthy")
+    }
+
+    /// What its Patroni has said within so many milliseconds.
+    pub fn patroni_within(&self, ms: u64) -> Option<&PatroniAnswer> {
+        self.probe_within(ms)?.rest_api.as_deref()
+    }
+
+    /// What its Patroni has said lately.
+    pub fn rest_api(&self) -> Option<&PatroniAnswer> {
+        self.patroni_within(u64::MAX)
+    }
+
+    /// Whether its Patroni says that it cannot use the watchdog that it requires.
+    pub fn watchdog_failed(&self) -> bool {
+        self.rest_api().is_some_and(|told| told.watchdog_failed)
+    }
 }
 
 /// Whether a key that is refreshed in every loop should have been by now.

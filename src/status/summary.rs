@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{ClusterOverview, FailoverAnswer, Overview, Verdict, Watcher};
+use super::{ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher};
 
 /// One cluster in one line.
 #[derive(Debug, Clone, Serialize)]
@@ -14,16 +14,38 @@ pub struct ClusterSummary {
     pub failover: Verdict,
     /// The primary of each of its PostgreSQL clusters that has one.
     pub primaries: Vec<String>,
+    /// Its first note that is an alarm.
+    pub alarm: Option<String>,
 }
 
 impl From<ClusterOverview> for ClusterSummary {
     fn from(cluster: ClusterOverview) -> Self {
         let scopes = cluster.postgresql.into_iter();
+        let alarm = cluster
+            .notes
+            .into_iter()
+            .find(|note| note.level == Level::Alarm);
         Self {
+            alarm: alarm.map(|note| note.text),
             cluster: cluster.cluster,
             failover: cluster.failover,
             primaries: scopes.filter_map(|scope| scope.primary).collect(),
         }
+    }
+}
+
+impl ClusterSummary {
+    /// The answer in a list. A yes gives way to an alarm, which a list would hide.
+    pub fn sentence(&self) -> String {
+        match &self.alarm {
+            Some(alarm) if self.is_alarming() => format!("Yes, but: {alarm}"),
+            _ => self.failover.sentence.clone(),
+        }
+    }
+
+    /// Whether it is a yes with an alarm.
+    pub fn is_alarming(&self) -> bool {
+        self.failover.answer == FailoverAnswer::Yes && self.alarm.is_some()
     }
 }
 
@@ -40,7 +62,8 @@ impl Summary {
     /// Puts the worst first.
     pub fn new(watcher: Watcher, mut clusters: Vec<ClusterSummary>) -> Self {
         clusters.sort_by(|a, b| {
-            let worse = b.failover.answer.cmp(&a.failover.answer);
+            let rank = |line: &ClusterSummary| (line.failover.answer, line.alarm.is_some());
+            let worse = rank(b).cmp(&rank(a));
             worse.then_with(|| a.cluster.cmp(&b.cluster))
         });
         Self { watcher, clusters }

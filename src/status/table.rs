@@ -3,12 +3,12 @@
 
 use std::fmt::Write as _;
 
-use self::layout::{Columns, cut, number, some, wrap, yes};
-pub use self::layout::{Style, WIDTH};
+use self::layout::{Columns, number, some, wrap, yes};
+pub use self::layout::{Style, WIDTH, cut};
 use super::scope::{PgMember, Scope, SyncMode};
 use super::summary::{ClusterSummary, Summary};
 use super::words::{self, bytes, seconds};
-use super::{ClusterOverview, Level, Overview, Raft, Remedy, Watcher};
+use super::{ClusterOverview, FailoverAnswer, Level, Overview, Raft, Remedy, Verdict, Watcher};
 
 mod layout;
 
@@ -30,6 +30,9 @@ pub fn status(overview: &Overview, style: Style) -> impl Iterator<Item = String>
 
 /// Longest name of a cluster in a list of many, in characters.
 const NAME_WIDTH: usize = 24;
+
+/// The same for the time since when its answer holds.
+const SINCE_WIDTH: usize = 7;
 
 /// `status` of several clusters: a line for each, then how to see one.
 pub fn summary(summary: &Summary, style: Style) -> impl Iterator<Item = String> {
@@ -54,9 +57,30 @@ pub fn summary(summary: &Summary, style: Style) -> impl Iterator<Item = String> 
 
 fn summary_line(line: &ClusterSummary, width: usize, style: Style) -> String {
     let name = cut(&line.cluster, width);
-    let sentence = cut(&line.failover.sentence, WIDTH - width - 4);
-    let sentence = style.answer(line.failover.answer, &sentence);
-    format!("  {name:width$}  {sentence}\n")
+    let since = line.failover.since_ms.map_or_else(|| "-".into(), seconds);
+    let room = WIDTH - width - SINCE_WIDTH - 6;
+    let sentence = format!("{:room$}", cut(&line.sentence(), room));
+    let answer = if line.is_alarming() {
+        FailoverAnswer::UnderWay
+    } else {
+        line.failover.answer
+    };
+    let sentence = style.answer(answer, &sentence);
+    format!("  {name:width$}  {sentence}  {since:>SINCE_WIDTH$}\n")
+}
+
+/// What stands below the answer: since when it holds, and what it assumes.
+pub fn provisos(verdict: &Verdict) -> String {
+    let since = verdict
+        .since_ms
+        .map(|since| format!("This has been the answer for {}.", seconds(since)));
+    let unchecked = Some(verdict.unchecked.join("; ")).filter(|it| !it.is_empty());
+    let unchecked = unchecked.map(|it| format!("Not checked from here: {it}."));
+    since
+        .into_iter()
+        .chain(unchecked)
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn cluster_text(cluster: &ClusterOverview, style: Style, out: &mut String) {
@@ -70,6 +94,9 @@ fn cluster_text(cluster: &ClusterOverview, style: Style, out: &mut String) {
     let _ = writeln!(out, "{sentence}");
     if let Some(remedy) = &cluster.failover.remedy {
         remedy_text(remedy, out);
+    }
+    if cluster.failover.since_ms.is_some() {
+        wrap("  ", &provisos(&cluster.failover), out);
     }
     for note in &cluster.notes {
         let (mark, code) = match note.level {
@@ -85,6 +112,16 @@ fn cluster_text(cluster: &ClusterOverview, style: Style, out: &mut String) {
             remedy_text(remedy, out);
         }
     }
+    for scope in cluster
+        .postgresql
+        .iter()
+        .filter(|scope| !scope.machines.is_empty())
+    {
+        out.push('\n');
+        for what_if in scope.what_ifs() {
+            wrap("  ", &what_if.sentence, out);
+        }
+    }
     if !cluster.raft.members.is_empty() {
         out.push('\n');
         raft(&cluster.raft, style, out);
@@ -97,15 +134,19 @@ fn cluster_text(cluster: &ClusterOverview, style: Style, out: &mut String) {
 
 /// What to do; a command stands on a line of its own, however long, to be pasted.
 fn remedy_text(remedy: &Remedy, out: &mut String) {
-    let end = if remedy.command.is_some() { ":" } else { "." };
+    let end = if remedy.action.is_some() { ":" } else { "." };
     wrap("    ", &format!("{}{end}", remedy.advice), out);
-    if let Some(command) = &remedy.command {
-        let _ = writeln!(out, "      {command}");
+    if let Some(action) = &remedy.action {
+        let _ = writeln!(out, "      {}", action.command);
+        wrap("    ", action.costs, out);
     }
 }
 
 fn raft(raft: &Raft, style: Style, out: &mut String) {
     let more = match (raft.quorum, raft.survives_one_more_loss) {
+        (true, true) if !raft.are_lines_known() => {
+            "a majority; one may fail if the others hear each other"
+        }
         (true, true) => "a majority; one may fail",
         (true, false) => "a majority; none may fail",
         (false, _) => "NO MAJORITY",
@@ -205,7 +246,7 @@ fn scope_text(scope: &Scope, style: Style, out: &mut String) {
             address(member),
             member.role.replace('_', " "),
             match (member.gone, member.stale) {
-                (true, _) => format!("gone {}", seconds(member.key.age_ms)),
+                (true, _) => format!("no key {}", seconds(member.key.age_ms)),
                 (false, true) => format!("silent {}", seconds(member.key.age_ms)),
                 (false, false) => member.state.clone(),
             },

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::Remedy;
+use crate::config::RemedyAction;
 
 /// Whether a failover would work now.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -51,6 +52,15 @@ pub struct Verdict {
     pub sentence: String,
     /// What to do about it, where that is known.
     pub remedy: Option<Remedy>,
+    /// The command in that remedy.
+    pub action: Option<RemedyAction>,
+    /// What a yes assumes, because it cannot be seen from here.
+    pub unchecked: Vec<String>,
+    /// For how long the answer has been the same, in milliseconds; at most since the start.
+    pub since_ms: Option<u64>,
+    /// What it becomes if it does not pass by itself in time.
+    #[serde(skip)]
+    pub overdue: Option<Box<Verdict>>,
 }
 
 impl Verdict {
@@ -60,8 +70,39 @@ impl Verdict {
             answer,
             reason,
             sentence: sentence.into(),
-            remedy: None,
+            ..Self::default()
         }
+    }
+
+    pub(super) fn no(reason: &'static str, why: &str) -> Self {
+        Self::new(FailoverAnswer::No, reason, format!("No. {why}"))
+    }
+
+    pub(super) fn not_now(reason: &'static str, why: &str) -> Self {
+        Self::new(FailoverAnswer::UnderWay, reason, format!("Not now. {why}"))
+    }
+
+    pub(super) fn unknown(reason: &'static str, why: &str) -> Self {
+        Self::new(FailoverAnswer::Unknown, reason, format!("Unknown. {why}"))
+    }
+
+    pub(super) fn with_remedy(mut self, remedy: impl Into<Option<Remedy>>) -> Self {
+        self.remedy = remedy.into();
+        self.action = self.remedy.as_ref().and_then(|it| it.action.clone());
+        self
+    }
+
+    /// With a remedy that has no command.
+    pub(super) fn advising(self, advice: String) -> Self {
+        self.with_remedy(Remedy {
+            advice,
+            action: None,
+        })
+    }
+
+    pub(super) fn if_overdue(mut self, verdict: Self) -> Self {
+        self.overdue = Some(Box::new(verdict));
+        self
     }
 
     /// That of a cluster that is configured, and for which this witness has not started.

@@ -95,6 +95,7 @@ class Pretender:
                 return self._send(request, 404, b"none\n")
             if url.path == "/clusters.json":
                 found = [{"cluster": c["cluster"], "failover": c["failover"],
+                          "alarm": next((n["text"] for n in c["notes"] if n["level"] == "alarm"), None),
                           "primaries": [s["primary"] for s in c["postgresql"] if s["primary"]]}
                          for c in found]
                 found.sort(key=lambda c: (ORDER.index(c["failover"]["answer"]), c["cluster"]))

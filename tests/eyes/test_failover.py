@@ -126,6 +126,9 @@ def test_before_during_and_after(stereo, browser):
     browser.await_text("#verdict", expected)
     browser.await_text(".cards", "accepted")
     assert "✓" in browser.evaluate("document.title")
+    browser.await_text(".risks", f"If {victim.name} fails, {survivor.name} takes over.")
+    without_scripts = view.http(machine, "/status.html")[2]
+    assert f">{victim.name}</text>" in without_scripts and "{line0}" not in without_scripts
     shoot(browser, "1-before")
 
     # The primary's machine is gone. The page is not touched.
@@ -146,7 +149,7 @@ def test_before_during_and_after(stereo, browser):
 
     # The other took over: the next failure would not be survived, and that is said.
     stereo.observer.await_event("postgres", cut, 90, subject=survivor.name, role="primary")
-    browser.await_text("#verdict", f"Not now. {survivor.name} has been the primary for ", 60)
+    browser.await_text("#verdict", f"{survivor.name} has been the primary for ", 60)
     assert "…" in browser.evaluate("document.title")
     after = view.command(machine, "status")
     assert after.returncode == NO

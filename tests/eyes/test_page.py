@@ -89,6 +89,38 @@ def test_a_member_without_a_vote_is_shown(chromium):
         assert len(shown) == 2 and all("link up, NO VOTE" in card for card in shown), shown
 
 
+def test_the_drawing_shows_a_cut_line_in_words_too(chromium):
+    cluster = recorded("healthy")
+    line = cluster["postgresql"][0]["lines"][0]
+    line.update({"up": "no", "what-if": {"outcome": "failed", "sentence": "Now the line is cut."}})
+    with Pretender([cluster]) as site, chromium.open(site.url) as browser:
+        browser.await_text(".risks", "Now the line is cut.")
+        drawn = browser.evaluate("[...document.querySelectorAll('.risks text')]"
+                                 ".filter(text => text.getBBox().width).map(text => text.textContent)")
+        primary, standby = line["between"]
+        assert drawn == ["cut", primary, "primary", standby, "standby", "this witness", "witness"]
+        is_sound(browser, "cut-line")
+
+
+def test_a_command_is_copied_by_keyboard(chromium):
+    cluster = recorded("recovering")
+    with Pretender([cluster]) as site, chromium.open(site.url) as browser:
+        browser.await_text("#verdict", cluster["failover"]["action"]["costs"])
+        await_that(lambda: browser.key("Tab", 9) or browser.evaluate("document.activeElement.className") == "copy",
+                   5, "the button")
+        browser.key("Enter", 13)
+        browser.await_text(".copy", "Copied")
+        assert browser.evaluate("getSelection().toString()") == cluster["failover"]["action"]["command"]
+
+
+def test_a_yes_with_an_alarm_is_no_plain_yes_in_the_list(chromium):
+    alarming = recorded("healthy", "alarming")
+    alarming["notes"] = [{"level": "alarm", "text": "Members cannot connect to this witness."}]
+    with Pretender([alarming, recorded("healthy", "plain")]) as site, chromium.open(site.url) as browser:
+        browser.await_text("#list .wary", "Yes, but: Members cannot connect")
+        browser.await_text("#verdict", "but 1 has an alarm")
+
+
 def test_outdated_data_is_sound(chromium):
     """axe-core blocks the page's polling, so on a slow machine any state may become outdated."""
     with Pretender([recorded("healthy")]) as site, chromium.open(site.url) as browser:

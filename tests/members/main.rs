@@ -33,6 +33,7 @@ mod pre_vote;
 mod proposals;
 mod quorum;
 mod quota;
+mod remedies;
 mod removal;
 mod rig;
 mod slow_disk;

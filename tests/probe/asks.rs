@@ -51,6 +51,7 @@ fn main() {
         scope: "scope".into(),
         member: format!("{place:04}").into(),
         conn_url: url.as_str().into(),
+        api_url: None,
     };
     reactor::block_on(async {
         let prober = Prober::new(&config);

@@ -16,7 +16,7 @@ use crate::member::Member;
 use crate::member::error::StartError;
 use crate::member::liveness::{ClusterProgress, ProgressWatch};
 use crate::member::repair;
-use crate::probe::{Prober, Target};
+use crate::probe::Prober;
 use crate::reactor::{self, Timer};
 use crate::reason::VoteState;
 use crate::secret::Secret;
@@ -213,7 +213,7 @@ impl RunningClusters {
         // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
         let member = Box::pin(self.start_member(*cluster, started)).await;
         *slot.borrow_mut() = Some(member.clone());
-        let _probing = reactor::spawn(probe(member.clone(), self.prober.clone()));
+        let _probing = reactor::spawn(member.clone().keep_probed(self.prober.clone()));
         let serving = etcd3.map(|config| etcd3::serve(member.clone(), config));
         let _serving = serving.map(reactor::spawn);
         self.progress.watch(member.cluster_progress());
@@ -277,26 +277,10 @@ async fn change_password(member: Rc<Member>, password: Secret) {
     member.change_keys(keys, PASSWORD_WINDOW);
 }
 
-/// Has the servers probed that a cluster's store names, as it changes.
-async fn probe(member: Rc<Member>, prober: Prober) {
-    loop {
-        let changed = member.postgres_servers_changed();
-        let servers = member.postgres_servers();
-        let targets = servers.iter().filter_map(|server| {
-            Some(Target {
-                scope: server.scope.clone(),
-                member: server.name.clone(),
-                conn_url: server.conn_url.clone()?,
-            })
-        });
-        prober.set_targets(&member.name, targets.collect());
-        changed.await;
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::probe::Target;
 
     /// Names a server when it ends.
     struct LastWord(Prober);
@@ -307,6 +291,7 @@ mod tests {
                 scope: "main".into(),
                 member: "pg1".into(),
                 conn_url: "none".into(),
+                api_url: None,
             };
             self.0.set_targets("orders", vec![target]);
         }

@@ -26,6 +26,35 @@ fn a_file_beyond_the_cap_is_not_read() {
     );
 }
 
+/// 192.0.2.0/24 is nobody's (RFC 5737).
+#[test]
+fn the_file_of_a_data_node_is_refused_until_its_address_is_changed() {
+    let folder = Folder::new();
+    for (self_host, server_host, is_refused) in [
+        ("192.0.2.1", "192.0.2.1", true),
+        ("[2001:db8::1]", "[2001:db8::1]", true),
+        ("192.0.2.9", "192.0.2.1", false),
+        ("127.0.0.1", "127.0.0.1", false),
+    ] {
+        let text = format!(
+            "raft: {{self_addr: '{self_host}:2222', partner_addrs: ['192.0.2.2:2222'], data_dir: /d}}\n\
+             postgresql: {{connect_address: '{server_host}:5432'}}"
+        );
+        let file = folder.write("patroni.yml", 0o600, &text);
+        let loaded = load(&ConfigSource::named(Some(file)), &Env::default());
+        let told = loaded
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default();
+        assert_eq!(
+            told.contains("a data node's file"),
+            is_refused,
+            "{self_host}: {told}"
+        );
+        assert_eq!(told.is_empty(), !is_refused, "{told}");
+    }
+}
+
 /// The configuration may be a pipe, as `<(...)` names one; nothing waits for a writer
 /// that never comes, for a reload is read by the thread that votes.
 #[test]

@@ -46,6 +46,31 @@ fn lock(updated: f64) -> Call {
     set("/s/b/leader", patroni_value("a", updated, Some(30.0)))
 }
 
+/// The first write of a cluster waits for an election.
+#[test]
+fn a_write_that_was_held_up_shows_no_clock() {
+    let (start, mut index) = (Instant::now(), LogIndex::FIRST);
+    let mut store = Store::new(start);
+    // Written at, applied at, in seconds.
+    for (written, applied, is_confirmed) in [
+        (0, 5, false),
+        (15, 15, false),
+        (25, 25, true),
+        (3_635, 35, false),
+        (3_645, 45, true),
+    ] {
+        (0..=applied).for_each(|second| store.tick(start + Duration::from_secs(second)));
+        let now = start + Duration::from_secs(applied);
+        index = index.next();
+        store.apply(index, &lock(f64::from(written)), now);
+        let life = store
+            .lifetimes(now, Duration::from_secs(applied))
+            .next()
+            .unwrap();
+        assert_eq!(life.is_clock_confirmed, is_confirmed, "{written}");
+    }
+}
+
 /// A store with its log index and a simulated clock.
 struct Bench {
     store: Store,

@@ -4,24 +4,29 @@ use std::time::Duration;
 
 use super::*;
 use crate::config::Commands;
+use crate::probe::rest_api::PatroniAnswer;
 use crate::reason::{Level, Reason, RemedyContext};
 use crate::status::metrics;
 use crate::status::patroni::{StoreRow, scopes};
 use crate::status::probe::ProbeOverview;
-use crate::status::{CountersOverview, DiskOverview};
+use crate::status::{CountersOverview, DiskOverview, RaftMember};
 
 mod after_failover;
 mod answers;
 mod formats;
 mod notes;
+mod promises;
 mod schema;
 mod several_scopes;
+mod what_if;
 
 /// A store as two data nodes write it, and what the probes got.
 struct Case {
     keys: Vec<(String, String, u64, Option<u64>)>,
     raft: Raft,
     probes: Vec<(&'static str, ProbeOverview)>,
+    /// Adds what the witness remembers beyond the store.
+    remembered: fn(&mut Scope),
 }
 
 const CONFIG: &str = r#"{"ttl": 30, "loop_wait": 10, "retry_timeout": 10,
@@ -89,6 +94,7 @@ impl Case {
                 ..Raft::default()
             },
             probes: Vec::new(),
+            remembered: |_| (),
         };
         case.probe("a", "healthy", "accepting");
         case.probe("b", "healthy", "accepting");
@@ -143,9 +149,37 @@ impl Case {
         {
             member.connected = false;
         }
+        // Unless a test knows better, nobody hears it.
+        for member in self
+            .raft
+            .members
+            .iter_mut()
+            .filter(|it| it.version.is_none())
+        {
+            member.misses.get_or_insert_default().push(address.into());
+        }
     }
 
-    fn judged(mut self) -> ClusterOverview {
+    /// Patroni's REST API on that server answers, of a server that runs.
+    fn rest_api(&mut self, name: &'static str, change: fn(&mut PatroniAnswer)) {
+        let mut told = PatroniAnswer {
+            is_running: true,
+            ..PatroniAnswer::default()
+        };
+        change(&mut told);
+        let mut probes = self.probes.iter_mut();
+        probes
+            .find(|(member, _)| *member == name)
+            .unwrap()
+            .1
+            .rest_api = Some(told.into());
+    }
+
+    fn judged(self) -> ClusterOverview {
+        self.judged_at(&mut LastAnswers::default(), Instant::now())
+    }
+
+    fn judged_at(mut self, last: &mut LastAnswers, now: Instant) -> ClusterOverview {
         self.raft.count();
         let rows = self.keys.iter().map(|(key, value, age, left)| StoreRow {
             key,
@@ -159,6 +193,7 @@ impl Case {
             let probe = self.probes.iter().find(|(name, _)| *name == member.name);
             member.probe = probe.map(|(_, probe)| probe.clone());
         }
+        postgresql.iter_mut().for_each(self.remembered);
         let mut cluster = ClusterOverview {
             cluster: "orders".into(),
             failover: Verdict::default(),
@@ -166,7 +201,7 @@ impl Case {
             postgresql,
             notes: Vec::new(),
         };
-        judge(&mut cluster);
+        judge(&mut cluster, last, now);
         cluster
     }
 }
@@ -179,6 +214,8 @@ fn without_vote(spare: usize) -> crate::status::Overview {
     let context = RemedyContext {
         commands: &Commands::of_a_test("orders", "10.0.0.9:5010"),
         member: None,
+        are_all_there: true,
+        may_adopt: false,
     };
     let reason = Reason::Diverged;
     case.raft.votes = false;

@@ -100,7 +100,8 @@ impl Columns {
     }
 }
 
-pub(super) fn cut(text: &str, width: usize) -> String {
+/// At most `width` characters of a text; the last says so if there are more.
+pub fn cut(text: &str, width: usize) -> String {
     if text.chars().count() <= width {
         return text.into();
     }

@@ -10,7 +10,7 @@ fn after(seconds: u64, change: fn(&mut Case)) -> Verdict {
     let scope = &mut cluster.postgresql[0];
     scope.previous_primary = Some("b".into());
     scope.primary_since_ms = Some(seconds * 1_000);
-    judge(&mut cluster);
+    judge(&mut cluster, &mut LastAnswers::default(), Instant::now());
     cluster.failover
 }
 
@@ -25,23 +25,27 @@ fn the_new_primary_is_named_and_the_risk() {
         (
             20,
             gone,
-            "Not now. a has been the primary for 20 s, and no standby is ready yet: the next \
-             failure would not be survived. b is not back yet.",
+            "Not now. b is not back, so no standby is ready yet: the next failure would not be \
+             survived. a has been the primary for 20 s.",
         ),
         (
             20,
             starting,
-            "Not now. a has been the primary for 20 s, and no standby is ready yet: the next \
-             failure would not be survived. b is starting.",
+            "Not now. b is starting, so no standby is ready yet: the next failure would not be \
+             survived. a has been the primary for 20 s.",
         ),
         (
             3_600,
             gone,
-            "No. a has been the primary for 60 min, and no standby is ready yet: the next \
-             failure would not be survived. b is not back yet.",
+            "No. b is not back, so no standby is ready yet: the next failure would not be \
+             survived. a has been the primary for 60 min.",
         ),
         // It came back since: what is wrong now is no matter of the failover.
-        (3_600, starting, "No. The only replica, b, is starting."),
+        (
+            3_600,
+            starting,
+            "No. The only replica, b, is starting. If a fails now, nobody takes over.",
+        ),
         (20, |_| (), "Yes. If a fails now, b (in sync) takes over."),
     ] {
         assert_eq!(after(seconds, change).sentence, expected);

@@ -17,7 +17,7 @@ const TABLE: &[Row3] = &[
     (
         "a config that cannot be read",
         |c| c.set("config", "[[["),
-        "Yes. If a fails now, b takes over.",
+        "Unknown. Patroni's dynamic configuration is too large, or no JSON object.",
     ),
     // Votes.
     (
@@ -95,7 +95,8 @@ const TABLE: &[Row3] = &[
                 member.address = name.into();
             }
         },
-        "No. Without a only 1 of 3 Raft votes would be left, and 2 are needed; not there: db2:1.",
+        "Unknown. It cannot be told from here whether a majority would be left without a; not \
+         there: db2:1.",
     ),
     (
         "the witness is cut off",
@@ -151,12 +152,14 @@ const TABLE: &[Row3] = &[
     (
         "no replica",
         |c| c.remove("members/b"),
-        "No. There is no replica.",
+        "No. There is no replica. \
+         If a fails now, nobody takes over.",
     ),
     (
         "a replica that is silent",
         |c| c.age("members/b", 20, 10),
-        "No. The only replica, b, was last heard of 20 s ago.",
+        "No. The only replica, b, was last heard of 20 s ago. \
+         If a fails now, nobody takes over.",
     ),
     (
         "the replica was silent while nobody led the Raft group",
@@ -172,7 +175,8 @@ const TABLE: &[Row3] = &[
             c.age("members/b", 20, 10);
             c.raft.leader_since_ms = Some(17_000);
         },
-        "No. The only replica, b, was last heard of 20 s ago.",
+        "No. The only replica, b, was last heard of 20 s ago. \
+         If a fails now, nobody takes over.",
     ),
     (
         "the primary's machine led the Raft group and is gone",
@@ -192,27 +196,32 @@ const TABLE: &[Row3] = &[
                 replica("").replace("\"running\"", "\"stopped\""),
             )
         },
-        "No. The only replica, b, is stopped.",
+        "No. The only replica, b, is stopped. \
+         If a fails now, nobody takes over.",
     ),
     (
         "a replica without a word",
         |c| c.set("members/b", "{}"),
-        "No. The only replica, b, wrote what cannot be read.",
+        "No. The only replica, b, wrote what cannot be read. \
+         If a fails now, nobody takes over.",
     ),
     (
         "a replica that is a riddle",
         |c| c.set("members/b", "\u{0}{{{{"),
-        "No. The only replica, b, wrote what cannot be read.",
+        "No. The only replica, b, wrote what cannot be read. \
+         If a fails now, nobody takes over.",
     ),
     (
         "nofailover",
         |c| c.set("members/b", replica(r#", "tags": {"nofailover": true}"#)),
-        "No. The only replica, b, is tagged never to be promoted.",
+        "No. The only replica, b, is tagged never to be promoted. \
+         If a fails now, nobody takes over.",
     ),
     (
         "nofailover, said as a text",
         |c| c.set("members/b", replica(r#", "tags": {"nofailover": "yes"}"#)),
-        "No. The only replica, b, is tagged never to be promoted.",
+        "No. The only replica, b, is tagged never to be promoted. \
+         If a fails now, nobody takes over.",
     ),
     (
         "failover_priority 0",
@@ -222,7 +231,8 @@ const TABLE: &[Row3] = &[
                 replica(r#", "tags": {"failover_priority": 0}"#),
             )
         },
-        "No. The only replica, b, is tagged never to be promoted.",
+        "No. The only replica, b, is tagged never to be promoted. \
+         If a fails now, nobody takes over.",
     ),
     (
         "failover_priority over nofailover",
@@ -237,7 +247,8 @@ const TABLE: &[Row3] = &[
     (
         "not in sync",
         |c| c.set("sync", r#"{"leader": "a", "sync_standby": null}"#),
-        "No. The only replica, b, is not in sync.",
+        "No. The only replica, b, is not in sync. \
+         If a fails now, nobody takes over.",
     ),
     (
         "in sync, in other letters",
@@ -263,7 +274,8 @@ const TABLE: &[Row3] = &[
             c.config("\"synchronous_mode\": true, \"standby_cluster\": {}");
             c.set("sync", r#"{"leader": "a", "sync_standby": null}"#);
         },
-        "No. The only replica, b, is not in sync.",
+        "No. The only replica, b, is not in sync. \
+         If a fails now, nobody takes over.",
     ),
     (
         "quorum mode, enough of them",
@@ -279,7 +291,8 @@ const TABLE: &[Row3] = &[
                 r#"{"leader": "a", "sync_standby": "b,c", "quorum": 1}"#,
             );
         },
-        "No. The only replica, b, cannot be shown to have every commit.",
+        "No. The only replica, b, cannot be shown to have every commit. \
+         If a fails now, nobody takes over.",
     ),
     (
         "lag beyond the limit",
@@ -287,7 +300,8 @@ const TABLE: &[Row3] = &[
             c.config("\"x\": 1");
             c.set("status", r#"{"optime": 87108960}"#);
         },
-        "No. The only replica, b, is 20 MB behind, and 1048 kB are allowed.",
+        "No. The only replica, b, is 20 MB behind, and 1048 kB are allowed. \
+         If a fails now, nobody takes over.",
     ),
     (
         "a limit that is no \"off\"",
@@ -296,7 +310,8 @@ const TABLE: &[Row3] = &[
             c.set("config", config);
         },
         "No. The only replica, b, is promoted only if it is ahead of the primary's last report: \
-         maximum_lag_on_failover is negative.",
+         maximum_lag_on_failover is negative. \
+         If a fails now, nobody takes over.",
     ),
     (
         "lag within it",
@@ -314,7 +329,8 @@ const TABLE: &[Row3] = &[
                 replica("").replace("\"timeline\": 3", "\"timeline\": 2"),
             )
         },
-        "No. The only replica, b, is on timeline 2, the primary on 3.",
+        "No. The only replica, b, is on timeline 2, the primary on 3. \
+         If a fails now, its latest writes are lost.",
     ),
     (
         "no timeline, and Patroni asks for one",
@@ -325,12 +341,14 @@ const TABLE: &[Row3] = &[
                 replica("").replace("\"timeline\": 3", "\"x\": 2"),
             );
         },
-        "No. The only replica, b, shows no timeline.",
+        "No. The only replica, b, shows no timeline. \
+         If a fails now, nobody takes over.",
     ),
     (
         "no position in the log",
         |c| c.set("members/b", replica("").replace("xlog_location", "x")),
-        "No. The only replica, b, shows no position in the log.",
+        "No. The only replica, b, shows no position in the log. \
+         If a fails now, nobody takes over.",
     ),
     (
         "failsafe_mode does not know it",
@@ -338,7 +356,8 @@ const TABLE: &[Row3] = &[
             c.config("\"failsafe_mode\": true");
             c.set("failsafe", r#"{"a": "http://10.0.0.1:8008/patroni"}"#);
         },
-        "No. The only replica, b, is not yet known to failsafe_mode.",
+        "No. The only replica, b, is not yet known to failsafe_mode. \
+         If a fails now, nobody takes over.",
     ),
     (
         "failsafe_mode knows it",
@@ -362,7 +381,8 @@ const TABLE: &[Row3] = &[
             c.set("members/b", replica(r#", "tags": {"nofailover": true}"#));
             c.set("members/c", replica(""));
         },
-        "No. No replica could take over: b is tagged never to be promoted; c is not in sync.",
+        "No. No replica is ready: b is tagged never to be promoted; c is not in sync. \
+         If a fails now, nobody takes over.",
     ),
     // A failover as it goes.
     (
@@ -396,9 +416,10 @@ const TABLE: &[Row3] = &[
     ),
     // The probe.
     (
-        "the replica refuses connections",
-        |c| c.probe("b", "unhealthy", "refused"),
-        "No. The only replica, b, does not accept connections (refused).",
+        "the replica says that it is starting",
+        |c| c.probe("b", "unhealthy", "starting-up"),
+        "No. The only replica, b, does not accept connections (starting up). \
+         If a fails now, nobody takes over.",
     ),
     (
         "the replica was refused once",
@@ -408,7 +429,7 @@ const TABLE: &[Row3] = &[
     (
         "the replica is silent to us, the primary is not",
         |c| c.probe("b", "unhealthy", "silent"),
-        "No. The only replica, b, does not accept connections (no answer).",
+        "Yes. If a fails now, b (in sync) takes over.",
     ),
     (
         "no server answers us, both Patronis are well",

@@ -38,14 +38,19 @@ fn nightmare() -> crate::status::Overview {
     let mut case = Case::healthy();
     let evil = "\u{1b}[2J<script>alert(1)<b>\u{202e}\"\\\n{}";
     case.set("leader", evil);
-    case.set(&format!("members/{evil}"), replica(""));
+    case.set(
+        &format!("members/{evil}"),
+        replica("").replace("\"replica\"", "\"primary\""),
+    );
     case.set(
         &format!("members/{}", "n".repeat(5_000)),
         replica("").replace("running", evil),
     );
     case.raft.why = Some("a reason ".repeat(40));
     case.raft.votes = false;
+
     let mut cluster = case.judged();
+    crate::status::what_if::foresee(&mut cluster);
     cluster.cluster = "orders".into();
     crate::status::Overview {
         watcher: crate::status::Watcher::default(),

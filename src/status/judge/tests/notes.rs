@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::probe::{Login, Report, ServerError};
-use crate::reactor::Instant;
 
 /// What is changed, how, and which note follows.
 const NOTES: &[Row3] = &[
@@ -14,7 +13,10 @@ const NOTES: &[Row3] = &[
     ),
     (
         "two primaries, where we may ask",
-        |c| c.in_recovery("b", false),
+        |c| {
+            c.in_recovery("b", false);
+            c.config("\"pause\": true");
+        },
         "b does not hold the leader key, but its PostgreSQL says that it is a primary.",
     ),
     (
@@ -135,7 +137,10 @@ fn synchronous_commits_need_a_short_wal_sender_timeout() {
             note.text.contains(&format!("commits wait {waits} (")),
             "{timeout}: {note:?}"
         );
-        let command = note.remedy.as_ref().and_then(|it| it.command.as_deref());
+        let command = note
+            .remedy
+            .as_ref()
+            .and_then(|it| Some(&*it.action.as_ref()?.command));
         assert_eq!(
             command,
             Some("patronictl edit-config orders --force -p wal_sender_timeout=4s")

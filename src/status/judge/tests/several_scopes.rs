@@ -14,7 +14,7 @@ fn of_several_scopes_the_worst_is_told_and_named() {
     assert_eq!(cluster.postgresql.len(), 2);
     assert_eq!(
         cluster.failover.sentence,
-        "billing: No. There is no replica."
+        "billing: No. There is no replica. If x fails now, nobody takes over."
     );
     assert_eq!(cluster.postgresql[1].failover.answer, FailoverAnswer::Yes);
 }
@@ -36,7 +36,7 @@ fn the_same_scope_in_two_namespaces_is_told_apart() {
     let cluster = two_namespaces().judged();
     assert_eq!(
         cluster.failover.sentence,
-        "/db/orders: No. There is no replica."
+        "/db/orders: No. There is no replica. If a fails now, nobody takes over."
     );
     let namespaces: Vec<_> = cluster.postgresql.iter().map(|it| &*it.namespace).collect();
     assert_eq!(namespaces, ["/db", "/service"]);

@@ -1,0 +1,139 @@
+//! What Patroni's REST API says of its own server (`GET /patroni`): the request, and what the
+//! response means. Pure.
+//!
+//! The store does not show whether a standby can use its watchdog, nor what a server does whose key
+//! has run out. `api_url` comes from the store, where any member can write anything: only its host and
+//! port are used, and no redirect is followed.
+
+use std::rc::Rc;
+
+use super::conn_url::{self, Host};
+use crate::field::Object;
+use crate::limits::STATUS_MEMBERS_MAX;
+
+/// Most headers of a response.
+const HEADERS_MAX: usize = 32;
+
+/// Longest name of a standby that is kept, in bytes: PostgreSQL cuts `application_name` there.
+pub const STANDBY_NAME_BYTES_MAX: usize = 63;
+
+/// What Patroni says of its server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PatroniAnswer {
+    /// Whether PostgreSQL runs and answers Patroni.
+    pub is_running: bool,
+    /// Whether it runs as a primary.
+    pub is_primary: bool,
+    /// Whether Patroni requires a watchdog that it cannot use. It then takes no leader key.
+    pub watchdog_failed: bool,
+    /// The servers that replicate from it, by name.
+    pub standbys: Vec<String>,
+}
+
+/// What Patroni says, or why that is not known.
+pub type PatroniReport = Result<Rc<PatroniAnswer>, Rc<str>>;
+
+/// Where the API at this URL is asked.
+///
+/// # Errors
+/// Why it is not asked.
+pub fn host(api_url: Option<&str>) -> Result<Host, &'static str> {
+    let url = api_url.ok_or("its key has no api_url")?;
+    if url.starts_with("https://") {
+        return Err("it uses TLS");
+    }
+    let authority = url.strip_prefix("http://");
+    let authority = authority.and_then(|rest| rest.split(['/', '?']).next());
+    let hosts = authority.and_then(|authority| {
+        let has_port = authority.rsplit(']').next()?.contains(':');
+        let port = if has_port { "" } else { ":80" };
+        conn_url::hosts(&format!("postgres://{authority}{port}")).ok()
+    });
+    match hosts.as_deref() {
+        Some([host]) => Ok(host.clone()),
+        _ => Err("its api_url cannot be read"),
+    }
+}
+
+/// The request. HTTP/1.0: the response comes in one piece, and ends with the connection.
+pub fn request(host: &Host) -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    format!("GET /patroni HTTP/1.0\r\nHost: {host}\r\nUser-Agent: pg-witness/{version}\r\n\r\n")
+}
+
+/// What a whole response says.
+///
+/// # Errors
+/// Why it says nothing.
+pub fn answer(response: &[u8]) -> PatroniReport {
+    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
+    let mut head = httparse::Response::new(&mut headers);
+    let Ok(httparse::Status::Complete(start)) = head.parse(response) else {
+        return Err("the response is not HTTP".into());
+    };
+    if head.code != Some(200) {
+        return Err(format!("HTTP {}", head.code.unwrap_or_default()).into());
+    }
+    let body = std::str::from_utf8(response.get(start..).unwrap_or_default());
+    let json = body.ok().and_then(Object::parse).unwrap_or_default();
+    let text = |name| json.get::<String>(&[name]);
+    let state = text("state").ok_or("the response is not Patroni's")?;
+    let is_running = state == "running";
+    let standbys = json.objects("replication").take(STATUS_MEMBERS_MAX);
+    let standbys = standbys.filter_map(|standby| standby.get::<String>(&["application_name"]));
+    Ok(Rc::new(PatroniAnswer {
+        is_running,
+        is_primary: is_running && matches!(text("role").as_deref(), Some("primary" | "master")),
+        watchdog_failed: json.get(&["watchdog_failed"]).unwrap_or(false),
+        standbys: standbys
+            .filter(|name| name.len() <= STANDBY_NAME_BYTES_MAX)
+            .collect(),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_host_and_port_of_a_plain_url_are_used() {
+        let unreadable = "its api_url cannot be read";
+        for (url, expected) in [
+            ("http://10.0.0.1:8008/patroni", "10.0.0.1:8008"),
+            ("http://[fd00::1]:8008/patroni", "[fd00::1]:8008"),
+            ("http://[fd00::1]/patroni", "[fd00::1]:80"),
+            ("http://pg1/delete?host=elsewhere", "pg1:80"),
+            ("http://user:secret@pg1:8008", "pg1:8008"),
+            ("https://pg1:8008/patroni", "it uses TLS"),
+            ("http://pg1:1,pg2:2/", unreadable),
+            ("http://pg1\r\nX: y:8008/", unreadable),
+            ("http://:8008/", unreadable),
+            ("pg1:8008", unreadable),
+        ] {
+            let found = host(Some(url)).map_or_else(str::to_owned, |host| host.to_string());
+            assert_eq!(found, expected, "{url}");
+        }
+    }
+
+    #[test]
+    fn a_response_says_what_the_server_does_or_nothing() {
+        let read = |code, body| {
+            answer(format!("HTTP/1.0 {code} X\r\nLocation: /\r\n\r\n{body}").as_bytes())
+        };
+        let primary = r#"{"state": "running", "role": "master", "replication": [
+            {"usename": "replicator", "application_name": "pg2", "state": "streaming"}, 7]}"#;
+        let primary = read(200, primary).unwrap();
+        assert!(primary.is_primary && primary.standbys == ["pg2"]);
+        let stopped = r#"{"state": "stopped", "role": "primary", "watchdog_failed": true}"#;
+        let stopped = read(200, stopped).unwrap();
+        assert!(!stopped.is_primary && stopped.watchdog_failed);
+        for (response, why) in [
+            (read(302, r#"{"state": "running"}"#), "HTTP 302"),
+            (read(200, "<html>"), "the response is not Patroni's"),
+            (answer(b"\x15\x03\x01"), "the response is not HTTP"),
+            (answer(b""), "the response is not HTTP"),
+        ] {
+            assert_eq!(response, Err(why.into()));
+        }
+    }
+}

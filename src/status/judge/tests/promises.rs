@@ -1,0 +1,299 @@
+//! What the store alone does not show, what only this machine cannot see, and what is offered (S25).
+
+use super::*;
+use crate::config::RemedyAction;
+use crate::reason::Remedy;
+
+const STRICT: &str = r#""synchronous_mode": true, "synchronous_mode_strict": true"#;
+
+fn asynchronous(case: &mut Case) {
+    case.config("\"x\": 1");
+}
+
+/// b runs and gets no log; a has a Patroni that says so, or does not.
+fn unreplicated(case: &mut Case, version: &str) {
+    asynchronous(case);
+    let key = replica("").replace("replication_state", "x");
+    case.set("members/b", key.replace("4.1.5", version));
+}
+
+/// b was the primary, and has had no key for 20 s.
+fn former_primary(scope: &mut Scope) {
+    scope.members[1] = crate::status::PgMember {
+        says_primary: true,
+        probe: scope.members[1].probe.clone(),
+        ..crate::status::patroni::gone("b", Some("postgres://10.0.0.2"), Duration::from_secs(20))
+    };
+}
+
+/// The line from here to the Raft leader has been cut for three minutes.
+fn unheard(case: &mut Case, leader: &str) {
+    case.unlink(leader);
+    case.raft.leader = Some(leader.into());
+    case.raft.leader_heard_ms = Some(180_000);
+    case.raft.store_outdated = true;
+    for member in case.raft.members.iter_mut().filter(|it| !it.this) {
+        (member.leader, member.misses) = (member.address == leader, Some(Vec::new()));
+    }
+    for key in ["leader", "members/a", "members/b"] {
+        case.age(key, 180, 0);
+    }
+}
+
+fn dead_member(case: &mut Case) {
+    let action = Commands::of_a_test("orders", "w:1").remove_from("10.0.0.1:5010", "10.0.0.3:5010");
+    case.raft.members.push(RaftMember {
+        removal: Some(Remedy::new("If it is gone, ", Some(action))),
+        ..member("10.0.0.3:5010", false)
+    });
+    case.unlink("10.0.0.3:5010");
+}
+
+/// What is changed, how, and `answer/reason`, with the name of the command that is offered.
+const TABLE: &[Row3] = &[
+    (
+        "no watchdog",
+        |c| c.rest_api("b", |it| it.watchdog_failed = true),
+        "no/no-candidate",
+    ),
+    (
+        "strict",
+        |c| c.config(STRICT),
+        "no/strict-without-standby patronictl edit-config",
+    ),
+    (
+        "strict, a third server",
+        |c| {
+            c.config(STRICT);
+            c.set("members/c", replica(""));
+        },
+        "yes/ready",
+    ),
+    (
+        "strict, a third that is never in sync",
+        |c| {
+            c.config(STRICT);
+            c.set("members/c", replica(r#", "tags": {"nosync": true}"#));
+        },
+        "no/strict-without-standby patronictl edit-config",
+    ),
+    (
+        "replication has ended long ago",
+        |c| {
+            unreplicated(c, "3.0.4");
+            c.remembered = |it| it.members[1].unreplicated_ms = Some(13_000);
+        },
+        "no/writes-lost",
+    ),
+    (
+        "it may have ended with the primary",
+        |c| {
+            unreplicated(c, "4.1.5");
+            c.age("leader", 13, 17);
+            c.remembered = |it| it.members[1].unreplicated_ms = Some(13_000);
+        },
+        "yes/ready",
+    ),
+    (
+        "only the primary tells that it has ended",
+        |c| {
+            unreplicated(c, "3.0.2");
+            c.rest_api("a", |it| it.is_primary = true);
+        },
+        "no/writes-lost",
+    ),
+    (
+        "or that it has not",
+        |c| {
+            unreplicated(c, "3.0.2");
+            c.rest_api("a", |it| {
+                (it.is_primary, it.standbys) = (true, vec!["b".into()])
+            });
+        },
+        "yes/ready",
+    ),
+    (
+        "paused in a large configuration",
+        |c| c.config(&format!(r#""pause": true, "x": "{}""#, "x".repeat(100_000))),
+        "no/paused",
+    ),
+    (
+        "a second primary",
+        |c| c.rest_api("b", |it| it.is_primary = true),
+        "no/second-primary",
+    ),
+    (
+        "one that was a primary before the switchover",
+        |c| {
+            c.rest_api("b", |it| it.is_primary = true);
+            c.probes[1].1.age_ms = Some(5_000);
+            c.remembered = |it| it.primary_since_ms = Some(4_000);
+        },
+        "yes/ready",
+    ),
+    (
+        "the former primary accepts connections",
+        |c| c.remembered = former_primary,
+        "no/second-primary",
+    ),
+    (
+        "as a standby, by its Patroni",
+        |c| {
+            c.remembered = former_primary;
+            c.rest_api("b", |_| ());
+        },
+        "unknown/candidate-unknown",
+    ),
+    (
+        "the primary's node leads, and is not heard",
+        |c| unheard(c, "10.0.0.1:5010"),
+        "unknown/leader-unheard",
+    ),
+    (
+        "the standby's leads, and is not heard",
+        |c| unheard(c, "10.0.0.2:5010"),
+        "no/no-majority-left",
+    ),
+    (
+        "and the primary has changed since",
+        |c| {
+            unheard(c, "10.0.0.2:5010");
+            c.rest_api("a", |_| ());
+        },
+        "unknown/leader-unheard",
+    ),
+    (
+        "a firewall refuses the probe",
+        |c| c.probe("b", "unhealthy", "refused"),
+        "yes/ready",
+    ),
+    (
+        "all connections are in use",
+        |c| c.probe("b", "unhealthy", "too-many-connections"),
+        "yes/ready",
+    ),
+    (
+        "the standby writes no key, and is heard",
+        |c| {
+            c.age("members/b", 20, 10);
+            c.raft.members[1].version = Some("0.3.17".into());
+        },
+        "unknown/candidate-unknown",
+    ),
+    (
+        "a dead member",
+        dead_member,
+        "no/no-majority-left raft remove",
+    ),
+    (
+        "and the standby's is away too",
+        |c| {
+            dead_member(c);
+            c.unlink("10.0.0.2:5010");
+        },
+        "no/no-quorum",
+    ),
+    (
+        "a vote that is about to count",
+        |c| (c.raft.votes, c.raft.vote_is_coming) = (false, true),
+        "under-way/no-vote",
+    ),
+    (
+        "the holder is not promoted yet",
+        |c| c.set("members/a", replica("")),
+        "under-way/promoting",
+    ),
+    (
+        "paused, the primary is dead",
+        |c| {
+            unreplicated(c, "4.1.5");
+            c.config("\"pause\": true");
+            c.remove("leader");
+            c.remove("members/a");
+        },
+        "no/paused patronictl resume",
+    ),
+    (
+        "paused, the standby still streams",
+        |c| {
+            c.config("\"pause\": true");
+            c.remove("leader");
+            c.remove("members/a");
+        },
+        "no/paused",
+    ),
+    (
+        "paused, the primary runs without Patroni",
+        |c| {
+            unreplicated(c, "4.1.5");
+            c.config("\"pause\": true");
+            c.age("leader", 20, 10);
+        },
+        "no/paused",
+    ),
+];
+
+#[test]
+fn the_answer_holds_beyond_the_store() {
+    for (what, change, expected) in TABLE {
+        let mut case = Case::healthy();
+        change(&mut case);
+        let verdict = case.judged().failover;
+        let offered = verdict
+            .action
+            .as_ref()
+            .map_or("", |it: &RemedyAction| it.name);
+        let told = format!("{}/{} {offered}", verdict.answer, verdict.reason);
+        assert_eq!(
+            told.trim_end(),
+            *expected,
+            "with {what}: {}",
+            verdict.sentence
+        );
+    }
+}
+
+#[test]
+fn a_yes_says_what_it_assumes() {
+    let mut case = Case::healthy();
+    unreplicated(&mut case, "3.0.2");
+    case.probe("b", "unhealthy", "silent");
+    case.probes[1].1.rest_api_failure = Some("it uses TLS".into());
+    let expected = [
+        "the watchdog of b (Patroni's REST API: it uses TLS)",
+        "PostgreSQL on b (no answer)",
+        "whether b replicates",
+    ];
+    assert_eq!(case.judged().failover.unchecked, expected);
+    let mut case = Case::healthy();
+    case.rest_api("b", |_| ());
+    assert_eq!(case.judged().failover.unchecked, [""; 0]);
+}
+
+#[test]
+fn under_way_ends_and_each_answer_has_its_age() {
+    let (mut last, start) = (LastAnswers::default(), Instant::now());
+    let [well, silent, vacant]: [fn(&mut Case); 3] =
+        [|_| (), |c| c.age("leader", 20, 10), |c| c.remove("leader")];
+    for (at_s, change, expected) in [
+        (0, well, "yes/ready for 0"),
+        (100, well, "yes/ready for 100"),
+        (110, silent, "under-way/primary-silent for 0"),
+        (160, vacant, "under-way/no-primary for 50"),
+        (161, vacant, "no/no-takeover for 0"),
+        (300, vacant, "no/no-takeover for 139"),
+        (310, well, "yes/ready for 0"),
+        (320, vacant, "under-way/no-primary for 0"),
+    ] {
+        let mut case = Case::healthy();
+        change(&mut case);
+        let told = case
+            .judged_at(&mut last, start + Duration::from_secs(at_s))
+            .failover;
+        let since_s = told.since_ms.unwrap() / 1_000;
+        assert_eq!(
+            format!("{}/{} for {since_s}", told.answer, told.reason),
+            expected
+        );
+    }
+}

@@ -1,0 +1,167 @@
+//! The lines between the members of the Raft group, and who could commit if one of them, or a
+//! member, were lost. Members are named by their place in [`Raft::members`].
+
+use serde::Serialize;
+
+use super::scope::{PgMember, Scope};
+use super::{Raft, RaftMember};
+use crate::wire::utility::{PG_WITNESS, closes_silent_links, is_of_witness};
+
+/// Whether something is so, as far as it is seen from here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Seen {
+    /// It is not.
+    No,
+    /// This witness cannot tell.
+    Unknown,
+    /// It is.
+    Yes,
+}
+
+impl Seen {
+    /// As JSON has it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::No => "no",
+            Self::Unknown => "unknown",
+            Self::Yes => "yes",
+        }
+    }
+
+    /// What holds whichever of several cases is the real one.
+    pub fn of_all(mut cases: impl Iterator<Item = Self>) -> Option<Self> {
+        let first = cases.next()?;
+        let agree = cases.all(|case| case == first);
+        Some(if agree { first } else { Self::Unknown })
+    }
+}
+
+impl From<bool> for Seen {
+    fn from(is_so: bool) -> Self {
+        if is_so { Self::Yes } else { Self::No }
+    }
+}
+
+/// What is assumed to have failed.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Failed {
+    /// These members.
+    pub members: [Option<usize>; 2],
+    /// The line between these.
+    pub line: Option<[usize; 2]>,
+}
+
+impl Failed {
+    /// The same, and this member too.
+    #[must_use]
+    pub fn and(self, member: Option<usize>) -> Self {
+        let [before, _] = self.members;
+        let members = [member, before];
+        Self { members, ..self }
+    }
+}
+
+impl RaftMember {
+    fn version(&self) -> &str {
+        self.version.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it is Patroni itself, as it says.
+    pub fn is_patroni(&self) -> bool {
+        self.version.is_some() && !self.version().starts_with(PG_WITNESS)
+    }
+
+    /// Whether this member, which we hear, hears one that we do not.
+    fn hears(&self, other: &Self) -> Seen {
+        let Some(misses) = &self.misses else {
+            return Seen::Unknown;
+        };
+        let would_notice = other.leader || self.leader && closes_silent_links(self.version());
+        match (misses.contains(&other.address), would_notice) {
+            (true, _) => Seen::No,
+            (false, true) => Seen::Yes,
+            (false, false) => Seen::Unknown,
+        }
+    }
+
+    fn is_on(&self, server: &PgMember) -> bool {
+        let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
+        let host = host.trim_matches(['[', ']']);
+        let mut hosts = [&server.host, &server.api_host].into_iter().flatten();
+        hosts.any(|known| known.eq_ignore_ascii_case(host))
+    }
+}
+
+impl Raft {
+    /// Whether two members hear each other.
+    pub fn line(&self, [one, other]: [usize; 2]) -> Seen {
+        let (Some(a), Some(b)) = (self.members.get(one), self.members.get(other)) else {
+            return Seen::No;
+        };
+        let is_it = |line: &[String; 2]| line.contains(&a.address) && line.contains(&b.address);
+        match (a.connected, b.connected) {
+            _ if one == other => Seen::Yes,
+            _ if a.this || b.this => (a.connected && b.connected).into(),
+            _ if self.cut_lines.iter().any(is_it) => Seen::No,
+            // Two followers of PySyncObj send each other nothing.
+            (true, true) if self.state == "leader" && a.is_patroni() && b.is_patroni() => {
+                Seen::Unknown
+            }
+            (true, true) => Seen::Yes,
+            (true, false) => a.hears(b),
+            (false, true) => b.hears(a),
+            (false, false) => Seen::No,
+        }
+    }
+
+    /// Whether it is known of all members whether they hear each other.
+    pub fn are_lines_known(&self) -> bool {
+        (0..self.members.len())
+            .all(|one| (0..one).all(|other| self.line([one, other]) != Seen::Unknown))
+    }
+
+    /// Whether the group could commit after that has `failed`, and what `writer` proposes if one is
+    /// named: it takes a leader that hears the writer and a majority.
+    pub fn commits(&self, failed: Failed, writer: Option<usize>) -> Seen {
+        let line = |a: usize, b: usize| {
+            let is_lost = failed.members.contains(&Some(a)) || failed.members.contains(&Some(b));
+            match is_lost || failed.line == Some([a, b]) || failed.line == Some([b, a]) {
+                true => Seen::No,
+                false => self.line([a, b]),
+            }
+        };
+        let voters = || {
+            let votes = |it: &RaftMember| if it.this { self.votes } else { !it.no_vote };
+            let members = self.members.iter().enumerate();
+            members.filter_map(move |(at, member)| votes(member).then_some(at))
+        };
+        let has_leader = |least: Seen| {
+            voters().any(|leader| {
+                let heard = voters().filter(|voter| line(leader, *voter) >= least);
+                line(leader, writer.unwrap_or(leader)) >= least && heard.count() >= self.needed
+            })
+        };
+        let mut best = [Seen::Yes, Seen::Unknown].into_iter();
+        best.find(|least| has_leader(*least)).unwrap_or(Seen::No)
+    }
+
+    /// The members that may be on a server's machine. Patroni names no Raft address, so hosts are
+    /// compared; where that finds none, it may be any that is on no other server's.
+    pub fn members_of(&self, scope: &Scope, server: &PgMember) -> Vec<usize> {
+        let such = |is_meant: &dyn Fn(&RaftMember) -> bool| -> Vec<usize> {
+            let is_of_a_server = |member: &RaftMember| match member.this {
+                true => self.etcd3.is_some(),
+                false => !is_of_witness(member.version()),
+            };
+            let members = self.members.iter().enumerate();
+            let found = members.filter(|(_, member)| is_of_a_server(member) && is_meant(member));
+            found.map(|(at, _)| at).collect()
+        };
+        let on_its_host = such(&|member| member.is_on(server));
+        match on_its_host.is_empty() {
+            true => such(&|member| !scope.members.iter().any(|other| member.is_on(other))),
+            false => on_its_host,
+        }
+    }
+}

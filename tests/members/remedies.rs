@@ -1,0 +1,134 @@
+//! S25: what the status blames is the cause, and what it offers does no harm.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use pg_witness::address::Address;
+use pg_witness::config::{LoginHost, ProbeConfig};
+use pg_witness::member::offline;
+use pg_witness::probe::{Prober, Target};
+use pg_witness::reactor::{self, Instant, TcpListener, Timer};
+use pg_witness::status::ClusterOverview;
+
+use crate::fake::Fake;
+use crate::rig::{Rig, Running, addresses, during, run, until};
+
+async fn look(witness: &Running) -> ClusterOverview {
+    witness.member.refresh_peers(1).await;
+    witness.member.condition(&[], Duration::ZERO)
+}
+
+fn has_note(cluster: &ClusterOverview, reason: &str) -> bool {
+    cluster.notes.iter().any(|note| note.reason == Some(reason))
+}
+
+fn socket(address: &Address) -> SocketAddr {
+    address.as_str().parse().unwrap()
+}
+
+/// The kernel of a process that ends has accepted one more connection.
+#[test]
+fn a_node_that_has_ended_has_no_wrong_password() {
+    run(async {
+        let rig = Rig::new();
+        let [node, w]: [Address; 2] = addresses();
+        let listener = TcpListener::bind(socket(&node)).unwrap();
+        let witness = rig.start(rig.voter(&w, &[&node])).await;
+        let closes = async {
+            loop {
+                drop(listener.accept().await);
+            }
+        };
+        let is_blamed = async || has_note(&look(&witness).await, "password-mismatch");
+        smol::future::or(closes, until("the note", is_blamed)).await;
+        drop(listener);
+        until("the note to go", async || !is_blamed().await).await;
+    });
+}
+
+#[test]
+fn a_port_that_the_nodes_cannot_dial_is_named_and_nothing_is_adopted() {
+    run(async {
+        let rig = Rig::new();
+        let [w, a, b]: [Address; 3] = addresses();
+        let all = [&w, &a, &b];
+        let nodes = [Fake::listen(&a, &all).await, Fake::listen(&b, &all).await];
+        for node in &nodes {
+            node.status.borrow_mut().as_mut().unwrap().commit_idx = 9;
+        }
+        let witness = rig.start(rig.config(&w, &[&a, &b])).await;
+        during(Duration::from_secs(20), async || {
+            let remedy = look(&witness).await.raft.remedy;
+            assert_eq!(remedy.and_then(|it| it.action), None);
+        })
+        .await;
+        assert!(has_note(&look(&witness).await, "not-dialled"));
+        for node in &nodes {
+            node.dial(&w).await;
+        }
+        until("the note to go", async || {
+            !has_note(&look(&witness).await, "not-dialled")
+        })
+        .await;
+    });
+}
+
+#[test]
+fn the_address_of_a_living_member_is_not_adopted() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b, w]: [Address; 3] = addresses();
+        let all = [&a, &b, &w];
+        let _nodes = [Fake::listen(&a, &all).await, Fake::listen(&b, &all).await];
+        let copied = offline::ensure_address_is_free(&rig.config(&a, &[&b, &w]), &[]).await;
+        assert!(
+            copied
+                .unwrap_err()
+                .to_string()
+                .contains("correct self_addr")
+        );
+        let own = rig.config(&w, &[&a, &b]);
+        offline::ensure_address_is_free(&own, &[]).await.unwrap();
+    });
+}
+
+#[test]
+fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
+    run(async {
+        let [hangs, floods, closed]: [Address; 3] = addresses();
+        let _hangs = TcpListener::bind(socket(&hangs)).unwrap();
+        let listener = TcpListener::bind(socket(&floods)).unwrap();
+        let sent = reactor::spawn(async move {
+            let (stream, _) = listener.accept().await.unwrap();
+            let mut sent = 0;
+            while sent < 100 << 20 && stream.write_all(&[b' '; 1 << 16]).await.is_ok() {
+                sent += 1 << 16;
+                Timer::after(Duration::from_millis(1)).await;
+            }
+            sent
+        });
+        let prober = Prober::new(&ProbeConfig {
+            login_to: vec![LoginHost::Name("localhost".into())],
+            ..ProbeConfig::default()
+        });
+        let target = |(name, api): (&str, &Address)| Target {
+            scope: "orders".into(),
+            member: name.into(),
+            conn_url: format!("postgres://{closed}").into(),
+            api_url: Some(format!("http://{api}/patroni").into()),
+        };
+        prober.set_targets("orders", [("a", &hangs), ("b", &floods)].map(target).into());
+        let began = Instant::now();
+        prober.probe_now("orders").await;
+        assert!(began.elapsed() < Duration::from_secs(3));
+        let reports = prober.reports("orders").into_iter();
+        let failures: Vec<_> = reports
+            .map(|it| it.report.patroni.unwrap().unwrap_err().to_string())
+            .collect();
+        assert_eq!(
+            failures,
+            ["connected, but no answer", "the response is too large"]
+        );
+        assert!(sent.await < 10 << 20);
+    });
+}
