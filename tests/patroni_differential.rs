@@ -1,0 +1,118 @@
+//! The answer against Patroni's own `ha.py`, on random stores (`tests/python/leader_race.py`). Needs the
+//! interpreters of tests/setup. PG_WITNESS_SEED and PG_WITNESS_CASES choose other stores, and more.
+
+#![allow(clippy::indexing_slicing, clippy::unwrap_used)]
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::process::Command;
+use std::rc::Rc;
+use std::time::Duration;
+
+use pg_witness::probe::rest_api::PatroniAnswer;
+use pg_witness::reactor::Instant;
+use pg_witness::status::judge::{LastAnswers, judge};
+use pg_witness::status::patroni::{StoreRow, scopes};
+use pg_witness::status::{ClusterOverview, FailoverAnswer, ProbeOverview, RaftMember, Scope};
+
+/// One store, and what Patroni makes of it.
+#[derive(Debug, serde::Deserialize)]
+struct Race {
+    keys: BTreeMap<String, String>,
+    watchdog_failed: Vec<String>,
+    promoted: Vec<String>,
+}
+
+fn races() -> Vec<Race> {
+    let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.into());
+    let venvs = PathBuf::from(setting("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"));
+    let mut python = Command::new(venvs.join("patroni-4.1.5/bin/python"));
+    python.args(["-B", "-W", "ignore", "tests/python/leader_race.py"]);
+    python.args([
+        setting("PG_WITNESS_SEED", "1"),
+        setting("PG_WITNESS_CASES", "1500"),
+    ]);
+    let output = python.output().unwrap();
+    assert!(
+        output.status.success(),
+        "{}",
+        String::from_utf8_lossy(&output.stderr)
+    );
+    let lines = serde_json::Deserializer::from_slice(&output.stdout).into_iter();
+    lines.map(Result::unwrap).collect()
+}
+
+/// The cluster as a witness judges it whose Raft group is well.
+fn judged(race: &Race) -> Scope {
+    let mut cluster = ClusterOverview::not_started("orders", "w:1");
+    let member = |name: &str| RaftMember {
+        address: format!("{name}:1"),
+        this: name == "w",
+        connected: true,
+        ..RaftMember::default()
+    };
+    let raft = &mut cluster.raft;
+    (raft.reason, raft.votes, raft.leader) = (None, true, Some("a:1".into()));
+    raft.members = ["a", "b", "w"].map(member).into();
+    raft.count();
+    let keys = race.keys.iter();
+    let keys: Vec<_> = keys
+        .map(|(key, value)| (format!("/service/orders/{key}"), value))
+        .collect();
+    cluster.postgresql = scopes(keys.iter().map(|(key, value)| StoreRow {
+        key,
+        value,
+        age: Duration::ZERO,
+        remaining: None,
+        clock_ahead_ms: None,
+    }));
+    for server in cluster.postgresql[0].members.iter_mut().skip(1) {
+        let told = PatroniAnswer {
+            watchdog_failed: race.watchdog_failed.contains(&server.name),
+            ..PatroniAnswer::default()
+        };
+        server.probe = Some(ProbeOverview {
+            rest_api: Some(Rc::new(told)),
+            ..ProbeOverview::default()
+        });
+    }
+    judge(&mut cluster, &mut LastAnswers::default(), Instant::now());
+    cluster.postgresql.remove(0)
+}
+
+/// One difference is meant: Patroni promotes a replica of an older timeline, and the answer is that
+/// writes are lost.
+#[test]
+fn a_yes_names_whom_patroni_promotes_and_a_no_is_true() {
+    let (mut yes, mut no, mut wrong) = (0, 0, Vec::new());
+    for mut race in races() {
+        let scope = judged(&race);
+        let mut promoted = scope
+            .members
+            .iter()
+            .filter(|it| race.promoted.contains(&it.name));
+        let is_right = match (scope.failover.answer, scope.failover.reason) {
+            (FailoverAnswer::Yes, _) => {
+                yes += 1;
+                !race.promoted.is_empty() && promoted.all(|it| it.candidacy.is_promoted)
+            }
+            (FailoverAnswer::No, "writes-lost") => promoted.any(|it| it.timeline < scope.timeline),
+            (FailoverAnswer::No, _) => {
+                no += 1;
+                race.promoted.is_empty()
+            }
+            _ => false,
+        };
+        if !is_right {
+            race.keys.retain(|_, value| value.len() < 1_000);
+            wrong.push(format!("{}\n{race:?}\n", scope.failover.sentence));
+        }
+    }
+    assert!(
+        wrong.is_empty(),
+        "{} differ:\n{}",
+        wrong.len(),
+        wrong[..wrong.len().min(5)].join("\n")
+    );
+    assert!(yes > no / 4 && no > yes / 4, "{yes} yes, {no} no");
+}
