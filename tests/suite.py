@@ -173,7 +173,7 @@ def plan(options):
     # With the feature that `tests/bugs` needs, which then compiles nothing again; without
     # PG_WITNESS_BUG it changes nothing. Whole members wait for their timeouts: many more of
     # them at a time than there are cores.
-    left_out = [] if options.long else ["--", "--skip", "once_violated::"]
+    left_out = [] if options.long else ["--", "--skip", "once_violated::", "--skip", "a_line_that_comes_and_goes"]
     rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", "cargo", "test", "--locked", "--workspace", "--quiet",
                           "--features", "deliberate-bugs", *left_out], 1800)
     bugs = Stage("bugs", ["tests/bugs"], 900)

@@ -470,14 +470,18 @@ pub fn set(key: &str, value: u64, ttl: Duration) -> Arc<[u8]> {
 
 /// A value as Patroni sets it; `now`: its clock, in seconds since the epoch.
 pub fn set_at(key: &str, value: &str, ttl: Duration, now: f64) -> Arc<[u8]> {
-    let value = Value::dict([
+    match Value::str(key) {
+        Value::Str(key) => command::set(&key, &stored_at(value, ttl, now), &[]),
+        _ => unreachable!(),
+    }
+}
+
+/// What is stored then.
+pub fn stored_at(value: &str, ttl: Duration, now: f64) -> Value {
+    Value::dict([
         ("value", Value::str(value)),
         ("created", Value::Float(now)),
         ("updated", Value::Float(now)),
         ("expire", Value::Float(now + ttl.as_secs_f64())),
-    ]);
-    match Value::str(key) {
-        Value::Str(key) => command::set(&key, &value, &[]),
-        _ => unreachable!(),
-    }
+    ])
 }

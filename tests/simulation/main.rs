@@ -62,6 +62,7 @@ mod cast;
 mod client;
 mod data_node;
 mod faults;
+mod ha;
 mod incidents;
 mod journal;
 mod lessee;

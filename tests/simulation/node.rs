@@ -130,6 +130,9 @@ pub trait Node {
     /// It does not run, and an operator sets aside what it has stored.
     fn reset(&self) {}
 
+    /// It does not run, and an operator runs `adopt`, which may refuse.
+    fn is_adopted(&self, _nodes: &mut Processes) {}
+
     /// It does not run, and a file of it is lost. Whether it has such files.
     fn loses(&self, _file: LostFile) -> bool {
         false

@@ -12,6 +12,7 @@ use pg_witness::member::Member;
 use pg_witness::wire::Key;
 
 use crate::data_node::Life;
+use crate::ha::Ha;
 use crate::lessee::Leaders;
 use crate::patroni::Patronis;
 use crate::promises::Promises;
@@ -25,6 +26,8 @@ pub struct Registry {
     pub leaders: Rc<Leaders>,
     /// Who is the primary and who the standby, in a world with a script.
     pub patronis: Rc<Patronis>,
+    /// The same where the Patronis decide that.
+    pub ha: Rc<Ha>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
     /// Who may have forgotten, since all were well.

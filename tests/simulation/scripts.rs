@@ -66,3 +66,10 @@ fn a_wrong_clock_costs_no_key_and_keeps_none() {
 fn of_twins_one_votes() {
     play(Script::Twin, [0, 2, 4], |_| {});
 }
+
+/// S25: a clock ahead beside a Python leader, a watchdog, the lines from the witness to the Raft leader and
+/// between the servers, a member that was replaced, a copied file, and a data node that was stopped.
+#[test]
+fn the_answer_is_true_and_its_remedy_harmless() {
+    play(Script::Answer, [20, 1, 2, 23, 4, 5, 6], |_| {});
+}

@@ -12,6 +12,7 @@ mod cast;
 mod client;
 mod data_node;
 mod faults;
+mod ha;
 mod incidents;
 mod journal;
 mod lessee;

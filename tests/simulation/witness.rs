@@ -12,6 +12,7 @@ use pg_witness::config::{
 };
 use pg_witness::disk::{self, SimulatedDisk, Standing, Worker};
 use pg_witness::member::{Member, offline};
+use pg_witness::probe::Prober;
 use pg_witness::reactor::simulated::nodes::Processes;
 use pg_witness::reactor::{self, Timer, simulated};
 use pg_witness::wire::Value;
@@ -119,7 +120,7 @@ impl Witness {
                 login: None,
             }),
             repair: RepairOrder::default(),
-            commands: Commands::default(),
+            commands: Commands::of_a_test(name, me.as_str()),
         };
         let cluster = Cluster {
             host: setup.host.unwrap_or_else(|| me.host().parse().unwrap()),
@@ -173,17 +174,22 @@ impl Witness {
 }
 
 impl Cluster {
-    /// Runs its member, again and again.
-    async fn run(self: Rc<Self>, worker: Worker) {
+    /// As its file is now.
+    fn config_now(&self) -> ClusterConfig {
         let self_addr = self.self_addr.borrow().clone();
         let mut partner_addrs = self.partner_addrs.borrow().clone();
         partner_addrs.retain(|partner| *partner != self_addr);
-        let config = ClusterConfig {
+        ClusterConfig {
             bootstrap: Bootstrap::Unset,
             self_addr,
             partner_addrs,
             ..self.config.clone()
-        };
+        }
+    }
+
+    /// Runs its member, again and again.
+    async fn run(self: Rc<Self>, worker: Worker) {
+        let config = self.config_now();
         let host = self.host;
         loop {
             let keys = std::future::ready(self.registry.keys().to_vec());
@@ -195,6 +201,12 @@ impl Cluster {
                     }
                     let runs = member.clone().run();
                     match config.etcd3.clone() {
+                        None if self.registry.ha.is_on.get() => {
+                            let prober = Rc::new(Prober::default());
+                            self.registry.ha.prober.replace(Rc::downgrade(&prober));
+                            smol::future::or(runs, member.clone().keep_probed((*prober).clone()))
+                                .await;
+                        }
                         None => runs.await,
                         Some(_) if self.registry.patronis.are_there() => {
                             member.follow_changes();
@@ -342,6 +354,18 @@ impl Node for Witness {
         let (worker, _) = Worker::simulated(self.disk.clone());
         let folder = &self.cluster.config.data_dir;
         disk::set_aside_of(&worker, folder, "reset").unwrap();
+    }
+
+    fn is_adopted(&self, nodes: &mut Processes) {
+        let (cluster, disk) = (self.cluster.clone(), self.disk.clone());
+        let task = nodes.spawn(self.host(), async move {
+            let ((worker, work), config) = (Worker::simulated(disk), cluster.config_now());
+            reactor::spawn(work).detach();
+            offline::ensure_address_is_free(&config, cluster.registry.keys()).await?;
+            offline::adopt(&config, &worker).await
+        });
+        assert!(nodes.run_until(Duration::from_secs(60), || task.is_finished()));
+        nodes.kill(self.host());
     }
 
     fn dies(&self, power: bool) {

@@ -111,11 +111,17 @@ pub(super) async fn run(life: Rc<Life>) {
     .detach();
     let (writer, patronis) = (process.clone(), process.life.registry.patronis.clone());
     reactor::spawn(async move {
-        if patronis.are_there() {
-            patroni::run(&patronis, address.ip(), async |command, limit| {
-                writer.write(command, limit).await
-            })
-            .await;
+        let (write, ha) = (
+            async |command, limit| writer.write(command, limit).await,
+            &writer.life.registry.ha,
+        );
+        if ha.is_on.get() {
+            let read = |key: &str| {
+                super::store_of(writer.life.model.borrow().as_ref()?.data()).remove(key)
+            };
+            crate::ha::run((ha, &patronis), address.ip(), write, read).await;
+        } else if patronis.are_there() {
+            patroni::run(&patronis, address.ip(), write).await;
         }
         write_for_ever(writer).await;
     })

@@ -1,12 +1,14 @@
 //! Worlds with a script: a healthy cluster with a primary and a standby, one fault, and rules that
-//! hold *during* that fault (S22 to S24). The seed chooses a row of the script, and all else.
+//! hold *during* that fault (S22 to S25). The seed chooses a row of the script, and all else.
 //!
-//! `lines` has the scripts about lines, `disks` those about the witness's disk, and `machines` the
-//! others. This file sets the stage.
+//! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` that about
+//! what it says amid `troubles`, and `machines` the others. This file sets the stage.
 
+mod answers;
 mod disks;
 mod lines;
 mod machines;
+mod troubles;
 
 use std::time::Duration;
 
@@ -53,11 +55,13 @@ pub enum Script {
     WrongClock,
     /// A second machine starts with the witness's address.
     Twin,
+    /// The witness is asked whether a failover would work, and then there is one.
+    Answer,
 }
 
 impl Script {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::LeaderDies,
@@ -66,6 +70,7 @@ impl Script {
         Self::NodeReturns,
         Self::WrongClock,
         Self::Twin,
+        Self::Answer,
     ];
 }
 
@@ -130,6 +135,7 @@ impl World {
             Script::NodeReturns => self.node_returns(rows),
             Script::WrongClock => self.wrong_clock(rows),
             Script::Twin => self.twin(rows),
+            Script::Answer => self.answer(rows),
         }
     }
 

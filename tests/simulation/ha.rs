@@ -1,0 +1,207 @@
+//! Patronis that decide, for worlds in which the answer is judged: the primary keeps the leader key or
+//! is demoted, a standby takes it once it is free, and each has a REST API and a PostgreSQL that answer
+//! the probe. Their timers are Patroni's defaults.
+
+use std::cell::{Cell, RefCell, RefMut};
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use pg_witness::probe::Prober;
+use pg_witness::reactor::{self, TcpListener, Timer, simulated, wall_clock};
+use pg_witness::wire::{Value, command};
+use serde_json::json;
+
+use crate::client::{FOR_EVER, set_at, stored_at};
+use crate::journal;
+use crate::patroni::{LEADER_KEY, Patronis, TTL};
+
+const LOOP_WAIT: Duration = Duration::from_secs(10);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
+const TOUCH_TIME: Duration = Duration::from_secs(2);
+
+/// How often a standby looks whether the leader key is free; the real one is woken.
+const WATCH: Duration = Duration::from_millis(500);
+
+/// `AuthenticationMD5Password`.
+const ASKS_FOR_PASSWORD: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
+
+/// The truth about one server.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Server {
+    pub is_primary: bool,
+    /// When that last changed.
+    pub changed: Duration,
+    /// When it last refreshed the leader key.
+    pub refreshed: Duration,
+    pub watchdog_failed: bool,
+    pub nofailover: bool,
+    pub is_unreplicated: bool,
+    /// Whether the witness gets no answer from its REST API, and from PostgreSQL.
+    pub is_rest_api_closed: bool,
+    pub is_postgres_closed: bool,
+}
+
+/// The truth about the PostgreSQL cluster.
+#[derive(Default)]
+pub struct Ha {
+    /// Whether the world has such Patronis.
+    pub is_on: Cell<bool>,
+    pub is_paused: Cell<bool>,
+    /// `synchronous_mode_strict`.
+    pub is_strict: Cell<bool>,
+    /// That of the witness, while it runs.
+    pub prober: RefCell<Weak<Prober>>,
+    /// Whether there has been a primary.
+    has_begun: Cell<bool>,
+    servers: RefCell<BTreeMap<IpAddr, Server>>,
+}
+
+impl Ha {
+    pub fn server(&self, host: IpAddr) -> RefMut<'_, Server> {
+        RefMut::map(self.servers.borrow_mut(), |all| {
+            all.entry(host).or_default()
+        })
+    }
+
+    fn config(&self) -> String {
+        let strict = self.is_strict.get();
+        json!({"pause": self.is_paused.get(), "synchronous_mode": strict, "synchronous_mode_strict": strict}).to_string()
+    }
+
+    fn status(&self, host: IpAddr) -> serde_json::Value {
+        let server = *self.server(host);
+        let mut status = json!({
+            "state": "running",
+            "role": if server.is_primary { "primary" } else { "replica" },
+            "version": "4.1.5",
+            "tags": {"nofailover": server.nofailover},
+        });
+        if !server.is_primary && !server.is_unreplicated {
+            status["replication_state"] = "streaming".into();
+        }
+        status
+    }
+}
+
+/// Patroni's name of the server on a host.
+pub fn name(host: IpAddr) -> String {
+    format!("pg-{host}")
+}
+
+/// The PostgreSQL of one host, for ever.
+pub async fn postgres(ha: Rc<Ha>, host: IpAddr) {
+    let answer = move || (!ha.server(host).is_postgres_closed).then(|| ASKS_FOR_PASSWORD.to_vec());
+    serve(host, 5432, answer).await;
+}
+
+async fn rest_api(ha: Rc<Ha>, host: IpAddr) {
+    let answer = move || {
+        let (mut status, server) = (ha.status(host), *ha.server(host));
+        status["watchdog_failed"] = server.watchdog_failed.into();
+        (!server.is_rest_api_closed)
+            .then(|| format!("HTTP/1.0 200 OK\r\n\r\n{status}").into_bytes())
+    };
+    serve(host, 8008, answer).await;
+}
+
+/// Reads the request of each connection, and gives this answer or none.
+async fn serve(host: IpAddr, port: u16, answer: impl Fn() -> Option<Vec<u8>>) {
+    let listener = TcpListener::bind((host, port).into()).unwrap();
+    while let Ok((stream, _)) = listener.accept().await {
+        let answer = answer();
+        reactor::spawn(async move {
+            let _ = stream.read(&mut [0; 1_024]).await;
+            match answer {
+                Some(answer) => drop(stream.write_all(&answer).await),
+                None => drop(Timer::after(LOOP_WAIT).await),
+            }
+        })
+        .detach();
+    }
+}
+
+/// The Patroni of one host, for ever. `write`: whether a command is applied here within a time.
+pub async fn run(
+    (ha, patronis): (&Rc<Ha>, &Patronis),
+    host: IpAddr,
+    write: impl AsyncFn(Arc<[u8]>, Duration) -> bool,
+    read: impl Fn(&str) -> Option<String>,
+) {
+    let _serves = [
+        reactor::spawn(postgres(ha.clone(), host)),
+        reactor::spawn(rest_api(ha.clone(), host)),
+    ];
+    let name = name(host);
+    ha.server(host).is_primary = false;
+    loop {
+        if patronis.primary.get() == Some(host) && !ha.has_begun.replace(true) {
+            ha.server(host).is_primary = true;
+        }
+        let (server, holder) = (*ha.server(host), read(LEADER_KEY));
+        let may_race = ha.has_begun.get()
+            && !(ha.is_paused.get() || server.watchdog_failed || server.nofailover);
+        let wants_key = holder
+            .as_ref()
+            .map_or(server.is_primary || may_race, |holder| *holder == name);
+        let has_key = wants_key
+            && lock(&name, holder.is_some(), &write).await
+            && read(LEADER_KEY) == Some(name.clone());
+        if has_key {
+            ha.server(host).refreshed = simulated::passed();
+        }
+        if has_key != server.is_primary && !ha.is_paused.get() {
+            journal::write(&format!(
+                "PATRONI {name} is {}",
+                if has_key { "promoted" } else { "demoted" }
+            ));
+            ha.server(host).is_primary = has_key;
+            ha.server(host).changed = simulated::passed();
+        }
+        let url_host = match patronis.use_names.get() {
+            true => format!("{name}.example"),
+            false => host.to_string(),
+        };
+        let mut member = ha.status(host);
+        member["conn_url"] = format!("postgres://{url_host}:5432/postgres").into();
+        member["api_url"] = format!("http://{url_host}:8008/patroni").into();
+        let key = format!("/service/orders/members/{name}");
+        write(set_at(&key, &member.to_string(), TTL, now_s()), TOUCH_TIME).await;
+        let key = "/service/orders/config";
+        if read(key) != Some(ha.config()) {
+            write(set_at(key, &ha.config(), FOR_EVER, now_s()), TOUCH_TIME).await;
+        }
+        let (was_held, end) = (read(LEADER_KEY).is_some(), simulated::passed() + LOOP_WAIT);
+        while simulated::passed() < end && (has_key || read(LEADER_KEY).is_some() == was_held) {
+            Timer::after(WATCH).await;
+        }
+    }
+}
+
+/// Writes the leader key, if it `is_ours` or free. Whether that was applied within `retry_timeout`.
+async fn lock(name: &str, is_ours: bool, write: impl AsyncFn(Arc<[u8]>, Duration) -> bool) -> bool {
+    let condition = match is_ours {
+        true => ("prevValue", Value::str(name)),
+        false => ("prevExist", Value::Bool(false)),
+    };
+    let Value::Str(key) = Value::str(LEADER_KEY) else {
+        unreachable!()
+    };
+    let command = command::set(&key, &stored_at(name, TTL, now_s()), &[condition]);
+    let attempts = async {
+        while !write(command.clone(), RETRY_TIMEOUT).await {
+            Timer::after(Duration::from_secs(1)).await;
+        }
+    };
+    reactor::within(RETRY_TIMEOUT, attempts).await.is_some()
+}
+
+/// The clock of this host.
+fn now_s() -> f64 {
+    wall_clock()
+        .duration_since(SystemTime::UNIX_EPOCH)
+        .unwrap()
+        .as_secs_f64()
+}
