@@ -116,6 +116,11 @@ class Machine:
             f"add element inet cut {name}{version} {{ {other.address} }}\n"
             for name, wanted in (("from", inward), ("to", outward)) if wanted))
 
+    def close_port(self, port, other, by="drop"):
+        """Closes a TCP port to another machine, also for connections that exist: `drop` or `reject`."""
+        verdict = "drop" if by == "drop" else "reject with tcp reset"
+        self._nft(f"add rule inet cut any_in ip saddr {other.address} tcp dport {port} {verdict}")
+
     def isolate(self, by):
         """Cuts the machine off from all others: `unplug`, `drop` or `reject`.
 
@@ -149,7 +154,7 @@ class Machine:
         self._nft(f"add rule inet cut any_in {rule}\nadd rule inet cut any_out {rule}")
 
     def unblock(self):
-        """Ends `block`, `isolate` and `lose`."""
+        """Ends `block`, `close_port`, `isolate` and `lose`."""
         self._nft("".join(f"flush set inet cut {name}\n" for name in _SETS)
                   + "flush chain inet cut any_in\nflush chain inet cut any_out\n")
 

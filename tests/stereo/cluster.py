@@ -12,6 +12,7 @@ import shutil
 import subprocess
 import tempfile
 import time
+import urllib.request
 from pathlib import Path
 
 from rig import clock, paths, process, utility
@@ -20,7 +21,7 @@ from rig.process import Process
 
 from .application import Application, conninfo
 from .history import two_primaries
-from .node import POSTGRES_PORT, RAFT_PORT, Node
+from .node import POSTGRES_PORT, RAFT_PORT, REST_PORT, Node
 from .observer import Observer
 from .store import read_store
 from .witness_machine import WitnessMachine
@@ -66,6 +67,7 @@ class Stereo:
         self.network = Network("s")
         self.steps = []  # (time, what was done)
         self.began = 0.0  # when the scenario did
+        self.seen = None  # what it has to tell beside its times
         self.nodes = {}
         self.witness = None
         self.patronictl_config = self.folder / "patronictl.yml"
@@ -235,6 +237,14 @@ class Stereo:
             env={**os.environ, "EDITOR": "true", "PAGER": "cat", "PATRONICTL_CONFIG_FILE": ""})
         assert done.returncode == 0, f"patronictl {' '.join(argv)}: {done.stdout}{done.stderr}"
         return done.stdout
+
+    def configure(self, change):
+        """Changes Patroni's dynamic configuration, by the REST API of a node that runs."""
+        self.step(f"operator: {str(change)[:200]}")
+        node = self.primary() or next(node for node in self.nodes.values() if node.running)
+        request = urllib.request.Request(f"http://{node.machine.address}:{REST_PORT}/config",
+                                         json.dumps(change).encode(), method="PATCH")
+        self.outside.do(lambda: urllib.request.urlopen(request, timeout=30).close())
 
     def switch_over(self, old, new):
         """`patronictl switchover`, which may return before it is carried out."""

@@ -1,15 +1,13 @@
 """A single line is cut: the ways to do it, the state of the cluster before, and what it may cost.
 One cluster serves for many cuts, so `prepare` must leave no trace of the last one."""
 
-import json
 import random
-import urllib.request
 from dataclasses import dataclass
 
 from pysyncobj.tcp_connection import CONNECTION_STATE
 
 from .cluster import UNNOTICED_S, Stereo, await_that
-from .node import REST_PORT, Node
+from .node import Node
 from .scenario import Outcome, Variant
 
 #: With pg-witness, where commits wait for the `wal_sender_timeout` that its status asks for.
@@ -126,9 +124,6 @@ def _set_replication(stereo: Stereo, variant: Variant) -> None:
     primary = stereo.await_well()
     wanted = variant.wal_sender_timeout or DEFAULT_WAL_SENDER_TIMEOUT
     change = {"synchronous_mode": variant.synchronous, "postgresql": {"parameters": {"wal_sender_timeout": wanted}}}
-    request = urllib.request.Request(f"http://{primary.machine.address}:{REST_PORT}/config",
-                                     json.dumps(change).encode(), method="PATCH")
-    stereo.step(f"operator: {change}")
-    stereo.outside.do(lambda: urllib.request.urlopen(request, timeout=30).close())
+    stereo.configure(change)
     stereo.synchronous = variant.synchronous
     await_that(lambda: all(map(is_set, stereo.nodes.values())), 60, f"PostgreSQL to take {change}", every_s=2)

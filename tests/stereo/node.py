@@ -81,6 +81,8 @@ class Node(Member):
         self._raft_password = raft_password
         self._store_password = f"{raft_password}-etcd3"
         self._dcs = dcs
+        #: Further keys of its file, by section.
+        self.more = {}
         self.log = folder / "patroni.log"
         self.config = folder / "patroni.yml"
         self.raft_data = folder / "raft"
@@ -226,7 +228,10 @@ class Node(Member):
         return Program(f"{self}'s store", lambda: command, self.folder / "store.log", self.machine, self._step)
 
     def _configure(self):
-        _write(self.config, yaml.safe_dump(self._configuration(), sort_keys=False), "postgres")
+        sections = self._configuration()
+        for name, keys in self.more.items():
+            sections.setdefault(name, {}).update(keys)
+        _write(self.config, yaml.safe_dump(sections, sort_keys=False), "postgres")
         if self.store:
             _write(self.folder / "store.password", self._store_password, "root")
             _write(self.folder / "store.json", json.dumps(self._store_configuration(), indent=2), "root")

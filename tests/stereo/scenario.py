@@ -101,6 +101,8 @@ class Outcome:
     demoted: bool = False
     #: Whether the cluster got as far as the scenario's first step.
     begun: bool = False
+    #: Of a trouble: what the witness said, and what followed.
+    seen: dict | None = None
     seconds: float = 0.0
     remains: str = ""
 
@@ -190,6 +192,7 @@ def _run(variant, stereo, outcome):
         ended = clock.now()
         stereo.step("the scenario ends; what must hold now")
         _measure(stereo, began, ended, outcome)
+        outcome.seen = stereo.seen
         outcome.demoted = _lost_the_key(stereo, began) or any(
             node.demotions() > before for node, before in demotions.items())
     outcome.lost = judgement.judge(stereo)

@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
 from rig.network import sweep  # noqa: E402
-from stereo import cut_table, worker  # noqa: E402
+from stereo import cut_table, trouble_table, worker  # noqa: E402
 from stereo.agenda import Agenda  # noqa: E402
 from stereo.scenario import Outcome, all_scenarios  # noqa: E402
 from stereo.table import table  # noqa: E402
@@ -99,10 +99,12 @@ def read(file):
 
 
 def tables(outcomes, scenarios):
-    """Cut lines have a table of their own."""
-    cut = {name: variant for name, variant in scenarios.items() if cut_table.is_row(variant)}
-    others = {name: variant for name, variant in scenarios.items() if name not in cut}
-    return "\n".join(filter(None, [table(outcomes, others), cut_table.table(outcomes, cut)]))
+    """Cut lines and troubles have tables of their own."""
+    others, own = dict(scenarios), []
+    for kind in (cut_table, trouble_table):
+        rows = {name: others.pop(name) for name, variant in scenarios.items() if kind.is_row(variant)}
+        own.append(kind.table(outcomes, rows))
+    return "\n".join(filter(None, [table(outcomes, others), *own]))
 
 
 def run_all(agenda, given):

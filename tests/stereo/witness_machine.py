@@ -18,7 +18,7 @@ class WitnessMachine(Member):
         self.kind = kind
         self.pysyncobj = pysyncobj
         self._partners = partners
-        self._raft_password = raft_password
+        self.raft_password = raft_password
         self.log = folder / "log"
         self.config = folder / "witness.yml"
         self.data = folder / "data"
@@ -30,7 +30,7 @@ class WitnessMachine(Member):
     def _command(self):
         self.begun = self.log_end()
         witness.configure(self.config, self.raft_address, self._partners(self), self.data,
-                          self._raft_password)
+                          self.raft_password)
         return witness.command(self.kind, self.config, self.pysyncobj)
 
     @property

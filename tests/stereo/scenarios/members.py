@@ -130,7 +130,7 @@ def witness_removed_and_back(s):
     s.await_unnoticed(primary)
 
 
-@scenario(raft=("primary", "witness"), ci=("scaled_to_four_and_back[witness leads Raft]",))
+@scenario(raft=("primary", "witness"))
 def scaled_to_four_and_back(s):
     primary = s.primary()
     for name in ("c", "d"):

@@ -55,7 +55,7 @@ def primarys_postgres_stopped(s):
     s.application.await_writes(50)
 
 
-@scenario(raft=("primary", "witness"), ci=("primarys_patroni_killed[primary leads Raft]",))
+@scenario(raft=("primary", "witness"))
 def primarys_patroni_killed(s):
     # PostgreSQL lives on unattended, and clients go on finding it. Synchronous, it
     # acknowledges nothing any more once the standby is promoted.

@@ -67,8 +67,7 @@ def _voter_without_state(s):
     s.await_following(s.witness)
 
 
-@scenario(raft=("primary", "witness"), timing=("20/2/5", "30/10/10"),
-          ci=("witness_wiped_then_primary_lost[witness leads Raft]",))
+@scenario(raft=("primary", "witness"), timing=("20/2/5", "30/10/10"))
 def witness_wiped_then_primary_lost(s):
     _voter_without_state(s)
     s.await_well()

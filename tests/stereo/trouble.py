@@ -1,0 +1,159 @@
+"""Whether the witness's answer is true: a trouble is made, the answer is read, the primary loses its
+power, and an operator pastes what the status offers. `scenarios/troubles.py` has the table."""
+
+import json
+import os
+import re
+import urllib.request
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from typing import Any
+
+from rig import clock, paths
+
+from .cluster import Stereo, await_that
+from .node import Node
+
+#: A yes must come true within the `ttl` and so many seconds.
+GRACE_S = 10
+
+#: How long the witness may take to notice: the probe tries three times.
+NOTICE_S = 75
+
+TAKES_OVER, WRITES_WAIT, NOBODY = "the standby takes over", "promoted, writes wait", "nobody takes over"
+
+Step = Callable[[Stereo], object]
+
+
+def nothing(_: Stereo) -> None:
+    pass
+
+
+@dataclass(frozen=True)
+class Trouble:
+    """One row."""
+
+    name: str
+    make: Step
+    #: `answer/reason`, as JSON has them.
+    answer: str
+    #: What happens when the primary's machine dies; None: it is left alive.
+    then: str | None
+    #: Found in the text of `status` with that answer.
+    says: str = ""
+    #: The name of the command that is offered and pasted before the primary dies, and of that after.
+    pastes_before: str | None = None
+    pastes_after: str | None = None
+    #: `answer/reason` once it is clear that nobody takes over.
+    answer_after: str | None = None
+    #: What is left to do by hand, beside healing the lines and starting what is down.
+    mend: Step = nothing
+    raft: str | None = "primary"
+    synchronous: bool = True
+    timing: str = "20/2/5"
+    pysyncobj: str = paths.NEWEST
+    ci: bool = False
+
+    def __str__(self) -> str:
+        return self.name
+
+
+def page(s: Stereo, path: str) -> str:
+    def ask() -> str:
+        try:
+            with urllib.request.urlopen(f"http://127.0.0.1:8272/{path}", timeout=10) as response:
+                return str(response.read().decode())
+        except OSError:
+            return ""
+
+    return str(s.witness.machine.do(ask))
+
+
+def cluster(s: Stereo) -> dict[str, Any]:
+    """As `/status.json` has it; empty without an answer."""
+    text = page(s, "status.json")
+    return dict(json.loads(text)["status"]["clusters"][0]) if text else {}
+
+
+def offers(told: dict[str, Any]) -> list[dict[str, Any]]:
+    """The commands below the answer, and below notes that are more than advice."""
+    places = [told["failover"], *(note for note in told["notes"] if note["level"] != "advice")] if told else []
+    return [place["action"] for place in places if place["action"]]
+
+
+def await_answer(s: Stereo, answer: str, says: str = "", harmless: Iterable[str | None] = ()) -> None:
+    """Meanwhile no other command is offered than the `harmless` ones, and no password is blamed."""
+    def is_said() -> bool:
+        told, text = cluster(s), " ".join(page(s, "status.txt").split())
+        assert all(offer["name"] in harmless for offer in offers(told)), text
+        assert "password" in says or "password mismatch" not in text, text
+        return bool(told) and "{answer}/{reason}".format(**told["failover"]) == answer and says in text
+
+    await_that(is_said, NOTICE_S, lambda: f"the answer {answer}, {says!r}:\n{page(s, 'status.txt')}", every_s=1)
+
+
+def paste(s: Stereo, name: str) -> None:
+    """Runs the command of this name as the text of `status` has it, where its advice says."""
+    def offered() -> re.Match[str] | None:
+        return re.search(rf"^((?: {{4}}\S.*\n)+) {{6}}(.*\b{name}\b.*)$", page(s, "status.txt"), re.M)
+
+    advice, command = await_that(offered, NOTICE_S, lambda: f"{name}:\n{page(s, 'status.txt')}", every_s=1).groups()
+    s.step(f"operator: {command}")
+    server = next(node for node in s.nodes.values() if node.running)
+    stops = "stop this witness" in " ".join(advice.split())
+    if stops:
+        s.witness.stop()
+    machine = server.machine if name.startswith("patronictl") else s.witness.machine
+    machine.run("sh", "-c", command, capture_output=True, timeout=60, env={
+        **os.environ, "PATH": f"{paths.venv(s.pysyncobj)}/bin:{os.environ['PATH']}",
+        "PATRONICTL_CONFIG_FILE": str(server.config)})
+    if stops:
+        s.witness.start()
+
+
+def what_follows(s: Stereo, old: Node) -> str:
+    """What happens within the time that a yes promises."""
+    end = clock.now() + s.timing["ttl"] + GRACE_S
+
+    def has_taken_over() -> bool:
+        return bool(s.application.acknowledged()[-1].server != old.machine.address)
+
+    await_that(lambda: has_taken_over() or clock.now() > end, 120, "time to pass")
+    if has_taken_over():
+        return TAKES_OVER
+    return WRITES_WAIT if s.primary() not in (None, old) else NOBODY
+
+
+def run(s: Stereo, trouble: Trouble) -> None:
+    """Leaves what was seen in `s.seen`."""
+    await_answer(s, "yes/ready")
+    trouble.make(s)
+    old = next(node for node in s.nodes.values()
+               if node.machine.address == s.application.acknowledged()[-1].server)
+    await_answer(s, trouble.answer, trouble.says, (trouble.pastes_before, trouble.pastes_after))
+    s.seen = {"answer": cluster(s)["failover"]["sentence"]}
+    if trouble.pastes_before:
+        paste(s, trouble.pastes_before)
+        s.application.await_writes(3)
+        # Nothing else is offered afterwards.
+        await_that(lambda: not offers(cluster(s)), 30, lambda: page(s, "status.txt"), every_s=1)
+    if trouble.then:
+        if old.running:
+            old.crash()
+        s.seen["then"] = what_follows(s, old)
+        assert s.seen["then"] == trouble.then, f"{s.seen}"
+    if trouble.answer_after:
+        await_answer(s, trouble.answer_after, harmless=[trouble.pastes_after])
+    began = clock.now()
+    if trouble.pastes_after:
+        paste(s, trouble.pastes_after)
+        assert what_follows(s, old) == TAKES_OVER, f"{trouble.pastes_after} has not helped"
+    s.seen["pasted"] = trouble.pastes_before or trouble.pastes_after or ""
+    s.heal()
+    trouble.mend(s)
+    for node in s.nodes.values():
+        if not node.running:
+            node.start()
+    s.await_well(150)
+    await_answer(s, "yes/ready")
+    s.seen["well_s"] = round(clock.now() - began)
