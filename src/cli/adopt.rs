@@ -1,26 +1,19 @@
 //! `pg-witness adopt --accept-loss CLUSTER`: lets a witness vote that lost its
 //! state, when nobody can prove that nothing is lost (S7).
 
-use std::sync::Arc;
-
 use super::configured::with_cluster;
 use super::failure::Failure;
 use crate::config::Config;
 use crate::disk;
 use crate::member::offline::{self, Adopted};
-use crate::wire::Key;
 
 /// Adopts what the log of the cluster `name` holds now.
 pub fn main(config: &Config, name: &str) -> Result<(), Failure> {
     let adopted = with_cluster(config, name, async |cluster, worker| {
-        let keys = cluster
-            .password
-            .iter()
-            .map(|it| Arc::new(Key::derive(it.expose())));
         let adopted = async {
             // This witness itself, if it runs, is named by the error of its folder.
             if !disk::is_in_use(&cluster.data_dir) {
-                offline::ensure_address_is_free(cluster, &keys.collect::<Vec<_>>()).await?;
+                offline::ensure_address_is_free(cluster, &offline::keys(cluster).await).await?;
             }
             offline::adopt(cluster, worker).await
         };

@@ -76,7 +76,7 @@ impl Member {
     }
 
     /// Why we lead, if that is because a line was cut.
-    fn last_cut_line(&self) -> Option<String> {
+    pub(super) fn last_cut_line(&self) -> Option<String> {
         let since = self.elector.leaders.borrow().leads_since(&self.me)?;
         let lead_taken = self.elector.lead_taken.borrow();
         let LeadTaken {

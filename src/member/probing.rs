@@ -10,6 +10,7 @@ use super::Member;
 use crate::probe::{Prober, Target};
 use crate::reactor::Timer;
 use crate::servers::list::PostgresServer;
+use crate::status::FailoverAnswer;
 
 /// From one look at the answer to the next, unless a server changes.
 const ANSWER_PERIOD: Duration = Duration::from_secs(10);
@@ -17,7 +18,7 @@ const ANSWER_PERIOD: Duration = Duration::from_secs(10);
 impl Member {
     /// Runs as long as the member does.
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
-        let mut probed = None;
+        let (mut probed, mut was_well) = (None, true);
         loop {
             let changed = self.postgres_servers_changed();
             let targets = self.probe_targets();
@@ -36,9 +37,11 @@ impl Member {
                 false
             };
             if future::or(is_due, has_changed).await && may_change {
-                // Only those are asked that were missing. Boxed, because this task nearly always sleeps.
-                Box::pin(self.refresh_peers(usize::MAX)).await;
-                self.condition(&prober.reports(&self.name), prober.fresh());
+                // After a yes only those are asked that were missing. Boxed, because this task nearly always
+                // sleeps.
+                Box::pin(self.refresh_peers(if was_well { usize::MAX } else { 1 })).await;
+                let cluster = self.condition(&prober.reports(&self.name), prober.fresh());
+                was_well = cluster.failover.answer == FailoverAnswer::Yes;
             }
         }
     }

@@ -47,6 +47,7 @@ pub async fn carry_out(config: &mut ClusterConfig, worker: &Worker) -> Result<()
             folder.display()
         );
     } else if is_ordered(&config.repair.adopt) {
+        offline::ensure_address_is_free(config, &offline::keys(config).await).await?;
         match offline::adopt(config, worker).await? {
             Adopted::Now(last) => {
                 log::warn!("{name}: adopted, as configured: the log ends with entry {last}");
@@ -111,8 +112,8 @@ mod tests {
         let file = folder.path().join("pg-witness.json");
         let configured = |more: &str| {
             let text = format!(
-                r#"{{"data_dir": "{}", "clusters": [{{"name": "main", "self_addr": "10.0.0.9:2222",
-                "partner_addrs": ["10.0.0.1:2222"]{more}}}]}}"#,
+                r#"{{"data_dir": "{}", "clusters": [{{"name": "main", "self_addr": "127.0.0.9:1",
+                "partner_addrs": ["127.0.0.1:1"]{more}}}]}}"#,
                 folder.path().display()
             );
             fs::write(&file, text).unwrap();

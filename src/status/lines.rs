@@ -46,20 +46,37 @@ impl From<bool> for Seen {
 /// What is assumed to have failed.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Failed {
-    /// These members.
-    pub members: [Option<usize>; 2],
+    /// These members, a bit for each.
+    members: u64,
     /// The line between these.
-    pub line: Option<[usize; 2]>,
+    line: Option<[usize; 2]>,
 }
 
 impl Failed {
     /// The same, and this member too.
     #[must_use]
     pub fn and(self, member: Option<usize>) -> Self {
-        let [before, _] = self.members;
-        let members = [member, before];
+        let members = self.members | member.map_or(0, bit);
         Self { members, ..self }
     }
+
+    /// The same members, and the line between these.
+    #[must_use]
+    pub fn and_line(self, line: Option<[usize; 2]>) -> Self {
+        Self { line, ..self }
+    }
+
+    /// Whether this member is among them.
+    pub fn has(self, member: usize) -> bool {
+        self.members & bit(member) != 0
+    }
+}
+
+fn bit(member: usize) -> u64 {
+    let shifted = u32::try_from(member)
+        .ok()
+        .and_then(|by| 1_u64.checked_shl(by));
+    shifted.unwrap_or(0)
 }
 
 impl RaftMember {
@@ -125,7 +142,7 @@ impl Raft {
     /// named: it takes a leader that hears the writer and a majority.
     pub fn commits(&self, failed: Failed, writer: Option<usize>) -> Seen {
         let line = |a: usize, b: usize| {
-            let is_lost = failed.members.contains(&Some(a)) || failed.members.contains(&Some(b));
+            let is_lost = failed.has(a) || failed.has(b);
             match is_lost || failed.line == Some([a, b]) || failed.line == Some([b, a]) {
                 true => Seen::No,
                 false => self.line([a, b]),

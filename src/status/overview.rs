@@ -150,6 +150,9 @@ pub struct Raft {
     pub members: Vec<RaftMember>,
     /// The pairs of other members that have just said that they do not hear each other.
     pub cut_lines: Vec<[String; 2]>,
+    /// Whether this witness leads because two did not. They may not notice whether that is over.
+    #[serde(skip)]
+    pub leads_for_cut_line: bool,
     /// How many members make a majority.
     pub needed: usize,
     /// How many members are connected, this witness included.
@@ -305,6 +308,7 @@ impl Raft {
         self.quorum = self.leader.is_some() && votes >= self.needed;
         // Any one: another member, or we ourselves.
         let has_spare = self.quorum && votes > self.needed && others >= self.needed;
+        let has_spare = has_spare && !(self.leads_for_cut_line && self.cut_lines.is_empty());
         let mut losses = (0..self.members.len()).map(|lost| Failed::default().and(Some(lost)));
         self.survives_one_more_loss = has_spare
             && (self.cut_lines.is_empty() || losses.all(|it| self.commits(it, None) != Seen::No));

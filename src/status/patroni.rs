@@ -160,11 +160,10 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         counts_quorum: sync_mode(config, false) == SyncMode::Quorum,
         synchronous_mode_strict: is_on(config, "synchronous_mode_strict"),
         sync: object("sync").and_then(|it| sync(&it)),
-        wal_sender_timeout: milliseconds(
-            config,
-            &["postgresql", "parameters", "wal_sender_timeout"],
-        )
-        .unwrap_or(WAL_SENDER_TIMEOUT),
+        wal_sender_timeout: config
+            .object("postgresql")
+            .and_then(|it| milliseconds(&it.object("parameters")?, &["wal_sender_timeout"]))
+            .unwrap_or(WAL_SENDER_TIMEOUT),
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),

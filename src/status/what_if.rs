@@ -151,26 +151,37 @@ impl<'a> ClusterHosts<'a> {
     }
 
     fn is_up(&self, host: ClusterHost<'_>) -> Seen {
+        let is_connected = |at: usize| self.raft.members.get(at).is_some_and(|it| it.connected);
         let heard = |at: usize| {
             let others = (0..self.raft.members.len()).filter(|other| *other != at);
-            let is_connected = self.raft.members.get(at).is_some_and(|it| it.connected);
-            let lines = others.map(|other| self.raft.line([at, other]));
-            lines.fold(is_connected.into(), Seen::max)
+            others.map(|other| self.raft.line([at, other])).max()
         };
         match (host.server, host.member) {
             (Some(server), _) if !server.stale => Seen::Yes,
             (_, Some(_)) if !self.are_told_apart => Seen::Unknown,
-            (_, member) => member.map_or(Seen::No, heard),
+            (_, Some(at)) if is_connected(at) => Seen::Yes,
+            (None, Some(at)) => heard(at).unwrap_or(Seen::No),
+            // Whoever says otherwise: the kernel of a process that stands still accepts connections.
+            _ => Seen::No,
         }
+    }
+
+    /// The members of the machines that are down already.
+    fn down(&self) -> Failed {
+        let down = self
+            .all
+            .iter()
+            .filter(|host| self.is_up(**host) == Seen::No);
+        down.fold(Failed::default(), |failed, host| failed.and(host.member))
     }
 
     fn machine(&self, host: ClusterHost<'_>) -> MachineRisk {
         let (name, up) = (host.name, self.is_up(host));
         let what_if = match up {
-            Seen::No => has_failed(&format!("{name} is not there")),
+            Seen::No => has_failed(format!("{name} is not there.")),
             _ if self.is_primary(host) => what_if(&format!("{name} fails"), self.failover()),
             _ => {
-                let failed = Failed::default().and(host.member);
+                let failed = self.down().and(host.member);
                 what_if(
                     &format!("{name} fails"),
                     self.service(failed, host.server, true),
@@ -199,18 +210,23 @@ impl<'a> ClusterHosts<'a> {
     fn line(&self, [one, other]: [ClusterHost<'_>; 2]) -> LineRisk {
         let line = one.member.zip(other.member).map(<[usize; 2]>::from);
         let up = line.filter(|_| self.are_told_apart);
-        let up = up.map_or(Seen::Unknown, |line| self.raft.line(line));
+        let up = up.map_or(Seen::Unknown, |line| {
+            match line.iter().any(|at| self.down().has(*at)) {
+                true => Seen::No,
+                false => self.raft.line(line),
+            }
+        });
         let event = format!("the line between {} and {} is cut", one.name, other.name);
-        let failed = Failed {
-            line,
-            ..Failed::default()
-        };
+        let failed = self.down().and_line(line);
         let standby = other.server.filter(|_| self.is_primary(one));
         LineRisk {
             between: [one.name.into(), other.name.into()],
             up,
             what_if: match up {
-                Seen::No => has_failed(&event),
+                Seen::No => has_failed(format!(
+                    "{} and {} do not hear each other.",
+                    one.name, other.name
+                )),
                 _ => what_if(&event, self.service(failed, standby, false)),
             },
         }
@@ -310,10 +326,10 @@ fn what_if(event: &str, (outcome, then): Then) -> WhatIf {
     WhatIf { outcome, sentence }
 }
 
-fn has_failed(event: &str) -> WhatIf {
+fn has_failed(sentence: String) -> WhatIf {
     WhatIf {
         outcome: "failed",
-        sentence: format!("Now {event}."),
+        sentence,
     }
 }
 

@@ -92,13 +92,14 @@ def test_a_member_without_a_vote_is_shown(chromium):
 def test_the_drawing_shows_a_cut_line_in_words_too(chromium):
     cluster = recorded("healthy")
     line = cluster["postgresql"][0]["lines"][0]
-    line.update({"up": "no", "what-if": {"outcome": "failed", "sentence": "Now the line is cut."}})
+    sentence = "pg1 and pg2 do not hear each other."
+    line.update({"up": "no", "what-if": {"outcome": "failed", "sentence": sentence}})
     with Pretender([cluster]) as site, chromium.open(site.url) as browser:
-        browser.await_text(".risks", "Now the line is cut.")
+        browser.await_text(".risks", sentence)
         drawn = browser.evaluate("[...document.querySelectorAll('.risks text')]"
                                  ".filter(text => text.getBBox().width).map(text => text.textContent)")
         primary, standby = line["between"]
-        assert drawn == ["cut", primary, "primary", standby, "standby", "this witness", "witness"]
+        assert drawn == ["down", primary, "primary", standby, "standby", "this witness", "witness"]
         is_sound(browser, "cut-line")
 
 
@@ -296,7 +297,7 @@ def test_the_readmes_picture(chromium):
             chromium.open(site.url) as browser:
         browser.size(1040, 640)
         browser.await_text("#log", "listening on")
-        bottom = browser.evaluate("document.querySelector('.cards').getBoundingClientRect().bottom")
+        bottom = browser.evaluate("document.querySelector('.risks').getBoundingClientRect().bottom")
         browser.size(1040, int(bottom) + 16)
         browser.screenshot(picture)
     assert 20_000 < picture.stat().st_size < 120_000

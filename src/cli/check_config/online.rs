@@ -85,9 +85,27 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
             .map(|partner_addr| reactor::spawn(partner(partner_addr, keys.clone())))
             .collect();
         for answer in asked {
-            say(answer.await.0);
+            let (finding, status) = answer.await;
+            say(finding);
+            let status = status.filter(|_| is_running);
+            if let Some(finding) = status.and_then(|it| not_dialling(&it, &cluster.self_addr)) {
+                say(finding);
+            }
         }
     }
+}
+
+/// That a partner answers shows nothing of the way back. Of two members, the one with the greater
+/// address dials (spec 1.2).
+fn not_dialling(status: &StatusReply, me: &Address) -> Option<CheckResult> {
+    let partner = status.this.as_ref().filter(|partner| *partner > me)?;
+    let us = status.partners.iter().find(|it| it.address == *me)?;
+    (!us.connected).then(|| {
+        CheckResult::bad(format!(
+            "partner {partner} is to dial this witness, and has no connection: open port {} to it",
+            me.port()
+        ))
+    })
 }
 
 fn clock() -> CheckResult {
@@ -239,6 +257,17 @@ pub async fn partner(partner: Address, keys: Vec<Arc<Key>>) -> (CheckResult, Opt
 mod tests {
     use super::*;
     use crate::config::{ConfigSource, Env, load};
+
+    #[test]
+    fn a_partner_that_is_to_dial_must_be_connected() {
+        use crate::election::testing::{address, member};
+        for (partner, is_found) in [("X: w", true), ("X: W", false), ("A: w", false)] {
+            assert_eq!(
+                not_dialling(&member(partner), &address("W")).is_some(),
+                is_found
+            );
+        }
+    }
 
     #[test]
     fn finds_what_does_not_fit() {

@@ -224,6 +224,11 @@ fn no_candidate(raft: &Raft, scope: &Scope, primary: &str) -> Verdict {
         let no = votes::too_few_left(raft, scope, primary);
         let no = no.filter(|it| it.answer != FailoverAnswer::Unknown);
         no.unwrap_or_else(|| Verdict::unknown("candidate-unknown", &format!("{cause}.")))
+    } else if may_hide_replica(raft, scope) {
+        let why = format!(
+            "The clock of {primary} is ahead, and may expire the key of a replica as soon as it is written."
+        );
+        Verdict::unknown("candidate-unknown", &why).advising("Set the clocks of the servers".into())
     } else if any(|it| it.candidacy.is_promoted) {
         let why = format!("{cause}. If {primary} fails now, its latest writes are lost.");
         Verdict::no("writes-lost", &why)
@@ -235,6 +240,19 @@ fn no_candidate(raft: &Raft, scope: &Scope, primary: &str) -> Verdict {
         Some(_) => verdict,
         None => verdict.with_remedy(advice(scope)),
     }
+}
+
+/// Whether more Patronis run than have a key, beside a primary whose node would expire theirs (H19).
+fn may_hide_replica(raft: &Raft, scope: &Scope) -> bool {
+    let ahead_ms = scope
+        .primary_member()
+        .and_then(|primary| primary.clock_ahead_ms);
+    let patronis = raft
+        .members
+        .iter()
+        .filter(|it| it.connected && it.is_patroni());
+    let is_ahead = ahead_ms.is_some_and(|ms| ms.max(0).unsigned_abs() / 1_000 >= scope.ttl_s);
+    is_ahead && patronis.count() > scope.members.len()
 }
 
 /// What makes a replica ready, where that is known; of one that is there, if there is one.

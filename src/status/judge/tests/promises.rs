@@ -181,6 +181,19 @@ const TABLE: &[Row3] = &[
         "unknown/candidate-unknown",
     ),
     (
+        "the primary's clock expires the standby's key",
+        |c| {
+            c.remove("members/b");
+            c.raft
+                .members
+                .iter_mut()
+                .take(2)
+                .for_each(|it| it.version = Some("0.3.17".into()));
+            c.remembered = |it| it.members[0].clock_ahead_ms = Some(3_600_000);
+        },
+        "unknown/candidate-unknown",
+    ),
+    (
         "a dead member",
         dead_member,
         "no/no-majority-left raft remove",
