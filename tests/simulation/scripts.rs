@@ -71,5 +71,5 @@ fn of_twins_one_votes() {
 /// between the servers, a member that was replaced, a copied file, and a data node that was stopped.
 #[test]
 fn the_answer_is_true_and_its_remedy_harmless() {
-    play(Script::Answer, [20, 1, 2, 23, 4, 5, 6], |_| {});
+    play(Script::Answer, [21, 1, 2, 24, 4, 5, 6], |_| {});
 }

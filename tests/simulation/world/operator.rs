@@ -75,6 +75,11 @@ impl Operator {
         }
     }
 
+    /// They do nothing of themselves from now on.
+    pub(super) fn rest(&mut self) {
+        self.acts = false;
+    }
+
     /// Whether this happens now, where no other faults are.
     pub(super) fn does(&mut self, what: Fault) -> bool {
         match self.only {

@@ -71,20 +71,24 @@ impl World {
         // The first rows are plain.
         let is_plain = rows.0 == 0;
         let roles = self.stage(leader)?;
-        self.registry
-            .patronis
-            .use_names
-            .update(|uses| uses && !is_plain);
+        if is_plain && self.registry.patronis.use_names.replace(false) {
+            self.pass(GRACE + GRACE)?;
+        }
         let second = *Trouble::ALL.choose(&mut self.rng).unwrap();
-        let has_second = !is_plain && !second.changes_members() && self.rng.random_bool(0.5);
+        let is_storm = first == Trouble::Storm;
+        let may_follow = !second.changes_members() && second != Trouble::Storm && !is_storm;
+        let has_second = !is_plain && may_follow && self.rng.random_bool(0.5);
         let troubles = [first, if has_second { second } else { Trouble::None }];
-        let is_healed = !is_plain && !first.changes_members() && self.rng.random_bool(0.2);
+        let is_healed =
+            is_storm || !is_plain && !first.changes_members() && self.rng.random_bool(0.2);
         let healed = if is_healed { ", healed" } else { "" };
         let row = self.begin_row(format!("{troubles:?}{healed}, {leader:?} leads"));
         for trouble in troubles {
             self.make(trouble, roles)?;
         }
-        self.pass_unchanged()?;
+        if !is_storm {
+            self.pass_unchanged()?;
+        }
         if is_healed {
             self.end_troubles();
             self.pass_unchanged()?;
@@ -202,10 +206,8 @@ impl World {
         let is_any_cut = [(0, 1), (0, witness), (1, witness)]
             .iter()
             .any(|(a, b)| self.is_cut(*a, *b));
-        let is_hedged = told
-            .of_scope("lines")
-            .iter()
-            .any(|line| line["up"] == "unknown");
+        // As a leader it says "if the others hear each other", unless it knows that they did not.
+        let is_hedged = told.0["raft"]["state"] == "leader" && !told.says("not hear");
         // The probe needs one turn after the promotion.
         let is_settled = |n| simulated::passed() - self.server(n).changed > Duration::from_secs(12);
         let has_two = (0..witness).all(|n| self.server(n).is_primary && is_settled(n));
@@ -213,7 +215,8 @@ impl World {
             && has(Trouble::PrimarysPatroniKilled)
             && self.servers().count() == 1
             && self.servers().all(|n| is_heard(&n));
-        let is_seen = !self.registry.patronis.use_names.get()
+        let is_seen = !has(Trouble::WitnessWiped)
+            && !self.registry.patronis.use_names.get()
             && !self.is_cut(0, witness)
             && !self.is_cut(1, witness);
         let has_skew = has(Trouble::PrimarysClockAhead) || has(Trouble::StandbysClockBehind);
@@ -266,6 +269,12 @@ impl World {
             ["pg-witness", "adopt", "--accept-loss", _] => {
                 self.stop(witness, false);
                 self.members[witness].is_adopted(&mut self.nodes);
+                self.start(witness);
+            }
+            ["pg-witness", "reset", _] => {
+                self.stop(witness, false);
+                self.forgets(witness);
+                self.members[witness].reset();
                 self.start(witness);
             }
             ["patronictl", "resume", "orders"] => ha.is_paused.set(false),

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pg_witness::address::Address;
 use pg_witness::reactor::simulated::{self, network};
+use pg_witness::reactor::{TcpListener, within};
 
 use super::{Role, Roles, World};
 use crate::oracle::Violation;
@@ -35,11 +36,13 @@ pub(super) enum Trouble {
     Nofailover,
     Paused,
     Strict,
+    /// Two minutes of all the faults that other worlds have. It is judged in the calm after it.
+    Storm,
     None,
 }
 
 impl Trouble {
-    pub(super) const ALL: [Self; 20] = [
+    pub(super) const ALL: [Self; 21] = [
         Self::PrimarysClockAhead,
         Self::NoWatchdog,
         Self::PrimaryCutFromWitness,
@@ -59,6 +62,7 @@ impl Trouble {
         Self::Nofailover,
         Self::Paused,
         Self::Strict,
+        Self::Storm,
         Self::None,
     ];
 
@@ -79,7 +83,15 @@ impl World {
             Trouble::StandbyCutFromWitness => self.set_cut([standby, witness], [true; 2]),
             Trouble::ServersCut => self.set_cut([primary, standby], [true; 2]),
             Trouble::StandbyReplaced => self.replace(standby)?,
-            Trouble::StandbyStopped => self.stop(standby, false),
+            Trouble::StandbyStopped => {
+                self.stop(standby, false);
+                // A process that ends closes its links before its port.
+                let port = async move {
+                    let listener = TcpListener::bind((host, 2222).into()).unwrap();
+                    within(Duration::from_millis(200), listener.accept()).await;
+                };
+                self.nodes.spawn(host, port).detach();
+            }
             Trouble::StandbyWithoutPower => self.stop(standby, true),
             Trouble::StandbyFrozen => self.nodes.freeze(host),
             Trouble::PrimarysPatroniKilled => {
@@ -105,6 +117,10 @@ impl World {
             Trouble::Nofailover => ha.server(host).nofailover = true,
             Trouble::Paused => ha.is_paused.set(true),
             Trouble::Strict => ha.is_strict.set(true),
+            Trouble::Storm => {
+                self.operator.rest();
+                self.inject_faults(simulated::passed() + Duration::from_secs(120))?;
+            }
             Trouble::None => {}
         }
         Ok(())
@@ -113,6 +129,7 @@ impl World {
     /// Lines, clocks and machines are well again.
     pub(super) fn end_troubles(&mut self) {
         network::heal();
+        self.revive();
         for n in 0..self.members.len() {
             if self.faults.is_down(n) {
                 // A PostgreSQL without its Patroni.
