@@ -92,8 +92,8 @@ def await_answer(s: Stereo, answer: str, says: str = "", harmless: Iterable[str 
     await_that(is_said, NOTICE_S, lambda: f"the answer {answer}, {says!r}:\n{page(s, 'status.txt')}", every_s=1)
 
 
-def paste(s: Stereo, name: str) -> None:
-    """Runs the command of this name as the text of `status` has it, where its advice says."""
+def paste(s: Stereo, name: str) -> str:
+    """Runs the command of this name as the text of `status` has it, where its advice says. Returns it."""
     def offered() -> re.Match[str] | None:
         return re.search(rf"^((?: {{4}}\S.*\n)+) {{6}}(.*\b{name}\b.*)$", page(s, "status.txt"), re.M)
 
@@ -109,6 +109,7 @@ def paste(s: Stereo, name: str) -> None:
         "PATRONICTL_CONFIG_FILE": str(server.config)})
     if stops:
         s.witness.start()
+    return command
 
 
 def what_follows(s: Stereo, old: Node) -> str:
@@ -133,10 +134,10 @@ def run(s: Stereo, trouble: Trouble) -> None:
     await_answer(s, trouble.answer, trouble.says, (trouble.pastes_before, trouble.pastes_after))
     s.seen = {"answer": cluster(s)["failover"]["sentence"]}
     if trouble.pastes_before:
-        paste(s, trouble.pastes_before)
+        pasted = paste(s, trouble.pastes_before)
         s.application.await_writes(3)
-        # Nothing else is offered afterwards.
-        await_that(lambda: not offers(cluster(s)), 30, lambda: page(s, "status.txt"), every_s=1)
+        await_that(lambda: not offers(cluster(s)) and pasted not in page(s, "status.txt"), 30,
+                   lambda: f"nothing more to be offered:\n{page(s, 'status.txt')}", every_s=1)
     if trouble.then:
         if old.running:
             old.crash()

@@ -98,6 +98,7 @@ LARGE = {"pg_ident": [f"people user{number} postgres" for number in range(4000)]
 
 TROUBLES = [
     Trouble("none", nothing, YES, TAKES_OVER, "one may fail"),
+    Trouble("wal_sender_timeout is long", nothing, YES, TAKES_OVER, "commits wait for 60 s", pastes_before=EDIT),
     Trouble("none, asynchronous", nothing, YES, TAKES_OVER, "without a reserve", synchronous=False),
     Trouble("the primary's clock is an hour ahead", primarys_clock_ahead, YES, TAKES_OVER, "ahead of ours",
             mend=as_before),
@@ -131,8 +132,8 @@ TROUBLES = [
             mend=old_primary_stopped, ci=True),
     Trouble("the line from the witness to the primary, which leads Raft", cut("witness", "primary"),
             "unknown/leader-unheard", TAKES_OVER),
-    Trouble("the line from the witness to the primary", cut("witness", "primary"), YES, TAKES_OVER, "is cut.",
-            raft="standby"),
+    Trouble("the line from the witness to the primary", cut("witness", "primary"), YES, TAKES_OVER,
+            "this witness do not hear each other", raft="standby"),
     Trouble("the line from the witness to the standby, which leads Raft", cut("witness", "standby"), NO_MAJORITY,
             NOBODY, raft="standby"),
     Trouble("the line from the witness to the standby", cut("witness", "standby"), NO_MAJORITY, NOBODY),
