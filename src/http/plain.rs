@@ -6,9 +6,9 @@ use std::iter::once;
 use super::page;
 use super::request::encoded;
 use crate::status::summary::{ClusterSummary, Summary};
-use crate::status::what_if::WhatIf;
+
 use crate::status::words::seconds;
-use crate::status::{FailoverAnswer, Overview, Scope, table};
+use crate::status::{FailoverAnswer, Overview, Scope, WhatIf, table};
 
 /// The clusters, the worst first, each with a link to its details.
 pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {

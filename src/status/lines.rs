@@ -1,47 +1,11 @@
 //! The lines between the members of the Raft group, and who could commit if one of them, or a
 //! member, were lost. Members are named by their place in [`Raft::members`].
 
-use serde::Serialize;
-
 use super::scope::{PgMember, Scope};
+use super::seen::Seen;
 use super::{Raft, RaftMember};
+use crate::ids::majority_of;
 use crate::wire::utility::{PG_WITNESS, closes_silent_links, is_of_witness};
-
-/// Whether something is so, as far as it is seen from here.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Seen {
-    /// It is not.
-    No,
-    /// This witness cannot tell.
-    Unknown,
-    /// It is.
-    Yes,
-}
-
-impl Seen {
-    /// As JSON has it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::No => "no",
-            Self::Unknown => "unknown",
-            Self::Yes => "yes",
-        }
-    }
-
-    /// What holds whichever of several cases is the real one.
-    pub fn of_all(mut cases: impl Iterator<Item = Self>) -> Option<Self> {
-        let first = cases.next()?;
-        let agree = cases.all(|case| case == first);
-        Some(if agree { first } else { Self::Unknown })
-    }
-}
-
-impl From<bool> for Seen {
-    fn from(is_so: bool) -> Self {
-        if is_so { Self::Yes } else { Self::No }
-    }
-}
 
 /// What is assumed to have failed.
 #[derive(Debug, Clone, Copy, Default)]
@@ -111,6 +75,22 @@ impl RaftMember {
 }
 
 impl Raft {
+    /// Counts what follows from the members: `needed`, `reachable`, `quorum`
+    /// and `survives_one_more_loss`.
+    pub fn count(&mut self) {
+        let ours = usize::from(self.members.iter().any(|member| member.this));
+        self.needed = majority_of(self.members.len());
+        self.reachable = self.connected_others() + ours;
+        let (votes, others) = (self.votes_there(), self.voting_others());
+        self.quorum = self.leader.is_some() && votes >= self.needed;
+        // Any one: another member, or we ourselves.
+        let has_spare = self.quorum && votes > self.needed && others >= self.needed;
+        let has_spare = has_spare && !(self.leads_for_cut_line && self.cut_lines.is_empty());
+        let mut losses = (0..self.members.len()).map(|lost| Failed::default().and(Some(lost)));
+        self.survives_one_more_loss = has_spare
+            && (self.cut_lines.is_empty() || losses.all(|it| self.commits(it, None) != Seen::No));
+    }
+
     /// Whether two members hear each other.
     pub fn line(&self, [one, other]: [usize; 2]) -> Seen {
         let (Some(a), Some(b)) = (self.members.get(one), self.members.get(other)) else {

@@ -5,7 +5,7 @@
 //! itself, does I/O or reads a clock. Below `member` and `http`, which fill and
 //! serve it. The types are the JSON face: a field's name is its key.
 //!
-//! * `overview`, `scope`, `probe`, `verdict`: the model;
+//! * `overview`, `scope`, `probe`, `verdict`, `risk`, `seen`: the model;
 //! * [`patroni`]: what Patroni wrote into the replicated store;
 //! * [`judge`]: the one sentence, from who could take over (`candidacy`) and who hears whom (`lines`),
 //!   with since when it holds (`lasting`) and what does not fit together (`notes`);
@@ -34,7 +34,9 @@ mod overview;
 pub mod patroni;
 mod probe;
 pub mod quiet;
+mod risk;
 mod scope;
+mod seen;
 pub mod summary;
 pub mod table;
 mod verdict;
@@ -43,12 +45,13 @@ pub mod words;
 
 pub use crate::reason::{Level, Remedy};
 pub use failover::{Failover, FailoverCause};
-pub use lines::Seen;
 pub use overview::{
     ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, Note, NotificationOverview,
     Overview, Raft, RaftMember, Watcher,
 };
 pub use probe::ProbeOverview;
+pub use risk::{LineRisk, MachineRisk, WhatIf};
 pub use scope::{Candidacy, PgMember, Scope, Sync, SyncMode};
+pub use seen::Seen;
 pub use verdict::{FailoverAnswer, Verdict};
 pub use words::shown;

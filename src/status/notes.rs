@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use super::lines::Seen;
 use super::scope::{PgMember, Scope, SyncMode};
+use super::seen::Seen;
 use super::{Level, Note, Raft, words};
 use crate::config::RemedyAction;
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};

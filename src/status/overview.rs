@@ -3,12 +3,10 @@
 
 use serde::Serialize;
 
-use super::lines::{Failed, Seen};
 use super::scope::Scope;
 use super::verdict::Verdict;
 use crate::config::RemedyAction;
 use crate::histogram::DurationHistogram;
-use crate::ids::majority_of;
 use crate::machine::start::StartCause;
 use crate::reason::{Level, Reason, Remedy};
 
@@ -298,22 +296,6 @@ impl Note {
 }
 
 impl Raft {
-    /// Counts what follows from the members: `needed`, `reachable`, `quorum`
-    /// and `survives_one_more_loss`.
-    pub fn count(&mut self) {
-        let ours = usize::from(self.members.iter().any(|member| member.this));
-        self.needed = majority_of(self.members.len());
-        self.reachable = self.connected_others() + ours;
-        let (votes, others) = (self.votes_there(), self.voting_others());
-        self.quorum = self.leader.is_some() && votes >= self.needed;
-        // Any one: another member, or we ourselves.
-        let has_spare = self.quorum && votes > self.needed && others >= self.needed;
-        let has_spare = has_spare && !(self.leads_for_cut_line && self.cut_lines.is_empty());
-        let mut losses = (0..self.members.len()).map(|lost| Failed::default().and(Some(lost)));
-        self.survives_one_more_loss = has_spare
-            && (self.cut_lines.is_empty() || losses.all(|it| self.commits(it, None) != Seen::No));
-    }
-
     /// Whether we have left the group because it wants no vote of ours: then it is whole
     /// without us.
     pub fn has_withdrawn(&self) -> bool {

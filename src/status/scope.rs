@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::failover::Failover;
-use super::lines::Seen;
 use super::probe::ProbeOverview;
+use super::risk::{LineRisk, MachineRisk};
+use super::seen::Seen;
 use super::verdict::Verdict;
-use super::what_if::{LineRisk, MachineRisk};
 use crate::probe::rest_api::PatroniAnswer;
 
 /// One PostgreSQL cluster as Patroni describes it. The fields are together because they are the

@@ -1,52 +1,15 @@
 //! What follows if one more machine or line of a PostgreSQL cluster fails, by the same facts as the
 //! answer.
 
-use serde::Serialize;
-
-use super::lines::{Failed, Seen};
+use super::lines::Failed;
+use super::risk::{LineRisk, MachineRisk, WhatIf};
 use super::scope::{PgMember, Scope};
+use super::seen::Seen;
 use super::words::{ms, seconds};
 use super::{ClusterOverview, FailoverAnswer, Raft};
 
 /// Most machines of which it is told; their lines are told of three.
 const MACHINES_MAX: usize = 7;
-
-/// One machine, and what follows if it fails.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct MachineRisk {
-    /// Patroni's name of its server, `this witness`, or the address of its Raft member.
-    pub name: String,
-    /// `primary`, `standby` or `witness`.
-    pub role: &'static str,
-    /// Whether it is there.
-    pub up: Seen,
-    /// What follows.
-    pub what_if: WhatIf,
-}
-
-/// The line between two machines, and what follows if it is cut.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct LineRisk {
-    /// Their names.
-    pub between: [String; 2],
-    /// Whether their Raft members hear each other.
-    pub up: Seen,
-    /// What follows.
-    pub what_if: WhatIf,
-}
-
-/// What a failure means to those who write.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct WhatIf {
-    /// `goes-on`, `writes-wait`, `failover`, `writes-lost`, `outage` or `unknown`; `failed` if it has
-    /// failed already.
-    pub outcome: &'static str,
-    /// The failure and its outcome, in words.
-    pub sentence: String,
-}
 
 /// An outcome, and the same in words.
 type Then = (&'static str, String);

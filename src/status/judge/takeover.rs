@@ -8,8 +8,8 @@ use crate::config::RemedyAction;
 use crate::limits::FAILED_OVER_TIME;
 use crate::reason::Remedy;
 use crate::status::candidacy::{nobody, primary_sends_to};
-use crate::status::lines::Seen;
 use crate::status::scope::is_late;
+use crate::status::seen::Seen;
 use crate::status::words::{self, bytes, capital, seconds};
 use crate::status::{FailoverAnswer, PgMember, Raft, Scope, SyncMode, Verdict};
 

@@ -3,7 +3,8 @@
 
 use crate::ids::majority_of;
 use crate::reason::{Reason, Remedy};
-use crate::status::lines::{Failed, Seen};
+use crate::status::lines::Failed;
+use crate::status::seen::Seen;
 use crate::status::words::seconds;
 use crate::status::{Note, PgMember, Raft, RaftMember, Scope, Verdict};
 
