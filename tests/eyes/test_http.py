@@ -3,6 +3,7 @@
 import json
 import re
 import subprocess
+from concurrent.futures import ThreadPoolExecutor, wait
 
 import pytest
 from eyes import view
@@ -202,6 +203,43 @@ def test_slow_clients_are_let_go_and_the_vote_goes_on(machine, stereo):
     assert float(done.stdout) < 12
     assert view.http(machine, "/livez")[0] == 200
     await_that(lambda: stereo.ask(stereo.witness, "status")["commit_idx"] > before, 20, "a commit")
+
+
+_BROWSERS = """
+import collections, concurrent.futures, json, time, urllib.error, urllib.request
+def ask(path):
+    try:
+        with urllib.request.urlopen("http://127.0.0.1:8272" + path, timeout=20) as answer:
+            answer.read()
+            return answer.status
+    except urllib.error.HTTPError as refusal:
+        return refusal.code
+    except OSError as error:
+        # Past 64 connections the oldest that is not being answered is let go.
+        assert isinstance(getattr(error, "reason", error), ConnectionError), error
+        return "let go"
+def browse(_):
+    return [ask(path) for path in ("/", "/status.json", "/events.json", "/status.json") * 2]
+with concurrent.futures.ThreadPoolExecutor(64) as browsers:
+    print(json.dumps(collections.Counter(sum(browsers.map(browse, range(64)), []))))
+"""
+
+
+def test_64_browsers_are_answered_or_refused_and_the_vote_goes_on(machine, stereo):
+    def commit():
+        return stereo.ask(stereo.witness, "status")["commit_idx"]
+
+    before = commit()
+    with ThreadPoolExecutor() as beside:
+        browsers = beside.submit(machine.run, paths.python(), "-c", _BROWSERS, capture_output=True,
+                                 text=True, check=False, timeout=60)
+        while not wait([browsers], timeout=0.2).done:
+            assert commit() >= before
+    done = browsers.result()
+    assert done.returncode == 0, done.stderr
+    assert {"200"} <= json.loads(done.stdout).keys() <= {"200", "503", "let go"}, done.stdout
+    assert view.http(machine, "/status.json")[0] == 200
+    await_that(lambda: commit() > before, 20, "a commit")
 
 
 def test_it_stays_small(stereo, machine):
