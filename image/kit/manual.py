@@ -121,7 +121,8 @@ def table(rows):
     widths = WIDTHS.get(len(head))
     if widths is None or any(len(row) != len(head) for row in body):
         raise Fault(f"a table whose rows differ, or of {len(head)} columns: {rows[0]}")
-    made = [".PP", ".TS", "tab(\t);"]
+    # A terminal has no pages: without `nokeep`, tbl warns of a row that happens to cross the end of one.
+    made = [".PP", ".TS", "tab(\t) nokeep;"]
     if any(head):
         made.append(" ".join(f"lbw({width}n)" for width in widths))
     made.append(" ".join(f"lw({width}n)" for width in widths) + ".")
