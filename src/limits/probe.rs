@@ -18,6 +18,10 @@ pub const PROBE_MEMBERS_MAX: usize = 256;
 /// that a hundred silent servers are still asked in turn.
 pub const PROBES_AT_ONCE: usize = 32;
 
+/// Most of them that ask a REST API again which has said nothing. Behind a firewall each takes
+/// [`REST_API_TIME_MAX`], and the other probes must not wait for that.
+pub const REST_API_RETRIES_AT_ONCE: usize = 8;
+
 /// Most names that are resolved at once for probes: each takes a thread until
 /// the system's resolver gives up.
 pub const RESOLUTIONS_AT_ONCE: usize = 4;

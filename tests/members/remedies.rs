@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use pg_witness::address::Address;
 use pg_witness::config::{LoginHost, ProbeConfig};
+use pg_witness::limits::{PROBES_AT_ONCE, REST_API_TIME_MAX};
 use pg_witness::member::offline;
 use pg_witness::probe::{Prober, Target};
 use pg_witness::reactor::{self, Instant, TcpListener, Timer};
@@ -130,5 +131,32 @@ fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
             ["connected, but no answer", "the response is too large"]
         );
         assert!(sent.await < 10 << 20);
+    });
+}
+
+/// Nobody had to open that port to a witness of `d48b66f`.
+#[test]
+fn rest_apis_behind_a_firewall_delay_no_probe() {
+    run(async {
+        let all: [Address; 4 * PROBES_AT_ONCE + 1] = addresses();
+        let (closed, apis) = all.split_first().unwrap();
+        let hang = |api| TcpListener::bind(socket(api)).unwrap();
+        let _hanging: Vec<_> = apis.iter().map(hang).collect();
+        let prober = Prober::new(&ProbeConfig {
+            login_to: vec![LoginHost::Name("localhost".into())],
+            ..ProbeConfig::default()
+        });
+        let target = |api: &Address| Target {
+            scope: "orders".into(),
+            member: api.as_str().into(),
+            conn_url: format!("postgres://{closed}").into(),
+            api_url: Some(format!("http://{api}/patroni").into()),
+        };
+        prober.set_targets("orders", apis.iter().map(target).collect());
+        prober.probe_now("orders").await;
+        let began = Instant::now();
+        prober.probe_now("orders").await;
+        let took = began.elapsed();
+        assert!(took < REST_API_TIME_MAX * 2, "{took:?}");
     });
 }
