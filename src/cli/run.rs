@@ -302,7 +302,9 @@ impl Witness {
 
     /// SIGHUP: takes over a new configuration. One that is refused changes nothing.
     async fn reload(&mut self, source: &ConfigSource) {
-        let read = config::load(source, &Env::of_process());
+        // It may wait for a disk or a name server, and this thread votes.
+        let source = source.clone();
+        let read = smol::unblock(move || config::load(&source, &Env::of_process())).await;
         let read = read.map_err(|error| error.to_string());
         let planned = read.and_then(|new| {
             self.sandbox.allows(&new)?;

@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import urllib.request
+from pathlib import Path
 
 import pytest
 from rig import paths, witness
@@ -97,6 +98,25 @@ def test_a_reload_compares_with_what_is_in_force(tmp_path):
         one.await_line("password changed")
         assert "The configuration was not reloaded" not in one.status()
         assert one.accepts(tmp_path, "right") and one.accepts(tmp_path, "new")
+    finally:
+        one.process.kill()
+
+
+def test_a_reload_that_waits_holds_up_nothing(tmp_path):
+    """A pipe stands for what else may be slow: a disk, or the name server."""
+    one = Witness(tmp_path, "one", f"127.0.0.1:{free_port()}")
+    try:
+        one.await_line("the status is at")
+        text = one.file.read_bytes()
+        one.file.unlink()
+        os.mkfifo(one.file, 0o600)
+        with open(one.file, "r+b", buffering=0) as pipe:
+            one.reload()
+            opened = Path(f"/proc/{one.process.pid}/fd")
+            await_that(lambda: str(one.file) in map(os.path.realpath, opened.iterdir()), 30, one.output)
+            assert one.status()
+            pipe.write(text)
+        one.await_line("configuration reloaded")
     finally:
         one.process.kill()
 
