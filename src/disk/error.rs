@@ -218,8 +218,10 @@ mod tests {
         let remedy = format!("as root: chown -R {uid} {}", folder.path().display());
         assert!(told.ends_with(&remedy), "{told}");
         std::fs::write(folder.path().join("10.0.0.1:2222.journal"), "").unwrap();
+        let scripts = tempfile::tempdir().unwrap();
+        std::fs::write(scripts.path().join("reset-database.sh"), "").unwrap();
         let foreign = [".", "/", "/etc", "/var/lib", "/tmp", "/etc/passwd"].map(Path::new);
-        for path in foreign.into_iter().chain([folder.path()]) {
+        for path in foreign.into_iter().chain([folder.path(), scripts.path()]) {
             let told = denied(path);
             assert!(told.starts_with('/') && !told.contains("chown"), "{told}");
         }

@@ -17,21 +17,6 @@ pub(super) const SEGMENTS: [&str; 2] = ["log-a", "log-b"];
 /// Term and vote.
 pub(super) const HARD_STATE: &str = "hard-state";
 const LOCK: &str = "lock";
-
-/// Whether a name is one of those in a cluster's folder, the members' own included.
-pub(super) fn is_our_file(name: &str) -> bool {
-    let kept = [
-        HARD_STATE,
-        LOCK,
-        "history",
-        "addresses",
-        "notified",
-        "repair-code",
-    ];
-    let set_aside = [DAMAGED, "stale-", "reset"];
-    kept.iter().chain(&SEGMENTS).any(|ours| name == *ours)
-        || set_aside.iter().any(|it| name.starts_with(it))
-}
 const DAMAGED: &str = "damaged-";
 const STALE: &str = "stale-";
 
@@ -105,6 +90,13 @@ fn move_to(storage: &dyn Storage, dir: &Path, name: &str) -> Result<PathBuf, Dis
     storage.sync_dir(&folder).map_err(at(&folder, "sync"))?;
     storage.sync_dir(dir).map_err(at(dir, "sync"))?;
     Ok(folder)
+}
+
+/// Whether a name is one of those in a cluster's folder, the records of other rooms included.
+pub(super) fn is_our_file(name: &str) -> bool {
+    let records = ["history", "addresses", "notified", "repair-code"];
+    let mut files = records.iter().chain(&SEGMENTS).chain(&[HARD_STATE, LOCK]);
+    files.any(|ours| name == *ours) || is_set_aside(name)
 }
 
 fn is_set_aside(name: &str) -> bool {
