@@ -5,6 +5,7 @@ use super::configured::with_cluster;
 use super::failure::Failure;
 use crate::config::Config;
 use crate::disk;
+use crate::member::derive_keys;
 use crate::member::offline::{self, Adopted};
 
 /// Adopts what the log of the cluster `name` holds now.
@@ -13,7 +14,8 @@ pub fn main(config: &Config, name: &str) -> Result<(), Failure> {
         let adopted = async {
             // This witness itself, if it runs, is named by the error of its folder.
             if !disk::is_in_use(&cluster.data_dir) {
-                offline::ensure_address_is_free(cluster, &offline::keys(cluster).await).await?;
+                let keys = derive_keys(cluster.password.clone()).await;
+                offline::ensure_address_is_free(cluster, &keys).await?;
             }
             offline::adopt(cluster, worker).await
         };

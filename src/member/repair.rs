@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;
 
+use super::derive_keys;
 use super::error::StartError;
 use super::offline::{self, Adopted};
 use crate::config::{ClusterConfig, RepairOrder};
@@ -47,7 +48,8 @@ pub async fn carry_out(config: &mut ClusterConfig, worker: &Worker) -> Result<()
             folder.display()
         );
     } else if is_ordered(&config.repair.adopt) {
-        offline::ensure_address_is_free(config, &offline::keys(config).await).await?;
+        let keys = derive_keys(config.password.clone()).await;
+        offline::ensure_address_is_free(config, &keys).await?;
         match offline::adopt(config, worker).await? {
             Adopted::Now(last) => {
                 log::warn!("{name}: adopted, as configured: the log ends with entry {last}");

@@ -4,7 +4,6 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
@@ -15,12 +14,11 @@ use crate::etcd3;
 use crate::member::Member;
 use crate::member::error::StartError;
 use crate::member::liveness::{ClusterProgress, ProgressWatch};
-use crate::member::repair;
+use crate::member::{derive_keys, repair};
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
 use crate::reason::VoteState;
 use crate::secret::Secret;
-use crate::wire::Key;
 
 /// How long the old password is accepted beside the new one after a reload: the
 /// wire has no negotiation, so the nodes are changed one after the other.
@@ -254,26 +252,13 @@ impl RunningClusters {
 
 async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Member>, StartError> {
     // Derived while the disk is opened.
-    let key = cluster.password.clone().map(derive_key);
+    let keys = derive_keys(cluster.password.clone());
     repair::carry_out(&mut cluster, &worker).await?;
-    let keys = async {
-        match key {
-            Some(key) => vec![key.await],
-            None => Vec::new(),
-        }
-    };
     Member::start(cluster, keys, &worker).await
 }
 
-/// Begins at once. It takes seconds on a small board, and never runs on the thread that votes. The
-/// task returns a pointer: of a key itself its memory would keep a copy that nobody overwrites
-/// (S11).
-fn derive_key(password: Secret) -> smol::Task<Arc<Key>> {
-    smol::unblock(move || Arc::new(Key::derive(password.expose())))
-}
-
 async fn change_password(member: Rc<Member>, password: Secret) {
-    let keys = vec![derive_key(password).await];
+    let keys = derive_keys(Some(password)).await;
     member.change_keys(keys, PASSWORD_WINDOW);
 }
 
