@@ -9,7 +9,6 @@ use super::action::{ActionKind, RemedyAction};
 use super::env::Env;
 use super::variables::ON_A_BOARD;
 use super::{ClusterConfig, DEFAULT_FILE, Source};
-
 use crate::machine;
 use crate::text::shell_word;
 

@@ -9,7 +9,6 @@ use std::fmt;
 
 use super::eligibility::AddressList;
 use crate::address::Address;
-
 use crate::reason::Remedy;
 
 /// How the configured partners differ from the group's other members; shown as two lists.

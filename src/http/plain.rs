@@ -6,7 +6,6 @@ use std::iter::once;
 use super::page;
 use super::request::encoded;
 use crate::status::summary::{ClusterSummary, Summary};
-
 use crate::status::words::seconds;
 use crate::status::{FailoverAnswer, Overview, Scope, WhatIf, table};
 

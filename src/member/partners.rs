@@ -2,7 +2,6 @@
 
 use super::Member;
 use crate::election::partners::{self, Difference};
-
 use crate::status::{Level, Note};
 
 impl Member {

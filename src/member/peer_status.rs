@@ -101,15 +101,8 @@ impl Member {
             Some(_) => limits::TOLD_FRESH,
             None => limits::TOLD_FRESH_LEADERLESS,
         };
-        let now = Instant::now();
-        let mut awaited = Vec::new();
-        let connected = self.connected_members();
-        // One that is to dial us may only be unable to.
-        let awaited_here = self
-            .others()
-            .into_iter()
-            .filter(|it| !self.dials(it) && self.connection(it).is_none());
-        for peer in awaited_here.filter(|_| clusters <= limits::REFRESHED_CLUSTERS_MAX) {
+        let (now, are_few) = (Instant::now(), clusters <= limits::REFRESHED_CLUSTERS_MAX);
+        let ask = |peer: Address| {
             if self
                 .elector
                 .peers
@@ -117,27 +110,19 @@ impl Member {
                 .begin_refresh(&peer, fresh, now)
             {
                 let member = self.clone();
-                reactor::spawn(async move { member.refresh(&peer).await }).detach();
-            }
-        }
-        for peer in connected {
-            let begins = {
-                let mut peers = self.elector.peers.borrow_mut();
-                if clusters > limits::REFRESHED_CLUSTERS_MAX && !peers.was_missing(&peer) {
-                    continue;
-                }
-                // One that was silent before is not waited for.
-                if !peers.is_silent(&peer) {
-                    awaited.push(peer.clone());
-                }
-                peers.begin_refresh(&peer, fresh, now)
-            };
-            if begins {
-                let member = self.clone();
                 // The question ends even if nobody waits for the answer.
                 reactor::spawn(async move { member.refresh(&peer).await }).detach();
             }
-        }
+        };
+        let mut connected = self.connected_members();
+        connected.retain(|peer| are_few || self.elector.peers.borrow().was_missing(peer));
+        // One that was silent before is not waited for.
+        let mut awaited = connected.clone();
+        awaited.retain(|peer| !self.elector.peers.borrow().is_silent(peer));
+        // One that is to dial us may only be unable to.
+        let mut unlinked = self.others();
+        unlinked.retain(|peer| are_few && !self.dials(peer) && self.connection(peer).is_none());
+        unlinked.into_iter().chain(connected).for_each(ask);
         for peer in awaited {
             loop {
                 let refreshed = self.refreshed.listen();

@@ -21,7 +21,6 @@
 mod candidacy;
 pub mod charm;
 mod failover;
-
 pub mod history;
 pub mod json;
 pub mod judge;

@@ -116,11 +116,10 @@ fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
 
 /// With `synchronous_mode_strict` no commit ends while there is no standby.
 fn of_strict_mode(scope: &Scope) -> Option<Note> {
-    let is_strict = scope.synchronous_mode_strict && scope.synchronous_mode != SyncMode::Off;
     let has_standby = scope
         .replicas()
         .any(|it| it.could_be_in_sync() || it.candidacy.unknown);
-    (is_strict && scope.primary.is_some() && !has_standby).then(|| {
+    (scope.is_strict() && scope.primary.is_some() && !has_standby).then(|| {
         let text = "All writes wait now: synchronous_mode_strict is on, and there is no standby.";
         let advice = "Bring a standby back; or, if one copy of a commit is enough meanwhile, run on a server";
         let remedy = Remedy::running(advice, RemedyAction::end_strict_mode(&scope.scope));

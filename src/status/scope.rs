@@ -264,6 +264,11 @@ impl Scope {
             .join(" or ")
     }
 
+    /// Whether commits wait even while there is no standby.
+    pub fn is_strict(&self) -> bool {
+        self.synchronous_mode_strict && self.synchronous_mode != SyncMode::Off
+    }
+
     /// The `sync` key, if it counts (Patroni's `sync_mode_is_active`).
     pub fn sync_in_force(&self) -> Option<&Sync> {
         self.sync

@@ -11,7 +11,7 @@ use crate::status::candidacy::{nobody, primary_sends_to};
 use crate::status::scope::is_late;
 use crate::status::seen::Seen;
 use crate::status::words::{self, bytes, capital, seconds};
-use crate::status::{FailoverAnswer, PgMember, Raft, Scope, SyncMode, Verdict};
+use crate::status::{FailoverAnswer, PgMember, Raft, Scope, Verdict};
 
 pub(super) fn verdict(raft: &Raft, scope: &Scope) -> Verdict {
     if raft.store_outdated {
@@ -265,13 +265,12 @@ fn advice(scope: &Scope) -> Option<Remedy> {
 
 /// `synchronous_mode_strict`: the new primary needs a standby of its own.
 fn strict(scope: &Scope, primary: &str) -> Option<Verdict> {
-    let is_strict = scope.synchronous_mode_strict && scope.synchronous_mode != SyncMode::Off;
     let has_standby = |new: &PgMember| {
         scope
             .replicas()
             .any(|it| it.name != new.name && it.could_be_in_sync())
     };
-    (is_strict && !ready(scope).any(has_standby)).then(|| {
+    (scope.is_strict() && !ready(scope).any(has_standby)).then(|| {
         let why = format!(
             "With synchronous_mode_strict each commit needs a standby. If {primary} fails now, {} \
              is promoted and has none: all writes wait.",
