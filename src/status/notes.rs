@@ -152,7 +152,7 @@ fn probe_against_key(scope: &Scope, member: &PgMember, notes: &mut Vec<Note>) {
     let answer = words::answer(probe.answer);
     if is_closed_to_us(member) {
         let text = format!(
-            "PostgreSQL on {name} runs, but not for the probe ({answer}): is {} closed to this machine?",
+            "PostgreSQL on {name} runs, but the probe fails ({answer}): is {} closed to this machine?",
             probe.target
         );
         let is_alone = scope.members.len() == 1 || !scope.members.iter().all(is_closed_to_us);

@@ -18,7 +18,7 @@ pub(super) fn verdict(raft: &Raft, scope: &Scope) -> Verdict {
         return by_an_old_copy(raft, scope);
     }
     if scope.config_is_unreadable {
-        let why = "Patroni's dynamic configuration is too large, or no JSON object.";
+        let why = "Patroni's dynamic configuration is too large, or is not a JSON object.";
         return Verdict::unknown("config-unreadable", why);
     }
     let primary = match working_primary(scope) {

@@ -47,7 +47,7 @@ pub(super) fn blind(raft: &Raft) -> Option<Verdict> {
         )
         .if_overdue(Verdict::no(
             reason,
-            "The Raft group elects no leader, so nobody can take over.",
+            "The Raft group cannot elect a leader, so nobody can take over.",
         ))
     })
 }

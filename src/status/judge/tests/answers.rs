@@ -17,7 +17,7 @@ const TABLE: &[Row3] = &[
     (
         "a config that cannot be read",
         |c| c.set("config", "[[["),
-        "Unknown. Patroni's dynamic configuration is too large, or no JSON object.",
+        "Unknown. Patroni's dynamic configuration is too large, or is not a JSON object.",
     ),
     // Votes.
     (
