@@ -142,7 +142,11 @@ fn rest_apis_behind_a_firewall_delay_no_probe() {
         let (closed, apis) = all.split_first().unwrap();
         let hang = |api| TcpListener::bind(socket(api)).unwrap();
         let _hanging: Vec<_> = apis.iter().map(hang).collect();
+        // No probe runs but those that are asked for.
+        let never = Duration::from_secs(3_600);
         let prober = Prober::new(&ProbeConfig {
+            interval: never,
+            retry_pause: never,
             login_to: vec![LoginHost::Name("localhost".into())],
             ..ProbeConfig::default()
         });
