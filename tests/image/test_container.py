@@ -67,7 +67,7 @@ def test_health_does_not_ask_for_a_quorum(cluster):
     await_that(lambda: witness.health() == "healthy", 30, witness.output)
     cluster.a.kill()
     cluster.b.kill()
-    await_that(lambda: witness.output().count(" disconnected: ") >= 2, 30, witness.output)
+    await_that(lambda: (cluster.witness.status() or {}).get("connected") == set(), 30, witness.output)
     until = time.monotonic() + 10
     while time.monotonic() < until:
         assert witness.health() == "healthy"
