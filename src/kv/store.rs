@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::age::{Age, CountedClock, clock_ahead_ms, is_over_for_python};
+use super::age::{Age, CountedClock, is_over_for_python};
 use super::call::Call;
 use super::poison::Poison;
 use super::rules::{Effect, decide, same_write};
@@ -168,7 +168,7 @@ impl Store {
         let old = found.and_then(|place| Some((place, self.table.at(place)?)));
         // Client retries write an identical value again. That neither resets its age
         // nor counts as another write.
-        let new = || Age::new(&stored, self.clock.get().at(now), !self.replaying);
+        let new = || Age::new(&stored, self.clock.get(), now, !self.replaying);
         let age = match old {
             Some((_, old)) if same_write(&old.stored, &stored) => old.meta.age.clone(),
             Some((_, old)) => new().after(&stored, (&old.stored, &old.meta.age)),
@@ -255,14 +255,13 @@ impl Store {
         let counted = self.clock.get().at(now);
         self.table.rows().map(move |(_, row)| {
             let age = &row.meta.age;
-            let elapsed = age.elapsed(counted);
-            let ahead = || clock_ahead_ms(&row.stored, elapsed, wall);
+
             KeyLifetime {
                 key: &row.key,
                 stored: &row.stored,
-                age: elapsed,
+                age: age.elapsed(counted),
                 remaining: age.remaining(counted),
-                clock_ahead_ms: age.is_true().then(ahead).flatten(),
+                clock_ahead_ms: age.clock_ahead_ms(&row.stored, now, wall),
                 is_clock_confirmed: age.is_clock_confirmed(),
             }
         })

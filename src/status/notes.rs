@@ -215,11 +215,14 @@ fn of_member(member: &PgMember, notes: &mut Vec<Note>) {
     if let Some(ahead) = member.clock_ahead_ms
         && !(-CLOCK_MS_MAX..=CLOCK_MS_MAX).contains(&ahead)
     {
+        let side = match ahead > 0 {
+            true => "ahead of ours",
+            false => "behind ours, or its writes arrive that late",
+        };
         let text = format!(
-            "The clock of {name} is {} {} ours. While a Python node leads the Raft group its \
+            "The clock of {name} is {} {side}. While a Python node leads the Raft group its \
              clock decides when a key expires.",
             words::seconds(ahead.unsigned_abs()),
-            if ahead > 0 { "ahead of" } else { "behind" }
         );
         notes.push(Note::new(Level::Warning, text));
     }
