@@ -49,8 +49,8 @@ impl Member {
         if let Some(error) = listen_error {
             add(Concern::PortUnusable, &error, None);
         }
-        for why in self.mismatched() {
-            add(Concern::PasswordMismatch, &why, None);
+        for (concern, about) in self.mismatched() {
+            add(concern, &about, None);
         }
         if let Some(about) = self.slow_write().filter(|_| !self.is_disk_out()) {
             add(Concern::SlowDisk, &about, None);
@@ -123,17 +123,25 @@ impl Member {
 
     /// The members without a link whose last connection was not understood, and why;
     /// and whoever sent an unreadable message meanwhile.
-    fn mismatched(&self) -> Vec<String> {
+    fn mismatched(&self) -> Vec<(Concern, String)> {
         let links = self.sockets.links.borrow();
         let refused = links.iter().filter_map(|(peer, link)| {
             let why = link.report.mismatch(Instant::now())?;
-            Some(format!("{peer} is not connected: {why}"))
+            // Who answers our questions has our password.
+            Some(match link.report.answers_unlinked {
+                Some(_) => (Concern::NotListed, peer.to_string()),
+                None => (
+                    Concern::PasswordMismatch,
+                    format!("{peer} is not connected: {why}"),
+                ),
+            })
         });
         let missing = links.values().any(|link| link.connection.is_none());
         let last = self.counts.last_unreadable.get().filter(|_| missing);
         let unreadable = last
             .filter(|(_, at)| at.elapsed() <= limits::UNREADABLE_NEWS_TIME)
-            .map(|(ip, _)| format!("{ip} sends unreadable messages: password mismatch?"));
+            .map(|(ip, _)| format!("{ip} sends unreadable messages: password mismatch?"))
+            .map(|about| (Concern::PasswordMismatch, about));
         refused.chain(unreadable).collect()
     }
 

@@ -27,6 +27,8 @@ pub enum Concern {
     DeadMember,
     /// A member that is to dial this witness answers it, and does not come.
     NotDialled,
+    /// A member that this witness dials answers its questions, and closes each link.
+    NotListed,
     /// A partner's address leads to this witness itself.
     OwnAddress,
 }
@@ -46,6 +48,7 @@ impl Concern {
             Self::CutLine => "cut-line",
             Self::DeadMember => "dead-member",
             Self::NotDialled => "not-dialled",
+            Self::NotListed => "not-listed",
             Self::OwnAddress => "own-address",
         }
     }
@@ -55,6 +58,7 @@ impl Concern {
         match self {
             Self::PortUnusable | Self::NotDialled | Self::OwnAddress => Level::Alarm,
             Self::PasswordMismatch
+            | Self::NotListed
             | Self::NotStanding
             | Self::CannotApply
             | Self::SecondWitness
@@ -92,6 +96,9 @@ impl Concern {
             }
             Self::NotDialled => {
                 format!("{about} answers this witness, but does not connect to it.")
+            }
+            Self::NotListed => {
+                format!("{about} answers this witness, but does not know it as a member.")
             }
             Self::OwnAddress => format!(
                 "The partner {about} is this witness itself: its configuration may be a data node's."
@@ -139,6 +146,9 @@ impl Concern {
             }
             Self::NotDialled => {
                 "Open this witness's Raft port to the data nodes, and list its self_addr in their partner_addrs"
+            }
+            Self::NotListed => {
+                "Write this witness's self_addr exactly as it is in the partner_addrs of the data nodes"
             }
             Self::OwnAddress => {
                 "Set self_addr to this machine's address, list the data nodes in partner_addrs, and restart"
