@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::limits::{DISK_HANG_TIME, DISK_SLOW_TIME};
+use crate::limits::{DISK_HANG_TIME, DISK_LATE_TIME, DISK_SLOW_TIME};
 use crate::reactor::Instant;
 
 /// For how long one slow write is shown. Patroni writes every ten seconds.
@@ -26,6 +26,8 @@ pub struct SlowDisk {
     speed: DiskSpeed,
     /// The last slow write: how long it took, and when it was seen.
     last: Option<(Duration, Instant)>,
+    /// When one of [`DISK_LATE_TIME`] was last seen.
+    late: Option<Instant>,
 }
 
 impl SlowDisk {
@@ -40,8 +42,12 @@ impl SlowDisk {
         if longest >= DISK_SLOW_TIME {
             self.last = Some((longest, now));
         }
-        self.last
-            .take_if(|(_, at)| now.saturating_duration_since(*at) >= SHOWN_FOR);
+        if longest >= DISK_LATE_TIME {
+            self.late = Some(now);
+        }
+        let is_past = |at: Instant| now.saturating_duration_since(at) >= SHOWN_FOR;
+        self.last.take_if(|(_, at)| is_past(*at));
+        self.late.take_if(|at| is_past(*at));
         let speed = match self.last {
             _ if waiting >= DISK_HANG_TIME => DiskSpeed::Hangs,
             Some(_) => DiskSpeed::Slow,
@@ -53,6 +59,11 @@ impl SlowDisk {
     /// As of the last look.
     pub fn speed(&self) -> DiskSpeed {
         self.speed
+    }
+
+    /// Whether a write has not ended for [`DISK_LATE_TIME`], now or lately.
+    pub fn may_delay_takeover(&self) -> bool {
+        self.late.is_some()
     }
 
     /// How long the last slow write has taken, as long as that is shown.
@@ -88,6 +99,7 @@ mod tests {
                 news,
                 "{second} s"
             );
+            assert_eq!(disk.may_delay_takeover(), (10..=160).contains(&second));
         }
     }
 }

@@ -32,6 +32,9 @@ pub const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
 /// A write that has not ended for so long is shown and logged.
 pub const DISK_SLOW_TIME: Duration = Duration::from_secs(2);
 
+/// With writes that take so long a takeover may be late: it waits for up to four of them.
+pub const DISK_LATE_TIME: Duration = Duration::from_millis(3_500);
+
 /// While one has not ended for so long, the witness counts as one without a vote: Patroni gives up on
 /// a write that needs it after its `retry_timeout`, 10 s.
 pub const DISK_HANG_TIME: Duration = Duration::from_secs(10);

@@ -99,6 +99,7 @@ impl Raft {
         let is_it = |line: &[String; 2]| line.contains(&a.address) && line.contains(&b.address);
         match (a.connected, b.connected) {
             _ if one == other => Seen::Yes,
+            _ if a.this && b.is_silent || b.this && a.is_silent => Seen::Unknown,
             _ if a.this || b.this => (a.connected && b.connected).into(),
             _ if self.cut_lines.iter().any(is_it) => Seen::No,
             // Two followers of PySyncObj send each other nothing.

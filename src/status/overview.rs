@@ -222,6 +222,9 @@ pub struct DiskOverview {
     pub waiting_ms: u64,
     /// Whether a write has not ended for 2 s, now or in the last minute.
     pub slow: bool,
+    /// Whether one has been so slow that a takeover which needs this disk may be late.
+    #[serde(skip)]
+    pub may_delay_takeover: bool,
     /// How long all of them took.
     #[serde(skip)]
     pub sync_times: DurationHistogram,
@@ -239,6 +242,9 @@ pub struct RaftMember {
     pub leader: bool,
     /// Whether this witness has a connection to it; true for itself.
     pub connected: bool,
+    /// Whether a link to it is open though it takes no new connection from here.
+    #[serde(skip)]
+    pub is_silent: bool,
     /// Whether it says that it has no vote.
     pub no_vote: bool,
     /// The software and version that it reported.

@@ -97,13 +97,23 @@ pub(super) fn leader_unheard(raft: &Raft) -> Verdict {
 pub(super) fn too_few_left(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
     let unnamed = PgMember::default();
     let members = raft.members_of(scope, scope.primary_member().unwrap_or(&unnamed));
-    let commits = |lost: Option<usize>| raft.commits(Failed::default().and(lost), None);
-    let each = members.iter().map(|member| commits(Some(*member)));
+    let commits_without = |also: Option<usize>| {
+        let commits = |lost| raft.commits(Failed::default().and(lost).and(also), None);
+        let each = members.iter().map(|member| commits(Some(*member)));
+        Seen::of_all(each).unwrap_or_else(|| commits(None))
+    };
+    let ours = raft.members.iter().position(|member| member.this);
     let (needed, missing) = (raft.needed, missing(raft));
     let counts = |at: &usize| raft.members.get(*at).is_some_and(RaftMember::counts);
     let lost = usize::from(members.iter().any(counts));
     let left = raft.votes_there().saturating_sub(lost);
-    match Seen::of_all(each).unwrap_or_else(|| commits(None)) {
+    match commits_without(None) {
+        Seen::Yes if raft.disk.may_delay_takeover && commits_without(ours) != Seen::Yes => {
+            let why = format!(
+                "Without {primary} each write waits for this witness's disk, which may be too slow for a takeover."
+            );
+            Some(Verdict::unknown("slow-disk", &why))
+        }
         Seen::Yes => None,
         _ if lacks_vote(raft) && left + 1 >= needed => Some(no_vote(raft)),
         Seen::Unknown => {

@@ -57,6 +57,19 @@ const TABLE: &[Row3] = &[
         "no/no-candidate",
     ),
     (
+        "our disk is very slow",
+        |c| c.raft.disk.may_delay_takeover = true,
+        "unknown/slow-disk",
+    ),
+    (
+        "the standby's link outlives a firewall",
+        |c| {
+            c.unlink("10.0.0.2:5010");
+            c.raft.members[1].is_silent = true;
+        },
+        "unknown/majority-unknown",
+    ),
+    (
         "strict",
         |c| c.config(STRICT),
         "no/strict-without-standby patronictl edit-config",
