@@ -249,6 +249,11 @@ impl Faults {
         self.commits[n] = 0;
     }
 
+    /// Whether member `n` has forgotten since all were well.
+    pub fn has_forgotten(&self, n: usize) -> bool {
+        self.forgetful == Some(n)
+    }
+
     /// An operator changes something: nobody may forget anything until all are well.
     pub fn begins_change(&mut self) {
         self.changing = true;

@@ -36,6 +36,8 @@ pub struct Server {
     pub changed: Duration,
     /// When it last refreshed the leader key.
     pub refreshed: Duration,
+    /// Whether its PostgreSQL lives on without Patroni.
+    pub is_orphan: bool,
     pub watchdog_failed: bool,
     pub nofailover: bool,
     pub is_unreplicated: bool,
@@ -52,8 +54,10 @@ pub struct Ha {
     pub is_paused: Cell<bool>,
     /// `synchronous_mode_strict`.
     pub is_strict: Cell<bool>,
-    /// That of the witness, while it runs.
-    pub prober: RefCell<Weak<Prober>>,
+    /// Whether their writes fail, for nobody is to write.
+    pub is_silent: Cell<bool>,
+    /// Those of the witnesses, while they run.
+    pub probers: RefCell<BTreeMap<IpAddr, Weak<Prober>>>,
     /// Whether there has been a primary.
     has_begun: Cell<bool>,
     servers: RefCell<BTreeMap<IpAddr, Server>>,
@@ -136,6 +140,8 @@ pub async fn run(
     ];
     let name = name(host);
     ha.server(host).is_primary = false;
+    ha.server(host).is_orphan = false;
+    let write = async |command, limit| !ha.is_silent.get() && write(command, limit).await;
     loop {
         if patronis.primary.get() == Some(host) && !ha.has_begun.replace(true) {
             ha.server(host).is_primary = true;

@@ -26,6 +26,7 @@
 //! | `client` | writes, and records what was acknowledged |
 //! | `lessee` | a Patroni that uses the store of a pg-witness through `etcd3` |
 //! | `patroni` | the primary and the standby of a world with a script, and how long they wait |
+//! | `ha` | Patronis that decide who is the primary, where the witness's answer is tried |
 //! | `oracle` | the rules that must hold |
 //! | `promises` | compares what a witness finds after a crash with what it had promised |
 //! | `incidents` | what PySyncObj nodes did by which acknowledged writes can be lost |
@@ -102,6 +103,7 @@ fn plan(seed: u64) -> Plan {
         time: TIME,
         only: None,
         operators: true,
+        asks: true,
         kind: None,
         script: None,
         bug: None,
@@ -165,6 +167,7 @@ mod once_violated {
     fn plan(seed: u64) -> Plan {
         Plan {
             operators: false,
+            asks: false,
             ..super::plan(seed)
         }
     }
@@ -266,14 +269,27 @@ mod once_violated {
         run_long(81_900_133, None);
     }
 
+    /// S25: a yes beside a disk whose syncs took up to 12 s; "password mismatch" of a node that answered and
+    /// did not list the witness; a clock that seemed behind after the witness had stalled; a no where only
+    /// new connections to the standby failed.
+    #[test]
+    fn what_is_said_amid_faults_is_true() {
+        for seed in [28, 174, 156, 200] {
+            run(&Plan {
+                time: LONG_TIME,
+                ..super::plan(seed)
+            });
+        }
+    }
+
     /// S7: a witness was started with the address of another member, and counted a vote that a data
     /// node gave to that one. Now it does not start.
     #[test]
     fn who_has_the_address_of_another_does_not_take_part() {
         run(&Plan {
             time: LONG_TIME,
-            // Found with operators.
-            ..super::plan(1_363_000_018)
+            operators: true,
+            ..plan(1_363_000_018)
         });
     }
 }

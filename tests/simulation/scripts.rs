@@ -11,7 +11,7 @@ fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&m
             ..plan(seed)
         };
         change(&mut plan);
-        println!("seed {seed}: {:?}", run(&plan).measured.unwrap());
+        println!("seed {seed}: {:?}", run(&plan).measured[0]);
     }
 }
 

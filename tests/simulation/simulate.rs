@@ -60,6 +60,7 @@ equal logs.
                cut-line can be played with --fault slow-disk, and by the kinds stores, new-witness
                and controller, which has a PySyncObj node in the witness's place
 --no-operators nobody changes members or makes mistakes, as in the worlds of once_violated
+--no-answers   nobody asks the witness whether a failover would work, as in those too
 --bug NAME     plants a bug of src/bugs.rs; with --hours, ends when it is found
 --jobs N       so many worlds at a time (default 1)
 
@@ -95,6 +96,7 @@ impl Options {
                 time: Duration::from_secs(600),
                 only: None,
                 operators: true,
+                asks: true,
                 kind: None,
                 script: None,
                 bug: None,
@@ -125,6 +127,7 @@ impl Options {
                     options.plan.only = Some(named(&parser.value()?.string()?, &Fault::ALL)?);
                 }
                 Arg::Long("no-operators") => options.plan.operators = false,
+                Arg::Long("no-answers") => options.plan.asks = false,
                 Arg::Long("kind") => {
                     options.plan.kind = Some(named(&parser.value()?.string()?, &Kind::ALL)?);
                 }
@@ -315,7 +318,7 @@ struct Total {
     slowest: Duration,
     lost_by_pysyncobj: u64,
     failures: Vec<Failure>,
-    /// What scripts have measured, by row.
+    /// What was measured, by row.
     rows: BTreeMap<String, Vec<Measured>>,
 }
 
@@ -335,7 +338,7 @@ impl Total {
         self.faults += report.faults;
         self.acknowledged += report.acknowledged;
         self.slowest = self.slowest.max(report.slowest_recovery);
-        if let Some(measured) = report.measured {
+        for measured in report.measured {
             self.rows
                 .entry(measured.row.clone())
                 .or_default()
@@ -374,7 +377,7 @@ fn summary(worlds: &[Measured]) -> String {
         [times[times.len() / 2], times[times.len() - 1]].map(|it| it.as_secs_f64());
     let led = worlds.iter().filter(|world| world.witness_led > 0).count();
     format!(
-        "{} worlds, median {median:.1} s, worst {worst:.1} s; the witness took the lead in {led}",
+        "{} times, median {median:.1} s, worst {worst:.1} s; the witness took the lead in {led}",
         worlds.len()
     )
 }

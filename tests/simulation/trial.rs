@@ -26,6 +26,9 @@ pub struct Plan {
     /// Whether operators do something too: change members, and make mistakes. In the worlds of
     /// `once_violated` they do not, for those were found before.
     pub operators: bool,
+    /// Whether its data nodes have Patronis, and the witness is asked whether a failover would work. Not
+    /// in the worlds of `once_violated` either.
+    pub asks: bool,
     /// Who its members are; none: it is drawn.
     pub kind: Option<Kind>,
     /// What happens in it; none: faults are drawn.
@@ -88,6 +91,9 @@ impl Plan {
         }
         if !self.operators {
             command.push_str(" --no-operators");
+        }
+        if !self.asks {
+            command.push_str(" --no-answers");
         }
         if let Some(kind) = &self.kind {
             let _ = write!(command, " --kind {}", name_of(kind));

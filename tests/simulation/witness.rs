@@ -203,7 +203,11 @@ impl Cluster {
                     match config.etcd3.clone() {
                         None if self.registry.ha.is_on.get() => {
                             let prober = Rc::new(Prober::default());
-                            self.registry.ha.prober.replace(Rc::downgrade(&prober));
+                            self.registry
+                                .ha
+                                .probers
+                                .borrow_mut()
+                                .insert(host, Rc::downgrade(&prober));
                             smol::future::or(runs, member.clone().keep_probed((*prober).clone()))
                                 .await;
                         }

@@ -3,9 +3,11 @@
 //!
 //! Who the members are is drawn too: the real case, two PySyncObj nodes and a witness,
 //! most often. `damage` holds the faults, `peace` what is asked and done when they have
-//! ended, `operator` what operators do meanwhile. `second` is another cluster in the process of the
-//! witness. A world with a `script` has one fault, and rules that hold during it.
+//! ended, `operator` what operators do meanwhile. `answer` tries what the witness says of a failover.
+//! `second` is another cluster in the process of the witness. A world with a `script` has one fault, and
+//! rules that hold during it.
 
+mod answer;
 mod damage;
 mod operator;
 mod peace;
@@ -31,7 +33,7 @@ use crate::oracle::{Oracle, Violation};
 use crate::registry::Registry;
 use crate::trial::Plan;
 use operator::Operator;
-pub use script::{Measured, Script};
+pub use script::Script;
 use second::Second;
 
 /// How long faults come and go before all are healed, in seconds.
@@ -62,6 +64,7 @@ pub struct World {
     /// An older copy of what each had stored, and the term of its last entry then.
     backups: Vec<Option<(Backup, u64)>>,
     second: Option<Second>,
+    measured: Vec<Measured>,
 }
 
 /// What a world was like that held.
@@ -77,8 +80,18 @@ pub struct Report {
     pub time: Duration,
     /// What PySyncObj lost, and by what; it ended the world.
     pub lost_by_pysyncobj: Option<String>,
-    /// What its script has measured.
-    pub measured: Option<Measured>,
+    pub measured: Vec<Measured>,
+}
+
+/// What a script has measured, or what came of an answer.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Measured {
+    /// What was played, in words.
+    pub row: String,
+    /// The time that the script is about.
+    pub time: Duration,
+    /// How often the witness took the lead during the fault.
+    pub witness_led: usize,
 }
 
 impl World {
@@ -91,6 +104,7 @@ impl World {
         let cast = Cast::draw(&plan, adopted, &mut rng, &mut nodes);
         let mut world = Self {
             second: None,
+            measured: Vec::new(),
             operator,
             addresses: cast.addresses(),
             listed: cast.listed,
@@ -109,6 +123,7 @@ impl World {
         };
         if world.plan.script.is_none() {
             world.start_client();
+            world.start_patronis();
         }
         let second = cast.second;
         world.second = second.map(|cast| Second::begin(*cast, &mut world.nodes));
@@ -123,13 +138,23 @@ impl World {
         self.nodes.spawn(client_host(), client).detach();
     }
 
+    /// The data nodes get Patronis that decide, and the first one has the primary.
+    fn start_patronis(&mut self) {
+        let has_them = self.plan.asks && !self.is_witness(0);
+        self.registry.ha.is_on.set(has_them);
+        self.registry
+            .patronis
+            .primary
+            .set(Some(self.members[0].host()));
+    }
+
     /// Lets a world pass. What is wrong with it, if anything is.
     pub fn run(plan: Plan) -> Result<Report, Violation> {
         let mut world = Self::begin(plan);
         let mut slowest = Duration::ZERO;
-        let mut measured = None;
+
         let ended = match world.plan.script {
-            Some(script) => world.play(script).map(|it| measured = Some(it)),
+            Some(script) => world.play(script).map(|it| world.measured.push(it)),
             None => world.pass_all(&mut slowest),
         };
         let lost_by_pysyncobj = world.excused(ended)?;
@@ -144,7 +169,7 @@ impl World {
             slowest_recovery: slowest,
             time: simulated::passed(),
             lost_by_pysyncobj,
-            measured,
+            measured: world.measured,
         })
     }
 
@@ -167,12 +192,14 @@ impl World {
         while simulated::passed() < self.plan.time {
             let time = Duration::from_secs(self.rng.random_range(FAULTY_S));
             self.inject_faults(simulated::passed() + time)?;
+            self.try_answer("amid faults")?;
             *slowest = self.heal()?.max(*slowest);
             self.finish_changes()?;
             self.settle()?;
             self.change_members()?;
             self.renew_witness()?;
             self.replace_cluster()?;
+            self.try_answer("after a calm")?;
         }
         Ok(())
     }
@@ -186,6 +213,19 @@ impl World {
             self.look()?;
         }
         Ok(())
+    }
+
+    /// Lets time pass until something is so, at most `limit`. How long that took.
+    fn time_until(
+        &mut self,
+        limit: Duration,
+        is_so: impl Fn(&Self) -> bool,
+    ) -> Result<Duration, Violation> {
+        let began = simulated::passed();
+        while !is_so(self) && simulated::passed() <= began + limit {
+            self.pass(Duration::from_millis(50))?;
+        }
+        Ok(simulated::passed() - began)
     }
 
     fn look(&mut self) -> Result<(), Violation> {

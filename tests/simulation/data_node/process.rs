@@ -109,6 +109,7 @@ pub(super) async fn run(life: Rc<Life>) {
         }
     })
     .detach();
+
     let (writer, patronis) = (process.clone(), process.life.registry.patronis.clone());
     reactor::spawn(async move {
         let (write, ha) = (
@@ -119,7 +120,8 @@ pub(super) async fn run(life: Rc<Life>) {
             let read = |key: &str| {
                 super::store_of(writer.life.model.borrow().as_ref()?.data()).remove(key)
             };
-            crate::ha::run((ha, &patronis), address.ip(), write, read).await;
+            let patroni = crate::ha::run((ha, &patronis), address.ip(), write, read);
+            smol::future::or(patroni, write_for_ever(writer.clone())).await;
         } else if patronis.are_there() {
             patroni::run(&patronis, address.ip(), write).await;
         }

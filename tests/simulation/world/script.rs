@@ -18,7 +18,7 @@ use pg_witness::wire::utility::UtilityRequest;
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{World, client_host};
+use super::{Measured, World, client_host};
 use crate::cast::Kind;
 use crate::journal;
 use crate::oracle::{Violation, ensure};
@@ -72,17 +72,6 @@ impl Script {
         Self::Twin,
         Self::Answer,
     ];
-}
-
-/// What a script has measured.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Measured {
-    /// What was played, in words.
-    pub row: String,
-    /// The time that the script is about.
-    pub time: Duration,
-    /// How often the witness took the lead during the fault.
-    pub witness_led: usize,
 }
 
 /// What a member is to a script.
@@ -233,19 +222,6 @@ impl World {
             }
         }
         Ok(leaders)
-    }
-
-    /// Lets time pass until something is so, at most `limit`. How long that took.
-    fn time_until(
-        &mut self,
-        limit: Duration,
-        is_so: impl Fn(&Self) -> bool,
-    ) -> Result<Duration, Violation> {
-        let began = simulated::passed();
-        while !is_so(self) && simulated::passed() <= began + limit {
-            self.pass(Duration::from_millis(50))?;
-        }
-        Ok(simulated::passed() - began)
     }
 
     /// The fault of this row begins.

@@ -97,6 +97,7 @@ impl World {
             Trouble::PrimarysPatroniKilled => {
                 let host = self.members[primary].host();
                 self.stop(primary, false);
+                ha.server(host).is_orphan = true;
                 self.nodes.spawn(host, ha::postgres(ha, host)).detach();
             }
             Trouble::WitnessWiped | Trouble::CopiedFile => {

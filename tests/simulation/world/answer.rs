@@ -1,0 +1,259 @@
+//! S25: the answer is true. The witness is asked whether a failover would work, what it says is held
+//! against the world, and then the primary's machine dies.
+
+use std::time::Duration;
+
+use pg_witness::reactor::simulated::{self, network};
+use pg_witness::status::{json, what_if};
+use rand::RngExt as _;
+use serde_json::Value as Json;
+
+use super::{Measured, World};
+use crate::oracle::{Violation, ensure, ensure_data};
+use crate::patroni::TTL;
+use crate::{ha, journal};
+
+/// A yes comes true within the `ttl` and so much.
+pub(super) const GRACE: Duration = Duration::from_secs(10);
+
+/// For how many seconds the world has been as it is when the witness is asked. It learns of a change by
+/// keys that are written every ten seconds, and by three probes.
+const UNCHANGED_S: std::ops::Range<u64> = 35..70;
+
+/// A Patroni has had one loop, and the probe one turn.
+const LOOP: Duration = Duration::from_secs(12);
+
+/// What the witness has said, as `/status.json` has its cluster.
+pub(super) struct Told(pub(super) Json);
+
+impl Told {
+    /// What is said of the PostgreSQL cluster of `ha`. The keys of `client` look like another one.
+    fn scope(&self) -> &Json {
+        let mut scopes = self.0["postgresql"].as_array().unwrap().iter();
+        scopes.find(|it| it["scope"] == "orders").unwrap_or(&self.0)
+    }
+
+    pub(super) fn answer(&self) -> &str {
+        self.scope()["failover"]["answer"].as_str().unwrap()
+    }
+
+    /// The answer and the notes.
+    fn statements(&self) -> impl Iterator<Item = &Json> {
+        let notes = self.0["notes"].as_array().unwrap().iter();
+        let is_of_client = |note: &Json| note["text"].as_str().unwrap().starts_with("demo: ");
+        let notes = notes.filter(move |note| note["level"] != "advice" && !is_of_client(note));
+        std::iter::once(&self.scope()["failover"]).chain(notes)
+    }
+
+    fn says(&self, words: &str) -> bool {
+        self.statements().any(|it| it.to_string().contains(words))
+    }
+
+    /// The commands at the ends of its remedies.
+    pub(super) fn commands(&self) -> Vec<String> {
+        let remedies = self.statements().filter_map(|it| it["remedy"].as_str());
+        let lines =
+            remedies.filter_map(|remedy| Some(remedy.split_once("run")?.1.split_once(": ")?.1));
+        lines
+            .flat_map(|line| line.split(" && "))
+            .map(str::to_owned)
+            .collect()
+    }
+
+    pub(super) fn of_scope(&self, list: &str) -> &[Json] {
+        self.scope()[list].as_array().map_or(&[], Vec::as_slice)
+    }
+}
+
+impl World {
+    /// Whatever is broken stays so, and the answer is tried, if anybody can ask the witness.
+    pub(super) fn try_answer(&mut self, moment: &str) -> Result<(), Violation> {
+        if !self.registry.ha.is_on.get() || !self.can_ask() {
+            return Ok(());
+        }
+        self.pass_unchanged()?;
+        if self.can_ask() {
+            let told = self.ask_witness(moment)?;
+            let measured = self.try_failover(&told, moment)?;
+            let row = format!("{moment}: {}", measured.row);
+            self.measured.push(Measured { row, ..measured });
+        }
+        Ok(())
+    }
+
+    pub(super) fn pass_unchanged(&mut self) -> Result<(), Violation> {
+        let time = Duration::from_secs(self.rng.random_range(UNCHANGED_S));
+        self.pass(time)
+    }
+
+    /// The one that is asked.
+    pub(super) fn witness(&self) -> usize {
+        self.members.len() - 1
+    }
+
+    fn can_ask(&self) -> bool {
+        let host = self.members[self.witness()].host();
+        self.registry.witness(host).is_some() && !self.nodes.is_frozen(host)
+    }
+
+    /// The data nodes whose Patroni runs, or is frozen.
+    pub(super) fn servers(&self) -> impl Iterator<Item = usize> {
+        (0..self.witness()).filter(|n| !self.is_witness(*n) && !self.faults.is_down(*n))
+    }
+
+    fn server(&self, n: usize) -> ha::Server {
+        *self.registry.ha.server(self.members[n].host())
+    }
+
+    pub(super) fn primary(&self) -> Option<usize> {
+        let primaries = self.servers().filter(|n| self.server(*n).is_primary);
+        primaries.max_by_key(|n| self.server(*n).refreshed)
+    }
+
+    /// Whether this is so of the line between two members, in one direction or both.
+    fn is_line(&self, ends: [usize; 2], is_so: impl Fn(&network::Line) -> bool) -> bool {
+        let [one, other] = ends.map(|n| self.members[n].host());
+        let mut found = false;
+        for (from, to) in [(one, other), (other, one)] {
+            network::set_line(from, to, |line| found |= is_so(line));
+        }
+        found
+    }
+
+    /// Whether a data node runs, and nothing is between it and the witness.
+    fn is_heard(&self, n: usize) -> bool {
+        let runs = !self.nodes.is_frozen(self.members[n].host()) && !self.members[n].is_dead();
+        runs && !self.is_line([n, self.witness()], is_faulty)
+    }
+
+    /// What the witness says, unless the world contradicts it.
+    pub(super) fn ask_witness(&mut self, row: &str) -> Result<Told, Violation> {
+        let host = self.members[self.witness()].host();
+        let member = self.registry.witness(host);
+        let member = member.ok_or_else(|| broken(row, "the witness does not run"))?;
+        let prober = self.registry.ha.probers.borrow()[&host].upgrade().unwrap();
+        let asks = self.nodes.spawn(host, async move {
+            member.refresh_peers(1).await;
+            let mut cluster = member.condition(&prober.reports(&member.name), prober.fresh());
+            what_if::foresee(&mut cluster);
+            json::encode(&cluster).unwrap()
+        });
+        let patience = Duration::from_secs(3);
+        assert!(self.nodes.run_until(patience, || asks.is_finished()));
+        let told = Told(serde_json::from_slice(&smol::block_on(asks)).unwrap());
+        for statement in told.statements() {
+            journal::write(&format!("STATUS {statement}"));
+        }
+        journal::write(&format!("STATUS {}", told.0["raft"]["members"]));
+        match self.contradiction(&told) {
+            Some(what) => Err(broken(row, &format!("it says that {what}"))),
+            None => Ok(told),
+        }
+    }
+
+    /// A statement that is false.
+    fn contradiction(&self, told: &Told) -> Option<&'static str> {
+        let (witness, raft) = (self.witness(), &told.0["raft"]);
+        let is_gone = |n: usize| {
+            let name = ha::name(self.members[n].host());
+            told.says(&format!("{name} has been gone"))
+                || told.says(&format!("{name}, has been gone"))
+        };
+        let is_refreshed = |n| simulated::passed() - self.server(n).refreshed < LOOP;
+        let is_any_cut = [[0, 1], [0, witness], [1, witness]]
+            .into_iter()
+            .any(|ends| self.is_line(ends, |line| line.cut));
+        // As a leader it says "if the others hear each other", unless it knows that they did not.
+        let is_hedged = raft["state"] == "leader" && !told.says("not hear");
+        let is_settled = |n| simulated::passed() - self.server(n).changed > LOOP;
+        let has_orphan = (0..witness).any(|n| self.server(n).is_orphan)
+            && (0..witness).all(|n| self.server(n).is_primary && is_settled(n) && self.is_heard(n));
+        // A witness that was wiped never knew of it.
+        let sees_orphan = has_orphan
+            && !self.faults.has_forgotten(witness)
+            && !self.registry.patronis.use_names.get()
+            && raft["quorum"] == true;
+        let has_skew = self
+            .members
+            .iter()
+            .any(|it| simulated::skew(it.host()) != 0);
+        let is_late = told.says("arrive that late") && !self.servers().all(|n| self.is_heard(n));
+        let contradictions = [
+            (
+                "a server is gone",
+                self.servers().any(|n| self.is_heard(n) && is_gone(n)),
+            ),
+            ("a password is wrong", told.says("password mismatch")),
+            (
+                "the key is not refreshed",
+                told.says("not refreshed") && self.primary().is_some_and(is_refreshed),
+            ),
+            (
+                "one may fail",
+                witness == 2 && raft["survives-one-more-loss"] == true && is_any_cut && !is_hedged,
+            ),
+            (
+                "a clock is wrong",
+                told.says("The clock of") && !has_skew && !is_late,
+            ),
+            (
+                "nothing of a second primary",
+                sees_orphan && !told.says("a primary") && !told.says("take writes"),
+            ),
+        ];
+        contradictions
+            .into_iter()
+            .find_map(|(what, is_so)| is_so.then_some(what))
+    }
+
+    /// The primary's machine dies. Measures how long a takeover takes; the row says what was answered,
+    /// and what came of it.
+    pub(super) fn try_failover(&mut self, told: &Told, row: &str) -> Result<Measured, Violation> {
+        let (answer, sentence) = (told.answer(), &told.scope()["failover"]["sentence"]);
+        let outcome = |what: &str, time| Measured {
+            row: format!("{answer}, and {what}"),
+            time,
+            witness_led: 0,
+        };
+        let Some(old) = self.primary() else {
+            ensure(answer != "yes", || {
+                format!("S25: {row}: there is no primary: {sentence}")
+            })?;
+            return Ok(outcome("there is no primary", Duration::ZERO));
+        };
+        journal::write("WORLD the primary's machine dies");
+        self.stop(old, true);
+        let died = simulated::passed();
+        let heir = |world: &Self| {
+            world
+                .primary()
+                .filter(|n| world.server(*n).refreshed > died)
+        };
+        let time = self.time_until(TTL + GRACE, |world| heir(world).is_some())?;
+        let has_all = heir(self).is_some_and(|new| !self.server(new).is_unreplicated);
+        let works = has_all && !self.registry.ha.is_strict.get();
+        let hides_watchdog =
+            told.says("the watchdog of") && self.servers().any(|n| self.server(n).watchdog_failed);
+        ensure_data(answer != "yes" || works || hides_watchdog, || {
+            format!("S25: {row}: a wrong yes: {sentence}")
+        })?;
+        ensure(answer != "no" || !works, || {
+            format!("S25: {row}: a wrong no: {sentence}")
+        })?;
+        Ok(match works {
+            true => outcome("the failover works", time),
+            false if answer == "yes" => {
+                outcome("a watchdog that is not checked fails", Duration::ZERO)
+            }
+            false => outcome("the failover does not work", Duration::ZERO),
+        })
+    }
+}
+
+pub(super) fn broken(row: &str, what: &str) -> Violation {
+    Violation::always(format!("S25: {row}: {what}"))
+}
+
+fn is_faulty(line: &network::Line) -> bool {
+    format!("{line:?}") != format!("{:?}", network::Line::default())
+}
