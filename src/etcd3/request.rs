@@ -13,6 +13,16 @@ use crate::ids::LogIndex;
 /// Longest name or password with escapes in it, in bytes.
 const ESCAPED_BYTES_MAX: usize = 1024;
 
+/// The fields of 64 bits. etcd takes each as a number and as text, and Patroni sends both.
+const NUMBERS: [&str; 6] = [
+    "TTL",
+    "ID",
+    "lease",
+    "create_revision",
+    "mod_revision",
+    "start_revision",
+];
+
 /// What a client asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Etcd3Request {
@@ -116,7 +126,8 @@ pub enum Operation {
 }
 
 impl Operation {
-    fn key(&self) -> &str {
+    /// The key that it changes.
+    pub fn key(&self) -> &str {
         match self {
             Self::Put(put) => &put.key,
             Self::Delete(key) => key,
@@ -130,16 +141,14 @@ impl Etcd3Request {
     /// # Errors
     /// It is no JSON, or nothing that Patroni asks for.
     pub fn parse(path: &str, body: &[u8]) -> Result<Self, Etcd3Error> {
+        let body = &numbers_as_text(body);
         match path {
             "/v3/cluster/member/list" => Ok(Self::ListMembers),
             "/v3/auth/authenticate" => authenticate(body),
-            "/v3/lease/grant" => {
-                let grant: GrantBody = read(body)?;
-                match grant.ttl {
-                    0 => Err(Etcd3Error::Invalid("TTL must be at least 1")),
-                    ttl => Ok(Self::GrantLease { ttl }),
-                }
-            }
+            "/v3/lease/grant" => match number(read::<GrantBody>(body)?.ttl)?.try_into() {
+                Ok(ttl @ 1..) => Ok(Self::GrantLease { ttl }),
+                _ => Err(Etcd3Error::Invalid("TTL must be from 1 to 4294967295")),
+            },
             "/v3/lease/keepalive" => {
                 let lease: LeaseBody = read(body)?;
                 Ok(Self::KeepAlive(lease_id(lease.id)?))
@@ -161,6 +170,25 @@ impl Etcd3Request {
             _ => Err(Etcd3Error::UnknownPath),
         }
     }
+}
+
+/// The body with quotes around the values of [`NUMBERS`]: our reader of JSON takes one type for a field.
+fn numbers_as_text(body: &[u8]) -> Vec<u8> {
+    let mut quoted = Vec::with_capacity(body.len());
+    let mut follows_name = false;
+    for part in body.split_inclusive(|byte| *byte == b'"') {
+        let value = part.trim_ascii_start().strip_prefix(b":");
+        let value = value.filter(|_| follows_name).unwrap_or_default();
+        let value = value.trim_ascii_start();
+        let digits = value.iter().take_while(|byte| byte.is_ascii_digit());
+        match value.split_at_checked(digits.count()) {
+            Some((digits @ [_, ..], rest)) => quoted.extend([b":\"", digits, b"\"", rest].concat()),
+            _ => quoted.extend_from_slice(part),
+        }
+        let name = part.strip_suffix(b"\"");
+        follows_name = NUMBERS.iter().any(|it| Some(it.as_bytes()) == name);
+    }
+    quoted
 }
 
 fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Etcd3Error> {
@@ -199,7 +227,7 @@ fn text(base64: &str) -> Result<String, Etcd3Error> {
 }
 
 fn number(text: &str) -> Result<u64, Etcd3Error> {
-    let wrong = Etcd3Error::Invalid("a revision or lease must be a number as a string");
+    let wrong = Etcd3Error::Invalid("a revision, lease or TTL must be a number");
     text.parse().map_err(|_| wrong)
 }
 
@@ -233,9 +261,9 @@ struct LoginBody {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct GrantBody {
+struct GrantBody<'a> {
     #[serde(rename = "TTL")]
-    ttl: u32,
+    ttl: &'a str,
 }
 
 #[derive(Deserialize)]
@@ -272,10 +300,11 @@ struct PutBody<'a> {
 
 impl PutBody<'_> {
     fn parse(&self) -> Result<Put, Etcd3Error> {
+        let lease = self.lease.map(lease_id).transpose()?;
         Ok(Put {
             key: text(self.key)?,
             value: text(self.value)?,
-            lease: self.lease.map(lease_id).transpose()?,
+            lease: lease.filter(|id| *id != LeaseId(0)),
         })
     }
 }

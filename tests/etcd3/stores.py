@@ -2,6 +2,7 @@
 interface. `tests/setup etcd3` fetches Debian's etcd."""
 
 import base64
+import contextlib
 import http.client
 import json
 
@@ -60,7 +61,7 @@ def has_written(path, answer):
 
 
 class Server(Names):
-    """`ask` posts a request and returns the JSON of the response."""
+    """`ask` posts a request and returns the JSON of the response; of a watch, its first message."""
 
     def __init__(self, name, argv, port, folder):
         super().__init__()
@@ -85,7 +86,11 @@ class Server(Names):
         return self.connection.getresponse()
 
     def ask(self, path, body):
-        return json.loads(self.post(path, body).read())
+        response = self.post(path, body)
+        if path != "watch":
+            return json.loads(response.read())
+        with contextlib.closing(self.connection):
+            return json.loads(response.readline())
 
     def changes(self, keys, since, last_key):
         """What a watch tells from a write on until `last_key` has changed."""

@@ -101,6 +101,23 @@ def test_answers_are_those_of_etcd(servers, seed):
     assert changes(servers[0]) == changes(servers[1])
 
 
+@pytest.mark.parametrize("form", [int, str])
+def test_a_number_is_taken_as_a_number_and_as_text(servers, form):
+    key, value = {"key": encoded(f"/{form.__name__}")}, {"value": encoded("x")}
+    for server in servers:
+        def put_if(lease, **compare):
+            put = {"request_put": {**key, **value, "lease": form(lease)}}
+            answer = server.ask("kv/txn", {"compare": [{**key, **compare}], "success": [put]})
+            assert answer.get("succeeded"), (server.name, answer)
+            return form(answer["header"]["revision"])
+
+        lease = server.ask("lease/grant", {"TTL": form(600)})["ID"]
+        revision = put_if(0, target="CREATE", create_revision=form(0))
+        revision = put_if(lease, target="MOD", mod_revision=revision)
+        assert server.ask("lease/keepalive", {"ID": form(lease)})["result"]["TTL"] == "600"
+        assert server.ask("watch", {"create_request": {**key, "start_revision": revision}})["result"]["created"]
+
+
 @pytest.mark.parametrize("path, body", [
     ("kv/put", {"key": encoded("a"), "value": encoded("x"), "lease": "12345"}),
     ("auth/authenticate", {"name": "a", "password": "b"}),

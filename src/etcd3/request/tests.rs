@@ -104,6 +104,22 @@ fn what_patroni_asks_is_understood() {
 }
 
 #[test]
+fn only_the_fields_of_64_bits_are_put_in_quotes() {
+    for (body, expected) in [
+        (r#"{"TTL" : 30 ,"ID":7}"#, r#"{"TTL":"30" ,"ID":"7"}"#),
+        (r#"{"lease": 7"#, r#"{"lease":"7""#),
+    ] {
+        assert_eq!(numbers_as_text(body.as_bytes()), expected.as_bytes());
+    }
+    for same in [
+        r#"{"lease": "7", "ID": null, "key": 1234}"#,
+        r#"{"name": "ID", "password": "\"ID\": 7"}"#,
+    ] {
+        assert_eq!(numbers_as_text(same.as_bytes()), same.as_bytes());
+    }
+}
+
+#[test]
 fn a_leader_key_is_kept_or_else_created() {
     let body = r#"{
         "compare": [{"key": "L2E=", "target": "VALUE", "value": "dg=="}],
@@ -185,6 +201,7 @@ fn everything_else_is_refused() {
     }
     for (path, body) in [
         ("/v3/lease/grant", r#"{"TTL": 0}"#.into()),
+        ("/v3/lease/grant", r#"{"TTL": 4294967297}"#.into()),
         ("/v3/lease/keepalive", r#"{"ID": "-1"}"#.into()),
         ("/v3/kv/put", r#"{"key": "L2E"}"#.into()),
         ("/v3/kv/put", r#"{"key": "/w=="}"#.into()), // Not UTF-8.
