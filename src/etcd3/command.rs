@@ -1,12 +1,13 @@
 //! Writes of etcd clients as commands of Patroni's `KVStoreTTL` (spec 6). A key under a lease
-//! has the lease's number in its stored dict, beside the fields that `raft:` knows; Python
-//! nodes keep it and ignore it.
+//! has the lease's number in its stored dict, beside the fields that `raft:` knows, and once it
+//! is renewed, the entry in which a client wrote it; Python nodes keep both and ignore them.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::leases::LeaseId;
 use super::request::{KeyRange, WriteCondition};
+use crate::ids::LogIndex;
 use crate::wire::command;
 use crate::wire::value::{Str, Value};
 
@@ -28,16 +29,31 @@ pub fn put(
     let created = old.and_then(|old| old.get("created")).cloned();
     let created = created.unwrap_or(Value::Float(now.0));
     let stored = stored(Value::str(value), created, lease, now);
-    command::set(&key.into(), &stored, &arguments(condition))
+    command::set(&key.into(), &Value::dict(stored), &arguments(condition))
 }
 
 /// Writes a key again as it is, so that it lives for the lease's time from now on; only if
 /// nobody has written it since. None if `old` is nothing that a client can have written.
 pub fn renew(key: &Str, old: &Value, lease: (LeaseId, Duration), now: Stamp) -> Option<Arc<[u8]>> {
     let field = |name| old.get(name).cloned();
-    let stored = stored(field("value")?, field("created")?, Some(lease), now);
+    let mut stored = stored(field("value")?, field("created")?, Some(lease), now);
+    stored.push(("written", field("written").or_else(|| field("index"))?));
     let unchanged = [("prevIndex", field("index")?)];
-    Some(command::set(key, &stored, &unchanged))
+    Some(command::set(key, &Value::dict(stored), &unchanged))
+}
+
+/// The condition as it is meant for a key that is stored as `old`. In etcd a renewal changes no
+/// revision, and Patroni up to 3.1 gives up its leader key by one that it read before a renewal.
+pub fn past_renewals(condition: &WriteCondition, old: Option<&Value>) -> WriteCondition {
+    let entry = |name| LogIndex::new(old?.get(name)?.as_int()?.try_into().ok()?);
+    match (condition, entry("written"), entry("index")) {
+        (WriteCondition::WrittenBy(seen), Some(written), Some(renewed))
+            if (written..renewed).contains(seen) =>
+        {
+            WriteCondition::WrittenBy(renewed)
+        }
+        _ => condition.clone(),
+    }
 }
 
 /// Deletes a key, or all with a prefix.
@@ -64,7 +80,7 @@ pub fn barrier() -> Arc<[u8]> {
     command::delete(&"/pg-witness/barrier".into(), &never)
 }
 
-fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> Value {
+fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> Vec<(&'static str, Value)> {
     let mut fields = vec![
         ("value", value),
         ("updated", Value::Float(now.0)),
@@ -74,7 +90,7 @@ fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> Value {
         fields.push(("expire", Value::Float(now.0 + ttl.as_secs_f64())));
         fields.push(("lease", Value::str(&id.to_string())));
     }
-    Value::dict(fields)
+    fields
 }
 
 fn arguments(condition: Option<&WriteCondition>) -> Vec<(&'static str, Value)> {
@@ -92,7 +108,6 @@ fn arguments(condition: Option<&WriteCondition>) -> Vec<(&'static str, Value)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::LogIndex;
     use crate::kv::{Change, Store, call_of};
     use crate::reactor::Instant;
 
@@ -166,5 +181,31 @@ mod tests {
         assert_eq!(text("lease"), "Str(\"7\")");
         // It was written since.
         assert_eq!(applied(&mut store, &renewals), ["nothing"]);
+    }
+
+    #[test]
+    fn a_revision_holds_over_renewals_until_the_next_write() {
+        let mut store = Store::new(Instant::now());
+        let at = |index| LogIndex::new(index).unwrap();
+        let write = put(("k", "a"), None, Some(LEASE), None, NOW);
+        // Whether the entry renews, and what the revisions from 9 to 15 mean after it.
+        for (entry, renews, meant) in [
+            (10, false, [9, 10, 11, 12, 13, 14, 15]),
+            (11, true, [9, 11, 11, 12, 13, 14, 15]),
+            (12, true, [9, 12, 12, 12, 13, 14, 15]),
+            (13, false, [9, 10, 11, 12, 13, 14, 15]),
+            (14, true, [9, 10, 11, 12, 14, 14, 15]),
+        ] {
+            let command = match renews {
+                true => renew(&"k".into(), store.get("k").unwrap(), LEASE, NOW).unwrap(),
+                false => write.clone(),
+            };
+            let call = call_of(&command).unwrap().unwrap();
+            store.apply(at(entry), &call, Instant::now());
+            for (seen, meant) in (9..).zip(meant) {
+                let found = past_renewals(&WriteCondition::WrittenBy(at(seen)), store.get("k"));
+                assert_eq!(found, WriteCondition::WrittenBy(at(meant)), "{entry}");
+            }
+        }
     }
 }

@@ -27,8 +27,8 @@ use crate::text;
 use crate::wire::Value;
 use crate::wire::value::Str;
 
-/// Keys of a lease that are written at once, and how often one renewal may look at them again.
-/// Patroni has two.
+/// Keys of a lease that are written at once, and how often a renewal or a transaction may look at
+/// them again. Patroni has two.
 const RENEWALS_MAX: usize = 16;
 
 /// The store of one cluster for etcd clients.
@@ -323,17 +323,26 @@ impl Etcd3Service {
         &self,
         tried: &Transaction,
     ) -> Result<(Header, Option<WriteEffect>), Etcd3Error> {
-        let condition = Some(&tried.condition);
-        let (committed, done) = match &tried.operation {
-            Operation::Put(put) => (self.put(put, condition).await?, WriteEffect::Put),
-            Operation::Delete(key) => {
-                let key = KeyRange::One(key.clone());
-                let deleted = self.commit(command::delete(&key, condition)).await?;
-                (deleted, WriteEffect::Deleted(deleted.changes))
+        let key = tried.operation.key();
+        let meant =
+            || self.view(|view| command::past_renewals(&tried.condition, view.store.get(key)));
+        for _ in 0..RENEWALS_MAX {
+            let condition = meant()?;
+            let (committed, done) = match &tried.operation {
+                Operation::Put(put) => (self.put(put, Some(&condition)).await?, WriteEffect::Put),
+                Operation::Delete(key) => {
+                    let delete = command::delete(&KeyRange::One(key.clone()), Some(&condition));
+                    let deleted = self.commit(delete).await?;
+                    (deleted, WriteEffect::Deleted(deleted.changes))
+                }
+            };
+            // Else a renewal may have come in between.
+            if committed.changes > 0 || meant()? == condition {
+                let header = self.header_at(committed.index)?;
+                return Ok((header, (committed.changes > 0).then_some(done)));
             }
-        };
-        let header = self.header_at(committed.index)?;
-        Ok((header, (committed.changes > 0).then_some(done)))
+        }
+        Err(Etcd3Error::Unavailable)
     }
 
     async fn commit(&self, command: Arc<[u8]>) -> Result<Committed, Etcd3Error> {

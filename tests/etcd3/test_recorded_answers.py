@@ -1,5 +1,6 @@
-"""The life of a cluster as Patroni 4.1.5 led it with etcd, from its bootstrap to a `reinit`: the same
-requests in the same order get the same answers from pg-witness."""
+"""The same requests in the same order get the same answers from pg-witness as they got from etcd.
+`etcd-*`: the life of a cluster as Patroni 4.1.5 led it with that etcd, from its bootstrap to a `reinit`.
+`patroni-*`: all that the client of that Patroni can ask, as `record.py` keeps it."""
 
 import json
 
@@ -28,11 +29,12 @@ def translated(request, etcd, ours):
     return request
 
 
-@pytest.mark.parametrize("version", ["3.4.23", "3.5.16"])
-def test_a_recorded_life(tmp_path, version):
+@pytest.mark.parametrize("life", ["etcd-3.4.23", "etcd-3.5.16", "patroni-3.0.2", "patroni-3.0.4", "patroni-3.1.2",
+                                  "patroni-3.2.2", "patroni-3.3.7"])
+def test_a_recorded_life(tmp_path, life):
     etcd, ours = Names(), PgWitness(tmp_path)
     try:
-        for number, line in enumerate((RECORDED / f"etcd-{version}.jsonl").read_text().splitlines()):
+        for number, line in enumerate((RECORDED / f"{life}.jsonl").read_text().splitlines()):
             exchange = json.loads(line)
             path, expected = exchange["path"], exchange["answer"]
             answer = ours.ask(path, translated(exchange["request"], etcd, ours))

@@ -20,10 +20,10 @@ def failovers_between_stores(s):
         s.await_well()
 
 
-@scenario(**ETCD3, raft=("primary", "standby", "witness"), pysyncobj=(paths.NEWEST, "0.3.14"),
-          ci=("store_loses_power[primary leads Raft, PySyncObj 0.3.14, etcd3]",))
+@scenario(**ETCD3, raft=("primary", "standby", "witness"), pysyncobj=(paths.NEWEST, "0.3.14", "0.3.11"),
+          ci=("store_loses_power[primary leads Raft, PySyncObj 0.3.11, etcd3]",))
 def store_loses_power(s):
-    # With all that is on the primary's machine.
+    # With all that is on the primary's machine. PySyncObj 0.3.11 stands for Patroni 3.0.2, as in Debian 12.
     old = s.primary()
     old.crash()
     s.await_failover(old)
@@ -118,8 +118,9 @@ def store_disk_full(s):
         s.await_unnoticed(old)
 
 
-@scenario(**ETCD3)
+@scenario(**ETCD3, pysyncobj=(paths.NEWEST, "0.3.11"))
 def switchover_between_stores(s):
+    # Patroni 3.0.2 gives up its leader key by a revision that it read before the last renewal.
     s.switch_over(s.primary(), s.standby())
 
 
