@@ -67,7 +67,7 @@ async fn answer(
     let response = match read(service, connection, head, body) {
         Ok(None) => Ok(response::VERSION.to_owned()),
         Ok(Some(Etcd3Request::Watch { keys, from })) => {
-            service.report(&head.path, None);
+            service.report(head, None);
             // It may last for days, and there are few slots for answers.
             connection.answered();
             watch::serve(service, stream, &keys, from).await?;
@@ -82,7 +82,7 @@ async fn answer(
         // Patroni asks again.
         fits.then_some(body).ok_or(Etcd3Error::Unavailable)
     });
-    service.report(&head.path, response.as_ref().err().copied());
+    service.report(head, response.as_ref().err().copied());
     let (status, body) = match response {
         Ok(body) => ("200 OK", body),
         Err(refusal) => (refusal.status(), refusal.body()),

@@ -15,6 +15,8 @@ pub struct Head {
     pub body: usize,
     /// `Authorization`: the token without a scheme, as etcd has it.
     pub token: Option<Vec<u8>>,
+    /// Whether the client calls itself Patroni, as `patronictl` does too.
+    pub is_patroni: bool,
     /// Whether the client waits to be told to send the body.
     pub expects_continue: bool,
     /// Whether this is the connection's last request.
@@ -77,6 +79,7 @@ impl Head {
                 "transfer-encoding" => return Err(HeadRefusal::Malformed),
                 "origin" | "sec-fetch-site" => return Err(HeadRefusal::Browser),
                 "authorization" => head.token = Some(value.to_vec()),
+                "user-agent" => head.is_patroni = value.starts_with(b"Patroni/"),
                 "expect" => head.expects_continue = value.eq_ignore_ascii_case(b"100-continue"),
                 "connection" => head.closes |= value.eq_ignore_ascii_case(b"close"),
                 _ => {}
@@ -108,6 +111,7 @@ mod tests {
             length: PATRONIS.len(),
             body: 7,
             token: Some(b"abc.7".to_vec()),
+            is_patroni: true,
             ..Head::default()
         };
         assert_eq!(head, Ok(Some(expected)));

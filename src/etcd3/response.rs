@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 
 use super::leases::LeaseId;
 use crate::ids::{LogIndex, Term};
+use crate::status::RefusalCause;
 use crate::wire::Value;
 use crate::wire::value::Str;
 
@@ -89,6 +90,16 @@ impl Etcd3Error {
     /// What the client is told.
     pub const fn text(self) -> &'static str {
         self.parts().2
+    }
+
+    /// What is wrong with the store, if neither another attempt nor a new lease or token helps Patroni.
+    pub const fn cause(self) -> Option<RefusalCause> {
+        match self {
+            Self::Invalid(_) | Self::Unsupported | Self::UnknownPath => Some(RefusalCause::Unknown),
+            // Of a key under a lease: the leader's or a member's.
+            Self::StoreFull { is_retried: true } => Some(RefusalCause::Full),
+            _ => None,
+        }
     }
 
     /// The body: etcd 3.4 has the text as `error`, etcd 3.5 as `message`.

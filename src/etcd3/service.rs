@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::command::{self, Stamp};
+use super::head::Head;
 use super::leases::{LeaseId, Leases};
 use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteCondition};
 use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
@@ -80,8 +81,8 @@ impl Etcd3Service {
     }
 
     /// Counts a request that is answered, and logs if it was refused; what Patroni causes in a
-    /// healthy cluster is no news.
-    pub(super) fn report(&self, path: &str, refusal: Option<Etcd3Error>) {
+    /// healthy cluster is no news. The status learns of what Patroni cannot do without.
+    pub(super) fn report(&self, head: &Head, refusal: Option<Etcd3Error>) {
         let expected = |refusal: &Etcd3Error| {
             matches!(
                 refusal,
@@ -89,16 +90,21 @@ impl Etcd3Service {
             )
         };
         let refusal = refusal.filter(|refusal| !expected(refusal));
+        let is_patroni = head.is_patroni && self.check(head.token.as_deref()).is_ok();
+        let cause = refusal.and_then(Etcd3Error::cause).filter(|_| is_patroni);
         let leases = u64::try_from(self.leases.borrow().count()).unwrap_or_default();
         self.member.count_clients(|counts| {
             counts.requests += 1;
             counts.refused += u64::from(refusal.is_some());
             counts.leases = leases;
+            if let Some(cause) = cause {
+                counts.last_refusal = Some((cause, Instant::now()));
+            }
         });
         if let Some(refusal) = refusal
-            && let Some(times) = self.tallies.count("refused")
+            && let Some(times) = self.tallies.count(cause.map_or("refused", |_| "needed"))
         {
-            let (name, path) = (&self.member.name, text::escaped(path));
+            let (name, path) = (&self.member.name, text::escaped(&head.path));
             log::warn!("{name}: etcd3: {path} refused: {}{times}", refusal.text());
         }
     }
@@ -142,20 +148,20 @@ impl Etcd3Service {
     /// # Errors
     /// It may not.
     pub fn admit(&self, request: &Etcd3Request, token: Option<&[u8]>) -> Result<(), Etcd3Error> {
-        match (&self.login, token) {
-            (None, _) => Ok(()),
+        match request {
             // Patroni up to 3.3 asks for the members first, which etcd tells anybody. Up to 4.0 it
             // gives up its leader key if a renewal is refused for the token, as after a restart of
             // ours. Who can name a lease has had a token.
-            _ if matches!(
-                request,
-                Etcd3Request::Authenticate { .. }
-                    | Etcd3Request::ListMembers
-                    | Etcd3Request::KeepAlive(_)
-            ) =>
-            {
-                Ok(())
-            }
+            Etcd3Request::Authenticate { .. }
+            | Etcd3Request::ListMembers
+            | Etcd3Request::KeepAlive(_) => Ok(()),
+            _ => self.check(token),
+        }
+    }
+
+    fn check(&self, token: Option<&[u8]>) -> Result<(), Etcd3Error> {
+        match (&self.login, token) {
+            (None, _) => Ok(()),
             (Some(_), None) => Err(Etcd3Error::NoToken),
             (Some(login), Some(token)) if login.token.matches(token) => Ok(()),
             _ => Err(Etcd3Error::InvalidToken),

@@ -11,7 +11,7 @@ pub use super::lasting::LastAnswers;
 use super::scope::Scope;
 use super::verdict::{FailoverAnswer, Verdict};
 use super::words::title;
-use super::{ClusterOverview, Raft, candidacy, notes};
+use super::{ClusterOverview, Raft, RefusalCause, candidacy, notes};
 use crate::reactor::Instant;
 
 mod takeover;
@@ -33,7 +33,9 @@ pub fn judge(cluster: &mut ClusterOverview, last: &mut LastAnswers, now: Instant
             member.stale = member.gone;
         }
         candidacy::consider(raft, scope);
-        let verdict = votes::blind(raft).unwrap_or_else(|| takeover::verdict(raft, scope));
+        let verdict = votes::blind(raft)
+            .or_else(|| refused(raft, patience(scope), now))
+            .unwrap_or_else(|| takeover::verdict(raft, scope));
         scope.failover = last.give(&scope.path, verdict, patience(scope), now);
         let mut notes = notes::observe(raft, scope);
         for note in notes.iter_mut().filter(|_| several) {
@@ -41,7 +43,7 @@ pub fn judge(cluster: &mut ClusterOverview, last: &mut LastAnswers, now: Instant
         }
         cluster.notes.extend(notes);
     }
-    cluster.failover = last.give("", worst(cluster), PATIENCE, now);
+    cluster.failover = last.give("", worst(cluster, now), PATIENCE, now);
     last.retain(|path| path.is_empty() || cluster.postgresql.iter().any(|it| it.path == path));
     let note = votes::without_vote(raft, &cluster.failover);
     cluster.notes.extend(note);
@@ -67,12 +69,32 @@ fn patience(scope: &Scope) -> Duration {
     )
 }
 
+/// The store here has lately refused what its Patroni needs. Patroni asks again in each loop, so that is
+/// over after `patience` without a refusal.
+fn refused(raft: &Raft, patience: Duration, now: Instant) -> Option<Verdict> {
+    let (cause, at) = raft.etcd3?.last_refusal?;
+    let (because, advice) = match cause {
+        RefusalCause::Unknown => (
+            "does not understand it",
+            "Look for the request in this witness's log, and for your release of Patroni in \
+             pg-witness help etcd3",
+        ),
+        RefusalCause::Full => (
+            "is full",
+            "See store-full in pg-witness help troubleshooting",
+        ),
+    };
+    let why = format!("The store here refuses a request that Patroni needs, because it {because}.");
+    (now.saturating_duration_since(at) <= patience)
+        .then(|| Verdict::no("store-refuses", &why).advising(advice.into()))
+}
+
 /// The verdict about the Raft group as a whole.
-fn worst(cluster: &ClusterOverview) -> Verdict {
+fn worst(cluster: &ClusterOverview, now: Instant) -> Verdict {
     // A cluster of which only keys are left decides nothing, unless there is no other.
     let scopes = cluster.postgresql.iter();
     let Some(scope) = scopes.max_by_key(|scope| (!scope.abandoned, scope.failover.answer)) else {
-        return without_patroni(&cluster.raft);
+        return without_patroni(&cluster.raft, now);
     };
     let hidden: usize = cluster.postgresql.iter().map(|it| it.scopes_hidden).sum();
     if hidden > 0 && scope.failover.answer == FailoverAnswer::Yes {
@@ -88,9 +110,10 @@ fn worst(cluster: &ClusterOverview) -> Verdict {
 }
 
 /// The store holds nothing of Patroni's.
-fn without_patroni(raft: &Raft) -> Verdict {
+fn without_patroni(raft: &Raft, now: Instant) -> Verdict {
     let unheard = || raft.store_outdated.then(|| votes::leader_unheard(raft));
-    votes::blind(raft).or_else(unheard).unwrap_or_else(|| {
+    let against = votes::blind(raft).or_else(|| refused(raft, PATIENCE, now));
+    against.or_else(unheard).unwrap_or_else(|| {
         Verdict::no(
             "no-cluster",
             "No Patroni cluster has written to this Raft group yet.",

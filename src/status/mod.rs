@@ -46,7 +46,7 @@ pub use crate::reason::{Level, Remedy};
 pub use failover::{Failover, FailoverCause};
 pub use overview::{
     ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, Note, NotificationOverview,
-    Overview, Raft, RaftMember, Watcher,
+    Overview, Raft, RaftMember, RefusalCause, Watcher,
 };
 pub use probe::ProbeOverview;
 pub use risk::{LineRisk, MachineRisk, WhatIf};

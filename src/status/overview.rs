@@ -8,6 +8,7 @@ use super::verdict::Verdict;
 use crate::config::RemedyAction;
 use crate::histogram::DurationHistogram;
 use crate::machine::start::StartCause;
+use crate::reactor::Instant;
 use crate::reason::{Level, Reason, Remedy};
 
 /// All that is known, when somebody asked.
@@ -180,6 +181,18 @@ pub struct Etcd3Overview {
     pub leases: u64,
     /// Clients that follow the changes of the store.
     pub watches: u64,
+    /// Why and when a request was last refused that Patroni needs.
+    #[serde(skip)]
+    pub last_refusal: Option<(RefusalCause, Instant)>,
+}
+
+/// Why the store refuses a request that Patroni needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RefusalCause {
+    /// It does not understand the request.
+    Unknown,
+    /// It has reached its quota.
+    Full,
 }
 
 /// What was counted since the start of the process.

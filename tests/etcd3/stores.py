@@ -114,11 +114,11 @@ class Etcd(Server):
 
 
 class PgWitness(Server):
-    def __init__(self, folder, **etcd3):
+    def __init__(self, folder, page="off", **etcd3):
         port = free_port()
         configuration = folder / "pg-witness.json"
         configuration.write_text(json.dumps({
-            "data_dir": str(folder / "pg-witness"), "http": {"listen": "off"},
+            "data_dir": str(folder / "pg-witness"), "http": {"listen": page},
             "clusters": [{"name": "main", "self_addr": f"127.0.0.1:{free_port()}", "partner_addrs": [],
                           "bootstrap": "new", "etcd3": {"listen": f"127.0.0.1:{port}", **etcd3}}]}))
         configuration.chmod(0o600)

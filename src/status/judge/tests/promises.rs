@@ -323,3 +323,31 @@ fn under_way_ends_and_each_answer_has_its_age() {
         );
     }
 }
+
+#[test]
+fn a_refusal_of_the_store_is_a_no_for_the_ttl_and_two_loops() {
+    use crate::status::Etcd3Overview;
+
+    let at = Instant::now();
+    let verdict = |cause, later_s| {
+        let mut case = Case::healthy();
+        case.raft.etcd3 = Some(Etcd3Overview {
+            last_refusal: Some((cause, at)),
+            ..Etcd3Overview::default()
+        });
+        let now = at + Duration::from_secs(later_s);
+        case.judged_at(&mut LastAnswers::default(), now).failover
+    };
+    for (cause, end) in [
+        (RefusalCause::Unknown, "does not understand it."),
+        (RefusalCause::Full, "is full."),
+    ] {
+        let no = verdict(cause, 50);
+        assert_eq!(
+            (no.answer, no.reason),
+            (FailoverAnswer::No, "store-refuses")
+        );
+        assert!(no.sentence.ends_with(end), "{}", no.sentence);
+        assert_eq!(verdict(cause, 51).answer, FailoverAnswer::Yes);
+    }
+}
