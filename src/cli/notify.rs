@@ -53,7 +53,7 @@ async fn test(notify: NotifyConfig) -> bool {
             Channel::Syslog { tcp: false, .. } => "sent; UDP confirms nothing, check the server",
             _ => "accepted",
         };
-        let attempt = async move { deliver(&target.channel, &notification).await };
+        let attempt = async move { deliver(&target.channel, &notification, &[]).await };
         attempts.push((line, success, reactor::spawn(attempt)));
     }
     if let Some(url) = notify.alive_url {
@@ -65,7 +65,7 @@ async fn test(notify: NotifyConfig) -> bool {
     for (line, success, attempt) in attempts {
         let result = match attempt.await {
             Delivery::Accepted => success.to_owned(),
-            Delivery::Refused(why) | Delivery::Failed(why) => {
+            Delivery::Refused(why) | Delivery::Failed(why) | Delivery::Partial { why, .. } => {
                 all = false;
                 format!("FAILED: {why}")
             }

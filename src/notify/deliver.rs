@@ -36,8 +36,12 @@ const COMMAND_PAUSE: Duration = Duration::from_millis(50);
 /// The variables of our environment that a command inherits. The others may hold passwords.
 const INHERITED_VARIABLES: [&str; 5] = ["PATH", "HOME", "LANG", "LC_ALL", "TZ"];
 
-/// Sends a notification to a target.
-pub async fn deliver(channel: &Channel, notification: &Notification) -> Delivery {
+/// Sends a notification to a target; a mail to all its recipients but the `settled` ones.
+pub async fn deliver(
+    channel: &Channel,
+    notification: &Notification,
+    settled: &[String],
+) -> Delivery {
     let limit = match channel {
         Channel::Smtp { .. } => limits::NOTIFY_TIME_MAX + limits::MAIL_CHECK_TIME_MAX,
         _ => limits::NOTIFY_TIME_MAX,
@@ -58,7 +62,8 @@ pub async fn deliver(channel: &Channel, notification: &Notification) -> Delivery
                 request(url, &post, Some(*format)).await
             }
             Channel::Smtp { relay, from, to } => {
-                mail(relay, SmtpConversation::new(notification, from, to)).await
+                let conversation = SmtpConversation::new(notification, from, to);
+                mail(relay, conversation.without(settled)).await
             }
             Channel::Command(line) => run(line, notification).await,
         }

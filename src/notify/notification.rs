@@ -151,4 +151,11 @@ pub enum Delivery {
     Refused(String),
     /// A later attempt may succeed.
     Failed(String),
+    /// Some recipients have the mail, and a later attempt may reach the others.
+    Partial {
+        /// Those who need no other attempt: they have it, or were refused for good.
+        settled: Vec<String>,
+        /// Why not all have it.
+        why: String,
+    },
 }

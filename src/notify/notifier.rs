@@ -258,7 +258,9 @@ async fn send(state: Rc<TargetState>) {
                 smol::future::or(changed, due).await;
             }
             Some((notification, _)) => {
-                let delivery = Box::pin(deliver(&state.target.channel, &notification)).await;
+                let settled = state.queue.borrow().settled(&notification);
+                let attempt = deliver(&state.target.channel, &notification, &settled);
+                let delivery = Box::pin(attempt).await;
                 state.log(&notification, &delivery);
                 let mut queue = state.queue.borrow_mut();
                 queue.delivered(&notification, &delivery, Instant::now());
@@ -276,7 +278,7 @@ impl TargetState {
             Delivery::Refused(why) => {
                 log::warn!("notify: refused, not sent again: {name}: {title}: {why}");
             }
-            Delivery::Failed(why) => {
+            Delivery::Failed(why) | Delivery::Partial { why, .. } => {
                 if let Some(times) = self.tallies.count("failed") {
                     log::warn!("notify: not sent, retrying: {name}: {why}{times}");
                 }

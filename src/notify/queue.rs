@@ -2,23 +2,46 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
-use std::time::Duration;
 
 use super::notification::{Delivery, Notification};
 use crate::limits::{NOTIFICATION_AGE_MAX, NOTIFICATIONS_MAX, NOTIFY_PAUSE_MAX, NOTIFY_PAUSE_MIN};
 use crate::reactor::Instant;
 use crate::status::NotificationOverview;
 
-/// The notifications that wait for one target, sent in their order.
+/// The notifications that wait for one target, sent in their order. A mail that some of its
+/// recipients have holds up no other: it waits by itself.
 #[derive(Default)]
 pub struct NotificationQueue {
-    /// Oldest first, with the instant at which each was added.
-    waiting: VecDeque<(Rc<Notification>, Instant)>,
+    /// Oldest first.
+    waiting: VecDeque<QueuedNotification>,
+    /// Of all that no recipient has.
+    backoff: NotifyBackoff,
+    counts: NotificationOverview,
+}
+
+struct QueuedNotification {
+    notification: Rc<Notification>,
+    added: Instant,
+    /// The recipients that need no other attempt.
+    settled: Vec<String>,
+    /// Its own, once there are such.
+    backoff: Option<NotifyBackoff>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct NotifyBackoff {
     /// Consecutive failures.
     failures: u32,
     /// No attempt before this instant.
-    pause_until: Option<Instant>,
-    counts: NotificationOverview,
+    until: Option<Instant>,
+}
+
+impl NotifyBackoff {
+    fn fail(&mut self, now: Instant) {
+        let doubled = NOTIFY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(self.failures));
+        self.until = now.checked_add(doubled.min(NOTIFY_PAUSE_MAX));
+        self.failures = self.failures.saturating_add(1);
+    }
 }
 
 impl NotificationQueue {
@@ -34,18 +57,30 @@ impl NotificationQueue {
         if self.waiting.len() >= NOTIFICATIONS_MAX {
             self.drop_oldest();
         }
-        self.waiting.push_back((notification, now));
+        self.waiting.push_back(QueuedNotification {
+            notification,
+            added: now,
+            settled: Vec::new(),
+            backoff: None,
+        });
     }
 
     /// The notification to send next, and when; none if nothing waits.
     pub fn next(&mut self, now: Instant) -> Option<(Rc<Notification>, Instant)> {
-        while let Some((notification, added)) = self.waiting.front() {
-            if now.saturating_duration_since(*added) < NOTIFICATION_AGE_MAX {
-                return Some((notification.clone(), self.pause_until.unwrap_or(now)));
-            }
+        while let Some(oldest) = self.waiting.front()
+            && now.saturating_duration_since(oldest.added) >= NOTIFICATION_AGE_MAX
+        {
             self.drop_oldest();
         }
-        None
+        let due = |it: &QueuedNotification| it.backoff.unwrap_or(self.backoff).until.unwrap_or(now);
+        let next = self.waiting.iter().min_by_key(|it| due(it))?;
+        Some((next.notification.clone(), due(next)))
+    }
+
+    /// The recipients of `notification` that need no other attempt.
+    pub fn settled(&self, notification: &Rc<Notification>) -> Vec<String> {
+        let queued = self.place(notification).and_then(|at| self.waiting.get(at));
+        queued.map(|it| it.settled.clone()).unwrap_or_default()
     }
 
     /// Takes the result for `notification`, which [`NotificationQueue::next`] returned.
@@ -56,27 +91,39 @@ impl NotificationQueue {
         now: Instant,
     ) {
         self.counts.add(delivery);
-        if let Delivery::Failed(_) = delivery {
-            self.pause_until = now.checked_add(pause(self.failures));
-            self.failures = self.failures.saturating_add(1);
-            return;
-        }
-        self.retry_now();
         // It may have been dropped meanwhile.
-        let first = self.waiting.front();
-        if first.is_some_and(|(first, _)| Rc::ptr_eq(first, notification)) {
-            self.waiting.pop_front();
+        let place = self.place(notification);
+        let queued = place.and_then(|at| self.waiting.get_mut(at));
+        match (delivery, queued) {
+            (Delivery::Failed(_), queued) => {
+                let own = queued.and_then(|it| it.backoff.as_mut());
+                return own.unwrap_or(&mut self.backoff).fail(now);
+            }
+            (Delivery::Partial { settled, .. }, Some(queued)) => {
+                queued.settled.clone_from(settled);
+                queued.backoff.insert(NotifyBackoff::default()).fail(now);
+            }
+            _ => drop(place.and_then(|at| self.waiting.remove(at))),
         }
+        self.backoff = NotifyBackoff::default();
     }
 
-    /// Ends the pause after a failure.
+    /// Ends every pause after a failure.
     pub fn retry_now(&mut self) {
-        (self.failures, self.pause_until) = (0, None);
+        let own = self.waiting.iter_mut().filter_map(|it| it.backoff.as_mut());
+        for backoff in own.chain([&mut self.backoff]) {
+            *backoff = NotifyBackoff::default();
+        }
     }
 
     /// The results so far.
     pub fn counts(&self) -> &NotificationOverview {
         &self.counts
+    }
+
+    fn place(&self, notification: &Rc<Notification>) -> Option<usize> {
+        let mut waiting = self.waiting.iter();
+        waiting.position(|it| Rc::ptr_eq(&it.notification, notification))
     }
 
     fn drop_oldest(&mut self) {
@@ -91,21 +138,15 @@ impl NotificationOverview {
         let count = match delivery {
             Delivery::Accepted => &mut self.accepted,
             Delivery::Refused(_) => &mut self.refused,
-            Delivery::Failed(_) => &mut self.failed,
+            Delivery::Failed(_) | Delivery::Partial { .. } => &mut self.failed,
         };
         *count = count.saturating_add(1);
     }
 }
 
-/// The pause after a failure that follows `failures` others.
-fn pause(failures: u32) -> Duration {
-    let doubled = NOTIFY_PAUSE_MIN.saturating_mul(2_u32.saturating_pow(failures));
-    doubled.min(NOTIFY_PAUSE_MAX)
-}
-
 #[cfg(test)]
 mod tests {
-    use std::time::UNIX_EPOCH;
+    use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
 
@@ -148,6 +189,28 @@ mod tests {
             dropped: 0,
         };
         assert_eq!(*queue.counts(), expected);
+    }
+
+    #[test]
+    fn a_mail_that_some_recipients_have_holds_up_no_other() {
+        let (start, mut queue) = (Instant::now(), NotificationQueue::new("smtp-1"));
+        queue.push(notification("first"), start);
+        queue.push(notification("second"), start);
+        let (settled, why) = (vec!["a".to_owned()], String::new());
+        let mut now = start;
+        for (expected, delivery) in [
+            ("0 s: first ", Delivery::Partial { settled, why }),
+            ("0 s: second ", Delivery::Accepted),
+            ("10 s: first a", Delivery::Failed("452".into())),
+            ("30 s: first a", Delivery::Accepted),
+        ] {
+            let (next, due) = queue.next(now).unwrap();
+            let (at, settled) = ((due - start).as_secs(), queue.settled(&next).concat());
+            assert_eq!(format!("{at} s: {} {settled}", next.title), expected);
+            now = due;
+            queue.delivered(&next, &delivery, now);
+        }
+        assert!(queue.next(now).is_none());
     }
 
     #[test]

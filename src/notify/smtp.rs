@@ -1,8 +1,8 @@
 //! The conversation that hands a mail to a relay (RFC 5321): its bytes in, the next step out.
 //! Pure.
 //!
-//! Without TLS and without login. If one recipient is refused temporarily, the mail is sent to
-//! nobody yet, so that nobody receives it twice.
+//! Without TLS and without login. A recipient that is refused keeps the mail from no other one
+//! (RFC 5321, 4.5.3.1.10). The next attempt leaves out those who have it.
 
 use std::time::Duration;
 
@@ -50,6 +50,10 @@ pub struct SmtpConversation<'a> {
     to_send: Vec<u8>,
     /// The first reply that refused a recipient for good.
     refused: Option<String>,
+    /// The first reply that put a recipient off.
+    deferred: Option<String>,
+    /// The recipients that were accepted or refused for good, also in earlier attempts.
+    settled: Vec<String>,
     /// Whether a recipient was accepted.
     has_recipient: bool,
     delivery: Option<Delivery>,
@@ -71,9 +75,18 @@ impl<'a> SmtpConversation<'a> {
             received: Vec::new(),
             to_send: Vec::new(),
             refused: None,
+            deferred: None,
+            settled: Vec::new(),
             has_recipient: false,
             delivery: None,
         }
+    }
+
+    /// Leaves out the recipients that earlier attempts have settled.
+    #[must_use]
+    pub fn without(mut self, settled: &[String]) -> Self {
+        self.settled = settled.to_vec();
+        self
     }
 
     /// The next step.
@@ -144,38 +157,63 @@ impl<'a> SmtpConversation<'a> {
             (SmtpStage::From, 200..300) => self.next_recipient(0),
             (SmtpStage::To(index), 200..300) => {
                 self.has_recipient = true;
+                self.settle(index);
+            }
+            // With 421 the relay closes the connection. 552 is an old word for 452.
+            (SmtpStage::To(index), 400..500 | 552) if code != 421 => {
+                self.deferred.get_or_insert_with(|| text.to_owned());
                 self.next_recipient(index.saturating_add(1));
             }
             (SmtpStage::To(index), 500..600) => {
                 self.refused.get_or_insert_with(|| text.to_owned());
-                self.next_recipient(index.saturating_add(1));
+                self.settle(index);
             }
             (SmtpStage::Data, 300..400) => {
                 self.stage = SmtpStage::Mail;
                 self.to_send.extend_from_slice(&self.mail);
             }
-            (SmtpStage::Mail, 200..300) => {
-                let delivery = match self.refused.take() {
-                    Some(why) => Delivery::Refused(format!("some recipients: {why}")),
-                    None => Delivery::Accepted,
-                };
-                self.quit(delivery);
-            }
+            (SmtpStage::Mail, 200..300) => self.quit(self.result()),
             (_, 500..600) => self.quit(Delivery::Refused(text.into())),
             _ => self.quit(Delivery::Failed(text.into())),
         }
     }
 
-    /// Sends the recipient of this index; after the last one, begins the mail.
+    fn settle(&mut self, index: usize) {
+        self.settled.extend(self.to.get(index).cloned());
+        self.next_recipient(index.saturating_add(1));
+    }
+
+    /// Sends the first recipient from this index on that is not settled; after the last one, begins the
+    /// mail.
     fn next_recipient(&mut self, index: usize) {
-        let to = self.to;
-        match to.get(index) {
-            Some(to) => self.command(SmtpStage::To(index), &format!("RCPT TO:<{to}>")),
+        let mut rest = self.to.iter().enumerate().skip(index);
+        match rest.find(|(_, to)| !self.settled.contains(to)) {
+            Some((index, to)) => self.command(SmtpStage::To(index), &format!("RCPT TO:<{to}>")),
             None if self.has_recipient => self.command(SmtpStage::Data, "DATA"),
-            None => {
-                let why = self.refused.take().unwrap_or_default();
-                self.quit(Delivery::Refused(why));
+            None => self.quit(self.result()),
+        }
+    }
+
+    /// What the replies to the recipients come to, once the accepted ones have the mail.
+    fn result(&self) -> Delivery {
+        let mut why = String::from(if self.has_recipient {
+            "some recipients: "
+        } else {
+            ""
+        });
+        why.extend(self.deferred.as_deref());
+        if let Some(refused) = &self.refused {
+            why.extend(self.deferred.is_some().then_some("; "));
+            why.push_str(refused);
+        }
+        match (&self.deferred, &self.refused) {
+            (None, None) => Delivery::Accepted,
+            (None, Some(_)) => Delivery::Refused(why),
+            (Some(_), _) if self.has_recipient => {
+                let settled = self.settled.clone();
+                Delivery::Partial { settled, why }
             }
+            (Some(_), _) => Delivery::Failed(why),
         }
     }
 }
@@ -289,7 +327,19 @@ mod tests {
             (&["421 busy"], failed("421 busy")),
             (&["SSH-2.0-OpenSSH"], failed("SSH-2.0-OpenSSH")),
             (&["220 hi", ok, "530 TLS first"], refused("530 TLS first")),
-            (&["220 hi", ok, ok, "450 later"], failed("450 later")),
+            (
+                &["220 hi", ok, ok, "450 later", "452 full"],
+                failed("450 later"),
+            ),
+            (
+                &["220 hi", ok, ok, "550 no", "452 full"],
+                failed("452 full; 550 no"),
+            ),
+            (&["220 hi", ok, ok, ok, "421 bye"], failed("421 bye")),
+            (
+                &["220 hi", ok, ok, "452 full", ok, "354 go", "451 no"],
+                failed("451 no"),
+            ),
             (&["220 hi", ok, ok, "550 no", "550 nor"], refused("550 no")),
             (
                 &["220 hi", ok, ok, "550 no", ok, "354 go", ok],
@@ -301,6 +351,20 @@ mod tests {
             ),
         ] {
             assert_eq!(conversation(lines).1, expected, "{lines:?}");
+        }
+    }
+
+    #[test]
+    fn a_recipient_that_is_put_off_keeps_the_mail_from_no_other() {
+        let ok = "250 ok";
+        for (first, second, has_it, why) in [
+            (ok, "452 too many", "a@example.org", "452 too many"),
+            (ok, "552 too many", "a@example.org", "552 too many"),
+            ("450 later", ok, "b@example.org", "450 later"),
+        ] {
+            let (_, delivery) = conversation(&["220 hi", ok, ok, first, second, "354 go", ok]);
+            let (settled, why) = (vec![has_it.into()], format!("some recipients: {why}"));
+            assert_eq!(delivery, Some(Delivery::Partial { settled, why }));
         }
     }
 

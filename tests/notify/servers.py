@@ -44,14 +44,14 @@ action(type="omfile" file="{folder}/messages" template="parts")
 
 
 class Smtp:
-    """Keeps mails in a Maildir."""
+    """Keeps mails in a Maildir, by this handler of aiosmtpd."""
 
-    def __init__(self, folder):
+    def __init__(self, folder, handler="aiosmtpd.handlers.Mailbox"):
         self.port = free_port()
         self.folder = folder / "mails"
         argv = ["/usr/bin/python3", "-m", "aiosmtpd", "-n", "-l", f"127.0.0.1:{self.port}",
-                "-c", "aiosmtpd.handlers.Mailbox", self.folder]
-        self.process = Process(argv, folder / "smtp.log")
+                "-c", handler, self.folder]
+        self.process = Process(argv, folder / "smtp.log", cwd=paths.ROOT / "tests/notify")
         await_that(lambda: is_open(self.port), LIMIT_S, "aiosmtpd")
 
     def mails(self):

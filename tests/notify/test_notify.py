@@ -206,3 +206,19 @@ def test_a_problem_its_end_and_a_failover_are_notified(tmp_path, start, recorder
         write(leader="pg2", members_pg2=member("primary", "running", 2), members_pg1=member("replica", "streaming", 2))
         await_event("failover: PRIMARY of orders: pg1 -> pg2, timeline 2")
         await_that(lambda: "PgWitnessFailover" in alerts(), LIMIT_S, alerts)
+
+
+def test_a_recipient_that_is_put_off_gets_the_mail_later_and_nobody_twice(tmp_path, start):
+    smtp = start(Smtp, tmp_path, "relay.OneRecipient")
+    to = ["a@example.org", "b@example.org"]
+    notify = {"after": 1, "smtp": [{"relay": f"127.0.0.1:{smtp.port}", "from": "w@example.org", "to": to}]}
+    witness = start(lambda: Witness(tmp_path, notify).run())
+
+    def recipients_after(line):
+        await_that(lambda: line in witness.log.read_text(), LIMIT_S, witness.log.read_text)
+        return sorted(mail["X-RcptTo"] for mail in smtp.mails())
+
+    assert to[0] in recipients_after("452 4.5.3")
+    # A change ends the pause.
+    witness.reload({**notify, "after": 2})
+    assert recipients_after("notify: sent: smtp-1") == to
