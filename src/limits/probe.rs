@@ -48,5 +48,11 @@ pub const PG_TEXT_BYTES_MAX: usize = 256;
 /// Longest wait for the server to close the connection after we have.
 pub const PG_FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// Longest time without a startup packet to a server that refuses it, and logs that each time.
+pub const PG_REFUSAL_TIME: Duration = Duration::from_secs(300);
+
+/// Longest that it may take in between to close an empty connection. Then it gets the packet.
+pub const PG_KNOCK_TIME_MAX: Duration = Duration::from_secs(2);
+
 /// Most failures in a row that may be asked for before a server is unhealthy.
 pub const PROBE_TRIES_MAX: u32 = 100;

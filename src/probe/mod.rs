@@ -4,7 +4,8 @@
 //! For every server in a cluster's replicated store (Patroni's `conn_url`) the probe
 //! connects, sends the startup packet, reads the first response and closes the
 //! connection. This proves "accepts connections", and nothing more is claimed. Patroni's REST API
-//! is asked at the same time ([`rest_api`]).
+//! is asked at the same time ([`rest_api`]). A server that refuses the packet logs that, so it gets
+//! few of them ([`refusal`]).
 //!
 //! No TLS: the first response does not need it, and the pure-Rust implementation (rustls with
 //! rustls-rustcrypto) has not been audited and would add 818 KB. The login is optional and never
@@ -24,6 +25,7 @@ pub mod ask;
 pub mod conn_url;
 pub mod conversation;
 mod prober;
+pub mod refusal;
 pub mod rest_api;
 pub mod schedule;
 mod verdict;
@@ -196,6 +198,11 @@ impl ProbeAnswer {
     /// True if the server accepts connections.
     pub fn is_accepting(&self) -> bool {
         matches!(self, Self::Accepting(_))
+    }
+
+    /// True if the server runs, and its `pg_hba.conf` does not let the probe in (28000).
+    pub fn is_hba_refusal(&self) -> bool {
+        matches!(self, Self::Accepting(Acceptance::Error(error)) if &*error.sqlstate == "28000")
     }
 
     /// The result as one hyphenated word, for JSON and tables.

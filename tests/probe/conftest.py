@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import subprocess
 import tempfile
@@ -10,7 +11,7 @@ from pathlib import Path
 import postgres
 import pytest
 from rig import paths
-from rig.process import await_that
+from rig.process import Process, await_that
 
 
 def asks():
@@ -81,6 +82,20 @@ def ask():
         return reports[0] if len(urls) == 1 else reports
 
     return call
+
+
+@pytest.fixture
+def watch(tmp_path):
+    """Asks one URL again and again. Returns a function that gives the answer at each change of health."""
+    started, log = [], tmp_path / "asks.log"
+
+    def call(url, **options):
+        started.append(Process([asks(), "for=120", *(f"{name}={value}" for name, value in options.items()), url], log))
+        return lambda: re.findall(r'"answer":"([a-z-]+)"', log.read_text())
+
+    yield call
+    for process in started:
+        process.kill()
 
 
 @pytest.fixture

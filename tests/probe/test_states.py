@@ -40,6 +40,21 @@ def test_accepting_by_an_error_of_a_running_server(server, ask, ask_until):
         assert ask(server.url("[::1]"), **unknown)["answer"] == "accepting"
 
 
+def test_a_server_without_a_line_for_us_logs_one_refusal_and_is_still_watched(make, watch):
+    server = make()
+    server.hba("host all all ::1/128 trust")
+    server.start()
+    answers = watch(server.url(), interval=0.2, timeout=2)
+    await_that(lambda: server.output().count("connection received") >= 8, 30, server.output)
+    # A second one only if the machine stood still for the timeout.
+    assert server.output().count("FATAL") in (1, 2), server.output()
+    assert "startup packet" not in server.output()
+    # Its kernel still takes connections.
+    server.process.pause()
+    await_that(lambda: answers()[-1] == "silent", 30, answers)
+    server.process.resume()
+
+
 def test_too_many_connections(server, ask, ask_until):
     server.set(max_connections=3, superuser_reserved_connections=0, max_wal_senders=0)
     server.hba(f"{HOST} trust")
