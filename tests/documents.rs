@@ -73,7 +73,7 @@ const WORLD: [&str; 11] = [
 ];
 
 /// The pure rooms, and the pure files of others.
-const PURE: [&str; 26] = [
+const PURE: [&str; 27] = [
     "src/appliance/arp/claim.rs",
     "src/appliance/arp/packet.rs",
     "src/disk/pace.rs",
@@ -94,6 +94,7 @@ const PURE: [&str; 26] = [
     "src/notify/smtp.rs",
     "src/notify/syslog.rs",
     "src/notify/watch.rs",
+    "src/probe/refusal.rs",
     "src/raft/promise.rs",
     "src/reason",
     "src/reason.rs",
