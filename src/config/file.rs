@@ -16,8 +16,8 @@ use crate::limits::{CLUSTERS_MAX, CONFIG_BYTES_MAX, CONFIG_FILES_MAX, PASSWORD_B
 use crate::secret::Secret;
 use crate::text::shell_word;
 
-/// Permission bits by which the group or others read.
-const READ_BY_OTHERS: u32 = 0o044;
+/// Permission bits by which the group reads.
+const READ_BY_GROUP: u32 = 0o040;
 
 /// Permission bits by which the group or others read or write.
 const USED_BY_OTHERS: u32 = 0o066;
@@ -36,33 +36,26 @@ pub struct Text {
 }
 
 impl Text {
-    /// Whether the group or others may read the file.
-    pub fn read_by_others(&self) -> bool {
-        self.mode & READ_BY_OTHERS != 0
-    }
-
-    /// Refuses a file with a password, said at `place`, that everybody may use. A
-    /// group is the administrator's choice, and a card's FAT has no permissions.
-    pub fn check_private(&self, place: &Place, path: &Path, env: &Env) -> Result<(), ConfigError> {
-        if self.mode & USED_BY_ALL == 0 || env.path(ON_A_BOARD).is_some() {
-            return Ok(());
-        }
-        Err(exposed(place, path, self.mode))
-    }
-}
-
-/// A secret's file that others can use.
-fn exposed(place: &Place, path: &Path, mode: u32) -> ConfigError {
-    ConfigError::Exposed {
-        place: place.clone(),
-        file: path.display().to_string(),
-        mode,
-        remedy: commands_to_hide(path),
+    /// The warning for a file that holds a password, if others may use it. It is never
+    /// refused: that would end the vote. A card's FAT has no permissions.
+    pub fn exposure(&self, path: &Path, env: &Env) -> Option<String> {
+        let who = match self.mode {
+            _ if env.path(ON_A_BOARD).is_some() => return None,
+            mode if mode & USED_BY_ALL != 0 => "everybody can read or change",
+            mode if mode & READ_BY_GROUP != 0 => "its group can read",
+            _ => return None,
+        };
+        Some(format!(
+            "{}: holds a password and has mode {:03o}, so {who} it; to hide it: {}",
+            self.place,
+            self.mode,
+            commands_to_hide(path)
+        ))
     }
 }
 
 /// The commands that hide a file from others, and not from who reads it.
-pub fn commands_to_hide(path: &Path) -> String {
+fn commands_to_hide(path: &Path) -> String {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
     let us = rustix::process::geteuid().as_raw();
@@ -181,6 +174,11 @@ fn files(
     Ok(files)
 }
 
+/// Whether the name says JSON.
+pub fn is_json(path: &Path) -> bool {
+    path.extension().is_some_and(|end| end == "json")
+}
+
 /// Whether the name says YAML.
 pub fn is_yaml(path: &Path) -> bool {
     path.extension()
@@ -237,7 +235,12 @@ pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigE
         .path(CREDENTIALS)
         .is_some_and(|folder| path.value.starts_with(folder));
     if mode & USED_BY_OTHERS != 0 && !credential {
-        return Err(exposed(&path.place, &path.value, mode));
+        return Err(ConfigError::Exposed {
+            place: path.place.clone(),
+            file: name,
+            mode,
+            remedy: commands_to_hide(&path.value),
+        });
     }
     let text = std::str::from_utf8(&bytes).map_err(|_| invalid("the password is not UTF-8"))?;
     let text = without_mark(text);

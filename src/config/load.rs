@@ -140,7 +140,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
             let node = yaml::parse(&file.text, &file.place)?;
             // Read for its own sake first, so that an error names this file.
             let alone = patroni::read(node.clone(), &file.place, &mut Vec::new())?;
-            check_privacy(&alone.cluster, &file, &path, env, &mut warnings)?;
+            check_privacy(&alone.cluster, &file, &path, env, &mut warnings);
             if let YamlNode::Map(over) = node {
                 patroni::patch(&mut root, over);
             }
@@ -158,8 +158,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
         },
         read => read?,
     };
-    let json = path.extension().is_some_and(|end| end == "json");
-    if json || (!file::is_yaml(path) && file.text.trim_start().starts_with('{')) {
+    if file::is_json(path) || (!file::is_yaml(path) && file.text.trim_start().starts_with('{')) {
         return load_json(&file, &more, path, env, warnings);
     }
     if let Some(ignored) = more.first() {
@@ -171,7 +170,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
     }
     let root = yaml::parse(&file.text, &file.place)?;
     let read = patroni::read(root, &file.place, &mut warnings)?;
-    check_privacy(&read.cluster, &file, path, env, &mut warnings)?;
+    check_privacy(&read.cluster, &file, path, env, &mut warnings);
     load_patroni(read, path, env, warnings)
 }
 
@@ -202,28 +201,17 @@ fn is_this_machine(host: &str, env: &Env) -> Option<bool> {
     addresses.try_fold(false, |found, it| Some(found || reactor::is_ours(it.ip())?))
 }
 
-/// A file with a password is refused where everybody may read it, and warned about
-/// where a group may.
+/// Warns of a file with a password that others may read.
 fn check_privacy(
     cluster: &RawCluster,
     file: &file::Text,
     path: &Path,
     env: &Env,
     warnings: &mut Vec<String>,
-) -> Result<(), ConfigError> {
-    let Some(password) = &cluster.password else {
-        return Ok(());
-    };
-    file.check_private(&password.place, path, env)?;
-    if file.read_by_others() && env.path(variables::ON_A_BOARD).is_none() {
-        warnings.push(format!(
-            "{}: holds a password and has mode {:03o}, so its group can read it; to hide it: {}",
-            file.place,
-            file.mode,
-            file::commands_to_hide(path)
-        ));
+) {
+    if cluster.password.is_some() {
+        warnings.extend(file.exposure(path, env));
     }
-    Ok(())
 }
 
 /// The configuration of Patroni's one cluster.
@@ -281,7 +269,7 @@ fn add_clusters(
     for path in files {
         let file = file::read(path)?;
         let mut cluster = json::read_cluster(&file.text, &file.place)?;
-        check_privacy(&cluster, &file, path, env, warnings)?;
+        check_privacy(&cluster, &file, path, env, warnings);
         let stem = path.file_stem().unwrap_or_default().to_string_lossy();
         cluster.name.get_or_insert(Located {
             value: stem.into_owned(),
@@ -317,7 +305,7 @@ fn load_json(
 ) -> Result<Config, ConfigError> {
     let mut read = json::read(&file.text, &file.place)?;
     for cluster in &read.clusters {
-        check_privacy(cluster, file, path, env, &mut warnings)?;
+        check_privacy(cluster, file, path, env, &mut warnings);
     }
     warnings.dedup();
     add_clusters(&mut read.clusters, more, env, &mut warnings)?;

@@ -42,7 +42,7 @@ pub struct Service {
 
 /// What the service is started with, where a command means it: neither the command
 /// line nor the environment names another configuration, and there is a file of
-/// variables. Fails if that cannot be read, or shows a password to everybody.
+/// variables. Fails if that cannot be read.
 pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, ConfigError> {
     let Some(config) = &source.default_file else {
         return Ok(None);
@@ -76,7 +76,7 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
             ));
         } else if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             if name == PASSWORD {
-                read.check_private(&read.place.key(PASSWORD), &path, env)?;
+                warnings.extend(read.exposure(&path, env));
             }
             found.push((name, value));
         }
