@@ -47,7 +47,7 @@ fn serve(config: &HttpConfig, probe: &ProbeConfig, ended: Receiver<()>) {
     let prober = Prober::new(probe);
     let progress = Rc::new(ProgressWatch::default());
     let site = Site::new(config, Vec::new, prober, Vec::new, progress);
-    let serving = server::serve(Rc::new(site), config.listen.clone());
+    let serving = server::serve(Rc::new(site), config.clone());
     reactor::block_on(smol::future::or(serving, async {
         let _ = ended.await;
     }));

@@ -56,6 +56,9 @@ fn write(config: &Config, text: &mut String) -> std::fmt::Result {
         Some(http) => writeln!(text, "http: {}{}", http.listen, access(http))?,
         None => writeln!(text, "http: off")?,
     }
+    if let Some(former) = config.http.as_ref().and_then(HttpConfig::former) {
+        writeln!(text, "http, if the port is free: {former}")?;
+    }
     write_probe(&config.probe, text)?;
     write_notify(&config.notify, text)?;
     for cluster in &config.clusters {

@@ -234,7 +234,7 @@ impl Witness {
         let config = self.config.borrow().http.clone();
         self.http = config.map(|config| {
             let site = Rc::new(self.site(&config));
-            reactor::spawn(http::server::serve(site, config.listen))
+            reactor::spawn(http::server::serve(site, config))
         });
     }
 

@@ -18,6 +18,9 @@ pub const KEYS: [&str; 4] = ["listen", "token_file", "read_only", "hosts"];
 /// acceptance suite uses 8008 to 8010.
 pub const PORT: u16 = 8272;
 
+/// The default port of version 0.1. It is served beside [`PORT`] where it is free.
+const FORMER_PORT: u16 = 8010;
+
 /// The default address: this host only.
 const HOST: &str = "127.0.0.1";
 
@@ -26,6 +29,8 @@ const HOST: &str = "127.0.0.1";
 pub struct HttpConfig {
     /// The address to listen on.
     pub listen: Bind,
+    /// Whether the default port of version 0.1 is served too: no address was said.
+    pub former_port: bool,
     /// What whoever asks must show.
     pub token: Option<Secret>,
     /// The file it came from.
@@ -45,6 +50,7 @@ impl Default for HttpConfig {
                 host: HOST.into(),
                 port: PORT,
             },
+            former_port: true,
             token: None,
             token_file: None,
             read_only: false,
@@ -58,6 +64,14 @@ impl HttpConfig {
     pub fn is_loopback(&self) -> bool {
         self.listen.is_loopback()
     }
+
+    /// The address that is served beside `listen`, if it is free.
+    pub fn former(&self) -> Option<Bind> {
+        self.former_port.then(|| Bind {
+            port: FORMER_PORT,
+            ..self.listen.clone()
+        })
+    }
 }
 
 /// What was written about it.
@@ -65,6 +79,8 @@ impl HttpConfig {
 pub struct RawHttp {
     /// `listen`: an address, or `off`.
     pub listen: Option<Located<String>>,
+    /// Whether `listen` is a card's default, which nobody wrote.
+    pub is_default: bool,
     /// `token_file`
     pub token_file: Option<Located<PathBuf>>,
     /// `read_only`
@@ -88,6 +104,7 @@ impl RawHttp {
         let mut config = HttpConfig::default();
         if let Some(listen) = said {
             config.listen = address::bind(listen)?;
+            config.former_port = self.is_default;
         }
         if let Some(file) = &self.token_file {
             config.token = Some(file::password_of(file, env)?);
@@ -116,6 +133,7 @@ impl RawHttp {
     pub fn default_to(&mut self, default: &HttpConfig, place: &Place) {
         let place = &place.key("http");
         if self.listen.is_none() {
+            self.is_default = true;
             self.listen = Some(Located {
                 value: default.listen.to_string(),
                 place: place.key("listen"),
@@ -132,6 +150,7 @@ impl RawHttp {
     fn overlay(&mut self, env: &Env) -> Result<(), ConfigError> {
         if let Some(said) = env.located("PG_WITNESS_HTTP_LISTEN")? {
             self.listen = Some(said);
+            self.is_default = false;
         }
         if let Some(said) = env.list("PG_WITNESS_HTTP_HOSTS")? {
             self.hosts = Some(said);
@@ -167,6 +186,11 @@ pub(super) fn beside_clusters(
     // The same clusters in another order are no other page.
     http.hosts.sort();
     http.hosts.dedup();
+    if let Some(former) = http.former() {
+        // With `etcd3` this is a data node, and the port may be that of a Patroni that starts later.
+        let may_need_it = |it: &ClusterConfig| it.etcd3.is_some() || it.bind().collides(&former);
+        http.former_port = !clusters.iter().any(may_need_it);
+    }
     let takes_it = |cluster: &&ClusterConfig| {
         let etcd3 = cluster.etcd3.as_ref().map(|etcd3| &etcd3.listen);
         cluster.bind().collides(&http.listen) || etcd3.is_some_and(|l| l.collides(&http.listen))

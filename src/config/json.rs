@@ -336,6 +336,7 @@ impl Http {
     fn raw(self, place: &Place) -> RawHttp {
         RawHttp {
             listen: located(self.listen, place, "listen"),
+            is_default: false,
             token_file: located(self.token_file.map(Into::into), place, "token_file"),
             read_only: located(self.read_only, place, "read_only"),
             hosts: located(self.hosts, place, "hosts"),

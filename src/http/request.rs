@@ -211,8 +211,9 @@ impl Policy {
     /// # Errors
     /// It may not; why.
     pub fn admit(&self, request: &HttpRequest) -> Result<(), RequestRefusal> {
-        let expected = |host: &str| self.is_named(host) || self.knows(request);
-        if !request.host.as_deref().is_none_or(expected) {
+        // A supervisor asks by any name; `may_read` keeps the reason from it.
+        let supervises = matches!(request.path.as_str(), "/livez" | "/readyz");
+        if !supervises && !self.is_meant(request) {
             return Err(RequestRefusal::Misdirected);
         }
         let acts = match (request.method.as_str(), request.path.as_str()) {
@@ -224,7 +225,7 @@ impl Policy {
             return Err(RequestRefusal::Forbidden);
         }
         // The page holds nothing, and a supervisor has no token.
-        let open = matches!(request.path.as_str(), "/" | "/livez" | "/readyz");
+        let open = supervises || request.path == "/";
         if open || (!acts && self.read_only) {
             return Ok(());
         }
@@ -236,9 +237,15 @@ impl Policy {
         }
     }
 
-    /// Whether the request shows the token, or none is needed to read.
+    /// Whether the request shows the token, or names this machine where none is needed to read.
     pub fn may_read(&self, request: &HttpRequest) -> bool {
-        self.read_only || self.token.is_none() || self.knows(request)
+        self.is_meant(request) && (self.read_only || self.token.is_none() || self.knows(request))
+    }
+
+    /// Whether the request is for this witness, by its `Host` or by its token.
+    fn is_meant(&self, request: &HttpRequest) -> bool {
+        let host = request.host.as_deref();
+        host.is_none_or(|host| self.is_named(host)) || self.knows(request)
     }
 
     /// Whether a `Host` names this machine, so that no name of somebody else's leads

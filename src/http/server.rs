@@ -11,7 +11,7 @@ use super::connections::{HttpConnection, HttpConnections};
 use super::request::{HttpRequest, RequestRefusal};
 use super::site::Site;
 use super::slots::RequestKind;
-use crate::config::Bind;
+use crate::config::{Bind, HttpConfig};
 use crate::limits;
 use crate::reactor::{self, TcpListener, TcpStream, Timer, within};
 
@@ -20,14 +20,33 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(5);
 
 /// Serves until it is dropped. If the port is in use, it logs that once and
 /// retries: the vote does not need us.
-pub async fn serve(site: Rc<Site>, bind: Bind) {
-    let (listener, at) = listen(&bind, "http: no status is served").await;
-    log::info!("http: the status is at http://{at}/");
+pub async fn serve(site: Rc<Site>, config: HttpConfig) {
     let connections = Rc::new(HttpConnections::default());
+    let configured = async {
+        let (listener, at) = listen(&config.listen, "http: no status is served").await;
+        log::info!("http: the status is at http://{at}/");
+        accept(&listener, &site, &connections).await;
+    };
+    let former = async {
+        let Some(bind) = config.former() else { return };
+        // Tried once: a program that has the port must get it back after its restart.
+        match try_listen(&bind).await {
+            Ok((listener, at)) => {
+                log::info!("http: the status is also at http://{at}/");
+                accept(&listener, &site, &connections).await;
+            }
+            Err(error) => site.report_former_port(&bind, &error),
+        }
+    };
+    smol::future::zip(configured, former).await;
+}
+
+/// Accepts connections for ever, and has each answered.
+async fn accept(listener: &TcpListener, site: &Rc<Site>, connections: &Rc<HttpConnections>) {
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let connection = HttpConnection::accept(&connections, stream);
+                let connection = HttpConnection::accept(connections, stream);
                 let site = site.clone();
                 reactor::spawn(async move { serve_one(&site, &connection).await }).detach();
             }

@@ -8,7 +8,7 @@ use std::time::UNIX_EPOCH;
 
 use super::request::{HttpRequest, INTENDED_MAX, Policy};
 use super::usage::Usage;
-use crate::config::HttpConfig;
+use crate::config::{Bind, HttpConfig};
 use crate::logging;
 use crate::logging::tally::Tallies;
 use crate::machine;
@@ -57,6 +57,8 @@ pub struct Site {
     started_at_s: Cell<u64>,
     /// Sentences about the process.
     notes: Rc<RefCell<Vec<String>>>,
+    /// The sentence about the former default port, if that is not served.
+    port_note: RefCell<Option<String>>,
     /// The results of the notifications.
     notifications: Box<dyn Fn() -> Vec<NotificationOverview>>,
     tallies: Tallies,
@@ -77,6 +79,7 @@ impl Site {
             about: Box::new(|| Box::pin(smol::unblock(machine::system))),
             configured: Box::new(configured),
             notes: Rc::default(),
+            port_note: RefCell::default(),
             notifications: Box::new(Vec::new),
             progress,
             prober,
@@ -155,6 +158,16 @@ impl Site {
         }
     }
 
+    /// Notes that the former default port cannot be had.
+    pub fn report_former_port(&self, bind: &Bind, error: &io::Error) {
+        let note = format!(
+            "The page is not served at its former address {bind}: {error}. Set http.listen to \
+             end this note."
+        );
+        log::info!("http: {note}");
+        self.port_note.replace(Some(note));
+    }
+
     /// All clusters, or the one of that name.
     pub(super) fn asked(&self, cluster: Option<&str>) -> AskedClusters {
         let is_asked = |name: &str| cluster.is_none_or(|only| only == name);
@@ -228,6 +241,8 @@ impl Site {
         let started = time
             .ok()
             .and_then(|now| now.checked_sub(self.started.elapsed()));
+        let mut notes = [machine::notes(), self.notes.borrow().clone()].concat();
+        notes.extend(self.port_note.borrow().clone());
         Watcher {
             start_time_s: started.map(|started| self.started_at(started.as_secs())),
             version: env!("CARGO_PKG_VERSION"),
@@ -235,7 +250,7 @@ impl Site {
             uptime_s: self.started.elapsed().as_secs(),
             start_cause: StartCause::of_this_board(),
             stalled: self.stalled(),
-            notes: [machine::notes(), self.notes.borrow().clone()].concat(),
+            notes,
             memory_bytes: usage.memory_bytes,
             cpu_ms: usage.cpu_ms,
             open_files: usage.open_files,

@@ -74,12 +74,12 @@ fn says_who_may_do_what() {
         ),
         (
             local(),
-            "GET /livez HTTP/1.1\nHost: localhost.evil.example".into(),
+            "GET /metrics HTTP/1.1\nHost: localhost.evil.example".into(),
             Err(Misdirected),
         ),
         (
             local(),
-            "GET /livez HTTP/1.1\nHost: ".into(),
+            "GET /metrics HTTP/1.1\nHost: ".into(),
             Err(Misdirected),
         ),
         (
@@ -226,6 +226,23 @@ fn says_who_may_do_what() {
     for (policy, head, expected) in table {
         assert_eq!(policy.admit(&request(&head)), expected, "{head}");
     }
+}
+
+#[test]
+fn a_supervisor_asks_by_any_name_and_learns_no_reason() {
+    for policy in [
+        policy("127.0.0.1", None, false),
+        policy("10.0.0.9", None, true),
+        policy("10.0.0.9", Some("right"), false),
+    ] {
+        for path in ["/livez", "/readyz"] {
+            let asked = request(&format!("GET {path} HTTP/1.1\nHost: w.example.org:8272"));
+            assert_eq!(policy.admit(&asked), Ok(()), "{path}");
+            assert!(!policy.may_read(&asked), "{path}");
+        }
+    }
+    let here = request("GET /readyz HTTP/1.1\nHost: localhost");
+    assert!(policy("127.0.0.1", None, false).may_read(&here));
 }
 
 proptest::proptest! {

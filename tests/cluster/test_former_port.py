@@ -1,0 +1,56 @@
+"""Without `http.listen` the page is also at 8010, the port of version 0.1."""
+
+import json
+import os
+import signal
+import socket
+
+import pytest
+from eyes.view import http
+from harness import LIMIT_S
+from rig import paths
+from rig.network import Network
+from rig.process import Process, await_that
+
+pytestmark = pytest.mark.ours
+
+
+@pytest.fixture
+def machine():
+    with Network() as network:
+        yield network.machine("witness", 13)
+
+
+def configure(folder, hosts):
+    (folder / "config.json").write_text(json.dumps({
+        "data_dir": str(folder), "http": {"hosts": hosts},
+        "clusters": [{"name": "orders", "self_addr": "127.0.0.1:2222", "bootstrap": "new"}]}))
+    return folder / "config.json"
+
+
+def await_line(witness, line, times=1):
+    await_that(lambda: witness.log.read_text().count(line) == times, LIMIT_S, witness.log.read_text)
+
+
+def test_both_ports_answer_after_a_reload(machine, tmp_path):
+    witness = Process([paths.pg_witness(), "run", configure(tmp_path, ["a.example"])], tmp_path / "log", machine)
+    await_line(witness, "listening on")
+    configure(tmp_path, ["b.example"])
+    os.kill(witness.pid, signal.SIGHUP)
+    await_line(witness, "the status is at", 2)
+    await_line(witness, "the status is also at", 2)
+    for port in (8272, 8010):
+        for path, host, status in (("/metrics", "b.example", 200), ("/metrics", "a.example", 421),
+                                   ("/livez", "a.example", 200)):
+            assert http(machine, path, port=port, headers={"Host": host})[0] == status, (port, path, host)
+    witness.kill()
+
+
+def test_a_port_that_is_taken_is_a_note(machine, tmp_path):
+    with machine.do(lambda: socket.create_server(("127.0.0.1", 8010))):
+        witness = Process([paths.pg_witness(), "run", configure(tmp_path, [])], tmp_path / "log", machine)
+        await_line(witness, "the status is at")
+        await_line(witness, "not served at its former address")
+        notes = json.loads(http(machine, "/status.json")[2])["status"]["watcher"]["notes"]
+        assert any("127.0.0.1:8010" in note and "http.listen" in note for note in notes), notes
+        witness.kill()
