@@ -7,7 +7,7 @@ mod exposition;
 mod postgresql;
 
 pub use self::exposition::MetricsFormat;
-use self::exposition::{Families, thousandths};
+use self::exposition::{Families, millionths, thousandths};
 use self::postgresql::{SCOPE, SERVER, failovers, of_scopes, of_servers, primaries};
 
 /// The text in pieces of one family, or of one cluster's part of a histogram. They are made
@@ -227,6 +227,24 @@ const CLUSTER: &[(&str, &str, &str, OfCluster)] = &[
         "counter",
         "Bytes written to the log and the hard state.",
         |c| c.raft.disk.written_bytes.to_string(),
+    ),
+    (
+        "pg_witness_disk_syncs",
+        "counter",
+        "Syncs completed.",
+        |c| c.raft.disk.syncs.to_string(),
+    ),
+    (
+        "pg_witness_disk_sync_last_seconds",
+        "gauge",
+        "How long the last sync took.",
+        |c| millionths(c.raft.disk.sync_last_us),
+    ),
+    (
+        "pg_witness_disk_sync_max_seconds",
+        "gauge",
+        "How long the slowest sync took.",
+        |c| millionths(c.raft.disk.sync_max_us),
     ),
     (
         "pg_witness_disk_today_sectors",
