@@ -9,7 +9,7 @@ use lexopt::{Arg, Parser};
 
 use super::commands::{self, COMMANDS, CliCommand, CommandOption, HELP, VERSION};
 use super::failure::UsageError;
-use crate::config::{ConfigSource, nearest, shown};
+use crate::config::{ConfigSource, is_configuration, nearest, shown};
 
 /// The words of a command line behind its command.
 #[derive(Debug)]
@@ -24,8 +24,8 @@ impl Arguments {
     /// Takes a command line apart; options and words may come in any order.
     ///
     /// # Errors
-    /// An unknown command or option, an option twice, of another command, or without
-    /// its value.
+    /// An unknown command or option, an option of another command, or one whose value is
+    /// missing or given twice.
     pub fn parse(args: Vec<OsString>) -> Result<Self, UsageError> {
         let mut parser = Parser::from_args(args);
         let mut options: Vec<(&'static str, OsString)> = Vec::new();
@@ -46,7 +46,7 @@ impl Arguments {
                 ),
             };
             let option = option.ok_or_else(|| unknown_option(&written))?;
-            if options.iter().any(|(name, _)| *name == option.name) {
+            if option.value.is_some() && options.iter().any(|(name, _)| *name == option.name) {
                 return Err(UsageError::new(format!("{written} is given twice")));
             }
             let value = match option.value {
@@ -138,6 +138,28 @@ impl Arguments {
         }
     }
 
+    /// Takes the next word as the value of `--config` if it means a configuration, else as
+    /// that of `--cluster`.
+    ///
+    /// # Errors
+    /// That option is given too.
+    pub fn take_config_or_cluster(&mut self) -> Result<(), UsageError> {
+        let Some(word) = self.word() else {
+            return Ok(());
+        };
+        let option = match is_configuration(Path::new(&word)) {
+            true => commands::CONFIG,
+            false => commands::CLUSTER,
+        };
+        if self.has(option) {
+            let word = shown(&word.to_string_lossy());
+            let why = format!("{} is given already; remove \"{word}\"", option.name);
+            return Err(UsageError::new(why));
+        }
+        self.options.push((option.name, word));
+        Ok(())
+    }
+
     /// Refuses words that nobody has taken.
     ///
     /// # Errors
@@ -173,6 +195,12 @@ impl Arguments {
         }
         Ok(())
     }
+}
+
+/// Whether a command line, right or wrong, asks for the line of a Nagios plugin.
+pub fn is_for_nagios(args: &[OsString]) -> bool {
+    let is_one = |arg: &OsString| arg == "--nagios" || arg == "--format=nagios";
+    args.iter().any(is_one) || args.windows(2).any(|two| two == ["--format", "nagios"])
 }
 
 /// Every option of every command. One that several commands have takes a value in all

@@ -174,6 +174,14 @@ const fn flag(name: &'static str, summary: &'static str) -> CommandOption {
     }
 }
 
+/// An option that a command accepts because a released version did.
+const fn ignored(option: CommandOption) -> CommandOption {
+    CommandOption {
+        summary: "Accepted, and without effect.",
+        ..option
+    }
+}
+
 impl CommandOption {
     const fn short(mut self, letter: char) -> Self {
         self.letter = Some(letter);
@@ -215,14 +223,15 @@ pub const COMMANDS: &[CliCommand] = &[
     CliCommand {
         name: "status",
         summary: "Tell whether a failover would work now.",
-        forms: &[("", "")],
+        forms: &[("[FILE|CLUSTER]", "")],
         details: &[
             ASKS,
+            WORD,
             "With --nagios the exit codes are those of a Nagios plugin:",
             "    0   OK        a failover would work\n    \
              1   WARNING   not now, but a failover is under way or has just ended\n    \
              2   CRITICAL  it would not work, or no witness answers\n    \
-             3   UNKNOWN   the witness cannot tell",
+             3   UNKNOWN   the witness cannot tell, or the command line is wrong",
         ],
         options: &[
             JSON, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
@@ -235,12 +244,13 @@ pub const COMMANDS: &[CliCommand] = &[
     CliCommand {
         name: "history",
         summary: "List the last changes of primary.",
-        forms: &[("", "")],
+        forms: &[("[FILE|CLUSTER]", "")],
         details: &[
             "Each line has the time, both servers, the timeline, how long there was no primary, \
              and why it changed. The witness keeps the last hundred changes of each cluster on \
              disk.",
             ASKS,
+            WORD,
         ],
         options: &[JSON, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[],
@@ -248,37 +258,45 @@ pub const COMMANDS: &[CliCommand] = &[
     CliCommand {
         name: "topology",
         summary: "Show the primary, its replicas and the Raft members.",
-        forms: &[("", "")],
-        details: &[ASKS],
+        forms: &[("[FILE|CLUSTER]", "")],
+        details: &[ASKS, WORD],
         options: &[JSON, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[],
     },
     CliCommand {
         name: "members",
         summary: "List the PostgreSQL servers and the Raft members.",
-        forms: &[("", "")],
-        details: &[ASKS],
+        forms: &[("[FILE|CLUSTER]", "")],
+        details: &[ASKS, WORD],
         options: &[JSON, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[],
     },
     CliCommand {
         name: "health-check",
         summary: "Probe every PostgreSQL server now.",
-        forms: &[("", "")],
-        details: &[ASKS],
+        forms: &[("[FILE|CLUSTER]", "")],
+        details: &[ASKS, WORD],
         options: &[JSON, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[(EXIT_NO, "a server does not accept connections")],
     },
     CliCommand {
         name: "alive",
         summary: "Tell whether the running witness makes progress.",
-        forms: &[("", "")],
+        forms: &[("[FILE|CLUSTER]", "")],
         details: &[
             "For the health check of a container or an orchestrator. A witness without a quorum \
              is alive too: a restart would not help it.",
             ASKS,
+            WORD,
         ],
-        options: &[WATCH, URL, TOKEN_FILE, CONFIG],
+        options: &[
+            WATCH,
+            URL,
+            TOKEN_FILE,
+            CONFIG,
+            ignored(JSON),
+            ignored(CLUSTER),
+        ],
         exit_codes: &[],
     },
     CliCommand {
@@ -287,10 +305,17 @@ pub const COMMANDS: &[CliCommand] = &[
         forms: &[("[FILE]", "")],
         details: &[
             "Without FILE the report goes into this folder, under a name with the time. An \
-             existing file is never overwritten.",
+             existing file is never overwritten. The FILE - is the standard output.",
             ASKS,
         ],
-        options: &[URL, TOKEN_FILE, CONFIG],
+        options: &[
+            URL,
+            TOKEN_FILE,
+            CONFIG,
+            ignored(JSON),
+            ignored(WATCH),
+            ignored(CLUSTER),
+        ],
         exit_codes: &[],
     },
     CliCommand {
@@ -424,6 +449,9 @@ const PASSWORD: &str = "Without --password-file and --config the password is tha
 /// Whom the commands ask that show something.
 const ASKS: &str = "Asks the running witness over HTTP, at the address in the configuration or at \
                     127.0.0.1:8272.";
+
+/// What the word behind such a command means.
+const WORD: &str = "A file stands for --config FILE, any other word for --cluster NAME.";
 
 /// The command of that name.
 pub fn find(name: &str) -> Option<&'static CliCommand> {

@@ -34,7 +34,8 @@ const PARTS: [&str; 7] = [
 /// Most files that are listed of one cluster's folder.
 const FILES_MAX: usize = 100;
 
-/// Writes the bundle, to `file` or to one in this folder named by the time.
+/// Writes the bundle, to `file` or to one in this folder named by the time. `-` is the standard
+/// output.
 pub fn main(look: &LookArguments, file: Option<&Path>, env: &Env) -> Result<(), Failure> {
     let now = logging::now();
     let name = match file {
@@ -44,8 +45,12 @@ pub fn main(look: &LookArguments, file: Option<&Path>, env: &Env) -> Result<(), 
             now.replace([':', '.'], "-")
         )),
     };
+    let is_output = name == Path::new("-");
     let text = bundle(look, &now, env);
     let write = || {
+        if is_output {
+            return std::io::stdout().write_all(text.as_bytes());
+        }
         // Nobody else's to read, and never over what is there.
         let mut options = OpenOptions::new();
         let mut out = options
@@ -58,7 +63,9 @@ pub fn main(look: &LookArguments, file: Option<&Path>, env: &Env) -> Result<(), 
     };
     write()
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", name.display())))?;
-    print(&format!("{}\n", name.display()));
+    if !is_output {
+        print(&format!("{}\n", name.display()));
+    }
     Ok(())
 }
 

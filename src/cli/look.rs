@@ -80,6 +80,9 @@ const WATCH_PAUSE: Duration = Duration::from_secs(2);
 
 /// Runs the command. The exit status tells what was found.
 pub fn main(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Failure> {
+    if let (Format::Nagios, Some(Err(wrong))) = (look.format, look.url.as_deref().map(authority)) {
+        return Ok(misused(&wrong));
+    }
     match look_on(view, look, env) {
         Err(failure) if look.format == Format::Nagios => {
             print(&nagios::no_witness(&failure.to_string()));
@@ -87,6 +90,13 @@ pub fn main(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fai
         }
         result => result,
     }
+}
+
+/// What a Nagios plugin says of a wrong command line: nothing is known of the cluster.
+pub fn misused(why: &dyn std::fmt::Display) -> ExitCode {
+    let why = why.to_string().replace('|', "/");
+    print(&format!("PG-WITNESS UNKNOWN - {why}\n"));
+    nagios::exit_status("unknown").into()
 }
 
 fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Failure> {

@@ -125,8 +125,10 @@ pub fn start(args: impl Iterator<Item = OsString>, argv0: &OsStr) -> ExitCode {
         // The kernel hands over words of its command line that are not for us.
         appliance::main();
     }
-    let result = match parse(args, argv0) {
+    let args: Vec<OsString> = args.collect();
+    let result = match parse(args.clone(), argv0) {
         Ok(invocation) => carry_out(invocation, &environment()),
+        Err(error) if arguments::is_for_nagios(&args) => return look::misused(&error),
         Err(error) => {
             complain(&error);
             return ExitCode::from(commands::EXIT_USAGE);
@@ -315,6 +317,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
 }
 
 fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError> {
+    arguments.take_config_or_cluster()?;
     let look = look_arguments(arguments)?;
     if look.format == Format::Nagios && view != View::Status {
         return Err(UsageError::new("only status has the format nagios"));

@@ -102,6 +102,27 @@ fn a_format_is_chosen_by_name() {
 }
 
 #[test]
+fn a_word_is_a_configuration_or_else_a_cluster() {
+    for (line, file, cluster) in [
+        ("status Cargo.toml", "Cargo.toml", None),
+        ("alive missing.yml --json", "missing.yml", None),
+        ("members /no/config", "/no/config", None),
+        ("topology image/monitoring", "image/monitoring", None),
+        ("status orders", "", Some("orders")),
+        ("history orders -c a.yml", "a.yml", Some("orders")),
+        // A folder without YAML, as that of a cluster's state is.
+        ("health-check src", "", Some("src")),
+        ("status a.yml --cluster b.yml", "a.yml", Some("b.yml")),
+    ] {
+        let Ok(Invocation::Look(_, look)) = parsed("pg-witness", line) else {
+            panic!("{line}");
+        };
+        assert_eq!(look.config, source(file, false), "{line}");
+        assert_eq!(look.cluster.as_deref(), cluster, "{line}");
+    }
+}
+
+#[test]
 fn a_state_is_touched_only_for_a_cluster_that_was_configured() {
     let folder = tempfile::tempdir().unwrap();
     let home = folder.path().display().to_string();
@@ -151,6 +172,10 @@ fn refuses_with_a_remedy() {
         (
             "run a.yml -c b.yml",
             "--config already names the configuration; remove \"a.yml\" (see pg-witness run --help)",
+        ),
+        (
+            "status a --cluster b",
+            "--cluster is given already; remove \"a\" (see pg-witness status --help)",
         ),
         ("-c a -c b", "-c is given twice (see --help)"),
         (

@@ -174,6 +174,16 @@ fn files(
     Ok(files)
 }
 
+/// Whether a word of a command line means a configuration: a file that exists, a folder of
+/// YAML files, or what only a file would be called.
+pub fn is_configuration(path: &Path) -> bool {
+    match path.is_dir() {
+        // The state of a cluster is in a folder of its name.
+        true => path.is_absolute() || yaml_files(path).is_ok(),
+        false => path.exists() || path.is_absolute() || is_yaml(path) || is_json(path),
+    }
+}
+
 /// Whether the name says JSON.
 pub fn is_json(path: &Path) -> bool {
     path.extension().is_some_and(|end| end == "json")

@@ -59,7 +59,7 @@ pub use demo::DEMO_CLUSTER;
 pub use env::Env;
 pub use error::{ConfigError, Place, shown};
 pub use etcd3::Etcd3Config;
-pub use file::read_password;
+pub use file::{is_configuration, read_password};
 pub use http::{HttpConfig, file_token};
 pub use load::{DEMO, appliance_alone, load};
 pub use network::Subnet;

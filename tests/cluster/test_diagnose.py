@@ -74,3 +74,10 @@ def test_a_witness_that_is_down_is_told_of_by_its_file(board, tmp_path):
     text = diagnose(tmp_path, "--config", down)
     assert "no witness answers" in text and f"configuration: {down}, JSON" in text
     assert PASSWORD not in text
+
+
+def test_a_dash_is_the_standard_output(board, tmp_path):
+    done = subprocess.run([os.path.abspath(paths.pg_witness()), "diagnose", "-", "--url", board[0]], cwd=tmp_path,
+                          check=True, capture_output=True, text=True, timeout=60)
+    assert done.stdout.startswith("==== pg-witness diagnose\n") and "cluster orders" in done.stdout
+    assert not (tmp_path / "-").exists()
