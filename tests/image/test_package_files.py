@@ -53,3 +53,18 @@ def test_alert_rules_and_dashboard_are_in_it(root):
     there = {file.name: file.read_bytes() for file in (root / MONITORING).iterdir()}
     assert {"alerts.yml", "dashboard.json"} <= there.keys()
     assert there == {file.name: file.read_bytes() for file in (IMAGE / "monitoring").iterdir()}
+
+
+@pytest.mark.parametrize("slot", [0, 1])
+def test_a_newer_format_in_either_slot_refuses_the_installation(tmp_path, slot):
+    def preinst(formats):
+        blocks = (b"pgwitVOT" + number.to_bytes(4, "little") for number in formats)
+        (state / "hard-state").write_bytes(b"".join(block.ljust(4096, b"\0") for block in blocks))
+        return subprocess.run(["sh", "-c", deb.filled("preinst", {"FORMAT": "2"}), "preinst", "upgrade"],
+                              env={**os.environ, "DPKG_ROOT": str(tmp_path)}, capture_output=True, text=True)
+
+    state = tmp_path / "var/lib/pg-witness"
+    state.mkdir(parents=True)
+    assert preinst([1, 2]).returncode == 0
+    refused = preinst([3 if number == slot else 1 for number in (0, 1)])
+    assert refused.returncode == 1 and "in format 3" in refused.stderr, refused
