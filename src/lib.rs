@@ -1,5 +1,8 @@
 //! pg-witness: the third vote of a two-node PostgreSQL cluster run by Patroni.
 //!
+//! This library is no API: its items are public for the program's own tests, and change with
+//! any version. What stays is the program's surface, which `tests/contract` holds.
+//!
 //! The rooms, and what each may use: [`architecture`].
 //!
 //! [`bugs`]: deliberate bugs, which the tests must detect.

@@ -1,0 +1,1 @@
+"""What released commits answered, and that today's program still does."""

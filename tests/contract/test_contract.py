@@ -1,0 +1,73 @@
+"""Today's program answers all that each released commit did. It may answer more."""
+
+import functools
+import re
+
+import pytest
+from harness import LIMIT_S
+from rig.paths import ROOT
+from rig.process import await_that
+
+from . import answers, scene, states
+from .releases import HERE, RELEASES, installed, surface
+
+pytestmark = pytest.mark.ours
+
+#: Where a later release differs and both cannot hold: a release, and patterns of its questions and
+#: facts. CHANGELOG.md names each.
+SUPERSEDED = [
+    ("5bf0d0c", r"GET \S+/metrics", "type application/openmetrics-text"),
+    ("5bf0d0c", r"\S+ stereo", "exit 78"),
+    ("5bf0d0c", r"(?s)the default address of the status is a cluster's.*", "http off"),
+    ("5bf0d0c", r"(?s).*", r"bootstrap (join|new)|(ttl|loop_wait|retry_timeout) \d+"),
+]
+
+
+def recorded(kind):
+    """Release, question and the facts that must still hold."""
+    def holds(release, question, fact):
+        return not any(release == of and re.fullmatch(asked, question) and re.fullmatch(told, fact)
+                       for of, asked, told in SUPERSEDED)
+
+    found = [(release, question, {fact for fact in facts if holds(release, question, fact)})
+             for release in RELEASES for question, facts in surface(release)[kind].items()]
+    assert found
+    return found
+
+
+def unanswered(questions, ask):
+    """The questions whose answer lacks something, with what it lacks."""
+    ask = functools.cache(ask)
+    return [(release, question, lost) for release, question, facts in questions
+            if (lost := answers.missing(facts, ask(question)))]
+
+
+@pytest.mark.timeout(600)
+def test_commands_and_routes(tmp_path):
+    with scene.healthy(tmp_path) as cluster:
+        machine, folder = cluster.witness.machine, cluster.witness.folder
+        asks = {"routes": lambda request: answers.route(machine, request),
+                "commands": lambda line: answers.command(machine, line, folder)}
+        left = {kind: unanswered(recorded(kind), ask) for kind, ask in asks.items()}
+
+        def all_answered():
+            """Some fields are there only once the probes have answered, and while the witness follows."""
+            cluster.lead(cluster.a)
+            left.update({kind: unanswered(left[kind], ask) for kind, ask in asks.items()})
+            return not any(left.values())
+
+        await_that(all_answered, LIMIT_S, lambda: "\n".join(map(str, sum(left.values(), []))), every_s=1)
+
+
+def test_keys_variables_and_defaults(tmp_path):
+    assert unanswered(recorded("configurations"), lambda case: answers.configuration(case, tmp_path)) == []
+
+
+def test_files_of_the_package(tmp_path):
+    assert unanswered(recorded("package"), lambda _: installed(ROOT, tmp_path)) == []
+
+
+@pytest.mark.parametrize("archive, facts", [pytest.param(HERE / release / name, facts, id=f"{release}-{name}")
+                                            for release, name, facts in recorded("states")])
+def test_a_stored_state_opens_whole(tmp_path, archive, facts):
+    assert states.opened(archive, tmp_path, facts) == facts
