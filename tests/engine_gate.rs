@@ -318,6 +318,7 @@ impl World {
                 &from,
                 term(t),
                 [&snapshot.prev, &snapshot.last],
+                true,
             )
         };
         let state = match &verdict {

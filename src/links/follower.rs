@@ -379,13 +379,14 @@ fn term_in(log: &impl LocalLog, entries: &[(u32, Entry)], index: LogIndex) -> Op
 }
 
 /// Decides on a snapshot that has arrived whole and been found sound: `last` is
-/// the last entry it covers, `prev` the one before, which it carries too.
+/// the last entry it covers, `prev` the one before, which it carries too. `durable`: as for [`append`].
 pub fn snapshot(
     log: &impl LocalLog,
     vote: &VoteView,
     from: &Address,
     term: Term,
     [prev, last]: [&Entry; 2],
+    durable: bool,
 ) -> AppendVerdict {
     if let Some(why) = outdated(vote, from, term) {
         return AppendVerdict::Ignore(why);
@@ -407,7 +408,9 @@ pub fn snapshot(
                 },
                 theirs: last.id,
             }),
-            _ => AppendVerdict::Answer(success(index.next())),
+            _ if durable => AppendVerdict::Answer(success(index.next())),
+            // S1: others may have committed what is not on our disk yet.
+            _ => AppendVerdict::Answer(noncommittal(index.next())),
         };
     }
     if let Some(ours) = matching {

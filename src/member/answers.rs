@@ -54,7 +54,7 @@ impl Member {
         }
     }
 
-    /// Answers an append that is not taken because the disk takes nothing, so that the link stays
+    /// Answers an append that is not taken because the disk takes nothing now, so that the link stays
     /// (S14). Behind answers that wait for the disk it gets none: those would only grow in number.
     pub(super) fn answer_without_disk(
         self: &Rc<Self>,

@@ -5,9 +5,11 @@ use std::time::Duration;
 use pg_witness::disk::{Disk, Worker};
 use pg_witness::reactor::Instant;
 use pg_witness::status::ClusterOverview;
+use pg_witness::wire::snapshot::Snapshot;
 
-use crate::fake::{id, noop};
-use crate::rig::{Rig, Running, addresses, run, until};
+use crate::amnesia::lived;
+use crate::fake::{Fake, id, noop};
+use crate::rig::{Rig, Running, addresses, run, run_on_sockets, until};
 use crate::storage::{following, voted};
 
 fn shown(witness: &Running) -> ClusterOverview {
@@ -84,4 +86,41 @@ fn a_write_that_does_not_end_is_shown_and_later_costs_the_vote() {
             (1, 0)
         );
     });
+}
+
+/// S1: what is committed, and not on our disk yet, is not acknowledged over a new link either.
+#[test]
+fn a_snapshot_acknowledges_nothing_that_waits_for_the_disk() {
+    fn snapshot(leader: &Fake) {
+        let snapshot = Snapshot {
+            data: Vec::new(),
+            last: noop(4, 1),
+            prev: noop(3, 1),
+            members: leader.members.borrow().clone(),
+        };
+        leader.snapshot(1, 4, &snapshot.encode());
+    }
+    let append: fn(&Fake) = |leader| leader.append(1, id(2, 1), &[noop(3, 1), noop(4, 1)], 4);
+    let heartbeat: fn(&Fake) = |leader| leader.append(1, id(4, 1), &[], 4);
+    for [first, then] in [[append, snapshot], [snapshot, heartbeat]] {
+        // Under simulated time a snapshot is written at once.
+        run_on_sockets(async move {
+            let (rig, here) = (Rig::new(), addresses());
+            let (witness, a, _b) = following(&rig, &here, false).await;
+            lived(&a, &a.address, 1, 4);
+            let (began, sync) = (Instant::now(), Duration::from_secs(1));
+            rig.faults.delay_syncs(sync);
+            first(&a);
+            witness.shows("the commit", |s| s.commit_idx == 4).await;
+            a.hang_up();
+            a.dial(&here[0]).await;
+            a.drain();
+            until("success", async || {
+                then(&a);
+                a.answer().await.success
+            })
+            .await;
+            assert!(began.elapsed() >= sync, "{:?}", began.elapsed());
+        });
+    }
 }

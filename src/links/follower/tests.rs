@@ -452,7 +452,14 @@ fn snapshots() {
         };
         let (prev, last) = (entry(words[2]), entry(words[3]));
         let from = parse::node(words[0]);
-        let verdict = snapshot(&log, &vote, &from, parse::term(words[1]), [&prev, &last]);
+        let verdict = snapshot(
+            &log,
+            &vote,
+            &from,
+            parse::term(words[1]),
+            [&prev, &last],
+            true,
+        );
         assert_eq!(tell(&verdict), expected, "{rule}: {ours}; {voted}; {said}");
         check_for_engine(&log, &vote, &verdict);
     }
