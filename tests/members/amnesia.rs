@@ -242,6 +242,7 @@ async fn back_from_term_17(
     for fake in &fakes {
         fake.dial(&w).await;
     }
+    witness.has_heard_all().await;
     let log: Vec<_> = (2..=4).map(|i| noop(i, 17)).collect();
     until("success", async || {
         fakes[0].append(17, id(1, 0), &log, commit);
@@ -462,6 +463,7 @@ fn a_past_that_peers_leave_while_we_watch_is_set_aside() {
         let witness = rig.start(rig.voter(&w, &[&a, &b])).await;
         fake_a.dial(&w).await;
         fake_b.dial(&w).await;
+        witness.has_heard_all().await;
         let log = [noop(2, 16), noop(3, 16), noop(4, 16), noop(5, 17)];
         until("success", async || {
             fake_a.append(17, id(1, 0), &log, 3);

@@ -29,6 +29,7 @@ async fn remembering(
     let witness = rig.start(config.clone()).await;
     fake_a.dial(w).await;
     fake_b.dial(w).await;
+    witness.has_heard_all().await;
     let log: Vec<_> = (2..=6).map(|i| noop(i, 3)).collect();
     until("success", async || {
         fake_a.append(3, id(1, 0), &log, 6);
