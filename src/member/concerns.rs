@@ -127,10 +127,9 @@ impl Member {
         let links = self.sockets.links.borrow();
         let refused = links.iter().filter_map(|(peer, link)| {
             let why = link.report.mismatch(Instant::now())?;
-            // Who answers our questions has our password.
-            Some(match link.report.answers_unlinked {
-                Some(_) => (Concern::NotListed, peer.to_string()),
-                None => (
+            Some(match link.report.has_answered {
+                true => (Concern::NotListed, peer.to_string()),
+                false => (
                     Concern::PasswordMismatch,
                     format!("{peer} is not connected: {why}"),
                 ),

@@ -101,6 +101,8 @@ pub struct Reported {
     pub said: bool,
     /// Whether it was logged that it cannot be reached, which is done once in each outage.
     pub reported_down: bool,
+    /// Whether it has answered our last question: it has our password.
+    pub has_answered: bool,
     /// Since when it has answered our questions without having a link here.
     pub answers_unlinked: Option<Instant>,
     /// Its last connection that ended before it was understood.

@@ -119,9 +119,17 @@ impl Member {
         // One that was silent before is not waited for.
         let mut awaited = connected.clone();
         awaited.retain(|peer| !self.elector.peers.borrow().is_silent(peer));
-        // One that is to dial us may only be unable to.
+        // One that is to dial us may only be unable to, and one that closes our links may not list us.
         let mut unlinked = self.others();
-        unlinked.retain(|peer| are_few && !self.dials(peer) && self.connection(peer).is_none());
+        let closes_links = |peer: &Address| {
+            let links = self.sockets.links.borrow();
+            links
+                .get(peer)
+                .is_some_and(|link| link.report.mismatch(now).is_some())
+        };
+        unlinked.retain(|peer| {
+            are_few && self.connection(peer).is_none() && (!self.dials(peer) || closes_links(peer))
+        });
         unlinked.into_iter().chain(connected).for_each(ask);
         for peer in awaited {
             loop {
@@ -161,6 +169,7 @@ impl Member {
         let asked = Instant::now();
         let answer = ask_status(peer, &keys, limit).await;
         if let Some(link) = self.sockets.links.borrow_mut().get_mut(peer) {
+            link.report.has_answered = answer.is_ok();
             let is_unlinked = answer.is_ok() && link.connection.is_none();
             let since = &mut link.report.answers_unlinked;
             *since = is_unlinked.then(|| since.unwrap_or(asked));

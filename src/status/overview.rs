@@ -255,7 +255,7 @@ pub struct RaftMember {
     pub leader: bool,
     /// Whether this witness has a connection to it; true for itself.
     pub connected: bool,
-    /// Whether a link to it is open though it takes no new connection from here.
+    /// Whether a link to it is open though it does not answer our questions.
     #[serde(skip)]
     pub is_silent: bool,
     /// Whether it says that it has no vote.

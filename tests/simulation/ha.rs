@@ -179,7 +179,7 @@ pub async fn run(
         if read(key) != Some(ha.config()) {
             write(set_at(key, &ha.config(), FOR_EVER, now_s()), TOUCH_TIME).await;
         }
-        let (was_held, end) = (read(LEADER_KEY).is_some(), simulated::passed() + LOOP_WAIT);
+        let (was_held, end) = (holder.is_some(), simulated::passed() + LOOP_WAIT);
         while simulated::passed() < end && (has_key || read(LEADER_KEY).is_some() == was_held) {
             Timer::after(WATCH).await;
         }

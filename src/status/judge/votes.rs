@@ -114,9 +114,10 @@ pub(super) fn too_few_left(raft: &Raft, scope: &Scope, primary: &str) -> Option<
             );
             Some(Verdict::unknown("slow-disk", &why))
         }
-        Seen::Yes => None,
+        // A frozen member is connected to the Raft leader too.
+        Seen::Yes if left >= needed => None,
         _ if lacks_vote(raft) && left + 1 >= needed => Some(no_vote(raft)),
-        Seen::Unknown => {
+        Seen::Yes | Seen::Unknown => {
             let why = format!(
                 "It cannot be told from here whether a majority would be left without {primary}{missing}."
             );

@@ -160,8 +160,9 @@ impl World {
                 || told.says(&format!("{name}, has been gone"))
         };
         let is_refreshed = |n| simulated::passed() - self.server(n).refreshed < LOOP;
-        let is_any_cut = [[0, 1], [0, witness], [1, witness]]
-            .into_iter()
+        let mut lines = (0..=witness).flat_map(|one| (0..one).map(move |other| [one, other]));
+        let is_any_cut = lines
+            .clone()
             .any(|ends| self.is_line(ends, |line| line.cut));
         // As a leader it says "if the others hear each other", unless it knows that they did not.
         let is_hedged = raft["state"] == "leader" && !told.says("not hear");
@@ -177,7 +178,10 @@ impl World {
             .members
             .iter()
             .any(|it| simulated::skew(it.host()) != 0);
-        let is_late = told.says("arrive that late") && !self.servers().all(|n| self.is_heard(n));
+        let is_held_up = raft["disk"]["slow"] == true
+            || lines.any(|ends| self.is_line(ends, is_faulty))
+            || !self.servers().all(|n| self.is_heard(n));
+        let is_late = told.says("arrive that late") && is_held_up;
         let contradictions = [
             (
                 "a server is gone",

@@ -70,6 +70,18 @@ const TABLE: &[Row3] = &[
         "unknown/majority-unknown",
     ),
     (
+        "only the Raft leader hears a vote that is needed",
+        |c| {
+            c.raft.members.push(member("10.0.0.3:5010", false));
+            c.unlink("10.0.0.3:5010");
+            c.raft.leader = Some("10.0.0.2:5010".into());
+            let leader = &mut c.raft.members[1];
+            (leader.leader, leader.misses) = (true, Some(Vec::new()));
+            leader.version = Some("0.3.17".into());
+        },
+        "unknown/majority-unknown",
+    ),
+    (
         "strict",
         |c| c.config(STRICT),
         "no/strict-without-standby patronictl edit-config",
