@@ -162,7 +162,7 @@ def plan(options):
     tests at a time as two cores bear: a case of `cluster` computes a fifth of its time, one of
     `stereo` a quarter, one of `appliance` a half."""
     cluster = [*PYTEST, "-n", "6", "--maxschedchunk", "1", "--witness", options.witness, "tests/cluster", "tests/stereo",
-               "tests/bench"]
+               "tests/bench", "tests/contract"]
     stereo = [PYTHON, "tests/stereo/suite.py", "--witness", options.witness]
     # Each needs servers or programs that no other stage does.
     eyes = ["bash", "-c", 'tests/setup eyes && exec "$@"', "bash", *PYTEST, "tests/eyes"]
@@ -192,7 +192,7 @@ def plan(options):
             Stage("notify", notify, 300, after=rust),
             Stage("etcd3", etcd3, 300, after=rust)] if options.witness == "rust" else []
     if options.long:
-        worlds = ["--compare", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
+        worlds = ["--compare", "--hours 20 --jobs 2", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
         return [[rust, bugs, Stage("probe", probe, 1200),
                  Stage("cluster", [*cluster, "--size", "long"], 3 * 3600),
                  Stage("stereo", stereo, 6 * 3600),

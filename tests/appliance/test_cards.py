@@ -156,9 +156,8 @@ def damage_superblock(image):
     overwrite(image, 1, 0, 1024)
 
 
-@pytest.mark.parametrize("damage", [
-    damage_inode, *(pytest.param(damage, marks=pytest.mark.on_demand)
-                    for damage in (damage_journal, damage_superblock))])
+@pytest.mark.on_demand
+@pytest.mark.parametrize("damage", [damage_inode, damage_journal, damage_superblock])
 @on("virt")
 def test_a_damaged_file_system_is_recreated_and_the_card_votes_again(booted, damage):
     """S7: what is empty is known to be lost."""

@@ -18,6 +18,7 @@ pytestmark = pytest.mark.timeout(1800)
 BUGS = {"BUG_OF_UPDATE1": "never-a-voter", "BUG_OF_UPDATE2": "never-catches-up"}
 
 
+@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_what_answers_and_does_not_vote_is_undone(wired, key, web, card, tmp_path):
     """S20. The first one is copied onto the card; the second one arrives while that is on trial."""

@@ -5,7 +5,7 @@
 //! PySyncObj node and two witnesses. `cast::Kind` lists all kinds, also those that must be
 //! asked for by name. Operators change members, make mistakes and correct them.
 //!
-//! `cargo test --test simulation` runs short worlds of the first seeds in some two
+//! `cargo test --test simulation` runs short worlds of the first seeds in some
 //! minutes. `tests/simulate` (`simulate.rs`) runs the world of one seed and prints its whole
 //! log, or runs worlds for hours of simulated time; see its `--help`. A failure shows the
 //! command that repeats it.
@@ -92,10 +92,8 @@ const TIME: Duration = Duration::from_secs(30);
 /// The same a few times.
 const LONG_TIME: Duration = Duration::from_secs(600);
 
-const SEEDS: RangeInclusive<u64> = 1..=12;
-
-/// The seeds of the longer worlds.
-const LONG_SEEDS: RangeInclusive<u64> = 1..=2;
+/// Those of the four kinds that `Plan::kind` tells apart. `tests/run --long` has a hundred more.
+const SEEDS: RangeInclusive<u64> = 1..=4;
 
 fn plan(seed: u64) -> Plan {
     Plan {
@@ -130,7 +128,7 @@ fn the_same_seed_gives_the_same_log() {
 #[test]
 fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
     for fault in Fault::ALL {
-        for seed in SEEDS {
+        for seed in 1..=12 {
             let only = Some(fault);
             let kind = Plan { only, ..plan(seed) }.kind().unwrap();
             assert!(kind.can_have(fault), "{fault:?}, seed {seed}: {kind:?}");
@@ -300,14 +298,13 @@ fn operators_do_no_harm() {
     for fault in &Fault::ALL[Fault::USUAL..] {
         let kinds = [Kind::TwoDataNodes, Kind::ThirdDataNode];
         for kind in kinds.into_iter().filter(|kind| kind.can_have(*fault)) {
-            for seed in LONG_SEEDS {
-                let plan = Plan {
-                    only: Some(*fault),
-                    kind: Some(kind),
-                    ..plan(seed)
-                };
-                println!("{kind:?}, {fault:?}, seed {seed}: {:?}", run(&plan));
-            }
+            let plan = Plan {
+                only: Some(*fault),
+                kind: Some(kind),
+                asks: false,
+                ..plan(1)
+            };
+            println!("{kind:?}, {fault:?}: {:?}", run(&plan));
         }
     }
 }
@@ -315,25 +312,21 @@ fn operators_do_no_harm() {
 /// `vote: auto`: the members change, and the witness with them, whatever happens.
 #[test]
 fn a_vote_is_withdrawn_and_offered_again() {
-    for seed in LONG_SEEDS {
-        let plan = Plan {
-            time: LONG_TIME,
-            kind: Some(Kind::ThirdDataNode),
-            ..plan(seed)
-        };
-        println!("seed {seed}: {:?}", run(&plan));
-    }
+    let plan = Plan {
+        time: LONG_TIME,
+        kind: Some(Kind::ThirdDataNode),
+        ..plan(1)
+    };
+    println!("{:?}", run(&plan));
 }
 
 /// S19: two Patronis never take themselves for the leader at the same time.
 #[test]
 fn the_leader_key_has_one_holder() {
-    for seed in LONG_SEEDS {
-        let plan = Plan {
-            time: LONG_TIME,
-            kind: Some(Kind::Stores),
-            ..plan(seed)
-        };
-        println!("seed {seed}: {:?}", run(&plan));
-    }
+    let plan = Plan {
+        time: LONG_TIME,
+        kind: Some(Kind::Stores),
+        ..plan(1)
+    };
+    println!("{:?}", run(&plan));
 }

@@ -15,10 +15,11 @@ fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&m
     }
 }
 
-/// S22: each way of the line between the data nodes while the standby leads, and some other rows.
+/// S22: each way of the line between the data nodes while the standby leads; with `etcd3`; with a
+/// slow disk.
 #[test]
 fn a_cut_line_costs_no_primary() {
-    play(Script::CutLine, [9, 12, 15, 3, 1, 18], |_| {});
+    play(Script::CutLine, [9, 12, 15], |_| {});
     play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
     play(Script::CutLine, [36], |plan| {
         plan.only = Some(Fault::SlowDisk)
@@ -34,7 +35,7 @@ fn a_line_that_comes_and_goes_costs_few_elections() {
 /// S22
 #[test]
 fn a_node_that_returns_causes_no_election_of_the_witness() {
-    play(Script::NodeReturns, 0..3, |_| {});
+    play(Script::NodeReturns, [2], |_| {});
 }
 
 /// S23
@@ -52,13 +53,13 @@ fn a_witness_that_returns_unseats_nobody() {
 /// S14
 #[test]
 fn an_unwritable_disk_costs_no_link() {
-    play(Script::UnwritableDisk, 1..3, |_| {});
+    play(Script::UnwritableDisk, [1], |_| {});
 }
 
 /// S8, H19
 #[test]
 fn a_wrong_clock_costs_no_key_and_keeps_none() {
-    play(Script::WrongClock, 1..3, |_| {});
+    play(Script::WrongClock, [1], |_| {});
 }
 
 /// S24

@@ -10,7 +10,7 @@ def _wrong(node, ahead_s):
     node.patroni.start()
 
 
-@scenario(raft=("witness",), ahead_s=(3600, -3600), ci=("witness_clock_wrong[3600, witness leads Raft]",),
+@scenario(raft=("witness",), ahead_s=(3600, -3600),
           reference="its wall clock decides: the keys expire at once, or an hour late")
 def witness_clock_wrong(s, ahead_s):
     s.witness.program.clock_ahead_s = ahead_s

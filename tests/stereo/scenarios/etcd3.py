@@ -8,8 +8,7 @@ from ..scenario import scenario
 ETCD3 = {"store": ("etcd3",), "only_ours": True}
 
 
-@scenario(store=("mixed",), only_ours=True, raft=("primary", "standby", "witness"),
-          ci=("failovers_between_stores[witness leads Raft, mixed]",))
+@scenario(store=("mixed",), only_ours=True, raft=("primary", "standby", "witness"))
 def failovers_between_stores(s):
     # From the node that has moved to the one that has not, and back.
     for _ in range(2):

@@ -21,7 +21,7 @@ def line_cut(s, cut):
 
 
 @scenario(raft=("primary",))
-@scenario(**LEADING_WITNESS_GOES, ci=("witness_far_away[witness leads Raft, 30/10/10]",))
+@scenario(**LEADING_WITNESS_GOES)
 def witness_far_away(s):
     # A quarter of a second there and back, on its links of Raft.
     s.slow(s.witness, 125)

@@ -47,7 +47,6 @@ def deployed_in_steps(s, order):
 
 
 @scenario(raft=("primary", "witness"), witness=("up", "away"),
-          ci=("both_nodes_recreated[up, witness leads Raft]",),
           reference="the old cluster's keys are pushed onto the new one, which never bootstraps")
 def both_nodes_recreated(s, witness):
     # By an operator who has forgotten the witness. It keeps its state.

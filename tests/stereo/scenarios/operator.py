@@ -10,7 +10,7 @@ from ..scenario import scenario
 RAFT = ("primary", "witness")
 
 
-@scenario(raft=RAFT, ci=("patronictl_reads_and_configures[witness leads Raft]",))
+@scenario(raft=RAFT)
 def patronictl_reads_and_configures(s):
     primary = s.primary()
     listed = s.patronictl("list")

@@ -72,7 +72,7 @@ def primarys_patroni_restarted(s):
     s.application.await_writes(200)
 
 
-@scenario(raft=("primary", "witness"), ci=("primary_frozen[primary leads Raft]",))
+@scenario(raft=("primary", "witness"))
 def primary_frozen(s):
     # It wakes up and takes itself for the primary, and perhaps for the Raft leader.
     old = s.primary()
