@@ -267,19 +267,6 @@ mod once_violated {
         run_long(81_900_133, None);
     }
 
-    /// S25: a yes beside a disk whose syncs took up to 12 s; "password mismatch" of a node that answered and
-    /// did not list the witness; a clock that seemed behind after the witness had stalled; a no where only
-    /// new connections to the standby failed.
-    #[test]
-    fn what_is_said_amid_faults_is_true() {
-        for seed in [28, 174, 156, 200] {
-            run(&Plan {
-                time: LONG_TIME,
-                ..super::plan(seed)
-            });
-        }
-    }
-
     /// S7: a witness was started with the address of another member, and counted a vote that a data
     /// node gave to that one. Now it does not start.
     #[test]

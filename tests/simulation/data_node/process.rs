@@ -181,8 +181,11 @@ impl Process {
             Happened::Accepted(stream, peer) => {
                 let mut model = self.life.model.borrow_mut();
                 let Some(model) = model.as_mut().filter(|model| !model.is_dead()) else {
-                    // Nobody accepts any more; the kernel does.
-                    return;
+                    // Nobody accepts any more; the kernel does, and closes nothing.
+                    let unread = async move {
+                        while stream.read(&mut [0; 512]).await.is_ok_and(|read| read > 0) {}
+                    };
+                    return reactor::spawn(unread).detach();
                 };
                 let socket = model.accept(now());
                 self.hold(socket, peer);
