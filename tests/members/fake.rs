@@ -122,6 +122,8 @@ pub struct Fake {
     outcomes: RefCell<Vec<(i64, ApplyOutcome)>>,
     next_request: Cell<i64>,
     is_plain: Cell<bool>,
+    /// Whether it closes the links of members, as PySyncObj does with one that it does not list.
+    pub closes_links: Cell<bool>,
 }
 
 impl Fake {
@@ -145,6 +147,7 @@ impl Fake {
             outcomes: RefCell::default(),
             next_request: Cell::new(1),
             is_plain: Cell::new(false),
+            closes_links: Cell::new(false),
         })
     }
 
@@ -255,6 +258,7 @@ impl Fake {
             match hello {
                 Hello::Utility(request) => self.on_utility(connection, &request),
                 Hello::ReadOnly => self.show_end(connection),
+                Hello::Member(_) if self.closes_links.get() => connection.close(),
                 Hello::Member(_) => {
                     connection.admit(Class::Member, Class::Member.account());
                     linked.set(true);

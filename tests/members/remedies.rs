@@ -48,6 +48,25 @@ fn a_node_that_has_ended_has_no_wrong_password() {
 }
 
 #[test]
+fn a_node_that_answers_and_closes_each_link_has_no_wrong_password() {
+    run(async {
+        let rig = Rig::new();
+        let [a, w]: [Address; 2] = addresses();
+        let node = Fake::listen(&a, &[&a]).await;
+        node.closes_links.set(true);
+        let witness = rig.start(rig.voter(&w, &[&a])).await;
+        until("the note", async || {
+            has_note(&look(&witness).await, "not-listed")
+        })
+        .await;
+        during(Duration::from_secs(30), async || {
+            assert!(!has_note(&look(&witness).await, "password-mismatch"));
+        })
+        .await;
+    });
+}
+
+#[test]
 fn a_port_that_the_nodes_cannot_dial_is_named_and_nothing_is_adopted() {
     run(async {
         let rig = Rig::new();
