@@ -16,7 +16,7 @@ raft:
   partner_addrs:                    # the data nodes
     - 10.0.1.1:2222
     - 10.0.2.1:2222
-  # password: "secret"              # the same on all nodes; without it nothing is encrypted
+  # password: "choose-one"          # the same on all nodes; without it nothing is encrypted
 
 log:
   level: INFO

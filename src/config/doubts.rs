@@ -8,14 +8,26 @@ use super::addressing::Addressing;
 use super::appliance::ApplianceConfig;
 use super::error::{Place, shown};
 use super::raw::RawCluster;
-use super::{Bootstrap, ClusterConfig};
+use super::{Bootstrap, ClusterConfig, slips};
 
 /// The doubts about one cluster: `raw` is what was written of it.
 pub fn of_cluster(raw: &RawCluster, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = partners(raw, cluster);
     doubts.extend(loopback(raw, cluster));
     doubts.extend(plain(cluster, &raw.place));
+    doubts.extend(password(raw, cluster));
+    let data_dir = raw.data_dir.as_ref();
+    doubts.extend(data_dir.and_then(|said| slips::of_value(&said.value, &said.place)));
     doubts
+}
+
+/// A password that is hardly the one that was meant, wherever it is written.
+fn password(raw: &RawCluster, cluster: &ClusterConfig) -> Option<String> {
+    let place = match &cluster.password_file {
+        Some(file) => &Place::top(file.display().to_string()),
+        None => &raw.password.as_ref()?.place,
+    };
+    slips::of_password(cluster.password.as_ref()?.expose(), place)
 }
 
 /// Partners that are none, and none at all.

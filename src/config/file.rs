@@ -196,7 +196,7 @@ pub fn is_yaml(path: &Path) -> bool {
 }
 
 /// Where systemd keeps the credentials of a service (`LoadCredential=`).
-const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
+pub const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 
 /// Gives a cluster without a password that of systemd's credential `NAME.password`, if
 /// the service has one.

@@ -18,7 +18,7 @@ use super::probe::RawProbe;
 use super::raw::{Dialect, RawCluster};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
 use super::{Bind, ClusterConfig, Config, ConfigSource, LogConfig};
-use super::{Source, doubts, file, json, level, patroni, service, variables, yaml};
+use super::{Source, doubts, file, json, level, patroni, service, slips, variables};
 use crate::logging::LogFormat;
 use crate::{limits, reactor};
 
@@ -32,6 +32,7 @@ pub const DEMO: &str = "PG_WITNESS_DEMO";
 /// Patroni 4.1.5. With the default file go the variables of its service, and with a
 /// JSON file the clusters in `conf.d` beside it.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+    let env = &service::with_credentials(source, env)?;
     let service = service::of_command(source, env)?;
     let (source, in_effect) = match &service {
         Some(service) => (&service.source, &service.env),
@@ -40,9 +41,8 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     let mut config = read(source, in_effect)?;
     let format = source.log_format.or(level::format_variable(in_effect)?);
     config.log.format = format.unwrap_or(config.log.format);
-    for cluster in &mut config.clusters {
+    for cluster in &config.clusters {
         config.probe.trust(&cluster.partner_addrs);
-        file::take_credential(cluster, env)?;
     }
     config.warnings.extend(variables::strays(in_effect));
     if let Some(service) = service {
@@ -86,7 +86,8 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
                 "environment: PATRONI_RAFT_*: ignored, for {PATRONI_CONFIGURATION} is set"
             ));
         }
-        let read = patroni::read(yaml::parse(text, &place)?, &place, &mut warnings)?;
+        let root = slips::parse_yaml(text, &place, &mut warnings)?;
+        let read = patroni::read(root, &place, &mut warnings)?;
         read.refuse_copy(|host| is_this_machine(host, env))?;
         let level = read.level;
         return one(read.cluster, level, Source::PatroniVariable, env, warnings);
@@ -137,7 +138,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
         let mut root = BTreeMap::new();
         for path in file::yaml_files(path)? {
             let file = file::read(&path)?;
-            let node = yaml::parse(&file.text, &file.place)?;
+            let node = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
             // Read for its own sake first, so that an error names this file.
             let alone = patroni::read(node.clone(), &file.place, &mut Vec::new())?;
             check_privacy(&alone.cluster, &file, &path, env, &mut warnings);
@@ -168,7 +169,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
             path.display()
         ));
     }
-    let root = yaml::parse(&file.text, &file.place)?;
+    let root = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
     let read = patroni::read(root, &file.place, &mut warnings)?;
     check_privacy(&read.cluster, &file, path, env, &mut warnings);
     load_patroni(read, path, env, warnings)
@@ -235,11 +236,12 @@ fn one(
         ..cluster
     };
     let mut valid = cluster.validate(Dialect::Patroni, None, env)?;
-    warnings.extend(doubts::of_cluster(&cluster, &valid));
     // A scope is Patroni's to choose: it names log lines, never a folder.
     if let Some(name) = name {
         valid.name = name.value;
     }
+    file::take_credential(&mut valid, env)?;
+    warnings.extend(doubts::of_cluster(&cluster, &valid));
     let clusters = vec![valid];
     let http = beside_clusters(RawHttp::default(), &clusters, env, &mut warnings)?;
     Ok(Config {
@@ -316,6 +318,9 @@ fn load_json(
     }
     overlay(&mut read.clusters, path, env, &mut warnings)?;
     let appliance = read.appliance.validate(env)?;
+    if let Some(said) = &read.data_dir {
+        warnings.extend(slips::of_value(&said.value, &said.place));
+    }
     let data_dir = read.data_dir.map(|said| PathBuf::from(said.value));
     let data_dir = data_dir.or_else(|| appliance.as_ref().map(|_| appliance::data_dir()));
     let mut clusters = Vec::new();
@@ -327,6 +332,7 @@ fn load_json(
         if let Some(tunnel) = appliance.as_ref().and_then(|it| it.wireguard.as_ref()) {
             valid.stay_within(tunnel.address);
         }
+        file::take_credential(&mut valid, env)?;
         warnings.extend(doubts::of_cluster(&cluster, &valid));
         places.push(cluster.place);
         clusters.push(valid);

@@ -42,6 +42,7 @@ mod reload;
 mod remote;
 mod scalar;
 mod service;
+mod slips;
 mod suggest;
 #[cfg(test)]
 mod tests;

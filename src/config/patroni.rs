@@ -11,7 +11,7 @@ use super::node::{YamlKey, YamlNode};
 use super::raw::RawCluster;
 use super::suggest::nearest;
 use super::timing;
-use super::{level, yaml};
+use super::{level, slips, yaml};
 use crate::secret::Secret;
 
 /// The keys of `raft:`.
@@ -96,7 +96,11 @@ pub fn read(
             });
         }
     };
-    cluster.name = match section("scope") {
+    let scope = section("scope");
+    if let Some(YamlNode::Text(scope)) = &scope {
+        warnings.extend(slips::of_value(scope, &place.key("scope")));
+    }
+    cluster.name = match scope {
         Some(YamlNode::Text(scope)) if printable(&scope) => Some(plain(&scope, place.key("scope"))),
         _ => None,
     };
@@ -240,7 +244,7 @@ fn data_dir(node: YamlNode, place: Place) -> Result<Option<Located<String>>, Con
         other => Err(ConfigError::WrongType {
             place,
             found: other.reading(),
-            remedy: "write a path, in quotes if need be, such as /var/lib/patroni/raft".into(),
+            remedy: "write a path, in quotes if need be, such as /var/lib/pg-witness".into(),
         }),
     }
 }

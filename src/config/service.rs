@@ -6,8 +6,9 @@
 //! password that the service does. The service itself is given the variables by
 //! systemd, and often may not read their file.
 
+use std::collections::BTreeMap;
 use std::iter::Peekable;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::str::Chars;
 
 use rustix::fs::Access;
@@ -16,10 +17,13 @@ use rustix::io::Errno;
 use super::env::Env;
 use super::error::{ConfigError, Place, shown};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
-use super::{ConfigSource, file, patroni, variables};
+use super::{ConfigSource, file, patroni, slips, variables};
 
 /// The file's name, beside the package's configuration.
 const NAME: &str = "environment";
+
+/// Where systemd keeps the service's credentials while it runs.
+const CREDENTIALS: &str = "run/credentials/pg-witness.service";
 
 /// What the variables begin with that are ours to read. No other may change what a
 /// command does, such as where it finds a program.
@@ -40,21 +44,37 @@ pub struct Service {
     pub warnings: Vec<String>,
 }
 
-/// What the service is started with, where a command means it: neither the command
-/// line nor the environment names another configuration, and there is a file of
-/// variables. Fails if that cannot be read.
-pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, ConfigError> {
-    let Some(config) = &source.default_file else {
+/// The service's configuration, if this is a command that means it: neither the command line nor the
+/// environment names another.
+fn meant<'a>(source: &'a ConfigSource, env: &Env) -> Result<Option<&'a Path>, ConfigError> {
+    let Some(config) = source.default_file.as_deref() else {
         return Ok(None);
     };
-    let path = config.with_file_name(NAME);
     let is_meant = match &source.file {
         Some(named) => named == config,
         None => env.text(PATRONI_CONFIGURATION)?.is_none() && !patroni::names_a_member(env),
     };
-    let is_given = env.text(NOTIFY_SOCKET)?.is_some();
-    let has_variables = std::fs::symlink_metadata(&path).is_ok();
-    if !is_meant || is_given || !file::is_given(config) || !has_variables {
+    let is_command = env.text(NOTIFY_SOCKET)?.is_none();
+    Ok((is_meant && is_command && file::is_given(config)).then_some(config))
+}
+
+/// The environment of a command that means the service, with the folder of the service's credentials.
+pub fn with_credentials(source: &ConfigSource, env: &Env) -> Result<Env, ConfigError> {
+    // Above `etc/pg-witness/config`.
+    let root = meant(source, env)?.and_then(|config| config.ancestors().nth(3));
+    let folder = root.map(|root| root.join(CREDENTIALS).display().to_string());
+    let variable = folder.map(|folder| (file::CREDENTIALS.to_owned(), folder));
+    Ok(env.clone().over(variable))
+}
+
+/// What the service is started with, where a command means it and there is a file of
+/// variables. Fails if that cannot be read.
+pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, ConfigError> {
+    let Some(config) = meant(source, env)? else {
+        return Ok(None);
+    };
+    let path = config.with_file_name(NAME);
+    if std::fs::symlink_metadata(&path).is_err() {
         return Ok(None);
     }
     if rustix::fs::access(&path, Access::READ_OK) == Err(Errno::ACCESS) {
@@ -65,7 +85,7 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
     }
     let read = file::read(&path)?;
     let mut warnings = Vec::new();
-    let mut found = Vec::new();
+    let mut found = BTreeMap::new();
     for (name, value) in assignments(&read.text) {
         let is_plain = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
         if !name.bytes().all(is_plain) {
@@ -78,12 +98,14 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
             if name == PASSWORD {
                 warnings.extend(read.exposure(&path, env));
             }
-            found.push((name, value));
+            if found.insert(name.clone(), value).is_some() {
+                warnings.push(slips::twice(&read.place.key(&name)));
+            }
         }
     }
     Ok(Some(Service {
         source: ConfigSource {
-            file: Some(config.clone()),
+            file: Some(config.into()),
             ..source.clone()
         },
         env: env.clone().over(found),

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use saphyr_parser::{Event, Parser, ScalarStyle, Span, Tag as EventTag};
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Span, Tag as EventTag};
 use zeroize::Zeroizing;
 
 use super::error::{ConfigError, Place};
@@ -17,6 +17,15 @@ use crate::limits::{CONFIG_COPIED_MAX, CONFIG_DEPTH_MAX};
 
 /// Reads one document.
 pub fn parse(text: &str, place: &Place) -> Result<YamlNode, ConfigError> {
+    parse_with_keys(text, place, &mut |_, _| ())
+}
+
+/// The same; `see` gets each key as it is written: the keys that lead to it, and where it ends.
+pub fn parse_with_keys(
+    text: &str,
+    place: &Place,
+    see: &mut dyn FnMut(&[&str], Marker),
+) -> Result<YamlNode, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     check_characters(text, place)?;
     let mut tree = Tree::default();
@@ -27,8 +36,12 @@ pub fn parse(text: &str, place: &Place) -> Result<YamlNode, ConfigError> {
             column: error.marker().col() + 1,
             what: format!("not YAML: {}", error.info()),
         })?;
+        let is_key = matches!(event, Event::Scalar(..)) && tree.key_is_next();
         tree.take(event)
             .map_err(|what| syntax(place, &span, what))?;
+        if is_key && let Some(path) = tree.path() {
+            see(&path, span.end);
+        }
     }
     Ok(tree.root.unwrap_or(YamlNode::Null))
 }
@@ -207,6 +220,18 @@ impl Tree {
                 ..
             })
         )
+    }
+
+    /// The keys that lead to the next value; none in a list or behind `<<`.
+    fn path(&self) -> Option<Vec<&str>> {
+        let keys = self.frames.iter().map(|frame| match &frame.content {
+            Content::Map {
+                next: NextValue::Value(key),
+                ..
+            } => Some(key.as_str()),
+            _ => None,
+        });
+        keys.collect()
     }
 
     /// Remembers a finished node under its anchor, then puts it in its place.
