@@ -9,6 +9,7 @@ use lexopt::{Arg, Parser};
 
 use super::commands::{self, COMMANDS, CliCommand, CommandOption, HELP, VERSION};
 use super::failure::UsageError;
+use super::habits;
 use crate::config::{ConfigSource, is_configuration, nearest, shown};
 
 /// The words of a command line behind its command.
@@ -29,11 +30,18 @@ impl Arguments {
     pub fn parse(args: Vec<OsString>) -> Result<Self, UsageError> {
         let mut parser = Parser::from_args(args);
         let mut options: Vec<(&'static str, OsString)> = Vec::new();
+        let mut command = None;
         let mut words = Vec::new();
         while let Some(arg) = parser.next()? {
             let (option, written) = match arg {
+                Arg::Value(word) if command.is_none() && word == "version" => {
+                    (Some(VERSION), VERSION.name.into())
+                }
                 Arg::Value(word) => {
-                    words.push(word);
+                    match command {
+                        None => command = Some(find(&word.to_string_lossy())?),
+                        Some(_) => words.push(word),
+                    }
                     continue;
                 }
                 Arg::Long(name) => {
@@ -55,15 +63,10 @@ impl Arguments {
             };
             options.push((option.name, value));
         }
-        let mut words = words.into_iter();
-        let command = match words.next() {
-            Some(word) => Some(find(&word.to_string_lossy())?),
-            None => None,
-        };
         let arguments = Self {
             command,
             options,
-            words,
+            words: words.into_iter(),
         };
         arguments.check_options()?;
         Ok(arguments)
@@ -101,6 +104,15 @@ impl Arguments {
             }
             _ => Ok(Some(text)),
         }
+    }
+
+    /// Whether JSON is asked for, by `--json` or `--output`.
+    ///
+    /// # Errors
+    /// `--output` names an unknown format.
+    pub fn wants_json(&self) -> Result<bool, UsageError> {
+        let output = self.text(commands::OUTPUT)?;
+        Ok(self.has(commands::JSON) || output.as_deref() == Some("json"))
     }
 
     /// The next word that is no option.
@@ -223,7 +235,7 @@ fn unknown_option(written: &str) -> UsageError {
 /// # Errors
 /// There is none; the error names the one that is most like it.
 pub fn find(name: &str) -> Result<&'static CliCommand, UsageError> {
-    commands::find(name).ok_or_else(|| {
+    commands::find(habits::meant(name)?).ok_or_else(|| {
         let word = shown(name);
         let names = commands::names();
         UsageError::new(if let Some(meant) = nearest(name, &names) {

@@ -93,6 +93,11 @@ pub const ONLINE: CommandOption = flag(
 /// `--json`
 pub const JSON: CommandOption = flag("--json", "Print JSON.");
 
+/// `--output`
+pub const OUTPUT: CommandOption = flag("--output", "Print text or JSON.")
+    .short('o')
+    .takes(OptionValue::OneOf(&["text", "json"]));
+
 /// `--format`
 pub const FORMAT: CommandOption = flag(
     "--format",
@@ -234,7 +239,7 @@ pub const COMMANDS: &[CliCommand] = &[
              3   UNKNOWN   the witness cannot tell, or the command line is wrong",
         ],
         options: &[
-            JSON, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+            JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
         ],
         exit_codes: &[
             (EXIT_NO, "no failover would work now"),
@@ -252,7 +257,7 @@ pub const COMMANDS: &[CliCommand] = &[
             ASKS,
             WORD,
         ],
-        options: &[JSON, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[JSON, OUTPUT, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[],
     },
     CliCommand {
@@ -260,7 +265,9 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "Show the primary, its replicas and the Raft members.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
-        options: &[JSON, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[
+            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+        ],
         exit_codes: &[],
     },
     CliCommand {
@@ -268,7 +275,7 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "List the PostgreSQL servers and the Raft members.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
-        options: &[JSON, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[JSON, OUTPUT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
         exit_codes: &[],
     },
     CliCommand {
@@ -276,7 +283,9 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "Probe every PostgreSQL server now.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
-        options: &[JSON, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[
+            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+        ],
         exit_codes: &[(EXIT_NO, "a server does not accept connections")],
     },
     CliCommand {
@@ -335,8 +344,11 @@ pub const COMMANDS: &[CliCommand] = &[
         name: "raft",
         summary: "Ask or change a Raft group through any of its nodes.",
         forms: &[
-            ("status HOST:PORT", "Show the state of the node."),
-            ("members HOST:PORT", "List the members that the node knows."),
+            ("status [HOST:PORT]", "Show the state of the node."),
+            (
+                "members [HOST:PORT]",
+                "List the members that the node knows.",
+            ),
             (
                 "add HOST:PORT MEMBER",
                 "Add MEMBER to the group of the node.",
@@ -354,9 +366,10 @@ pub const COMMANDS: &[CliCommand] = &[
         details: &[
             "Works with Patroni's nodes and with pg-witness, as syncobj_admin does. Do not ask \
              another PySyncObj program: it ends when it is asked for its members.",
+            "Without HOST:PORT the node is the self_addr of the configuration.",
             PASSWORD,
         ],
-        options: &[JSON, PASSWORD_FILE, RAFT_CONFIG],
+        options: &[JSON, OUTPUT, PASSWORD_FILE, RAFT_CONFIG],
         exit_codes: &[],
     },
     CliCommand {

@@ -29,6 +29,7 @@ pub mod completions;
 mod configured;
 pub mod diagnose;
 mod failure;
+mod habits;
 pub mod help;
 pub mod look;
 pub mod manual;
@@ -329,7 +330,7 @@ fn look_arguments(arguments: &mut Arguments) -> Result<LookArguments, UsageError
     Ok(LookArguments {
         format: match arguments.text(commands::FORMAT)? {
             Some(name) => Format::named(&name).unwrap_or_default(),
-            None if arguments.has(commands::JSON) => Format::Json,
+            None if arguments.wants_json()? => Format::Json,
             None if arguments.has(commands::NAGIOS) => Format::Nagios,
             None => Format::Text,
         },

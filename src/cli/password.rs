@@ -40,6 +40,11 @@ impl PasswordSource {
         })
     }
 
+    /// The configuration that is named, or that of this machine.
+    pub fn config(&self) -> ConfigSource {
+        ConfigSource::named(self.config.clone())
+    }
+
     /// The key of the group of `node`; none if it has no password.
     ///
     /// # Errors
@@ -69,8 +74,7 @@ impl PasswordSource {
             let variable = config::PASSWORD_FILE;
             return Ok(Some(config::read_password(file, variable, env)?));
         }
-        let source = ConfigSource::named(self.config.clone());
-        let Some(config) = configured_if_possible(&source, env)? else {
+        let Some(config) = configured_if_possible(&self.config(), env)? else {
             return Ok(None);
         };
         let mut knowing = config

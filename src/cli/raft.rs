@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use self::show::ShownReply;
 use super::arguments::Arguments;
-use super::commands::{self, CliCommand};
+use super::commands::CliCommand;
 use super::failure::{Failure, UsageError};
 use super::output::print;
 use super::password::PasswordSource;
 use crate::address::Address;
-use crate::config::{Env, nearest, shown};
+use crate::config::{self, ConfigSource, Env, nearest, shown};
 use crate::limits;
 use crate::links::utility_client::ask_or_why;
 use crate::reactor;
@@ -29,7 +29,8 @@ mod tests;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Order {
     question: RaftQuestion,
-    node: Address,
+    /// None: the configuration's own.
+    node: Option<Address>,
     json: bool,
     password: PasswordSource,
 }
@@ -50,7 +51,7 @@ const QUESTION_TIME: Duration = Duration::from_secs(5);
 /// waits for its commit, to hear that it failed.
 const CHANGE_TIME: Duration = limits::MEMBERSHIP_TIME_MAX.saturating_add(QUESTION_TIME);
 
-/// The order of `raft WORD HOST:PORT [MEMBER]`.
+/// The order of `raft WORD [HOST:PORT] [MEMBER]`.
 pub(super) fn order(arguments: &mut Arguments) -> Result<Order, UsageError> {
     let password = PasswordSource::of(arguments)?;
     let known = arguments.command.map(CliCommand::subcommands);
@@ -63,13 +64,14 @@ pub(super) fn order(arguments: &mut Arguments) -> Result<Order, UsageError> {
             None => format!("say what to do: {}", known.join(", ")),
         }));
     }
-    let node = arguments.word();
-    let node = node
-        .ok_or_else(|| UsageError::new(format!("name the node to ask: raft {word} HOST:PORT")))?;
-    let node = address(&node)?;
+    let node = arguments.word().map(|word| address(&word)).transpose()?;
     let member = match &*word {
         // A word too many is refused by who called us.
         "status" | "members" => None,
+        _ if node.is_none() => {
+            let why = format!("name the node to ask: raft {word} HOST:PORT");
+            return Err(UsageError::new(why));
+        }
         _ => arguments.word().map(|word| address(&word)).transpose()?,
     };
     let needed = |member: Option<Address>| {
@@ -86,7 +88,7 @@ pub(super) fn order(arguments: &mut Arguments) -> Result<Order, UsageError> {
     Ok(Order {
         question,
         node,
-        json: arguments.has(commands::JSON),
+        json: arguments.wants_json()?,
         password,
     })
 }
@@ -104,8 +106,12 @@ pub(super) fn address(word: &OsString) -> Result<Address, UsageError> {
 
 /// Asks, and prints the reply.
 pub(super) fn main(order: &Order, env: &Env) -> Result<(), Failure> {
-    let keys = order.password.keys(&order.node, env)?;
-    let shown = reactor::block_on(carry_out(order, &keys)).map_err(Failure::Failed)?;
+    let node = match &order.node {
+        Some(node) => node,
+        None => &own_node(&order.password.config(), env)?,
+    };
+    let keys = order.password.keys(node, env)?;
+    let shown = reactor::block_on(carry_out(order, node, &keys)).map_err(Failure::Failed)?;
     print(&if order.json {
         shown.json()
     } else {
@@ -120,8 +126,20 @@ pub(super) fn main(order: &Order, env: &Env) -> Result<(), Failure> {
     }
 }
 
-async fn carry_out(order: &Order, keys: &[Arc<Key>]) -> Result<ShownReply, String> {
-    let node = &order.node;
+/// The member that a configuration describes, if it has only one.
+fn own_node(source: &ConfigSource, env: &Env) -> Result<Address, Failure> {
+    let config = config::load(source, env)?;
+    match config.clusters.as_slice() {
+        [cluster] => Ok(cluster.self_addr.clone()),
+        clusters => Err(Failure::Failed(format!(
+            "{}: has {} clusters; name the node to ask, as HOST:PORT",
+            config.source,
+            clusters.len()
+        ))),
+    }
+}
+
+async fn carry_out(order: &Order, node: &Address, keys: &[Arc<Key>]) -> Result<ShownReply, String> {
     let ask = async |request, limit| {
         let reply = ask_or_why(node, keys, request, limit).await;
         reply.map_err(|error| format!("{node} {error}"))

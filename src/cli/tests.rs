@@ -72,6 +72,8 @@ fn understands_what_help_teaches() {
         ("help reset", help("reset")),
         ("--help raft add", help("raft")),
         ("--version", version.clone()),
+        ("version", version.clone()),
+        ("help list", help("members")),
         ("-V", version),
         ("completions zsh", Invocation::Completions(Shell::Zsh)),
     ] {
@@ -87,6 +89,9 @@ fn a_format_is_chosen_by_name() {
         ("topology --format json", View::Topology, Format::Json),
         ("status --nagios", View::Status, Format::Nagios),
         ("status --format nagios", View::Status, Format::Nagios),
+        ("status -o json", View::Status, Format::Json),
+        ("status version --output=text", View::Status, Format::Text),
+        ("-c a.yml list -ojson", View::Members, Format::Json),
         ("history --json", View::History, Format::Json),
         (
             "health-check --format charm",
@@ -159,6 +164,24 @@ fn refuses_with_a_remedy() {
         (
             "run --log-format xml",
             "--log-format xml: must be text, json or logfmt (see pg-witness run --help)",
+        ),
+        (
+            "logs -f",
+            "unknown command \"logs\"; for the log, run journalctl -u pg-witness, or docker logs \
+             CONTAINER (see --help)",
+        ),
+        (
+            "restart",
+            "unknown command \"restart\"; for the service, run systemctl restart pg-witness (see \
+             --help)",
+        ),
+        (
+            "switchover --force",
+            "unknown command \"switchover\"; on a data node, run patronictl switchover (see --help)",
+        ),
+        (
+            "list -o yaml",
+            "--output yaml: must be text or json (see pg-witness members --help)",
         ),
         ("run --verbose", "unknown option --verbose (see --help)"),
         (

@@ -24,10 +24,11 @@ FORMS = [
     "raft remove 10.77.0.11:1 10.77.0.12:1", "raft transfer 10.77.0.11:1", "update push 10.77.0.11:1 missing",
     "migrate missing.yml", "adopt --accept-loss stereo -c witness.yml", "reset stereo -c witness.yml",
     "completions bash", "completions zsh", "completions fish", "help", "help status", "--version", "-V", "--help", "-h",
-    "status --help", "raft --help", "status --json --json",
+    "status --help", "raft --help", "status --json --json", "list", "version",
+    "raft status -c witness.yml", "raft members -c witness.yml",
 ]
 OPTIONS = [
-    "--json", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo",
+    "--json", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
     "--config witness.yml", "--url http://10.77.0.11:1", "--token-file missing",
     "--password-file missing", *(f"--format {name}" for name in ("text", "json", "charm", "nagios")),
     *(f"--log-format {name}" for name in ("text", "json", "logfmt")),

@@ -43,7 +43,7 @@ fn command_lines_mean_what_help_says() {
         let order = parsed(line).unwrap();
         assert_eq!(
             (order.node, order.question),
-            (addr(node), question),
+            (Some(addr(node)), question),
             "{line}"
         );
         assert_eq!(order.json, line.starts_with("--json"));
@@ -51,7 +51,8 @@ fn command_lines_mean_what_help_says() {
     for (line, complaint) in [
         ("", "say what to do: status, members, add, remove, transfer"),
         ("sttus a:1", "unknown \"sttus\"; did you mean status?"),
-        ("status", "name the node to ask: raft status HOST:PORT"),
+        ("add", "name the node to ask: raft add HOST:PORT"),
+        ("transfer", "name the node to ask: raft transfer HOST:PORT"),
         ("status a", "a: an address is host:port"),
         ("status a:1 b:2", "unexpected argument \"b:2\""),
         ("add a:1", "name the member: raft add HOST:PORT MEMBER"),
@@ -69,6 +70,30 @@ fn command_lines_mean_what_help_says() {
         let told = parsed(line).unwrap_err();
         assert!(told.starts_with(complaint), "{told}");
     }
+}
+
+#[test]
+fn without_an_address_the_only_configured_member_is_asked() {
+    let folder = tempfile::tempdir().unwrap();
+    let file = folder.path().join("config");
+    let asked = |clusters: &[&str]| {
+        let text = format!(
+            r#"{{"data_dir": "/d", "clusters": [{}]}}"#,
+            clusters.join(",")
+        );
+        std::fs::write(&file, text).unwrap();
+        let order = parsed(&format!("members -o json -c {}", file.display())).unwrap();
+        assert_eq!((order.node, order.json), (None, true));
+        own_node(&order.password.config(), &Env::default()).map_err(|error| error.to_string())
+    };
+    let a = r#"{"name": "a", "self_addr": "w:1", "partner_addrs": ["a:1"]}"#;
+    let b = r#"{"name": "b", "self_addr": "w:2", "partner_addrs": ["b:1"]}"#;
+    assert_eq!(asked(&[a]), Ok(addr("w:1")));
+    let refused = asked(&[a, b]).unwrap_err();
+    assert!(
+        refused.contains("has 2 clusters; name the node"),
+        "{refused}"
+    );
 }
 
 fn status(version: &str, state: NodeState) -> StatusReply {
