@@ -26,6 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(50);
 pub fn judge(cluster: &mut ClusterOverview, last: &mut LastAnswers, now: Instant) {
     let raft = &cluster.raft;
     cluster.notes.extend(notes::of_store(raft));
+    cluster.notes.extend(notes::of_pysyncobj(raft));
     let several = cluster.postgresql.len() > 1;
     for scope in &mut cluster.postgresql {
         // The age of an old copy is not the silence of its owner.

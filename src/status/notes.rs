@@ -9,6 +9,7 @@ use super::{Level, Note, Raft, words};
 use crate::config::RemedyAction;
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
 use crate::reason::Remedy;
+use crate::wire::utility::keeps_its_term;
 
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
@@ -85,6 +86,27 @@ pub fn of_store(raft: &Raft) -> Option<Note> {
             words::bytes(KV_BYTES_QUOTA)
         );
         Note::new(Level::Warning, text)
+    })
+}
+
+/// The members whose PySyncObj forgets its term (H7). A failover works with them, so this is advice.
+pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
+    let old = raft.members.iter().filter_map(|member| {
+        let version = member.version.as_deref()?;
+        (!keeps_its_term(version)?).then(|| format!("{version} on {}", member.address))
+    });
+    let old = old.collect::<Vec<_>>().join(", ");
+    (!old.is_empty()).then(|| {
+        let text = format!(
+            "PySyncObj before 0.3.16 forgets its vote at a restart, which can lose writes to \
+             Patroni's store: {old}."
+        );
+        let advice = "Install a later one there and restart Patroni, on one server at a time: see \
+                      pg-witness help installing";
+        Note {
+            reason: Some("old-pysyncobj"),
+            ..Note::new(Level::Advice, text).with_remedy(Remedy::new(advice, None))
+        }
     })
 }
 

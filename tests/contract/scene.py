@@ -10,6 +10,7 @@ from pathlib import Path
 
 from harness import Cluster
 from rig.network import Network
+from rig.paths import NEWEST
 
 #: AuthenticationMD5Password: the first answer of a PostgreSQL that accepts connections.
 WANTS_A_PASSWORD = b"R\0\0\0\x0c\0\0\0\x05salt"
@@ -25,9 +26,10 @@ def _accept_connections(listener: socket.socket) -> None:
 
 
 @contextlib.contextmanager
-def healthy(folder: Path) -> Iterator[Cluster]:
+def healthy(folder: Path, versions: tuple[str, str] = (NEWEST, NEWEST)) -> Iterator[Cluster]:
     """Node `a` leads, and its PostgreSQL is the primary."""
-    with Network("scene") as network, Cluster(folder, network=network) as cluster, contextlib.ExitStack() as servers:
+    with (Network("scene") as network, Cluster(folder, versions, network=network) as cluster,
+          contextlib.ExitStack() as servers):
         cluster.start().lead(cluster.a)
         keys = {"initialize": "1", "config": json.dumps({"ttl": 3600}), "status": json.dumps({"optime": 100})}
         for key, value in keys.items():

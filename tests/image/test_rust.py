@@ -1,7 +1,9 @@
 """`image/rust` on a machine without Rust, with a stand-in for rustup's server."""
 
 import hashlib
+import os
 import platform
+import re
 import subprocess
 
 import pytest
@@ -79,3 +81,15 @@ def test_the_pinned_release_builds_this_project():
     wanted = subprocess.run(["sed", "-n", 's/^rust-version = "\\(.*\\)"/\\1/p', ROOT / "Cargo.toml"],
                             stdout=subprocess.PIPE, text=True, check=True).stdout
     assert rust.numbers(common.versions()["rust"]["version"]) >= rust.numbers(wanted)
+
+
+@pytest.mark.on_demand
+def test_cargo_finds_the_package_that_the_manual_installs(tmp_path):
+    (line,) = re.findall(r"cargo install .*", (ROOT / "src/manual/installing.md").read_text())
+    words = [*line.replace("URL", ROOT.as_uri()).split(), "--root", tmp_path]
+    with subprocess.Popen(words, env={**os.environ, "CARGO_HOME": str(tmp_path), "CARGO_NET_OFFLINE": "false"},
+                          stderr=subprocess.PIPE, text=True) as cargo:
+        said = next((line for line in cargo.stderr if re.search("Installing|error", line)), "")
+        # The rest is a build like any other.
+        cargo.kill()
+    assert "Installing pg-witness v" in said
