@@ -7,8 +7,9 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from contract import releases
 from engine import Engine
-from rig.paths import ROOT
+from rig.paths import ROOT, pg_witness
 
 from kit.build import trial
 from kit.common import target
@@ -52,6 +53,13 @@ def made(tmp_path_factory):
         return folder
 
     return make
+
+
+@pytest.fixture(scope="session")
+def today(tmp_path_factory):
+    """The package of these sources, with a program that is not optimized."""
+    subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=ROOT, check=True)
+    return releases.package(ROOT, os.path.abspath(pg_witness()), "99", tmp_path_factory.mktemp("today"))
 
 
 @pytest.fixture(scope="session")

@@ -1,13 +1,11 @@
 """From the package of each release to today's and back, as a user does it."""
 
 import re
-import subprocess
 
 import pytest
 from contract import releases
 from debian import CONFIG, Debian, ServedWitness
 from harness import Cluster
-from rig import paths
 from rig.process import await_that
 
 pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
@@ -15,12 +13,6 @@ pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
 ENVIRONMENT = "/etc/pg-witness/environment"
 #: From the end of `apt install`.
 VOTE_LIMIT_S = 10
-
-
-@pytest.fixture(scope="module")
-def today(tmp_path_factory):
-    subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=paths.ROOT, check=True)
-    return releases.package(paths.ROOT, paths.pg_witness(), "99", tmp_path_factory.mktemp("today"))
 
 
 def apt_install(debian, package):
