@@ -1,5 +1,5 @@
 """A Debian 12 with a running systemd, in a container, for the tests of the packages, the
-unit and the Ansible role. It shares this machine's network, so that a cluster reaches it."""
+unit and the Ansible role. By default it shares this machine's network, so that a cluster reaches it."""
 
 import json
 import shutil
@@ -36,11 +36,11 @@ def base():
 class Debian:
     """One such machine, running. `options`: further ones for `docker run`."""
 
-    def __init__(self, engine, name, *options):
+    def __init__(self, engine, name, *options, network="host"):
         self.engine, self.name = engine, name
         if IMAGE not in engine("images", "--format", "{{.Repository}}:{{.Tag}}").stdout.split():
             engine("import", base(), IMAGE)
-        engine("run", "--detach", "--name", name, "--network", "host", "--cgroupns", "host",
+        engine("run", "--detach", "--name", name, "--network", network, "--cgroupns", "host",
                "--cap-add", "SYS_ADMIN", "--cap-add", "SYS_PTRACE", "--security-opt", "seccomp=unconfined",
                "--tmpfs", "/run", "--tmpfs", "/run/lock", "--tmpfs", "/tmp",
                "--volume", "/sys/fs/cgroup:/sys/fs/cgroup:rw", "--env", "container=docker", *options,

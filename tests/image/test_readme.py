@@ -1,0 +1,139 @@
+"""The README's "Set it up", to the letter: three fresh Debian machines with its addresses, its files and
+its commands, from `apt install` to a failover. It fetches from Debian's archive and from PyPI."""
+
+import contextlib
+import os
+import re
+import ssl
+import subprocess
+import textwrap
+import time
+from pathlib import Path
+
+import pytest
+import yaml
+from debian import Debian
+from rig.network import Network
+from rig.paths import ROOT
+from rig.process import await_that
+
+pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
+
+PG1, PG2, THIRD = "10.0.1.1", "10.0.2.1", "10.0.3.9"
+LIMIT_S = 180
+#: What the README leaves to Patroni's own manual.
+REST_OF_PATRONI = """
+restapi: {listen: "HOST:8008", connect_address: "HOST:8008"}
+bootstrap:
+  dcs: {ttl: 30}
+  initdb: [{encoding: UTF8}]
+postgresql:
+  listen: HOST:5432
+  connect_address: HOST:5432
+  use_unix_socket: true
+  data_dir: /var/lib/postgresql/15/orders
+  bin_dir: /usr/lib/postgresql/15/bin
+  parameters: {unix_socket_directories: /run/postgresql}
+  pg_hba: [local all all peer, host all all 10.0.0.0/16 scram-sha-256, host replication all 10.0.0.0/16 scram-sha-256]
+  authentication:
+    superuser: {username: postgres, password: secret-4712}
+    replication: {username: replicator, password: secret-4713}
+"""
+
+
+class Machine(Debian):
+    """A Debian whose only cable leads to the switch."""
+
+    def __init__(self, engine, name: str) -> None:
+        super().__init__(engine, name, "--hostname", name, network="none")
+        self.pid = engine("inspect", "--format", "{{.State.Pid}}", name).stdout.strip()
+
+    def connect(self, network: Network, address: str) -> None:
+        subprocess.run(["sh", "-ec", f"""
+            ip -n {network.switch} link add to-{self.name} type veth peer name eth0 netns {self.pid}
+            ip -n {network.switch} link set to-{self.name} master switch up
+            nsenter --target {self.pid} --net ip address add {address}/16 dev eth0
+            nsenter --target {self.pid} --net ip link set eth0 up"""], check=True)
+        # For `fetch`.
+        self.write("/etc/resolv.conf", Path("/etc/resolv.conf").read_text())
+        self.write("/etc/hosts", Path("/etc/hosts").read_text() + f"\n{address} {self.name}\n")
+        self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), "/root/authorities.crt")
+        self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
+
+    def write(self, file: str, text: str) -> None:
+        self("sh", "-c", 'printf %s "$1" > "$0"', file, text)
+
+    def fetch(self, line: str) -> str:
+        """Runs a command there, but in this machine's network, where the archives are reached."""
+        ways = {name: value for name, value in os.environ.items() if re.fullmatch(r"(?i).*_proxy|PIP_INDEX_URL", name)}
+        done = subprocess.run(
+            ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--pid", "sh", "-c", f"cd /root && {line}"],
+            env={**ways, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",
+                 "PIP_CERT": "/root/authorities.crt"},
+            stdin=subprocess.DEVNULL, capture_output=True, text=True, umask=0o022)
+        assert done.returncode == 0, f"{line}: {done.stdout[-2000:]}{done.stderr}"
+        return done.stdout
+
+    def type(self, line: str) -> str:
+        """Runs a line of the README."""
+        return self.fetch(line) if line.startswith(("apt ", "pip ")) else self("sh", "-c", f"cd /root && {line}").stdout
+
+    def sql(self, statement: str) -> str:
+        """The answer; empty after an error."""
+        return self("runuser", "-u", "postgres", "--", "psql", "-Atc", statement, check=False).stdout.strip()
+
+
+def readme() -> tuple[list[str], list[list[str]]]:
+    """The files of the section, with a password chosen, and its blocks of commands, for a PC."""
+    section = (ROOT / "README.md").read_text().split("\n## Set it up\n")[1].split("\n## ")[0]
+    section = section.replace("choose-one", "secret-4711").replace("_arm64.deb", "_amd64.deb")
+    blocks = re.findall(r"\n\n((?:    \S.*\n)+)", section)
+    return re.findall(r"(?s)```yaml\n(.*?)```", section), [textwrap.dedent(block).splitlines() for block in blocks]
+
+
+def test_from_apt_install_to_a_failover(engine, today):
+    (of_pg1, of_witness), (on_servers, (*on_third, ask)) = readme()
+    of_pg2 = re.sub(f"{PG1}|{PG2}", lambda found: PG2 if found[0] == PG1 else PG1, of_pg1).replace("pg1", "pg2")
+    assert yaml.safe_load(of_pg2)["raft"]["self_addr"] == f"{PG2}:2222"
+    with contextlib.ExitStack() as stack:
+        network = stack.enter_context(Network())
+        pg1, pg2, third = (stack.enter_context(Machine(engine, name)) for name in ("pg1", "pg2", "third"))
+        for machine, address in ((pg1, PG1), (pg2, PG2), (third, THIRD)):
+            machine.connect(network, address)
+
+        def status():
+            return third("sh", "-c", ask, check=False).stdout
+
+        def story():
+            return "\n".join([status(), third.journal(), *(
+                server("journalctl", "--unit", "patroni", "--lines", "40", check=False).stdout for server in (pg1, pg2))])
+
+        began = time.monotonic()
+        for server, address, file in ((pg1, PG1, of_pg1), (pg2, PG2, of_pg2)):
+            server.fetch("apt update && apt install --no-install-recommends patroni postgresql")
+            server("pg_dropcluster", "--stop", "15", "main")
+            server.write("/etc/patroni/config.yml", file + REST_OF_PATRONI.replace("HOST", address))
+            for line in on_servers:
+                server.type(line)
+        for server in (pg1, pg2):
+            server("systemctl", "restart", "patroni")
+
+        third.write("/root/witness.yml", of_witness)
+        third.put(today, "/root/")
+        installed = time.monotonic()
+        said = "".join(map(third.type, on_third))
+        assert "\nok\n" in said and "\nwarning: " not in said, said
+        await_that(lambda: "orders: Yes" in status(), LIMIT_S, story, every_s=1)
+        now = time.monotonic()
+        print(f'\n"Yes" {now - installed:.0f} s after apt install of pg-witness, {now - began:.0f} s after that of Patroni')
+        said = third.type(ask)
+        print(said)
+        assert "0.3.17" in said and "PySyncObj" not in said, said
+
+        primary, standby = (pg1, pg2) if pg1.sql("SELECT pg_is_in_recovery()") == "f" else (pg2, pg1)
+        assert primary.sql("CREATE TABLE orders AS SELECT 1 AS id") == "SELECT 1"
+        await_that(lambda: standby.sql("TABLE orders") == "1", LIMIT_S, story, every_s=1)
+        engine("kill", primary.name)
+        cut = time.monotonic()
+        await_that(lambda: standby.sql("INSERT INTO orders VALUES (2)") == "INSERT 0 1", LIMIT_S, story, every_s=1)
+        print(f"{standby.name} takes writes {time.monotonic() - cut:.0f} s after {primary.name} lost power")
