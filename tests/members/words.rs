@@ -109,6 +109,7 @@ fn what_is_replayed_at_the_start_is_no_news() {
             client
                 .write(set_to("/service/main/members/pg1", member.clone(), ttl))
                 .await;
+            pg_witness::reactor::Timer::after(Duration::from_secs(1)).await;
         }
         client.write(set("/service/main/leader", 0.5)).await;
         until("the expiry", async || {
