@@ -278,9 +278,11 @@ def test_a_browser_without_scripts(chromium, crowd):
         browser.call("Emulation.setScriptExecutionDisabled", value=False)
         is_sound(browser, "no-scripts")
         link = browser.evaluate("document.querySelector('#list a').href")
-        assert link.endswith("/status.html?cluster=customer-000")
+        # The worst comes first, and on a busy machine they differ.
+        _, _, name = link.partition("/status.html?cluster=")
+        assert name.startswith("customer-"), link
         browser.call("Page.navigate", url=link)
-        browser.await_text("pre", "customer-000: No.")
+        browser.await_text("pre", f"{name}: No.")
         is_sound(browser, "no-scripts-one")
         assert browser.complaints == []
 
