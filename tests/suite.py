@@ -202,11 +202,11 @@ def plan(options):
     made = "tests/appliance/test_images.py"
     cards = Stage("cards", [*PYTEST, made, *default], 1500, niceness=10)
     return [
-        [rust, bugs, Stage("cluster", cluster, 2400), Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500),
-         # Whole files at a time, which shares them out evenly.
-         Stage("appliance", [*appliance, f"--ignore={made}", *default, "-n", "2", "--dist", "loadfile"], 2400,
+        [rust, Stage("cluster", cluster, 2400), Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500),
+         Stage("appliance", [*appliance, f"--ignore={made}", *default, "-n", "3", "--dist", "worksteal"], 2400,
                after=cards)],
-        [Stage("probe", probe, 1200, after=rust), *seen],
+        # cargo would wait for `trial`, which has ended by then.
+        [Stage("probe", probe, 1200, after=rust), *seen, bugs],
         [Stage("trial", ["tests/image/trial"], 2400, niceness=10, tests=False), cards,
          Stage("release", ["image/build", "x86_64"], 2400, niceness=10, tests=False),
          # One file of these needs Docker.

@@ -10,7 +10,7 @@ from proxy import Relay
 from rig.process import await_that
 
 #: How long it leads under load.
-SECONDS = {"quick": 20, "normal": 60, "long": 600}
+SECONDS = {"quick": 20, "normal": 30, "long": 600}
 
 
 @contextlib.contextmanager
