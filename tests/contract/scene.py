@@ -5,6 +5,7 @@ import contextlib
 import json
 import socket
 import threading
+import time
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -40,9 +41,12 @@ def healthy(folder: Path, versions: tuple[str, str] = (NEWEST, NEWEST)) -> Itera
             threading.Thread(target=_accept_connections, args=(listener,), daemon=True).start()
             member = {"conn_url": f"postgres://{node.machine.address}:5432/postgres", "state": "running", "role": role,
                       "version": "4.1.5", "xlog_location": 100, "timeline": 1, "replication_state": "streaming"}
-            # A writer's clock is known from its second write on.
-            for _ in range(2):
-                cluster.must_write(node, f"/service/stereo/members/{node.name}", json.dumps(member), ttl=3600)
+            key = f"/service/stereo/members/{node.name}"
+            # A writer's clock is known from two writes that the witness has applied some time apart.
+            cluster.must_write(node, key, json.dumps(member), ttl=3600)
+            cluster.settle()
+            time.sleep(0.3)
+            cluster.must_write(node, key, json.dumps(member), ttl=3600)
         cluster.must_write(cluster.a, "/service/stereo/leader", "a", ttl=3600)
         cluster.settle()
         yield cluster
