@@ -1,8 +1,10 @@
-//! Makes the texts smaller that the program carries: deflates the pages of the manual, and leaves out
-//! of the status page what only its readers in this repository need.
+//! Makes the texts smaller that the program carries: deflates the pages of the manual, and the status
+//! page without what only its readers in this repository need.
 
 use std::path::PathBuf;
 use std::{env, fs, io};
+
+use miniz_oxide::deflate::compress_to_vec;
 
 const MANUAL: &str = "src/manual";
 const PAGE: &str = "src/http/page.html";
@@ -16,7 +18,7 @@ fn main() -> io::Result<()> {
             .file_stem()
             .filter(|_| path.extension() == Some("md".as_ref()))
         {
-            let deflated = miniz_oxide::deflate::compress_to_vec(&fs::read(&path)?, 10);
+            let deflated = compress_to_vec(&fs::read(&path)?, 10);
             fs::write(out.join(name).with_extension("deflated"), deflated)?;
         }
     }
@@ -30,5 +32,6 @@ fn main() -> io::Result<()> {
         .replace(": ", ":")
         .replace("; }", "}")
         .replace(" { ", "{");
-    fs::write(out.join("page.html"), head + body)
+    let deflated = compress_to_vec((head + body).as_bytes(), 10);
+    fs::write(out.join("page.html.deflated"), deflated)
 }

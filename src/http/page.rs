@@ -1,10 +1,16 @@
 //! The page: one document without a request to anywhere else.
 
+use std::sync::LazyLock;
+
 use base64::Engine as _;
 use sha2::{Digest as _, Sha256};
 
 /// The document: `page.html` without comments and indentation (`src/build.rs`).
-pub const PAGE: &str = include_str!(concat!(env!("OUT_DIR"), "/page.html"));
+pub static PAGE: LazyLock<String> = LazyLock::new(|| {
+    let deflated = include_bytes!(concat!(env!("OUT_DIR"), "/page.html.deflated"));
+    let page = miniz_oxide::inflate::decompress_to_vec(deflated);
+    String::from_utf8(page.unwrap_or_default()).unwrap_or_default()
+});
 
 /// What it is.
 pub const CONTENT_TYPE: &str = "text/html; charset=utf-8";
