@@ -290,6 +290,8 @@ fn find_all_bugs(options: &Options) -> bool {
         let mut search = Command::new(std::env::current_exe().unwrap());
         search.args(["--bug", bug, "--hours", &numbers[0], "--jobs", &numbers[1]]);
         search.args(option.into_iter().flatten());
+        // Waiting for answers would take hours from the faults.
+        search.arg("--no-answers");
         let is_found = search.status().unwrap().success();
         found.push(is_found);
         missing.extend((!is_found).then_some(bug));
