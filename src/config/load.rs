@@ -86,7 +86,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
                 "environment: PATRONI_RAFT_*: ignored, for {PATRONI_CONFIGURATION} is set"
             ));
         }
-        let root = slips::parse_yaml(text, &place, &mut warnings)?;
+        let root = slips::parse_yaml(text, &patroni::RAFT_KEYS, &place, &mut warnings)?;
         let read = patroni::read(root, &place, &mut warnings)?;
         read.refuse_copy(|host| is_this_machine(host, env))?;
         let level = read.level;
@@ -138,7 +138,8 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
         let mut root = BTreeMap::new();
         for path in file::yaml_files(path)? {
             let file = file::read(&path)?;
-            let node = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
+            let node =
+                slips::parse_yaml(&file.text, &patroni::RAFT_KEYS, &file.place, &mut warnings)?;
             // Read for its own sake first, so that an error names this file.
             let alone = patroni::read(node.clone(), &file.place, &mut Vec::new())?;
             check_privacy(&alone.cluster, &file, &path, env, &mut warnings);
@@ -169,7 +170,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
             path.display()
         ));
     }
-    let root = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
+    let root = slips::parse_yaml(&file.text, &patroni::RAFT_KEYS, &file.place, &mut warnings)?;
     let read = patroni::read(root, &file.place, &mut warnings)?;
     check_privacy(&read.cluster, &file, path, env, &mut warnings);
     load_patroni(read, path, env, warnings)

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use super::error::{ConfigError, Place};
 use super::node::YamlNode;
-use super::patroni::RAFT_KEYS;
 use super::yaml;
 
 /// What stands for a password in this manual, and in many others.
@@ -61,6 +60,7 @@ pub fn twice(place: &Place) -> String {
 /// Parses Patroni's YAML, and warns of what that drops of the keys that the witness reads.
 pub fn parse_yaml(
     text: &str,
+    raft_keys: &[&str],
     place: &Place,
     warnings: &mut Vec<String>,
 ) -> Result<YamlNode, ConfigError> {
@@ -71,7 +71,7 @@ pub fn parse_yaml(
             // What stood in an earlier section is gone with it.
             ["raft"] => counts.retain(|key, _| !key.starts_with("raft.")),
             ["raft", "password"] => password = Some(end),
-            ["raft", key] if RAFT_KEYS.contains(key) => {}
+            ["raft", key] if raft_keys.contains(key) => {}
             ["scope"] | ["log"] => {}
             _ => return,
         }
