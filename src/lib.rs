@@ -1,7 +1,8 @@
 //! pg-witness: the third vote of a two-node PostgreSQL cluster run by Patroni.
 //!
-//! This library is no API: its items are public for the program's own tests, and change with
-//! any version. What stays is the program's surface, which `tests/contract` holds.
+//! This library is no API: its items are public for the program's own tests and for
+//! `image/board`, and change with any version. What stays is the program's surface, which
+//! `tests/contract` holds.
 //!
 //! The rooms, and what each may use: [`architecture`].
 //!
@@ -22,12 +23,6 @@
 pub mod architecture {}
 
 pub mod address;
-#[cfg(feature = "appliance")]
-#[allow(
-    clippy::disallowed_methods,
-    reason = "PID 1 of a board is not a member"
-)]
-pub mod appliance;
 pub mod bugs;
 pub mod cli;
 pub mod config;

@@ -111,6 +111,7 @@ pub fn start(level: LevelFilter) {
     let logger = Builder::new()
         .target(Target::Stderr)
         .filter_level(LevelFilter::Warn)
+        // A prefix: `pg_witness_board` has it too.
         .filter_module(env!("CARGO_CRATE_NAME"), LevelFilter::Trace)
         .format(move |out, record| {
             let style = STYLE.read().unwrap_or_else(PoisonError::into_inner);

@@ -1,5 +1,5 @@
 //! Information about the machine: from its kernel, and, on a card where PID 1 is this
-//! program, PID 1's current notes and recent events. `appliance` writes these to files
+//! program, PID 1's current notes and recent events. `image/board` writes these to files
 //! and `http` shows them. Files, because PID 1 and the witness are two processes and
 //! the witness may be restarted.
 //!

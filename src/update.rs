@@ -1,6 +1,6 @@
 //! A new version of the program on its way onto a board. The witness receives it. PID 1
-//! (`appliance::update`) verifies its signature, asks the witness for a quiet moment, tries it, and
-//! keeps it or goes back. They are two processes, and tell each other by files:
+//! (`image/board/src/update.rs`) verifies its signature, asks the witness for a quiet moment, tries
+//! it, and keeps it or goes back. They are two processes, and tell each other by files:
 //!
 //! | the version | file | who writes it |
 //! |---|---|---|
@@ -13,7 +13,7 @@
 //! | is old, on the card | `/data/update/left`, with its number | PID 1, which refuses it once |
 //!
 //! PID 1 removes `offered` and `trying` when it has decided, and tells each step through a file of
-//! [`events`]. A whole system is kept on the boot partition instead (`appliance::system`).
+//! [`events`]. A whole system is kept on the boot partition instead.
 //!
 //! A program travels behind its signature, as one bundle: the four lines that minisign writes,
 //! then the program. The third line says what the program is, and is signed too ([`Release`]).

@@ -24,6 +24,9 @@ const CITING: [&str; 4] = ["src", "tests", "image", ".github"];
 const CITING_NOTHING: [&str; 2] = ["tests/data", "tests/fuzz/target"];
 const KINDS: [&str; 5] = ["rs", "py", "md", "html", "sh"];
 
+/// The code of the witness, and that of a board's PID 1.
+const CRATES: [&str; 2] = ["src", "image/board/src"];
+
 fn root() -> PathBuf {
     env!("CARGO_MANIFEST_DIR").into()
 }
@@ -56,6 +59,12 @@ fn files(folder: &str) -> Vec<String> {
     found
 }
 
+/// The files of Rust in both crates, with their tests.
+fn rust_files() -> impl Iterator<Item = String> {
+    let all = CRATES.into_iter().flat_map(files);
+    all.filter(|path| path.ends_with(".rs"))
+}
+
 /// What a pure file may not name outside its tests: clocks, chance, tasks, sockets,
 /// disks and the log.
 const WORLD: [&str; 11] = [
@@ -74,8 +83,8 @@ const WORLD: [&str; 11] = [
 
 /// The pure rooms, and the pure files of others.
 const PURE: [&str; 27] = [
-    "src/appliance/arp/claim.rs",
-    "src/appliance/arp/packet.rs",
+    "image/board/src/arp/claim.rs",
+    "image/board/src/arp/packet.rs",
     "src/disk/pace.rs",
     "src/election",
     "src/kv",
@@ -166,6 +175,18 @@ fn a_room_uses_only_those_below_it() {
     }
 }
 
+/// PID 1 is a room below `cli`; only the program that has both chooses between them.
+#[test]
+fn the_board_is_below_the_command_line() {
+    let board = sources(&["image/board/src"]);
+    assert!(board.len() > 40, "too few files: {}", board.len());
+    for (path, text) in board.iter().filter(|(path, _)| !path.ends_with("/main.rs")) {
+        let text = text.replace("pg_witness::", "crate::");
+        let mut used = text.lines().flat_map(modules_named);
+        assert!(used.all(|module| module != "cli"), "{path} uses cli");
+    }
+}
+
 /// The calls of the log's macros in a file: from the macro's name to its last parenthesis.
 fn log_calls(text: &str) -> Vec<&str> {
     let mut calls = Vec::new();
@@ -194,8 +215,8 @@ fn log_calls(text: &str) -> Vec<&str> {
 #[test]
 fn a_log_message_is_one_literal_on_one_line() {
     let mut seen = 0;
-    for path in files("src").iter().filter(|path| path.ends_with(".rs")) {
-        let text = read(path);
+    for path in rust_files() {
+        let text = read(&path);
         for call in log_calls(&text) {
             assert!(!call.contains("\\\n"), "{path}: {call}");
             seen += 1;
@@ -206,7 +227,7 @@ fn a_log_message_is_one_literal_on_one_line() {
 
 /// Whose sentences are parts of such messages.
 const SPEAKING: [&str; 8] = [
-    "src/appliance/notes.rs",
+    "image/board/src/notes.rs",
     "src/config/commands.rs",
     "src/config/doubts.rs",
     "src/disk/error.rs",
@@ -242,9 +263,8 @@ fn types(text: &str) -> impl Iterator<Item = &str> {
 #[test]
 fn a_type_name_stands_for_one_thing() {
     let mut found = std::collections::BTreeMap::new();
-    let rust = files("src").into_iter().filter(|path| {
-        path.ends_with(".rs") && !path.ends_with("/tests.rs") && !path.contains("/tests/")
-    });
+    let rust =
+        rust_files().filter(|path| !path.ends_with("/tests.rs") && !path.contains("/tests/"));
     for path in rust {
         let text = read(&path);
         for name in types(&text) {

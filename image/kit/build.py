@@ -13,9 +13,12 @@ from .sysroot import ensure, installed
 #: `src/manual/promises.md`.
 BYTES_MAX = 3_000_000
 
-#: What a trial program has beside the released one: the duties of PID 1, and bugs and
-#: stalled engines on demand. One program serves all tests.
-TRIAL = "appliance,test-hooks,deliberate-bugs"
+#: The packages that make a program: the witness alone, and the one of cards, which is PID 1 too.
+WITNESS, BOARD = "pg-witness", "pg-witness-board"
+
+#: What a trial program has beside the one of cards: bugs and stalled engines on demand. One program
+#: serves all tests.
+TRIAL = ("test-hooks", "deliberate-bugs")
 
 #: Nobody unwinds a stripped program whose panics abort.
 NO_TABLES = "-Cforce-unwind-tables=no"
@@ -33,26 +36,27 @@ STRIPPED = "-Cstrip=symbols"
 SOFT = ('--cfg=aes_backend="soft"', '--cfg=sha2_backend="soft"')
 
 
-def build(targets, cross=False, features="", pinned=False):
+def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
     """Builds for all the targets. Returns the programs by the targets' names.
 
     `pinned`: with std as `versions.toml` has it, even if rustup has the targets.
-    Programs with `features` are put into a folder of their own, and their size is not
-    checked."""
+    Any other program than the witness without `features` is put into a folder of its own,
+    and its size is not checked."""
     if cross:
         environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"),
                        "CARGO_ENCODED_RUSTFLAGS": NO_TABLES, **os.environ}
         for target in targets:
             run("cross", "build", "--release", "--locked", "--target", target.triple,
                 cwd=ROOT, env=environment)
+    elif package == WITNESS and not features:
+        with alone():
+            cargo(targets, "release", pinned=pinned)
     else:
         with alone(), contextlib.ExitStack() as plain:
-            if features:
-                for target in targets:
-                    plain.enter_context(kept(built(target)))
-            cargo(targets, "release", features, pinned)
-            if features:
-                return {target.name: set_apart(target, features) for target in targets}
+            for target in targets:
+                plain.enter_context(kept(built(target, package)))
+            cargo(targets, "release", package, features, pinned)
+            return {target.name: set_apart(target, package, features) for target in targets}
     return {target.name: program(target) for target in targets}
 
 
@@ -61,23 +65,24 @@ def trial(target):
     bugs want. It is four times as large, and built in half the time: macros and build scripts are
     those of `cargo test`."""
     with alone():
-        cargo([target], "dev", TRIAL, settings=("panic='abort'",))
-    return built(target, "debug")
+        cargo([target], "dev", BOARD, TRIAL, settings=("panic='abort'",))
+    return built(target, BOARD, "debug")
 
 
 def soft(target):
     """The program of a board, for tests only: wherever it runs, it does without the instructions for AES
     and SHA-2 that a Raspberry Pi 3 or 4 lacks."""
-    with alone(), kept(built(target)):
-        cargo([target], "release", "appliance", flags=SOFT)
-        return set_apart(target, "appliance,soft")
+    with alone(), kept(built(target, BOARD)):
+        cargo([target], "release", BOARD, flags=SOFT)
+        return set_apart(target, BOARD, ["soft"])
 
 
-def cargo(targets, profile, features, pinned=False, settings=(), flags=()):
-    """`settings` of the profile, beside those in Cargo.toml; `flags` for rustc."""
+def cargo(targets, profile, package=WITNESS, features=(), pinned=False, settings=(), flags=()):
+    """`features` of the witness; `settings` of the profile, beside those in Cargo.toml; `flags` for rustc."""
     triples = [word for target in targets for word in ("--target", target.triple)]
     more = [word for setting in settings for word in ("--config", f"profile.{profile}.{setting}")]
-    run("cargo", "build", "--profile", profile, "--locked", "--features", features,
+    named = features if package == WITNESS else [f"{WITNESS}/{feature}" for feature in features]
+    run("cargo", "build", "--profile", profile, "--locked", "--package", package, "--features", ",".join(named),
         "--target-dir", target_dir(), *triples, *more, cwd=ROOT,
         env=prepare(targets, (NO_TABLES, *NOR_THEIRS, PACKED, ONCE, STRIPPED, *flags), pinned))
 
@@ -106,17 +111,17 @@ def kept(file):
             aside.rename(file)
 
 
-def set_apart(target, features):
-    """Copies what was built away from where the program without features is."""
-    folder = target_dir() / "with" / features
+def set_apart(target, package, traits):
+    """Copies what was built into a folder named after what it has beside the plain witness."""
+    folder = target_dir() / "with" / ",".join(["appliance", *traits] if package == BOARD else traits)
     folder.mkdir(parents=True, exist_ok=True)
-    fresh = shutil.copy2(built(target), folder / f"pg-witness-{target.name}.new")
+    fresh = shutil.copy2(built(target, package), folder / f"pg-witness-{target.name}.new")
     return fresh.replace(folder / f"pg-witness-{target.name}")
 
 
-def built(target, profile="release"):
+def built(target, package=WITNESS, profile="release"):
     """Where cargo puts the program."""
-    return target_dir() / target.triple / profile / "pg-witness"
+    return target_dir() / target.triple / profile / package
 
 
 def prepare(targets, more=(), pinned=False):

@@ -11,7 +11,7 @@ The layout, on both (MBR):
     65 MiB      129 MiB     the end of the image
 
 What a PC without UEFI starts is in front of the first partition. Where GRUB starts the
-board, the boot partition has room for two systems (`src/appliance/system.rs`). On a Pi
+board, the boot partition has room for two systems (`image/board/src/system.rs`). On a Pi
 the second one has a partition of its own. It is there before anything installs one,
 because nobody wants to change the table of a card that is in use. The image has only its
 beginning, with the empty file system. What is behind the reserve stays unused. The data
@@ -36,7 +36,7 @@ from .debian import pinned, unpack
 
 @dataclass(frozen=True)
 class Layout:
-    """Sizes of the partitions; src/appliance/mounts.rs knows those of the data."""
+    """Sizes of the partitions; image/board/src/mounts.rs knows those of the data."""
 
     #: The boot partition's type.
     kind: str
@@ -54,7 +54,7 @@ RESERVE_MIB = 1
 #: Where the disk's number and the partition table begin, in the first sector.
 TABLE_AT = 440
 
-#: The owner of the data partition's root; src/appliance/mounts.rs has the same.
+#: The owner of the data partition's root; image/board/src/mounts.rs has the same.
 WITNESS = 1000
 
 #: 2026-01-01, for every time stamp inside.
@@ -97,7 +97,7 @@ ARM64_DRIVERS = (
 
 #: Drivers of disks, and of network cards that nobody plugs into a running machine. They are not
 #: compressed one by one: so they are loaded faster, and together they pack smaller. PID 1 removes
-#: what the machine does not need (`src/appliance/modules.rs`).
+#: what the machine does not need (`image/board/src/modules.rs`).
 SOLID = set("sd_mod ahci ata_piix nvme mmc_block sdhci-pci sdhci-acpi xhci-pci ehci-pci uhci-hcd "
             "usb-storage uas virtio_blk virtio_scsi vmw_pvscsi mpt3sas megaraid_sas mptspi "
             "igb igc i40e".split())
@@ -166,7 +166,7 @@ boot_partition=3
 #: The screen, the serial line of a Pi 5, and that of the others, which qemu has too.
 PI_CONSOLES = "console=tty0 console=ttyAMA10,115200 console=ttyS1,115200"
 
-#: After a crash of the kernel the machine restarts. `src/appliance/oops.rs` decides from when on an
+#: After a crash of the kernel the machine restarts. `image/board/src/oops.rs` decides from when on an
 #: error in it (`oops`) is one.
 #: With huge pages the kernel would keep a twentieth of the memory free for them. The tests
 #: of its own ciphers would take a quarter of the time until PID 1 starts on a PC. `jent_mod_init` would

@@ -16,8 +16,6 @@ pub use self::failure::{Failure, UsageError};
 use self::look::{Format, LookArguments, View};
 use self::manual::ManualPage;
 use self::output::{complain, print};
-#[cfg(feature = "appliance")]
-use crate::appliance;
 use crate::config::{self, ConfigSource, Env};
 use crate::logging::LogFormat;
 
@@ -121,11 +119,6 @@ const CONTROLLER: &str = "patroni_raft_controller";
 
 /// Parses and carries out a command line; `argv0` is the name we were called by.
 pub fn start(args: impl Iterator<Item = OsString>, argv0: &OsStr) -> ExitCode {
-    #[cfg(feature = "appliance")]
-    if appliance::is_called(argv0) {
-        // The kernel hands over words of its command line that are not for us.
-        appliance::main();
-    }
     let args: Vec<OsString> = args.collect();
     let result = match parse(args.clone(), argv0) {
         Ok(invocation) => carry_out(invocation, &environment()),

@@ -162,6 +162,3 @@ pub const LINK_PROOF_TIME: Duration = Duration::from_secs(1);
 
 /// Networks in one list of those that may reach the Raft port.
 pub const NETWORKS_MAX: usize = 64;
-
-/// ARP packets that a board reads at a time: about what the kernel's queue holds.
-pub const ARP_BATCH_MAX: usize = 256;

@@ -43,12 +43,6 @@ pub const SERVERS_MAX: usize = 8;
 /// Events of PID 1 that are shown among the witness's, of which they are half at most.
 pub const BOARD_EVENTS_MAX: usize = EVENTS_MAX / 2;
 
-/// Lines that may wait for a slow console, and the longest of them, in bytes.
-pub const CONSOLE_LINES_MAX: usize = 256;
-
-/// See [`CONSOLE_LINES_MAX`].
-pub const CONSOLE_LINE_BYTES_MAX: usize = 1024;
-
 /// Longest name of a zone, in bytes.
 pub const ZONE_BYTES_MAX: usize = 64;
 

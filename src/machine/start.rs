@@ -1,4 +1,5 @@
-//! Why a board has started. PID 1 finds out (`appliance::last_end`), and the witness shows it.
+//! Why a board has started. PID 1 finds out (`image/board/src/last_end.rs`), and the witness
+//! shows it.
 
 use std::fmt;
 use std::io;

@@ -1,9 +1,9 @@
 //! How much was written to a board's card, in all and in the last 24 hours, and for how many years a
-//! cheap card bears that. PID 1 remembers the last hours in RAM: to write them down would wear the
-//! card. By the time since the start, because the wall clock of a board may be wrong.
+//! cheap card bears that. PID 1 tells when the last day began (`image/board/src/wear.rs`). By the time
+//! since the start, because the wall clock of a board may be wrong.
 
-use std::collections::VecDeque;
 use std::fmt;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ const DAY_BEGAN: &str = "/run/appliance/written";
 const NUMBER_BYTES_MAX: usize = 20;
 
 /// Hours of a day.
-const DAY_HOURS: u64 = 24;
+pub const DAY_HOURS: u64 = 24;
 
 /// How often each block of a cheap card can be written.
 const CARD_CYCLES: u64 = 1_000;
@@ -28,49 +28,21 @@ const CARD_CYCLES: u64 = 1_000;
 /// How many bytes a card writes for one byte of small writes that are forced.
 const CARD_AMPLIFICATION: u64 = 20;
 
-/// What the card had taken at each full hour of the last day.
-#[derive(Debug, Default)]
-pub struct HourlyWear {
-    /// Bytes, the oldest first.
-    hours: VecDeque<u64>,
-    /// The number of the next hour since the start.
-    next: u64,
+/// Bytes since the card was flashed; none without a data partition.
+pub fn written_to_card() -> Option<u64> {
+    partition(Path::new(FILE_SYSTEMS)).map(|partition| written(&partition))
 }
 
-impl HourlyWear {
-    /// Looks at the card once an hour; to be called more often.
-    pub fn look(&mut self) {
-        let hour = full_hours(uptime());
-        if hour < self.next {
-            return;
-        }
-        let Some(partition) = partition(Path::new(FILE_SYSTEMS)) else {
-            return;
-        };
-        self.next = hour.saturating_add(1);
-        let began = self.note(written(&partition));
-        if let Err(error) = super::replace(Path::new(DAY_BEGAN), began.to_string()) {
-            log::debug!("wear of the last day cannot be shown: {error}");
-        }
-    }
-
-    /// Takes the bytes of one more hour. Returns those with which the last day began.
-    fn note(&mut self, written: u64) -> u64 {
-        self.hours.push_back(written);
-        // A day has one more full hour than it has hours.
-        while full_hours_of(&self.hours) > DAY_HOURS {
-            self.hours.pop_front();
-        }
-        self.hours.front().copied().unwrap_or(written)
-    }
+/// Has the witness count the last day from these bytes on.
+///
+/// # Errors
+/// The file cannot be written.
+pub fn publish_day_began(written: u64) -> io::Result<()> {
+    super::replace(Path::new(DAY_BEGAN), written.to_string())
 }
 
-/// Between the first and the last.
-fn full_hours_of(hours: &VecDeque<u64>) -> u64 {
-    u64::try_from(hours.len().saturating_sub(1)).unwrap_or(u64::MAX)
-}
-
-fn full_hours(time: Duration) -> u64 {
+/// The whole hours of a time.
+pub fn full_hours(time: Duration) -> u64 {
     time.as_secs() / 3_600
 }
 
@@ -192,15 +164,5 @@ mod tests {
         ] {
             assert_eq!(wear.to_string(), expected);
         }
-    }
-
-    #[test]
-    fn a_day_is_remembered_and_no_more() {
-        let mut wear = HourlyWear::default();
-        let began: Vec<u64> = (0..50).map(|hour| wear.note(hour * 10)).collect();
-        // At its 24th hour the board has been there for a day.
-        assert_eq!(began[..=24], [0; 25]);
-        assert_eq!((began[25], began[49]), (10, 250));
-        assert_eq!(wear.hours.len(), 25);
     }
 }

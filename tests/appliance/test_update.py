@@ -159,7 +159,7 @@ def test_the_power_may_go_at_any_moment_of_an_update(wired, key, web, dice):
     console's lines, then at any moment."""
     witness = wired.witness
     # As small as the released one: the data partition has no room for two of the usual ones.
-    content = build.build([target("aarch64")], features="appliance,test-hooks")["aarch64"].read_bytes()
+    content = build.build([target("aarch64")], package=build.BOARD, features=["test-hooks"])["aarch64"].read_bytes()
     moments = {}
     witness.configure(appliance=wired_board(key))
     disk = Disk(witness.image, wired.folder / "nbd")

@@ -71,7 +71,7 @@ def test_unit_tests_pass_there(board):
     # For those that run themselves as another process.
     environment = {**prepare([target(board)]), "PG_WITNESS_TEST_RUNNER": " ".join(target(board).runner)}
     done = subprocess.run(
-        ["cargo", "test", "--locked", "--lib", "--target", target(board).triple],
+        ["cargo", "test", "--locked", "--workspace", "--lib", "--target", target(board).triple],
         cwd=ROOT, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-3000:]
     assert "test result: ok." in done.stdout

@@ -1,0 +1,136 @@
+//! The way to a running witness: the boot partition with its configuration, then the data partition.
+//! Each step is repeated until it succeeds.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use pg_witness::config::{self, ApplianceConfig, Config, ConfigSource};
+use pg_witness::logging;
+use pg_witness::machine::start::StartCause;
+
+use super::notes::{self, Topic};
+use super::power::EndRequest;
+use super::update::Updates;
+use super::{CHECK_PERIOD, FILE, Machine, mounts, wireguard};
+
+/// How long a board may take to detect its card. Then it sets up a network without its
+/// configuration, for the page, and has to restart once the card is there: with a slower disk again
+/// and again.
+const CARD_TIME_MAX: Duration = Duration::from_secs(180);
+
+/// Stage of the boot.
+pub(super) enum Stage {
+    /// Waiting for the boot partition.
+    NoCard,
+    /// The configuration is invalid; it is read again periodically.
+    Refused,
+    /// The configuration is valid; waiting for the data partition.
+    NoData,
+    /// The witness is supervised.
+    Running,
+}
+
+impl Machine {
+    /// Mounts the boot partition and reads the configuration. If that is invalid, the
+    /// partition is unmounted again, so that the card can be removed.
+    pub(super) fn read_card(&mut self) {
+        // The network may already run, for an invalid or missing configuration.
+        let before = self.services.are_started;
+        let file = Path::new(mounts::BOOT).join(FILE);
+        match mounts::attach_boot() {
+            None => return self.report_missing(Topic::Card, notes::NO_CARD),
+            Some(Err(error)) => {
+                return self.report_missing(Topic::Card, &format!("{} ({error})", notes::NO_CARD));
+            }
+            Some(Ok(device)) => {
+                self.notes.clear(
+                    Topic::Card,
+                    &format!("the boot partition is {}", device.display()),
+                );
+            }
+        }
+        match self.configuration(&file) {
+            // Reboot: that is simpler than undoing the setup for the invalid
+            // configuration.
+            Ok(_) if before => {
+                log::info!("the configuration is good now: rebooting");
+                mounts::detach_boot();
+                self.shut_down(EndRequest::Restart, StartCause::Reboot);
+            }
+            Ok(config) => {
+                logging::set_level(config.log.level);
+                let settings = config.appliance.clone().unwrap_or_default();
+                self.data.factory_reset = settings.factory_reset.clone();
+                self.services.start(settings);
+                self.config = Some(config);
+                self.stage = Stage::NoData;
+                self.go_on();
+            }
+            Err(error) => {
+                let settings = config::appliance_alone(&file, &self.env);
+                mounts::detach_boot();
+                self.notes.say(Topic::Configuration, notes::refused(&error));
+                self.services.start(settings);
+                self.show_page();
+                self.stage = Stage::Refused;
+            }
+        }
+    }
+
+    /// Reads the configuration. Errors name the file as it is called on the card.
+    fn configuration(&self, file: &Path) -> Result<Config, String> {
+        let source = ConfigSource::named(Some(PathBuf::from(file)));
+        let config = config::load(&source, &self.env);
+        config.map_err(|error| error.to_string().replace(&file.display().to_string(), FILE))
+    }
+
+    pub(super) fn attach_data(&mut self) {
+        let watchdog = &mut self.watchdog;
+        let attached = self.data.attach(|| watchdog.feed());
+        match attached {
+            Some(Ok(mounted)) => {
+                let device = mounted.device.display();
+                match mounted.recreated {
+                    0 => self
+                        .notes
+                        .clear(Topic::Data, &format!("the data partition is {device}")),
+                    count => self.notes.say(Topic::Data, notes::recreated(count)),
+                }
+                self.last_end.read(Path::new(mounts::DATA));
+                if let (None, Some(config)) = (&self.updates, self.config.take()) {
+                    let tunnel = config
+                        .appliance
+                        .as_ref()
+                        .and_then(|it| it.wireguard.as_ref());
+                    if let Some(config) = tunnel {
+                        wireguard::start(config, &mounted.device, &self.notes);
+                    }
+                    let feed = || watchdog.feed();
+                    let (env, witness) = (&self.env, &mut self.witness);
+                    self.updates = Some(Updates::start(config, env, witness, &self.notes, feed));
+                }
+                self.mounted = Some(mounted);
+                self.stage = Stage::Running;
+                self.go_on();
+            }
+            Some(Err(error)) => {
+                self.report_missing(Topic::Data, &format!("{} ({error}).", notes::NO_DATA))
+            }
+            None => self.report_missing(Topic::Data, &format!("{} (none found).", notes::NO_DATA)),
+        }
+    }
+
+    /// Reports a missing partition once disks have had time to appear. Without a
+    /// configuration, the network is set up late, because the setup would have to be
+    /// undone.
+    fn report_missing(&mut self, topic: Topic, sentence: &str) {
+        let waited = self.started.elapsed();
+        if waited > CHECK_PERIOD {
+            self.notes.say(topic, sentence);
+        }
+        if waited > CARD_TIME_MAX || (self.services.are_started && waited > CHECK_PERIOD) {
+            self.services.start(ApplianceConfig::default());
+            self.show_page();
+        }
+    }
+}

@@ -1,0 +1,185 @@
+//! Shows the state of the board to somebody who stands before it: a line on its screen, and flashes
+//! of a Raspberry Pi's green LED, as card.md lists them. The kernel makes them by itself.
+
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::Path;
+
+use pg_witness::reason::VoteState;
+
+use super::notes::{Notes, Topic};
+
+/// The LED that every Raspberry Pi's device tree calls so; that of a Pi 5 has none.
+const LED: &str = "/sys/class/leds/ACT";
+
+/// What the board does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum BoardState {
+    /// The witness has said nothing yet.
+    Starting,
+    /// The witness cannot run.
+    Failed,
+    /// Another machine has its address.
+    AddressTaken,
+    /// There is no link or no address.
+    NoNetwork,
+    /// What the witness says.
+    Witness(VoteState),
+}
+
+impl BoardState {
+    /// From what the witness has said, if it runs, and the current notes.
+    pub fn new(witness: Option<VoteState>, notes: &Notes) -> Self {
+        let is_any = |topics: &[Topic]| topics.iter().any(|topic| notes.has(*topic));
+        let unable = [
+            Topic::Card,
+            Topic::Configuration,
+            Topic::Data,
+            Topic::Witness,
+        ];
+        match witness {
+            Some(state) if state >= VoteState::Recovering => Self::Witness(state),
+            _ if notes.has(Topic::Taken) && !notes.has(Topic::Link) => Self::AddressTaken,
+            None if is_any(&unable) => Self::Failed,
+            _ if is_any(&[Topic::Link, Topic::Network]) => Self::NoNetwork,
+            Some(state) => Self::Witness(state),
+            None => Self::Starting,
+        }
+    }
+
+    /// How often the LED flashes before a pause; none: it is always on.
+    fn flashes(self) -> Option<usize> {
+        match self {
+            Self::Witness(VoteState::Voting | VoteState::Following) => None,
+            Self::Starting | Self::Witness(VoteState::Recovering) => Some(1),
+            Self::Witness(VoteState::Searching) => Some(2),
+            Self::NoNetwork => Some(3),
+            Self::Failed | Self::AddressTaken | Self::Witness(VoteState::Stuck(_)) => Some(4),
+        }
+    }
+}
+
+impl fmt::Display for BoardState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let words = match self {
+            Self::Starting => "starting",
+            Self::Failed => "not voting: the last warning says why",
+            Self::AddressTaken => "not voting: another machine has its address",
+            Self::NoNetwork => "without a network",
+            Self::Witness(state) => return state.fmt(f),
+        };
+        f.write_str(words)
+    }
+}
+
+/// What is shown.
+#[derive(Default)]
+pub struct Display {
+    logged: Option<BoardState>,
+    /// Its driver loads late.
+    lit: Option<BoardState>,
+}
+
+impl Display {
+    /// Shows a state, if it is new.
+    pub fn show(&mut self, state: BoardState) {
+        if self.logged != Some(state) {
+            self.logged = Some(state);
+            log::info!("this board is {state}");
+        }
+        if self.lit != Some(state) && light(Path::new(LED), state.flashes()).is_ok() {
+            self.lit = Some(state);
+        }
+    }
+
+    /// The machine is going off.
+    pub fn end(&self) {
+        let _ = switch(Path::new(LED), "0");
+    }
+}
+
+/// Switches the LED on (`1`) or off (`0`).
+fn switch(led: &Path, brightness: &str) -> io::Result<()> {
+    fs::write(led.join("trigger"), "none")?;
+    fs::write(led.join("brightness"), brightness)
+}
+
+fn light(led: &Path, flashes: Option<usize>) -> io::Result<()> {
+    match flashes {
+        None => switch(led, "1"),
+        Some(count) => {
+            fs::write(led.join("trigger"), "pattern")?;
+            fs::write(led.join("pattern"), pattern(count))
+        }
+    }
+}
+
+/// In the words of the kernel's trigger `pattern`: pairs of a brightness and the milliseconds until
+/// the next one is reached. A pair that takes no time makes a step of what would be a ramp. The LED
+/// is on or off: 1 is all of its brightness.
+fn pattern(flashes: usize) -> String {
+    let flash = "1 200 1 0 0 300 0 0 ";
+    format!("{}0 1500 0 0", flash.repeat(flashes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_somebody_can_mend_is_shown_first() {
+        let notes = Notes::default();
+        let state = |witness| BoardState::new(witness, &notes);
+        assert_eq!(state(None), BoardState::Starting);
+        notes.say(Topic::Clock, "late");
+        assert_eq!(state(None), BoardState::Starting);
+        notes.say(Topic::Link, "out");
+        assert_eq!(state(None), BoardState::NoNetwork);
+        let searching = Some(VoteState::Searching);
+        assert_eq!(state(searching), BoardState::NoNetwork);
+        // What was recreated is still reported while it votes again.
+        notes.say(Topic::Data, "recreated");
+        assert_eq!(state(None), BoardState::Failed);
+        for witness in [VoteState::Recovering, VoteState::Voting] {
+            assert_eq!(state(Some(witness)), BoardState::Witness(witness));
+        }
+        notes.clear(Topic::Link, "in");
+        assert_eq!(state(searching), BoardState::Witness(VoteState::Searching));
+    }
+
+    #[test]
+    fn an_address_that_is_taken_needs_a_person() {
+        let notes = Notes::default();
+        notes.say(Topic::Taken, "taken");
+        notes.say(Topic::Network, "no lease");
+        for witness in [None, Some(VoteState::Searching)] {
+            let state = BoardState::new(witness, &notes);
+            assert_eq!(
+                (state, state.flashes()),
+                (BoardState::AddressTaken, Some(4))
+            );
+        }
+        // Its `self_addr` may be an IPv6 address.
+        let voting = BoardState::new(Some(VoteState::Voting), &notes);
+        assert_eq!(voting, BoardState::Witness(VoteState::Voting));
+        notes.say(Topic::Link, "out");
+        assert_eq!(BoardState::new(None, &notes), BoardState::NoNetwork);
+    }
+
+    #[test]
+    fn the_kernel_is_told_when_to_flash() {
+        let led = tempfile::tempdir().unwrap();
+        let found = |file: &str| fs::read_to_string(led.path().join(file)).unwrap();
+        light(led.path(), Some(2)).unwrap();
+        assert_eq!(found("trigger"), "pattern");
+        let twice = "1 200 1 0 0 300 0 0 1 200 1 0 0 300 0 0 0 1500 0 0";
+        assert_eq!(found("pattern"), twice);
+        light(led.path(), None).unwrap();
+        assert_eq!(
+            (found("trigger"), found("brightness")),
+            ("none".into(), "1".into())
+        );
+        assert!(light(&led.path().join("none"), None).is_err());
+    }
+}

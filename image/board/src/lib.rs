@@ -1,0 +1,387 @@
+//! PID 1 of a dedicated board, whose whole user space is this program. It sets up the
+//! machine, supervises the witness as a child process, and reports problems in plain
+//! sentences.
+//!
+//! * `boot`: the way to a running witness;
+//! * [`mounts`], [`modules`], [`console`], [`power`]: the machine;
+//! * [`data`]: the data partition, recreated when it is damaged, and erased on demand;
+//! * [`network`], [`ports`], `addresses`, [`netlink`], [`dhcp`], `arp`: the network address;
+//! * [`wireguard`]: an encrypted line to the data nodes;
+//! * [`clock`], [`sntp`]: the wall clock, for the log and WireGuard;
+//! * [`services`]: the threads of the network, the clock and mDNS;
+//! * `background`: how threads are started and waited for;
+//! * [`witness`]: the process that votes;
+//! * [`update`], [`system`]: new versions of its program, and of the whole system;
+//! * [`watchdog`]: the hardware watchdog, fed while the witness makes progress;
+//! * `oops`: an error in the kernel restarts the machine;
+//! * [`last_end`]: why the machine is starting;
+//! * [`notes`], [`events`], [`page`], [`display`]: how all this is reported;
+//! * `wear`: what the card has taken in the last day;
+//! * [`mdns`]: the machine's name on its own network;
+//! * `limits`: the caps of PID 1 alone.
+//!
+//! This crate takes no part in Raft decisions, and it must never exit: if PID 1 exits,
+//! the kernel panics. Failures are reported and retried.
+//!
+//! An update of the program replaces the witness and not PID 1. So the files and messages between
+//! the two ([`pg_witness::machine`], [`pg_witness::update`]) are defined by the witness, and must
+//! stay as a released PID 1 knows them: `tests/contract/test_old_boards.py`.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use pg_witness::config::{self, Config, Env};
+use pg_witness::logging;
+use pg_witness::machine;
+use pg_witness::machine::start::StartCause;
+use pg_witness::update::Version;
+
+mod addresses;
+mod arp;
+mod background;
+mod boot;
+pub mod clock;
+pub mod console;
+pub mod data;
+pub mod dhcp;
+pub mod display;
+pub mod events;
+mod files;
+pub mod last_end;
+mod limits;
+pub mod mdns;
+pub mod modules;
+pub mod mounts;
+pub mod netlink;
+pub mod network;
+pub mod notes;
+mod oops;
+pub mod page;
+pub mod ports;
+pub mod power;
+pub mod services;
+pub mod sntp;
+pub mod system;
+pub mod update;
+pub mod watchdog;
+mod wear;
+pub mod wireguard;
+pub mod witness;
+
+use boot::Stage;
+use data::{Data, Mounted};
+use display::{BoardState, Display};
+use events::PublishedEvents;
+use last_end::LastEnd;
+use modules::Drivers;
+use mounts::Partition;
+use notes::{Notes, Topic};
+use oops::OopsRestart;
+use page::Page;
+use power::{EndRequest, Power};
+use services::Services;
+use system::BootedSystem;
+use update::Updates;
+use watchdog::{FeedPolicy, Watchdog};
+use wear::HourlyWear;
+use witness::WitnessProcess;
+
+/// The configuration on the boot partition.
+const FILE: &str = "pg-witness.json";
+
+/// Interval of PID 1's main loop.
+const TICK: Duration = Duration::from_secs(1);
+
+/// How often PID 1 looks again for missing devices.
+const CHECK_PERIOD: Duration = Duration::from_secs(5);
+
+/// When watchdogs and buttons get their drivers: the witness has found its partners by then.
+const LATE: Duration = Duration::from_secs(15);
+
+/// True if this process is PID 1 of a card: the kernel starts it as `init`. In a
+/// container it is PID 1 too, but under its own name.
+pub fn is_called(argv0: &std::ffi::OsStr) -> bool {
+    std::process::id() == 1
+        && Path::new(argv0)
+            .file_name()
+            .is_some_and(|name| name == "init")
+}
+
+/// Runs the machine; never returns.
+pub fn main() -> ! {
+    mounts::kernel();
+    let console = console::start();
+    logging::start(log::LevelFilter::Info);
+    if let Err(error) = console {
+        log::warn!("the log is on one console alone: {error}");
+    }
+    last_end::note_panics(mounts::DATA.into());
+    log::info!(
+        "pg-witness {} is PID 1, {:.2} s after the kernel",
+        Version::own(),
+        machine::uptime().as_secs_f64()
+    );
+    modules::load();
+    let mut machine = Machine::new();
+    loop {
+        machine.tick();
+    }
+}
+
+/// State of PID 1. It has more fields than a type should, because its one loop drives every
+/// part of the machine, and what it does next depends on several of them.
+struct Machine {
+    stage: Stage,
+    notes: Arc<Notes>,
+    services: Services,
+    env: Env,
+    page: Option<Page>,
+    display: Display,
+    power: Power,
+    drivers: Drivers,
+    buttons: bool,
+    /// Whether the drivers that this machine does not need were removed from memory.
+    is_tidy: bool,
+    watchdog: Watchdog,
+    oops: OopsRestart,
+    last_end: LastEnd,
+    data: Data,
+    mounted: Option<Mounted>,
+    wear: HourlyWear,
+    witness: WitnessProcess,
+    /// The configuration of the witness that runs.
+    config: Option<Config>,
+    updates: Option<Updates>,
+    /// The system that runs, where there can be two.
+    system: Option<BootedSystem>,
+    next_check: Instant,
+    started: Instant,
+    announced: bool,
+    events: PublishedEvents,
+}
+
+impl Machine {
+    fn new() -> Self {
+        let now = Instant::now();
+        let notes = Arc::new(Notes::default());
+        let power = Power::default();
+        power.listen();
+        let env = Env::of_process().with(config::ON_A_BOARD, "1");
+        Self {
+            stage: Stage::NoCard,
+            services: Services::new(notes.clone()),
+            notes,
+            system: BootedSystem::of(&env),
+            env,
+            page: None,
+            display: Display::default(),
+            power,
+            drivers: Drivers::default(),
+            buttons: false,
+            is_tidy: false,
+            watchdog: Watchdog::default(),
+            oops: OopsRestart::default(),
+            last_end: LastEnd::default(),
+            data: Data::default(),
+            mounted: None,
+            wear: HourlyWear::default(),
+            witness: WitnessProcess::new(now),
+            config: None,
+            updates: None,
+            next_check: now,
+            started: now,
+            announced: false,
+            events: PublishedEvents::default(),
+        }
+    }
+
+    /// One iteration: collects ended processes, continues the boot, handles power
+    /// requests, and feeds the watchdog if all is well.
+    fn tick(&mut self) {
+        let now = Instant::now();
+        background::start_threads();
+        self.reap(now);
+        if now >= self.next_check {
+            // Check often at boot, and rarely while a card is missing.
+            let hurry = now.saturating_duration_since(self.started) < 4 * CHECK_PERIOD;
+            self.next_check = now + if hurry { TICK / 10 } else { CHECK_PERIOD };
+            self.advance(now);
+        }
+        if let Some(end) = self.power.requested() {
+            self.shut_down(end, end.into());
+        }
+        self.feed(now);
+        let state = BoardState::new(self.witness.state(), &self.notes);
+        self.display.show(state);
+        self.events.renew();
+        let pause = match self.stage {
+            Stage::Running => TICK.min(self.next_check.saturating_duration_since(now)),
+            _ => TICK / 10,
+        };
+        self.witness.listen(pause);
+    }
+
+    fn feed(&mut self, now: Instant) {
+        let policy = self.witness.policy();
+        if matches!(policy, FeedPolicy::Progress(_)) && !self.announced {
+            self.announced = true;
+            log::info!(
+                "the witness makes progress, {:.2} s after the kernel; {}",
+                machine::uptime().as_secs_f64(),
+                machine::memory()
+            );
+        }
+        if matches!(policy, FeedPolicy::Progress(_)) {
+            self.notes.clear(Topic::Witness, "the witness is back");
+        }
+        if policy.feeds(now) {
+            self.watchdog.feed();
+        }
+        self.oops.renew(policy, now);
+        if self.mounted.is_some() {
+            let acts_soon = self.watchdog.acts_soon(now);
+            self.last_end
+                .expect_reset(Path::new(mounts::DATA), acts_soon);
+        }
+    }
+
+    /// Reports why the witness ended, until it makes progress again, and serves the
+    /// page in the meantime.
+    fn reap(&mut self, now: Instant) {
+        let Some(how) = self.witness.reap(now) else {
+            return;
+        };
+        if let Some(updates) = &mut self.updates
+            && updates.ended(&how, &mut self.witness, &self.notes, now)
+        {
+            self.go_on();
+            return;
+        }
+        let sentence = notes::ended(&how, self.witness.due_in(now));
+        self.notes.say(Topic::Witness, sentence);
+        self.show_page();
+    }
+
+    fn advance(&mut self, now: Instant) {
+        // Its trial has no other limit before `Updates` starts.
+        if self.updates.is_none()
+            && self
+                .system
+                .is_some_and(|it| it.has_failed(now - self.started))
+        {
+            log::error!("the new system does not start the witness: going back");
+            return self.shut_down(EndRequest::Restart, StartCause::Update);
+        }
+        // Also of what is plugged in later.
+        self.drivers.load_new(self.started.elapsed() > LATE);
+        if !self.services.are_started {
+            network::bring_up();
+        }
+        let is_late = self.started.elapsed() > LATE + CHECK_PERIOD;
+        if self.watchdog.find() {
+            self.notes.clear(Topic::Watchdog, "there is a watchdog");
+        } else if is_late {
+            self.notes.say(Topic::Watchdog, notes::NO_WATCHDOG);
+        }
+        self.last_end.tell(self.watchdog.is_active() || is_late);
+        if !self.buttons && is_late {
+            self.buttons = true;
+            modules::load_for("buttons");
+            self.power.find_buttons();
+        }
+        if self.buttons && !self.is_tidy && matches!(self.stage, Stage::Running) {
+            self.is_tidy = true;
+            modules::remove_unused();
+        }
+        match self.stage {
+            Stage::NoCard | Stage::Refused => self.read_card(),
+            Stage::NoData => self.attach_data(),
+            Stage::Running => self.supervise(now),
+        }
+    }
+
+    fn supervise(&mut self, now: Instant) {
+        self.next_check = now + TICK;
+        if self.mounted.as_ref().is_some_and(Mounted::was_unplugged) {
+            return self.await_disk();
+        }
+        let damaged = |mounted: &Mounted| data::error_count(&mounted.device) > 0;
+        if self.mounted.as_ref().is_some_and(damaged) {
+            log::error!("the kernel reports damage on the data partition: unmounting it");
+            self.detach_data();
+            self.go_on();
+            return;
+        }
+        if let Some(updates) = &mut self.updates
+            && updates.advance(now, &mut self.witness, &self.notes)
+        {
+            return self.shut_down(EndRequest::Restart, StartCause::Update);
+        }
+        self.wear.look();
+        if !self.witness.is_due(now) {
+            return;
+        }
+        if self.services.expects_address() {
+            self.next_check = now + TICK / 20;
+            return;
+        }
+        // The witness needs the page's port.
+        self.page = None;
+        let file = Path::new(mounts::BOOT).join(FILE);
+        let lost = self.mounted.as_ref().is_some_and(Mounted::has_lost_state);
+        if let Err(error) = self.witness.start(&file, lost, now) {
+            self.notes.say(Topic::Witness, notes::no_witness(&error));
+            self.show_page();
+        }
+    }
+
+    /// Restarts the machine as soon as its disk is back: that is simpler than mounting both
+    /// partitions anew.
+    fn await_disk(&mut self) {
+        if mounts::find(Partition::Boot).is_some() {
+            log::error!("the disk was away for a moment: restarting");
+            return self.shut_down(EndRequest::Restart, StartCause::Reboot);
+        }
+        self.notes.say(Topic::Card, notes::NO_CARD);
+    }
+
+    /// Stops the witness and unmounts its data, once nothing is written any more.
+    fn detach_data(&mut self) {
+        let watchdog = &mut self.watchdog;
+        self.witness.end(|| watchdog.feed());
+        if let Some(updates) = &self.updates {
+            updates.finish(|| watchdog.feed());
+        }
+        self.last_end.finish();
+        mounts::detach_data();
+        self.mounted = None;
+        // The witness must not run without its data.
+        self.stage = Stage::NoData;
+    }
+
+    fn show_page(&mut self) {
+        let serve = || Page::serve(config::ProbeConfig::default());
+        self.page.get_or_insert_with(serve);
+    }
+
+    /// Has the next tick go on with the boot at once.
+    fn go_on(&mut self) {
+        self.next_check = self.started;
+    }
+
+    /// Powers off or reboots, once all is written. `next`: why the machine will have started then.
+    fn shut_down(&mut self, end: EndRequest, next: StartCause) {
+        log::info!("ending: {end:?}");
+        if self.mounted.is_some() {
+            self.last_end.end(Path::new(mounts::DATA), next);
+        }
+        self.detach_data();
+        self.display.end();
+        self.watchdog.disarm();
+        // Let the console print the last lines.
+        thread::sleep(TICK / 4);
+        power::end(end);
+    }
+}

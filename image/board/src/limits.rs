@@ -1,0 +1,10 @@
+//! The caps of PID 1 alone (S10). Those that it shares with the witness: [`pg_witness::limits`].
+
+/// ARP packets that a board reads at a time: about what the kernel's queue holds.
+pub const ARP_BATCH_MAX: usize = 256;
+
+/// Lines that may wait for a slow console, and the longest of them, in bytes.
+pub const CONSOLE_LINES_MAX: usize = 256;
+
+/// See [`CONSOLE_LINES_MAX`].
+pub const CONSOLE_LINE_BYTES_MAX: usize = 1024;

@@ -1,0 +1,243 @@
+//! Current problems of the machine in plain sentences: logged when they change, and
+//! shown on the page while they last. The manual (card.md) lists them.
+
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use heapless::LinearMap;
+use pg_witness::limits::NOTES_MAX;
+use pg_witness::machine;
+
+use super::dhcp::packet::Mac;
+
+/// The subject of a note. Each has at most one note; they are shown in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Topic {
+    /// Another machine had the IPv4 address first.
+    Taken,
+    /// Another machine uses the IPv4 address that this one had first.
+    Rival,
+    /// The boot partition.
+    Card,
+    /// `pg-witness.json`.
+    Configuration,
+    /// The data partition.
+    Data,
+    /// The witness's process.
+    Witness,
+    /// The cable.
+    Link,
+    /// The address.
+    Network,
+    /// The static IPv6 address.
+    Ipv6,
+    /// The WireGuard interface.
+    Tunnel,
+    /// A new version of the program.
+    Update,
+    /// The wall clock.
+    Clock,
+    /// The hardware watchdog.
+    Watchdog,
+}
+
+/// No partition has the boot label.
+pub const NO_CARD: &str =
+    "No boot partition: is the card in its slot? The board keeps looking for it.";
+
+/// No partition has the data label, or it cannot be mounted.
+pub const NO_DATA: &str = "The data partition cannot be used, so the witness is not started: it could not store its votes. Flash the card anew; the witness then joins as one that lost its state";
+
+/// The partition was damaged; the number of times follows.
+pub const RECREATED: &str = "The data partition was damaged and has been recreated";
+
+/// No network interface was found.
+pub const NO_INTERFACE: &str = "Waiting for a network interface.";
+
+/// No carrier.
+pub const NO_LINK: &str = "No link on the network interface: is the cable in?";
+
+/// The DHCP server is silent.
+pub const NO_LEASE: &str = "Waiting for an address: no DHCP server has answered yet.";
+
+/// SNTP has not answered.
+pub const NO_TIME: &str = "The clock is not trusted: no time server has answered yet. Times in the log are wrong; no vote depends on them.";
+
+/// No time server is configured.
+pub const TIME_OFF: &str = "The clock is not trusted: no time server is configured. Times in the log are wrong; no vote depends on them.";
+
+/// No watchdog driver.
+pub const NO_WATCHDOG: &str =
+    "No hardware watchdog: if the machine hangs, only a power cycle restarts it.";
+
+/// The note for an invalid configuration.
+pub fn refused(error: &str) -> String {
+    let end = if error.ends_with(['.', '?', '!']) {
+        ""
+    } else {
+        "."
+    };
+    format!(
+        "{error}{end} The witness is not running. Correct the file on the card: it is read again every few seconds."
+    )
+}
+
+/// The note for an address that the machine with this hardware address had first.
+pub fn taken(address: Ipv4Addr, other: Mac, is_leased: bool) -> String {
+    let other = hardware_address(other);
+    let place = match is_leased {
+        true => "the DHCP server",
+        false => "pg-witness.json on its card",
+    };
+    format!(
+        "The address is taken: the machine with the hardware address {other} has {address}, so this board does not use it and cannot vote there. If that is the witness that this board replaces, switch it off for good. Otherwise give that machine another address, or this board, in {place}. The board keeps trying."
+    )
+}
+
+/// The note for a machine that came later and uses the address too.
+pub fn rival(address: Ipv4Addr, other: Mac) -> String {
+    let other = hardware_address(other);
+    format!(
+        "Another machine uses this board's address: the one with the hardware address {other} has used {address}. This board keeps it, but the data nodes may reach the wrong one. Switch that machine off, or give it another address."
+    )
+}
+
+/// `02:00:00:00:00:09`
+fn hardware_address(mac: Mac) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}
+
+/// The note for a recreated data partition.
+pub fn recreated(count: u32) -> String {
+    format!(
+        "{RECREATED} (times so far: {count}). The witness lost its state and votes again once it has caught up with a leader. Replace the card when you can."
+    )
+}
+
+/// The note for a witness whose process cannot be started.
+pub fn no_witness(error: &io::Error) -> String {
+    format!("The witness cannot be started: {error}.")
+}
+
+/// The note for a witness that has ended.
+pub fn ended(how: &str, pause: Duration) -> String {
+    let seconds = pause.as_secs();
+    format!("The witness ended: {how}. It is started again in {seconds} s.")
+}
+
+/// The current notes.
+#[derive(Default)]
+pub struct Notes(Mutex<NotesByTopic>);
+
+type NotesByTopic = LinearMap<Topic, String, NOTES_MAX>;
+
+// There is room for a note of each topic, up to the last one.
+const _: () = assert!((Topic::Watchdog as usize) < NOTES_MAX);
+
+impl Notes {
+    /// Sets the note of a topic, and logs it if it is new.
+    pub fn say(&self, topic: Topic, sentence: impl Into<String>) {
+        let sentence = sentence.into();
+        let mut notes = self.lock();
+        if notes.get(&topic) != Some(&sentence) {
+            log::warn!("{sentence}");
+            // There is room for it.
+            let _ = notes.insert(topic, sentence);
+            publish(&notes);
+        }
+    }
+
+    /// Removes the note of a topic. If there was one, logs `news`.
+    pub fn clear(&self, topic: Topic, news: &str) {
+        let mut notes = self.lock();
+        if notes.remove(&topic).is_some() {
+            log::info!("{news}");
+            publish(&notes);
+        }
+    }
+
+    /// Whether there is a note of a topic.
+    pub fn has(&self, topic: Topic) -> bool {
+        self.lock().contains_key(&topic)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, NotesByTopic> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Publishes the notes for the witness to show. The caller holds the lock, so that the
+/// last change is published last.
+fn publish(notes: &NotesByTopic) {
+    if let Err(error) = machine::publish_notes(Path::new(machine::NOTES), &in_order(notes)) {
+        log::debug!("notes cannot be shown by the witness: {error}");
+    }
+}
+
+/// The sentences in the order of their topics.
+fn in_order(notes: &NotesByTopic) -> Vec<String> {
+    let mut notes: Vec<(&Topic, &String)> = notes.iter().collect();
+    notes.sort_unstable();
+    let sentences = notes.into_iter().map(|(_, sentence)| sentence.clone());
+    sentences.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_topic_has_one_sentence_at_a_time() {
+        let notes = Notes::default();
+        notes.say(Topic::Network, NO_LEASE);
+        notes.say(Topic::Network, NO_INTERFACE);
+        notes.say(Topic::Card, NO_CARD);
+        assert_eq!(in_order(&notes.lock()), [NO_CARD, NO_INTERFACE]);
+        notes.clear(Topic::Network, "there");
+        assert_eq!(notes.lock().len(), 1);
+    }
+
+    #[test]
+    fn a_conflict_is_said_first_and_whole_and_names_both_addresses() {
+        let (address, other) = ([192, 168, 100, 200].into(), [2, 0, 0, 0, 10, 254]);
+        let notes = Notes::default();
+        notes.say(Topic::Card, NO_CARD);
+        for (topic, sentence) in [
+            (Topic::Rival, rival(address, other)),
+            (Topic::Taken, taken(address, other, false)),
+            (Topic::Taken, taken(address, other, true)),
+        ] {
+            assert!(sentence.contains("192.168.100.200") && sentence.contains("02:00:00:00:0a:fe"));
+            assert!(sentence.len() <= pg_witness::limits::NOTE_CHARS_MAX);
+            let first = sentence.split(':').next().unwrap();
+            assert!(
+                include_str!("../../../src/manual/card.md").contains(first),
+                "{first}"
+            );
+            notes.say(topic, &sentence);
+            assert_eq!(in_order(&notes.lock())[0], sentence);
+        }
+    }
+
+    #[test]
+    fn the_manual_lists_what_is_said() {
+        let manual = include_str!("../../../src/manual/card.md").replace("\n", " ");
+        for sentence in [
+            NO_CARD,
+            NO_DATA,
+            RECREATED,
+            NO_INTERFACE,
+            NO_LINK,
+            NO_LEASE,
+            NO_TIME,
+            TIME_OFF,
+            NO_WATCHDOG,
+        ] {
+            let first = sentence.split(['.', ':', ',']).next().unwrap();
+            assert!(manual.contains(first), "{first}");
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Serves the page while no witness is running: the same site without clusters, with
+//! PID 1's notes, read-only.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_channel::oneshot::{Receiver, Sender, channel};
+use pg_witness::config::{HttpConfig, ProbeConfig, appliance};
+use pg_witness::http::server;
+use pg_witness::http::site::Site;
+use pg_witness::member::liveness::ProgressWatch;
+use pg_witness::probe::Prober;
+use pg_witness::reactor;
+
+use super::background::Background;
+
+/// How long the server may take to end.
+const END_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// A running page server. Dropping it stops the server and frees its port.
+pub struct Page {
+    end: Option<Sender<()>>,
+    server: Background<()>,
+}
+
+impl Page {
+    /// Starts the server.
+    pub fn serve(probe: ProbeConfig) -> Self {
+        let (end, ended) = channel();
+        let work = move || serve(&appliance::page(), &probe, ended);
+        Self {
+            end: Some(end),
+            server: Background::begin("page", work),
+        }
+    }
+}
+
+impl Drop for Page {
+    fn drop(&mut self) {
+        drop(self.end.take());
+        // It ends as soon as the channel is closed.
+        self.server.wait(END_TIME_MAX, || ());
+    }
+}
+
+fn serve(config: &HttpConfig, probe: &ProbeConfig, ended: Receiver<()>) {
+    let prober = Prober::new(probe);
+    let progress = Rc::new(ProgressWatch::default());
+    let site = Site::new(config, Vec::new, prober, Vec::new, progress);
+    let serving = server::serve(Rc::new(site), config.clone());
+    reactor::block_on(smol::future::or(serving, async {
+        let _ = ended.await;
+    }));
+}

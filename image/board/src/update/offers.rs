@@ -1,0 +1,153 @@
+//! Finds the programs that are offered to a board: one that the witness has received into its
+//! inbox, or one that somebody has copied onto the boot partition. Judges neither, but knows
+//! whether the clock can be trusted, by which an offer expires.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use pg_witness::update::{Inbox, SignedProgram, Version};
+
+use crate::notes::{Notes, Topic};
+use crate::{files, mounts};
+
+/// The offered programs, and which of them were looked at.
+pub struct Offers {
+    folder: PathBuf,
+    /// Where the boot partition is mounted.
+    pub(super) boot: PathBuf,
+    /// The program in the inbox that was looked at last, as number and time of its file.
+    looked_at: Option<(u64, SystemTime)>,
+    /// Whether the boot partition was looked at; it does not change while the board runs.
+    knows_boot_partition: bool,
+    /// Whether time servers are configured: then what expires waits for one.
+    has_time_servers: bool,
+    /// Whether what was looked at last waits for the clock.
+    awaits_clock: bool,
+}
+
+impl Offers {
+    /// Those in the inbox of this folder, and on the boot partition.
+    pub fn new(folder: &Path, has_time_servers: bool) -> Self {
+        Self {
+            folder: folder.into(),
+            boot: mounts::BOOT.into(),
+            looked_at: None,
+            knows_boot_partition: false,
+            has_time_servers,
+            awaits_clock: false,
+        }
+    }
+
+    /// Whether a program has arrived since the last look.
+    pub fn has_new(&self) -> bool {
+        let found = self.found();
+        found.is_some() && found != self.looked_at
+    }
+
+    /// The time by which an offer expires; none while a time server has yet to answer.
+    pub fn known_time(&self, notes: &Notes) -> Option<SystemTime> {
+        let awaits_server = self.has_time_servers && notes.has(Topic::Clock);
+        (!awaits_server).then(SystemTime::now)
+    }
+
+    /// The program to judge next, with its signature; none also while it waits for the clock.
+    /// `now`: the [known time](Self::known_time).
+    pub fn next(&mut self, now: Option<SystemTime>) -> Option<Vec<u8>> {
+        if self.awaits_clock && now.is_none() && !self.has_new() {
+            return None;
+        }
+        self.awaits_clock = false;
+        self.newest().or_else(|| self.on_boot_partition())
+    }
+
+    /// The program in the inbox, which counts as looked at from now on.
+    pub fn newest(&mut self) -> Option<Vec<u8>> {
+        self.looked_at = self.found();
+        files::read(&self.inbox())
+    }
+
+    /// Whether this old version, which was looked at last, lies on the boot partition, and did
+    /// so at an earlier start.
+    pub fn was_left_there(&self, version: Version) -> bool {
+        if self.looked_at.is_some() {
+            return false;
+        }
+        let version = version.to_string().into_bytes();
+        let was_there = files::read(&self.folder.join("left")).as_ref() == Some(&version);
+        if !was_there && let Err(error) = files::write(&self.folder, "left", &version) {
+            log::debug!("update: an old version on the card is refused again: {error}");
+        }
+        was_there
+    }
+
+    /// What was looked at last is to be looked at again once the clock is set.
+    pub fn await_clock(&mut self) {
+        self.awaits_clock = true;
+        self.knows_boot_partition = false;
+    }
+
+    /// The program in the inbox was looked at before the machine was started, if it is this
+    /// version: another may have arrived since.
+    pub fn skip(&mut self, tried: Version) {
+        let found = self.found();
+        let bundle = files::read(&self.inbox()).unwrap_or_default();
+        let release = SignedProgram::split(&bundle).and_then(|signed| signed.release());
+        if release.is_some_and(|release| release.version == tried) {
+            self.looked_at = found;
+        }
+    }
+
+    /// What was looked at is decided; what has arrived since stays.
+    pub fn forget(&self) {
+        if !self.has_new() {
+            // There may be no folder yet.
+            let _ = files::remove(&self.folder, &["offered"]);
+        }
+    }
+
+    fn inbox(&self) -> PathBuf {
+        Inbox::new(&self.folder).complete()
+    }
+
+    fn found(&self) -> Option<(u64, SystemTime)> {
+        let found = fs::symlink_metadata(self.inbox()).ok()?;
+        Some((found.ino(), found.modified().ok()?))
+    }
+
+    /// What somebody has copied onto the boot partition. It is looked at once in each start.
+    fn on_boot_partition(&mut self) -> Option<Vec<u8>> {
+        if std::mem::replace(&mut self.knows_boot_partition, true) {
+            return None;
+        }
+        newest_in(&self.boot, std::env::consts::ARCH)
+    }
+}
+
+/// The newest program in a folder, whose signature is in a `.minisig` beside it. One for another
+/// processor is taken only if there is none for this one: then the board says why it refuses it.
+pub(super) fn newest_in(folder: &Path, architecture: &str) -> Option<Vec<u8>> {
+    let entries = fs::read_dir(folder).ok()?.flatten();
+    let signatures = entries.map(|entry| entry.path()).filter(|path| {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        name.starts_with("pg-witness-") && name.ends_with(".minisig")
+    });
+    let offers = signatures.filter_map(|path| {
+        let signature = String::from_utf8(files::read(&path)?).ok()?;
+        let signed = SignedProgram {
+            signature: &signature,
+            program: &[],
+        };
+        let rank = signed
+            .release()
+            .map(|it| (it.architecture == architecture, it.version));
+        Some((rank, signature, path))
+    });
+    let (_, signature, path) = offers.max_by_key(|(rank, ..)| *rank)?;
+    let signed = SignedProgram {
+        signature: &signature,
+        program: &files::read(&path.with_extension(""))?,
+    };
+    signed.join()
+}

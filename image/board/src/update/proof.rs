@@ -1,0 +1,298 @@
+//! The proof that a program on trial votes. It comes from outside: the leader of each cluster says
+//! how much of the log this member has acknowledged. That includes what the program before has
+//! acknowledged, so only what was written since is a proof. Patroni writes every `loop_wait`.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use pg_witness::address::Address;
+use pg_witness::config::ClusterConfig;
+use pg_witness::limits::STATUS_TIME_MAX;
+use pg_witness::links::utility_client::ask_status;
+use pg_witness::reactor::{self, Timer};
+use pg_witness::wire::Key;
+use pg_witness::wire::utility::{NodeState, StatusReply};
+
+use crate::background;
+
+/// Pause between two questions.
+const ASK_PAUSE: Duration = Duration::from_secs(1);
+
+/// What no leader has confirmed yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MissingProof {
+    /// The reason.
+    pub why: String,
+    /// Whether all members that could confirm it have answered: then it is the program's fault.
+    pub blames_program: bool,
+}
+
+impl MissingProof {
+    fn blaming(why: String) -> Self {
+        Self {
+            why,
+            blames_program: true,
+        }
+    }
+
+    fn blaming_nobody(why: String) -> Self {
+        Self {
+            why,
+            blames_program: false,
+        }
+    }
+}
+
+type SharedMissingProof = Arc<Mutex<Option<MissingProof>>>;
+
+/// Asks the leaders on a thread of its own, until all have confirmed. Dropping it ends that.
+pub struct VoteProof(SharedMissingProof);
+
+impl VoteProof {
+    /// Begins to ask.
+    pub fn begin(clusters: Vec<ClusterConfig>) -> Self {
+        let missing = MissingProof::blaming_nobody("no leader was asked yet".into());
+        let missing = Arc::new(Mutex::new(Some(missing)));
+        let shared = missing.clone();
+        background::spawn("proof", move || {
+            reactor::block_on(ask_all(clusters, &shared))
+        });
+        Self(missing)
+    }
+
+    /// What no leader has confirmed yet.
+    pub fn missing(&self) -> Option<MissingProof> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+}
+
+async fn ask_all(clusters: Vec<ClusterConfig>, missing: &SharedMissingProof) {
+    let mut open = clusters.into_iter().map(UnprovenCluster::new).collect();
+    loop {
+        // When the first answer comes, all that the program before has acknowledged is committed.
+        Timer::after(ASK_PAUSE).await;
+        if Arc::strong_count(missing) < 2 {
+            return;
+        }
+        let still_missing = ask_each(&mut open).await;
+        *missing.lock().unwrap_or_else(PoisonError::into_inner) = still_missing;
+        if open.is_empty() {
+            return;
+        }
+    }
+}
+
+/// Asks about all clusters at the same time, because each proof takes as long as Patroni takes
+/// until its next write. Leaves those that have not confirmed. Returns what is missing: one for
+/// which the program is to blame, if there is one.
+async fn ask_each(open: &mut Vec<UnprovenCluster>) -> Option<MissingProof> {
+    let asked: Vec<_> = open
+        .drain(..)
+        .map(|cluster| reactor::spawn(cluster.ask()))
+        .collect();
+    let mut missing = Vec::new();
+    for answer in asked {
+        if let Some((cluster, proof)) = answer.await {
+            open.push(cluster);
+            missing.push(proof);
+        }
+    }
+    missing.into_iter().max_by_key(|proof| proof.blames_program)
+}
+
+/// A cluster whose leader has not confirmed yet.
+struct UnprovenCluster {
+    config: ClusterConfig,
+    keys: Vec<Arc<Key>>,
+    /// Up to which entry the program before may have acknowledged.
+    held_before: Option<u64>,
+}
+
+impl UnprovenCluster {
+    fn new(config: ClusterConfig) -> Self {
+        let password = config.password.iter();
+        let keys = password.map(|it| Arc::new(Key::derive(it.expose())));
+        Self {
+            keys: keys.collect(),
+            config,
+            held_before: None,
+        }
+    }
+
+    /// Asks its members. None: the leader has confirmed.
+    async fn ask(mut self) -> Option<(Self, MissingProof)> {
+        let answer = confirmed(&self.config, &self.keys, &mut self.held_before).await;
+        let mut missing = answer.err()?;
+        missing.why = format!("{}: {}", self.config.name, missing.why);
+        Some((self, missing))
+    }
+}
+
+/// Whether the cluster's leader counts on this member.
+async fn confirmed(
+    cluster: &ClusterConfig,
+    keys: &[Arc<Key>],
+    held_before: &mut Option<u64>,
+) -> Result<(), MissingProof> {
+    if cluster.partner_addrs.is_empty() {
+        return Ok(());
+    }
+    let (mut blamed, mut silent) = (None, None);
+    for partner in &cluster.partner_addrs {
+        let Ok(status) = ask_status(partner, keys, STATUS_TIME_MAX).await else {
+            let why = format!("{partner}, which may lead, does not answer");
+            silent = Some(MissingProof::blaming_nobody(why));
+            continue;
+        };
+        let held_before = match status.state {
+            NodeState::Leader => *held_before.get_or_insert(status.commit_idx),
+            _ => 0,
+        };
+        match judge(&status, &cluster.self_addr, held_before) {
+            PartnerAnswer::Confirms => return Ok(()),
+            PartnerAnswer::Denies(why) => {
+                blamed = Some(MissingProof::blaming(format!("{partner} {why}")));
+            }
+            PartnerAnswer::LacksWrites => {
+                let why = "nothing was written since it started".into();
+                silent = Some(MissingProof::blaming_nobody(why));
+            }
+            PartnerAnswer::DoesNotLead => {}
+        }
+    }
+    let missing = blamed.or(silent);
+    Err(missing.unwrap_or_else(|| MissingProof::blaming("no member leads".into())))
+}
+
+/// What a partner's `status` says of this member's vote.
+#[derive(Debug, PartialEq, Eq)]
+enum PartnerAnswer {
+    /// It leads and counts on this member, or follows it.
+    Confirms,
+    /// It leads and cannot count on this member, for this reason.
+    Denies(String),
+    /// It leads, and nothing was committed that only this program can have acknowledged.
+    LacksWrites,
+    /// Another is to be asked.
+    DoesNotLead,
+}
+
+/// `held_before`: up to which entry the program before may have acknowledged.
+fn judge(status: &StatusReply, me: &Address, held_before: u64) -> PartnerAnswer {
+    if status.leader.as_ref() == Some(me) && status.has_quorum {
+        // Elected by others, who follow.
+        return PartnerAnswer::Confirms;
+    }
+    if status.state != NodeState::Leader {
+        return PartnerAnswer::DoesNotLead;
+    }
+    let us = status
+        .partners
+        .iter()
+        .find(|partner| partner.address == *me);
+    match us {
+        // A group that wants no vote of ours (`vote: auto`).
+        None => PartnerAnswer::Confirms,
+        Some(us) if !us.connected => {
+            PartnerAnswer::Denies("leads and is not connected to this member".into())
+        }
+        Some(us) if us.matched.unwrap_or(0) > held_before => PartnerAnswer::Confirms,
+        Some(_) if status.commit_idx <= held_before => PartnerAnswer::LacksWrites,
+        Some(us) => PartnerAnswer::Denies(format!(
+            "leads, and this member has acknowledged {} of {} entries",
+            us.matched.unwrap_or(0),
+            status.commit_idx
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use pg_witness::config::{self, ConfigSource, Env};
+    use pg_witness::ids::Term;
+    use pg_witness::wire::utility::PartnerStatus;
+
+    use super::*;
+
+    #[test]
+    fn each_cluster_is_asked_in_each_round() {
+        let env: Env = [("HOME", "/")].into_iter().collect();
+        let config = config::load(&ConfigSource::default(), &env).unwrap();
+        let cluster = |name: &str, partners: &[&str]| {
+            let partners = partners.iter().map(|partner| partner.parse().unwrap());
+            UnprovenCluster::new(ClusterConfig {
+                name: name.into(),
+                partner_addrs: partners.collect(),
+                ..config.clusters[0].clone()
+            })
+        };
+        // Nobody listens there.
+        let silent = ["127.0.0.1:1"];
+        let mut open = vec![
+            cluster("a", &silent),
+            cluster("b", &[]),
+            cluster("c", &silent),
+        ];
+        let missing = reactor::block_on(ask_each(&mut open)).unwrap();
+        assert!(missing.why.ends_with("does not answer") && !missing.blames_program);
+        let left: Vec<_> = open.iter().map(|it| it.config.name.as_str()).collect();
+        assert_eq!(left, ["a", "c"]);
+        open.clear();
+        assert_eq!(reactor::block_on(ask_each(&mut open)), None);
+    }
+
+    fn address(name: &str) -> Address {
+        format!("{name}:2222").parse().unwrap()
+    }
+
+    /// The `status` of `a`, which leads `b` and `c` and says the same of both.
+    fn leads(connected: bool, matched: Option<u64>, commit_idx: u64) -> StatusReply {
+        let partner = |name| PartnerStatus {
+            address: address(name),
+            connected,
+            next: None,
+            matched,
+        };
+        StatusReply {
+            version: "0.3.17".into(),
+            this: Some(address("a")),
+            state: NodeState::Leader,
+            leader: None,
+            has_quorum: true,
+            has_vote: true,
+            partners: vec![partner("b"), partner("c")],
+            readonly: Vec::new(),
+            log_len: 9,
+            last_applied: commit_idx,
+            commit_idx,
+            raft_term: Term::ZERO,
+            leader_commit_idx: None,
+            uptime_s: 0,
+            self_code_version: 0,
+            enabled_code_version: 0,
+        }
+    }
+
+    #[test]
+    fn only_what_was_written_since_is_a_proof() {
+        let follows = StatusReply {
+            state: NodeState::Follower,
+            ..leads(true, Some(9), 9)
+        };
+        for (status, expected) in [
+            (leads(true, Some(8), 9), "Confirms"),
+            // The leader remembers what the program before has acknowledged.
+            (leads(true, Some(7), 7), "LacksWrites"),
+            (leads(true, Some(7), 8), "Denies"),
+            (leads(true, None, 8), "Denies"),
+            (leads(false, Some(8), 9), "Denies"),
+            (follows, "DoesNotLead"),
+        ] {
+            let told = format!("{:?}", judge(&status, &address("c"), 7));
+            assert!(told.starts_with(expected), "{told}, not {expected}");
+        }
+    }
+}

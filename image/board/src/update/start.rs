@@ -1,0 +1,123 @@
+//! The start of the machine: has the kept program run, and ends or goes on with a trial that the
+//! start has interrupted.
+
+use std::fs;
+use std::time::Instant;
+
+use minisign_verify::PublicKey;
+use pg_witness::config::{Config, Env, Ntp, UpdateConfig};
+use pg_witness::update::events::UpdateStep;
+use pg_witness::update::{self, Release, Version};
+
+use super::offers::Offers;
+use super::proof::VoteProof;
+use super::trial::Trial;
+use super::verified::{Verification, VerifiedProgram};
+use super::{UpdateStage, Updates, report};
+use crate::files;
+use crate::notes::{Notes, Topic};
+use crate::system::BootedSystem;
+use crate::witness::WitnessProcess;
+
+/// The public key of the release, if the program was built with one.
+const RELEASE_KEY: Option<&str> = option_env!("PG_WITNESS_UPDATE_KEY");
+
+impl Updates {
+    /// Looks at what the data partition holds, and has the kept program run. Calls `meanwhile`
+    /// while that is verified.
+    pub fn start(
+        config: Config,
+        env: &Env,
+        witness: &mut WitnessProcess,
+        notes: &Notes,
+        meanwhile: impl FnMut(),
+    ) -> Self {
+        let appliance = config.appliance.unwrap_or_default();
+        let has_time_servers = appliance.ntp != Ntp::Servers(Vec::new());
+        let UpdateConfig { keys, .. } = appliance.update;
+        let keys = RELEASE_KEY
+            .into_iter()
+            .chain(keys.iter().map(String::as_str));
+        let mut updates = Self {
+            keys: keys
+                .filter_map(|key| PublicKey::from_base64(key).ok())
+                .collect(),
+            clusters: config.clusters,
+            folder: update::FOLDER.into(),
+            kept: None,
+            stage: UpdateStage::Idle,
+            offers: Offers::new(update::FOLDER.as_ref(), has_time_servers),
+            reported_trial: None,
+            down_since: None,
+            next_trial: None,
+            system: BootedSystem::of(env),
+            is_restart_due: false,
+        };
+        if updates.system.is_some()
+            && let Err(error) = fs::write(update::SYSTEM, Version::of_system().to_string())
+        {
+            log::warn!("update: the witness is not told of the system: {error}");
+        }
+        if let Ok(tried) = updates.read("trying").parse::<Version>() {
+            updates.offers.skip(tried);
+        }
+        if updates.system.is_some_and(|system| system.is_on_trial) {
+            let system = VerifiedProgram {
+                release: Release::of_this_system(),
+                signature: String::new(),
+                file: None,
+            };
+            let version = system.release.version;
+            let sentence = format!("System {version} is on trial.");
+            report(UpdateStep::OnTrial, &sentence);
+            notes.say(Topic::Update, sentence);
+            let proof = VoteProof::begin(updates.clusters.clone());
+            let trial = Trial::of_system(Instant::now());
+            updates.stage = UpdateStage::OnTrial(system, trial, proof);
+            return updates;
+        }
+        let _ = files::remove_unfinished(&updates.folder);
+        updates.run_kept(witness, meanwhile);
+        updates.end_trial(notes);
+        updates
+    }
+
+    /// Has the kept program run, if there is one.
+    fn run_kept(&mut self, witness: &mut WitnessProcess, meanwhile: impl FnMut()) {
+        let file = self.folder.join("kept");
+        let Some(bundle) = files::read(&file) else {
+            return;
+        };
+        let verifier = self.verifier();
+        let verification = Verification::begin(move || verifier.verify(&bundle));
+        match verification.wait(meanwhile) {
+            Ok(kept) => {
+                log::info!("update: running pg-witness {}", kept.release.version);
+                witness.replace(kept.file.clone(), Instant::now());
+                self.kept = Some(kept);
+            }
+            Err(why) => {
+                let file = file.display();
+                log::warn!(
+                    "update: the program of the card runs, not the stored one: {file}: {why}"
+                );
+            }
+        }
+    }
+
+    /// Refuses the program whose trial was interrupted when the machine was restarted, unless its
+    /// result was stored already.
+    pub(super) fn end_trial(&self, notes: &Notes) {
+        let Ok(tried) = self.read("trying").parse::<Version>() else {
+            return;
+        };
+        let is_kept_program = tried == self.program();
+        let is_this_system = tried == Version::of_system();
+        if is_kept_program || is_this_system {
+            self.forget_offer();
+        } else {
+            let why = "the machine was restarted while it was on trial";
+            self.refuse(tried, why, notes);
+        }
+    }
+}

@@ -1,0 +1,235 @@
+//! When a program on trial is kept, and when it is refused. Pure.
+
+use std::time::{Duration, Instant};
+
+use pg_witness::reason::{Reason, VoteState};
+use pg_witness::update::patience;
+
+use super::proof::MissingProof;
+
+/// How long the program may take until its vote is proven.
+const PROOF_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// The same for a whole system, whose network may be slow to come up.
+const SYSTEM_PROOF_TIME_MAX: Duration = Duration::from_secs(300);
+
+/// How long it must then run without a fault.
+const QUIET_TIME: Duration = Duration::from_secs(600);
+
+/// How long progress must be missed until that counts. After a stall of the whole machine it is missed
+/// until the witness has had its turn. The hardware watchdog waits longer.
+const SILENCE_TIME: Duration = Duration::from_secs(4);
+
+/// What became of a trial.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TrialResult {
+    /// The program is as good as the one before.
+    Kept,
+    /// It is not, for this reason.
+    Refused(String),
+    /// Nobody can tell, for this reason: it is to be tried again.
+    PutOff(String),
+    /// It goes on, although its time is over: its vote was proven, but now the witness does this.
+    Prolonged(VoteState),
+}
+
+/// A program on trial.
+#[derive(Debug, Clone, Copy)]
+pub struct Trial {
+    since: Instant,
+    is_of_system: bool,
+    proven_at: Option<Instant>,
+    /// Since when it has made no progress.
+    silent_since: Option<Instant>,
+}
+
+impl Trial {
+    /// That of a program begins now.
+    pub fn of_program(now: Instant) -> Self {
+        Self::new(now, false)
+    }
+
+    /// That of a system begins now.
+    pub fn of_system(now: Instant) -> Self {
+        Self::new(now, true)
+    }
+
+    fn new(now: Instant, is_of_system: bool) -> Self {
+        Self {
+            since: now,
+            is_of_system,
+            proven_at: None,
+            silent_since: None,
+        }
+    }
+
+    /// The result, as soon as there is one. `state`: what the witness does; none: it makes no
+    /// progress. `missing`: what its leaders have not said yet.
+    pub fn judge(
+        &mut self,
+        now: Instant,
+        state: Option<VoteState>,
+        missing: Option<MissingProof>,
+    ) -> Option<TrialResult> {
+        let proof_time_max = match self.is_of_system {
+            true => SYSTEM_PROOF_TIME_MAX,
+            false => PROOF_TIME_MAX,
+        };
+        let passed = |since: Instant, time| now.saturating_duration_since(since) >= time;
+        self.silent_since = state.is_none().then(|| self.silent_since.unwrap_or(now));
+        if self
+            .silent_since
+            .is_some_and(|since| !passed(since, SILENCE_TIME))
+        {
+            return None;
+        }
+        if state.is_some() && missing.is_none() {
+            self.proven_at = self.proven_at.or(Some(now));
+        }
+        if let Some(since) = self.proven_at {
+            return self.judge_proven(state, passed(since, patience(QUIET_TIME)));
+        }
+        if !passed(self.since, proof_time_max) {
+            return None;
+        }
+        Some(match missing.filter(|_| state.is_some()) {
+            None => TrialResult::Refused("it made no progress".into()),
+            // A system brings its own network.
+            Some(missing) if missing.blames_program || self.is_of_system => {
+                TrialResult::Refused(missing.why)
+            }
+            Some(missing) => TrialResult::PutOff(missing.why),
+        })
+    }
+
+    /// The same after the proof. `is_over`: whether the quiet time has passed since.
+    fn judge_proven(&self, state: Option<VoteState>, is_over: bool) -> Option<TrialResult> {
+        Some(match state {
+            None => TrialResult::Refused("it made no progress any more".into()),
+            // The program may have brought it there.
+            Some(VoteState::Stuck(Some(reason @ (Reason::Diverged | Reason::Orphaned)))) => {
+                TrialResult::Refused(reason.to_string())
+            }
+            // Something else has. A system goes on: to put it off would take a restart.
+            Some(VoteState::Stuck(reason)) if !self.is_of_system => {
+                let why = reason.map(|reason| reason.to_string());
+                TrialResult::PutOff(why.unwrap_or_else(|| "a cluster has not started".into()))
+            }
+            _ if !is_over => return None,
+            Some(VoteState::Voting | VoteState::Following) => TrialResult::Kept,
+            Some(state) => TrialResult::Prolonged(state),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const VOTES: Option<VoteState> = Some(VoteState::Voting);
+
+    /// Seconds after the start, what it does, and what is not proven yet.
+    type Moment = (u64, Option<VoteState>, Option<&'static str>);
+
+    /// The result at the last of these moments. `?`: it is not the program's fault.
+    fn result(trial: fn(Instant) -> Trial, moments: &[Moment]) -> Option<TrialResult> {
+        let start = Instant::now();
+        let mut trial = trial(start);
+        let judged = moments.iter().map(|(seconds, state, missing)| {
+            let now = start + Duration::from_secs(*seconds);
+            let missing = missing.map(|why| MissingProof {
+                why: why.into(),
+                blames_program: why != "?",
+            });
+            trial.judge(now, *state, missing)
+        });
+        judged.last().unwrap()
+    }
+
+    fn refused(why: &str) -> Option<TrialResult> {
+        Some(TrialResult::Refused(why.into()))
+    }
+
+    #[test]
+    fn it_is_kept_after_a_proof_and_ten_quiet_minutes() {
+        let cases: [(&[Moment], Option<TrialResult>); 12] = [
+            (&[(1, None, Some("m")), (59, VOTES, Some("m"))], None),
+            (
+                &[(1, None, Some("m")), (60, VOTES, Some("m"))],
+                refused("m"),
+            ),
+            // A member that may have led is down.
+            (
+                &[(60, VOTES, Some("?"))],
+                Some(TrialResult::PutOff("?".into())),
+            ),
+            (
+                &[(1, None, Some("?")), (60, None, Some("?"))],
+                refused("it made no progress"),
+            ),
+            (
+                &[(1, None, None), (60, None, None)],
+                refused("it made no progress"),
+            ),
+            // The machine stalls.
+            (&[(30, VOTES, Some("m")), (60, None, Some("m"))], None),
+            (
+                &[(60, None, Some("m")), (61, VOTES, Some("m"))],
+                refused("m"),
+            ),
+            (
+                &[
+                    (9, VOTES, None),
+                    (300, None, None),
+                    (301, VOTES, None),
+                    (310, None, None),
+                ],
+                None,
+            ),
+            (&[(59, VOTES, None), (658, VOTES, None)], None),
+            (
+                &[(59, VOTES, None), (659, VOTES, None)],
+                Some(TrialResult::Kept),
+            ),
+            // The proof is given once: later a data node may be down.
+            (&[(9, VOTES, None), (300, VOTES, Some("m"))], None),
+            (
+                &[(9, VOTES, None), (300, None, None), (304, None, None)],
+                refused("it made no progress any more"),
+            ),
+        ];
+        for (moments, expected) in cases {
+            assert_eq!(result(Trial::of_program, moments), expected, "{moments:?}");
+        }
+    }
+
+    #[test]
+    fn after_the_proof_it_answers_only_for_what_it_may_have_done() {
+        let [diverged, full] =
+            [Reason::Diverged, Reason::StoreFull].map(|reason| VoteState::Stuck(Some(reason)));
+        let searching = VoteState::Searching;
+        let diverged_why = TrialResult::Refused(Reason::Diverged.to_string());
+        let full_why = TrialResult::PutOff(Reason::StoreFull.to_string());
+        for (state, of_program, of_system) in [
+            (VoteState::Following, TrialResult::Kept, TrialResult::Kept),
+            (
+                searching,
+                TrialResult::Prolonged(searching),
+                TrialResult::Prolonged(searching),
+            ),
+            (diverged, diverged_why.clone(), diverged_why),
+            (full, full_why, TrialResult::Prolonged(full)),
+        ] {
+            let moments = [(9, VOTES, None), (609, Some(state), None)];
+            assert_eq!(result(Trial::of_program, &moments), Some(of_program));
+            assert_eq!(result(Trial::of_system, &moments), Some(of_system));
+        }
+        let searches = |seconds| (seconds, Some(searching), None);
+        // A data node is down, and is back later.
+        let moments = [(9, VOTES, None), searches(300)];
+        assert_eq!(result(Trial::of_program, &moments), None);
+        let moments = [(9, VOTES, None), searches(609), (999, VOTES, None)];
+        let kept = Some(TrialResult::Kept);
+        assert_eq!(result(Trial::of_program, &moments), kept);
+    }
+}

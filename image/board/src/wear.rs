@@ -1,0 +1,63 @@
+//! Remembers how much the card had taken a day ago, for the witness to show
+//! ([`pg_witness::machine::wear`]). In RAM: to write that down would wear the card.
+
+use std::collections::VecDeque;
+
+use pg_witness::machine::uptime;
+use pg_witness::machine::wear::{DAY_HOURS, full_hours, publish_day_began, written_to_card};
+
+/// What the card had taken at each full hour of the last day.
+#[derive(Debug, Default)]
+pub struct HourlyWear {
+    /// Bytes, the oldest first.
+    hours: VecDeque<u64>,
+    /// The number of the next hour since the start.
+    next: u64,
+}
+
+impl HourlyWear {
+    /// Looks at the card once an hour; to be called more often.
+    pub fn look(&mut self) {
+        let hour = full_hours(uptime());
+        if hour < self.next {
+            return;
+        }
+        let Some(written) = written_to_card() else {
+            return;
+        };
+        self.next = hour.saturating_add(1);
+        if let Err(error) = publish_day_began(self.note(written)) {
+            log::debug!("wear of the last day cannot be shown: {error}");
+        }
+    }
+
+    /// Takes the bytes of one more hour. Returns those with which the last day began.
+    fn note(&mut self, written: u64) -> u64 {
+        self.hours.push_back(written);
+        // A day has one more full hour than it has hours.
+        while full_hours_of(&self.hours) > DAY_HOURS {
+            self.hours.pop_front();
+        }
+        self.hours.front().copied().unwrap_or(written)
+    }
+}
+
+/// Between the first and the last.
+fn full_hours_of(hours: &VecDeque<u64>) -> u64 {
+    u64::try_from(hours.len().saturating_sub(1)).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_day_is_remembered_and_no_more() {
+        let mut wear = HourlyWear::default();
+        let began: Vec<u64> = (0..50).map(|hour| wear.note(hour * 10)).collect();
+        // At its 24th hour the board has been there for a day.
+        assert_eq!(began[..=24], [0; 25]);
+        assert_eq!((began[25], began[49]), (10, 250));
+        assert_eq!(wear.hours.len(), 25);
+    }
+}
