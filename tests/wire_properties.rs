@@ -12,7 +12,6 @@ use pg_witness::ids::{Entry, EntryId, LogIndex, Term};
 use pg_witness::wire::message::{
     Append, AppendBody, ApplyOutcome, FragmentPart, Hello, NextNodeIdx, SnapshotChunk, decode_entry,
 };
-use pg_witness::wire::python_files::{Journal, Meta};
 use pg_witness::wire::value::Str;
 use pg_witness::wire::{Codec, Command, Key, Message, Session, Snapshot, Value, pickle};
 use proptest::collection::vec;
@@ -258,39 +257,6 @@ proptest! {
     }
 
     #[test]
-    fn journals_are_read_up_to_their_end(
-        first in 1..1u64 << 40,
-        parts in vec((bytes(), 0..99u64), 0..6),
-        garbage in vec(any::<u8>(), 0..50),
-        damage in any::<prop::sample::Index>(),
-    ) {
-        let entries = entries(first, parts);
-        let mut file = b"PYSYNCOBJ\0\0\0\0\0\0\0\0\0\0\0\0\0\0\x000.3.17\0\0\x01\0\0\0".to_vec();
-        let mut records = Vec::new();
-        for entry in &entries {
-            let length = u32::try_from(16 + entry.command.len()).unwrap().to_le_bytes();
-            records.extend_from_slice(&length);
-            records.extend_from_slice(&entry.id.index.get().to_le_bytes());
-            records.extend_from_slice(&entry.id.term.get().to_le_bytes());
-            records.extend_from_slice(&entry.command);
-            records.extend_from_slice(&length);
-        }
-        let end = u32::try_from(40 + records.len()).unwrap();
-        file.extend_from_slice(&end.to_le_bytes());
-        file.extend_from_slice(&records);
-        file.extend_from_slice(&garbage);
-        let journal = Journal::decode(&file).unwrap();
-        prop_assert_eq!(&journal.entries, &entries);
-        prop_assert_eq!(&journal.version[..], "0.3.17");
-        // A length that stands twice is either read or refused, never believed.
-        let at = 24 + damage.index(file.len() - 24);
-        file[at] ^= 0xff;
-        if let Ok(other) = Journal::decode(&file) {
-            prop_assert!(other.entries.len() <= entries.len() + garbage.len() / 24);
-        }
-    }
-
-    #[test]
     fn damaged_vectors_never_panic(
         which in any::<prop::sample::Index>(),
         edits in vec((any::<prop::sample::Index>(), any::<u8>()), 1..6),
@@ -308,7 +274,7 @@ proptest! {
             let back = pickle::decode(&pickled(&value)).unwrap();
             prop_assert_eq!(format!("{value:?}"), format!("{back:?}"));
         }
-        let _ = (Command::parse(&bytes), Snapshot::decode(&bytes), Meta::decode(&bytes));
+        let _ = (Command::parse(&bytes), Snapshot::decode(&bytes));
     }
 }
 

@@ -55,5 +55,5 @@ pub const READ_ONLY_VALUES_MAX: usize = 256;
 /// they are empty again.
 pub const KEPT_BUFFER_BYTES_MAX: usize = 64 << 10;
 
-/// Most entries one message, snapshot or journal may carry.
+/// Most entries one message or snapshot may carry.
 pub const ENTRIES_MAX: usize = 1 << 18;

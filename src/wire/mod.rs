@@ -1,6 +1,6 @@
-//! The encoding that PySyncObj uses: frames, encryption, pickles, messages, commands,
-//! snapshots, and the files of a Python node. No I/O, no clock, no tasks: bytes in,
-//! values out. "spec 3.8" is a section of [`protocol`], "H8" a hazard listed there.
+//! The encoding that PySyncObj uses: frames, encryption, pickles, messages, commands
+//! and snapshots. No I/O, no clock, no tasks: bytes in, values out.
+//! "spec 3.8" is a section of [`protocol`], "H8" a hazard listed there.
 
 pub mod command;
 pub mod error;
@@ -12,7 +12,6 @@ pub mod pickle;
 #[doc = include_str!("PROTOCOL.md")]
 pub mod protocol {}
 pub(crate) mod python_eq;
-pub mod python_files;
 pub mod session;
 pub mod snapshot;
 pub mod utility;

@@ -5,7 +5,6 @@ Usage: python3 seed.py VECTORS CORPUS
 import gzip
 import json
 import pathlib
-import struct
 import sys
 import zlib
 
@@ -44,10 +43,6 @@ for folder in vectors.glob("pysyncobj-*"):
     seed("snapshot", dump)
     seed("snapshot", gzip.decompress(dump))
     seed("pickle", gzip.decompress(dump))
-    journal = (folder / "node.journal").read_bytes()
-    end, = struct.unpack("<I", journal[36:40])
-    seed("python_files", journal[:end])
-    seed("python_files", (folder / "node.journal.meta").read_bytes())
 for name in ("plain-0.3.11", "plain-0.3.17"):
     stream = b""
     for line in open(vectors / "conversation" / (name + ".jsonl")):
