@@ -56,13 +56,15 @@ fn keys_and_tokens() {
         let vector = json(&folder.join("kdf.json"));
         let derived = Key::derive(vector["password"].as_str().unwrap().as_bytes());
         let bytes: [u8; 32] = hex_field(&vector, "derived_key_hex").try_into().unwrap();
-        assert!(derived.same_as(&Key::from_bytes(bytes)));
         let sample = &vector["sample_token"];
         let token = sample["token_ascii"].as_str().unwrap();
         let iv = hex_field(sample, "iv_hex").try_into().unwrap();
-        let (mut raw, mut encrypted) = (Vec::new(), Vec::new());
-        derived.encrypt(b"hello", 1000, iv, &mut raw, &mut encrypted);
-        assert_eq!(encrypted, token.as_bytes());
+        let mut raw = Vec::new();
+        for key in [&derived, &Key::from_bytes(bytes)] {
+            let mut encrypted = Vec::new();
+            key.encrypt(b"hello", 1000, iv, &mut raw, &mut encrypted);
+            assert_eq!(encrypted, token.as_bytes());
+        }
         let opened = derived.decrypt(token.as_bytes(), &mut raw).unwrap();
         assert_eq!(opened, b"hello");
     }

@@ -68,7 +68,6 @@ pub struct Leader {
     peers: BTreeMap<Peer, Progress>,
     /// Closes to emit; each is of a connection that already is no link.
     closes: Vec<(Peer, ConnId, CloseReason)>,
-    uncounted_replies: u64,
     /// A peer was forgotten: whoever comes now may have been sent entries before.
     forgot_somebody: bool,
 }
@@ -99,19 +98,8 @@ impl Leader {
             patient_until: now,
             peers: BTreeMap::new(),
             closes: Vec::new(),
-            uncounted_replies: 0,
             forgot_somebody: false,
         }
-    }
-
-    /// The term of all appends.
-    pub fn term(&self) -> Term {
-        self.term
-    }
-
-    /// When the leadership began.
-    pub fn since(&self) -> Instant {
-        self.since
     }
 
     /// A connection is there for appends: new, or left from before this
@@ -166,20 +154,6 @@ impl Leader {
     /// A `next_node_idx` has come. None if it answers no append of this
     /// leadership on this connection, and so proves nothing (H9).
     pub fn on_reply(
-        &mut self,
-        peer: &Peer,
-        conn: ConnId,
-        reply: &NextNodeIdx,
-        now: Instant,
-    ) -> Option<Progressed> {
-        let counted = self.count_reply(peer, conn, reply, now);
-        if counted.is_none() {
-            self.uncounted_replies = self.uncounted_replies.saturating_add(1);
-        }
-        counted
-    }
-
-    fn count_reply(
         &mut self,
         peer: &Peer,
         conn: ConnId,
@@ -348,12 +322,6 @@ impl Leader {
         progress.is_some_and(|progress| progress.reverted)
     }
 
-    /// The first entry not yet sent (`next_node_idx` of PySyncObj's status), if
-    /// the peer is connected and known so far.
-    pub fn next(&self, peer: &Peer) -> Option<LogIndex> {
-        self.peers.get(peer)?.link.as_ref()?.next()
-    }
-
     /// When the peer last answered.
     pub fn last_response(&self, peer: &Peer) -> Option<Instant> {
         self.peers.get(peer)?.last_response
@@ -381,11 +349,6 @@ impl Leader {
         let members = peers.filter(|(peer, _)| matches!(peer, Peer::Member(_)));
         let mut links = members.filter_map(|(_, progress)| progress.link.as_ref());
         links.next().is_some_and(Link::is_busy) && links.all(Link::is_busy)
-    }
-
-    /// Replies that answered nothing, in all of this leadership (H9).
-    pub fn uncounted_replies(&self) -> u64 {
-        self.uncounted_replies
     }
 
     /// For how long no majority of `members` has answered (S12). `me` always does, if it is one of

@@ -178,15 +178,6 @@ impl Link {
         self.inflights.carry_entries()
     }
 
-    /// `nextIndex` as PySyncObj's status shows it: the first entry not sent.
-    pub(super) fn next(&self) -> Option<LogIndex> {
-        match &self.state {
-            State::Replicate { sent } => Some(sent.next()),
-            State::Probe(probe) => Some(probe.bound.next()),
-            State::Fresh(_) | State::Snapshot(_) => None,
-        }
-    }
-
     /// The snapshot asked for is there. False if it is no longer wanted, or ends
     /// before what the follower has.
     pub(super) fn snapshot_ready(&mut self, len: u64, end: LogIndex, now: Instant) -> bool {

@@ -259,7 +259,6 @@ fn a_log_that_begins_behind_ours_ends_is_asked_at_the_heartbeat_only() {
     rig.refused(90);
     assert_eq!(rig.sent(), [""; 0]);
     assert_eq!(rig.after(100), ["after 4/2: nothing, commit 1"]);
-    assert_eq!(rig.leader.next(&rig.peer), Some(idx(5)));
 }
 
 #[test]
@@ -287,7 +286,6 @@ fn an_answer_to_nothing_proves_nothing() {
     let mut rig = Rig::replicating(&[0, 1, 1]);
     assert_eq!(rig.reply(2, true, false), None);
     assert_eq!(rig.reply(4, false, true), None);
-    assert_eq!(rig.leader.uncounted_replies(), 2);
     assert_eq!(rig.matched(), Some(3));
     assert_eq!(rig.sent(), [""; 0]);
 }

@@ -156,12 +156,6 @@ impl Key {
         let plaintext = cbc.decrypt_padded::<Pkcs7>(blocks);
         plaintext.map_err(|_| TokenError::Padding)
     }
-
-    /// Compares two keys in constant time.
-    pub fn same_as(&self, other: &Self) -> bool {
-        let proof = other.mac.clone().finalize().into_bytes();
-        self.mac.clone().verify_slice(&proof).is_ok()
-    }
 }
 
 /// Copies bytes to the beginning of a buffer.
@@ -209,7 +203,6 @@ mod tests {
             ours.decrypt(b"\x78\x5e", &mut raw),
             Err(TokenError::NotToken)
         );
-        assert!(ours.same_as(&ours.clone()) && !ours.same_as(&other));
     }
 
     /// Without the feature of its crate, each of them would not compile here.
