@@ -26,6 +26,7 @@ pub mod address;
 pub mod bugs;
 pub mod cli;
 pub mod config;
+mod deflated;
 pub mod disk;
 pub mod election;
 pub mod etcd3;

@@ -2,6 +2,8 @@
 //! `src/build.rs`, so that a container, a copied binary and a package all have the manual of their
 //! own version.
 
+use crate::deflated;
+
 /// Longest line of a help text, in characters.
 const WIDTH: usize = 80;
 
@@ -16,8 +18,7 @@ pub struct ManualPage {
 impl ManualPage {
     /// Its Markdown.
     pub fn text(&self) -> String {
-        let text = miniz_oxide::inflate::decompress_to_vec(self.deflated);
-        String::from_utf8(text.unwrap_or_default()).unwrap_or_default()
+        deflated::text(self.deflated)
     }
 }
 

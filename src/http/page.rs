@@ -5,11 +5,12 @@ use std::sync::LazyLock;
 use base64::Engine as _;
 use sha2::{Digest as _, Sha256};
 
+use crate::deflated;
+
 /// The document: `page.html` without comments and indentation (`src/build.rs`).
 pub static PAGE: LazyLock<String> = LazyLock::new(|| {
-    let deflated = include_bytes!(concat!(env!("OUT_DIR"), "/page.html.deflated"));
-    let page = miniz_oxide::inflate::decompress_to_vec(deflated);
-    String::from_utf8(page.unwrap_or_default()).unwrap_or_default()
+    let page = include_bytes!(concat!(env!("OUT_DIR"), "/page.html.deflated"));
+    deflated::text(page)
 });
 
 /// What it is.
