@@ -28,6 +28,7 @@ pub mod cli;
 pub mod config;
 mod deflated;
 pub mod disk;
+pub mod driver;
 pub mod election;
 pub mod etcd3;
 pub mod field;

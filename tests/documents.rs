@@ -143,6 +143,26 @@ fn what_decides_touches_nothing() {
     }
 }
 
+/// Each instant comes through the door, and all that waits is the driver's.
+#[test]
+fn the_member_is_a_value() {
+    let waits = [
+        "async ",
+        ".await",
+        "spawn(",
+        "Timer::",
+        "Instant::now(",
+        ".elapsed()",
+        "Cell<",
+    ];
+    for (path, text) in sources(&["src/member"]) {
+        let text = text.replace("ElectionTimer::", "");
+        for word in waits {
+            assert!(!text.contains(word), "{path} names {word}");
+        }
+    }
+}
+
 /// The modules that a line of code names behind `crate::`: one, or several in braces.
 fn modules_named(line: &str) -> impl Iterator<Item = &str> {
     line.split("crate::").skip(1).flat_map(|path| {
@@ -226,11 +246,12 @@ fn a_log_message_is_one_literal_on_one_line() {
 }
 
 /// Whose sentences are parts of such messages.
-const SPEAKING: [&str; 8] = [
+const SPEAKING: [&str; 9] = [
     "image/board/src/notes.rs",
     "src/config/commands.rs",
     "src/config/doubts.rs",
     "src/disk/error.rs",
+    "src/driver",
     "src/election",
     "src/member",
     "src/reason",

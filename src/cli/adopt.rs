@@ -5,8 +5,8 @@ use super::configured::with_cluster;
 use super::failure::Failure;
 use crate::config::Config;
 use crate::disk;
-use crate::member::derive_keys;
-use crate::member::offline::{self, Adopted};
+use crate::driver::derive_keys;
+use crate::driver::offline::{self, Adopted};
 
 /// Adopts what the log of the cluster `name` holds now.
 pub fn main(config: &Config, name: &str) -> Result<(), Failure> {

@@ -3,7 +3,7 @@
 use super::configured::with_cluster;
 use super::failure::Failure;
 use crate::config::Config;
-use crate::member::offline;
+use crate::driver::offline;
 
 /// Sets the state of the cluster `name` aside and says where it is.
 pub fn main(config: &Config, name: &str) -> Result<(), Failure> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::connection;
 use super::service::Etcd3Service;
 use crate::config::Etcd3Config;
+use crate::driver::Driver;
 use crate::http::connections::{HttpConnection, HttpConnections};
 use crate::http::server::listen;
-use crate::member::Member;
 use crate::reactor::{self, Timer};
 
 /// Serves the store of this member's cluster until it is dropped.
-pub async fn serve(member: Rc<Member>, config: Etcd3Config) {
+pub async fn serve(member: Rc<Driver>, config: Etcd3Config) {
     let name = member.name.clone();
     let service = Rc::new(Etcd3Service::new(member, &config));
     let missing = format!("{name}: etcd3: Patroni on this machine has no store");

@@ -13,6 +13,8 @@ use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteC
 use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
 use crate::bugs::{Bug, planted};
 use crate::config::Etcd3Config;
+use crate::driver::Driver;
+use crate::driver::client::{Committed, ExecuteError};
 use crate::http::token::Token;
 use crate::ids::LogIndex;
 use crate::kv::{ProposalError, SpeculativeStore, call_of};
@@ -20,9 +22,7 @@ use crate::limits::{ETCD3_WRITE_TIME_MAX, KV_BYTES_QUOTA};
 use crate::links::budget::Class;
 use crate::links::budget::cpu::Account;
 use crate::logging::tally::Tallies;
-use crate::member::Member;
-use crate::member::client::{Committed, StoreView};
-use crate::member::propose::ExecuteError;
+use crate::member::client::StoreView;
 use crate::reactor::{self, Instant};
 use crate::text;
 use crate::wire::Value;
@@ -34,7 +34,7 @@ const RENEWALS_MAX: usize = 16;
 
 /// The store of one cluster for etcd clients.
 pub struct Etcd3Service {
-    pub(super) member: Rc<Member>,
+    pub(super) member: Rc<Driver>,
     url: String,
     login: Option<ClientLogin>,
     leases: RefCell<Leases>,
@@ -57,7 +57,7 @@ struct ClientLogin {
 
 impl Etcd3Service {
     /// The store of this member's cluster.
-    pub fn new(member: Rc<Member>, config: &Etcd3Config) -> Self {
+    pub fn new(member: Rc<Driver>, config: &Etcd3Config) -> Self {
         member.follow_changes();
         let login = config.login.as_ref().and_then(|(name, password)| {
             let shown = format!("{:032x}", reactor::draw::<u128>());

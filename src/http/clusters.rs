@@ -11,7 +11,7 @@ use super::request::{HEALTH_CHECK, HttpRequest};
 use super::site::{AskedClusters, Site};
 use super::writer::{HEALTHY_HEADER, JSON, OK, TEXT, VERDICT_HEADER, Writer, whole};
 use super::{page, plain};
-use crate::member::Member;
+use crate::driver::Driver;
 use crate::reactor::TcpStream;
 use crate::status::history::{self, ClusterHistory};
 use crate::status::{Overview, charm, json, metrics, nagios, shown, table};
@@ -109,7 +109,7 @@ async fn summary(
 
 /// The changes of primary of each cluster.
 async fn history(
-    members: &[Rc<Member>],
+    members: &[Rc<Driver>],
     request: &HttpRequest,
     stream: &TcpStream,
 ) -> io::Result<()> {

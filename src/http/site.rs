@@ -9,12 +9,12 @@ use std::time::UNIX_EPOCH;
 use super::request::{HttpRequest, INTENDED_MAX, Policy};
 use super::usage::Usage;
 use crate::config::{Bind, HttpConfig};
+use crate::driver::Driver;
+use crate::driver::liveness::ProgressWatch;
 use crate::logging;
 use crate::logging::tally::Tallies;
 use crate::machine;
 use crate::machine::start::StartCause;
-use crate::member::Member;
-use crate::member::liveness::ProgressWatch;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant};
 use crate::status::summary::{ClusterSummary, Summary};
@@ -35,7 +35,7 @@ pub struct ConfiguredCluster {
 
 /// The clusters that a request asks for.
 pub(super) struct AskedClusters {
-    pub(super) running: Vec<Rc<Member>>,
+    pub(super) running: Vec<Rc<Driver>>,
     /// Configured, and this witness has not started for them.
     pub(super) not_started: Vec<ConfiguredCluster>,
 }
@@ -43,7 +43,7 @@ pub(super) struct AskedClusters {
 /// What is served, and to whom.
 pub struct Site {
     /// The members that run.
-    members: Box<dyn Fn() -> Vec<Rc<Member>>>,
+    members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
     /// The clusters that are configured: one may not have started. None where there is
     /// no witness.
     configured: Box<dyn Fn() -> Vec<ConfiguredCluster>>,
@@ -71,7 +71,7 @@ impl Site {
         config: &HttpConfig,
         configured: impl Fn() -> Vec<ConfiguredCluster> + 'static,
         prober: Prober,
-        members: impl Fn() -> Vec<Rc<Member>> + 'static,
+        members: impl Fn() -> Vec<Rc<Driver>> + 'static,
         progress: Rc<ProgressWatch>,
     ) -> Self {
         Self {
@@ -186,7 +186,7 @@ impl Site {
 
     /// Probes every PostgreSQL server of these members now, all clusters at once: a server that is
     /// silent takes seconds.
-    pub(super) async fn probe(&self, members: &[Rc<Member>]) {
+    pub(super) async fn probe(&self, members: &[Rc<Driver>]) {
         let probes = members.iter().map(|member| {
             let (prober, name) = (self.prober.clone(), member.name.clone());
             reactor::spawn(async move { prober.probe_now(&name).await })
@@ -293,7 +293,7 @@ impl Site {
 }
 
 /// Has the peers say how they are.
-async fn refresh(members: &[Rc<Member>]) {
+async fn refresh(members: &[Rc<Driver>]) {
     for member in members {
         member.refresh_peers(members.len()).await;
         smol::future::yield_now().await;

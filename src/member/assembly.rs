@@ -4,11 +4,24 @@
 //! What has arrived is held on the budget of the members (S16): pieces for which
 //! there is no memory are dropped, and the leader sends again.
 
-use crate::ids::Term;
+use crate::ids::{Entry, EntryId, Term};
 use crate::limits;
 use crate::links::budget::Class;
 use crate::links::budget::memory::Reservation;
-use crate::wire::message::{FragmentPart, SnapshotChunk};
+use crate::wire::message::{AppendBody, FragmentPart, SnapshotChunk, decode_entry};
+use crate::wire::snapshot::{Snapshot, SnapshotError};
+
+/// What has come whole with an append.
+pub enum Assembled {
+    /// Entries, or none, behind this one.
+    Entries(Option<EntryId>, Vec<Entry>),
+    /// Not yet the entry that is to stand behind this one.
+    PartOfEntry(Option<EntryId>),
+    /// A snapshot, or why it is of no use.
+    Snapshot(Result<Snapshot, SnapshotError>),
+    /// Not yet a snapshot.
+    Nothing,
+}
 
 /// The pieces that have arrived on one connection.
 #[derive(Debug)]
@@ -35,6 +48,26 @@ impl Assembly {
         }
     }
 
+    /// Takes what a leader of this term has sent.
+    pub fn take(&mut self, term: Term, body: AppendBody) -> Assembled {
+        match body {
+            AppendBody::Entries { prev, entries } => Assembled::Entries(prev, entries),
+            AppendBody::Fragment { prev, part, data } => {
+                let Some(Ok(entry)) = self.fragment(term, part, &data).map(decode_entry) else {
+                    return Assembled::PartOfEntry(prev);
+                };
+                self.entry_done();
+                Assembled::Entries(prev, vec![entry])
+            }
+            AppendBody::Snapshot(chunk) => {
+                let bytes = chunk.and_then(|chunk| self.chunk(term, &chunk));
+                bytes.map_or(Assembled::Nothing, |bytes| {
+                    Assembled::Snapshot(Snapshot::decode(&bytes))
+                })
+            }
+        }
+    }
+
     /// Pieces of an earlier term do not go with those of a later one.
     fn enter(&mut self, term: Term) {
         if term != self.term {
@@ -55,7 +88,7 @@ impl Assembly {
     /// may still be incomplete: a 64 KiB boundary in the wrong place makes
     /// Python send `finish` early (H4). Call [`Assembly::entry_done`] when it
     /// was whole.
-    pub fn fragment(&mut self, term: Term, part: FragmentPart, data: &[u8]) -> Option<&[u8]> {
+    fn fragment(&mut self, term: Term, part: FragmentPart, data: &[u8]) -> Option<&[u8]> {
         self.enter(term);
         if part == FragmentPart::Start {
             self.fragments.clear();
@@ -69,7 +102,7 @@ impl Assembly {
     }
 
     /// The entry was whole.
-    pub fn entry_done(&mut self) {
+    fn entry_done(&mut self) {
         self.fragments = Vec::new();
         // Holding less is always granted.
         let _ = self.fits_budget();
@@ -78,7 +111,7 @@ impl Assembly {
     /// Takes a chunk. Returns the snapshot with its last one. A chunk without a
     /// first one before it is dropped: Python may go on in mid-file after a
     /// quick reconnect (H12).
-    pub fn chunk(&mut self, term: Term, chunk: &SnapshotChunk) -> Option<Vec<u8>> {
+    fn chunk(&mut self, term: Term, chunk: &SnapshotChunk) -> Option<Vec<u8>> {
         self.enter(term);
         if chunk.first {
             self.snapshot = Some(Vec::new());

@@ -1,180 +1,109 @@
-//! Carries out `vote: auto` as `election::auto_vote` decides: looks at the group at
-//! intervals, and asks its leader to remove or to add this witness.
+//! Carries out `vote: auto` as `election::auto_vote` decides, by what the driver finds when it looks
+//! at the group.
 //!
 //! Outside the group the witness is a read-only client: it dials every member, as patronictl
 //! does (spec 3.9), and the leader streams to it. So its log and store stay up to date, its
 //! status shows the primary, and it lacks almost nothing when it is added again. Its answers
 //! never count.
 
-use std::rc::Rc;
-use std::time::Duration;
+use std::collections::BTreeMap;
+use std::mem;
 
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::config::VotePolicy;
-use crate::election::auto_vote::{Group, Obstacle, Settled, WithdrawalStep};
-use crate::limits;
-use crate::links::utility_client::{ask_for_change, ask_status};
+use crate::election::auto_vote::{AutoVote, Group, Obstacle, Settled, WithdrawalStep};
+use crate::election::joining::GroupStatus;
 use crate::raft::types::Members;
-use crate::reactor::{Instant, Timer};
 use crate::status::words::{ms, seconds};
-use crate::wire::utility::{MemberTarget, MembersReply, StatusReply, UtilityRequest};
-
-/// From one look at the group to the next while something is awaited.
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
-
-/// The same while nothing is.
-const REST_PAUSE: Duration = Duration::from_secs(10);
 
 impl Member {
-    fn has_auto_vote(&self) -> bool {
-        self.config.placement.vote == VotePolicy::Auto
-    }
-
     /// Whether we only read, because the group does not count us.
-    pub(super) fn reads_only(&self) -> bool {
-        self.sockets.is_read_only.get()
+    pub(crate) fn reads_only(&self) -> bool {
+        self.reads_only
     }
 
-    /// The number of data members, if we have left the group because it wants no vote of
-    /// ours.
-    pub(super) fn withdrawn_beside(&self) -> Option<usize> {
-        if !self.has_auto_vote() {
-            return None;
-        }
-        let others = self.replica.borrow().others().count();
-        let log = (self.is_member(&self.me), others);
-        self.elector.auto_vote.borrow().withdrawn(log)
+    /// How far the rule is.
+    pub(crate) fn auto_vote(&self) -> &AutoVote {
+        &self.auto_vote
     }
 
-    /// Looks at the group again and again, and does what follows.
-    pub(super) async fn follow_rule(self: Rc<Self>) {
-        loop {
-            if !self.is_of_other_group() {
-                self.look_at_group().await;
-            }
-            let rests = self.elector.auto_vote.borrow().is_at_rest();
-            Timer::after(if rests { REST_PAUSE } else { LOOK_PAUSE }).await;
-        }
+    /// Nobody leads. `is_listed`: a member lists us, and may need our vote.
+    pub(crate) fn on_leaderless_group(&mut self, is_listed: bool) {
+        self.auto_vote.on_no_leader(is_listed);
     }
 
-    async fn look_at_group(self: &Rc<Self>) {
-        let leads = self.leadership.borrow().is_some();
-        let found = match leads {
-            true => Some((self.me.clone(), self.members())),
-            false => self.find_leader(limits::STATUS_TIME_MAX).await,
-        };
-        let before = self.elector.auto_vote.borrow().obstacle().cloned();
-        match found {
-            Some((leader, reply)) => {
-                self.on_members(&leader, &reply).await;
-                self.read_from(&leader);
-            }
-            None => {
-                let listed = self.reads_only() && self.is_listed_by_somebody().await;
-                self.elector.auto_vote.borrow_mut().on_no_leader(listed);
-            }
-        }
-        self.report_obstacle(before.as_ref());
-        self.sync_reading();
+    /// The leader does not list us. Whether our vote is wanted.
+    pub(crate) fn on_unlisted(&mut self, members: Members, asked: &GroupStatus) -> bool {
+        let group = Group::new(&asked.leader, members, &asked.statuses, &self.peers);
+        self.auto_vote.on_unlisted(&group, &self.me, asked.commits)
     }
 
-    /// Does what follows from the members that `leader` lists.
-    async fn on_members(self: &Rc<Self>, leader: &Address, reply: &MembersReply) {
-        self.read_members(leader, reply).await;
-        let members: Members = reply.0.iter().map(|m| m.address.clone()).collect();
-        let (auto, peers, me) = (&self.elector.auto_vote, &self.elector.peers, &self.me);
-        if !members.contains(me) {
-            let Some(asked) = self.ask_group(leader, reply).await else {
-                return;
-            };
-            let group = Group::new(leader, members, &asked.statuses, &peers.borrow());
-            let is_wanted = auto.borrow_mut().on_unlisted(&group, me, asked.commits);
-            if is_wanted {
-                self.ask_to_be_added(&asked).await;
-            }
-            return;
-        }
-        let group = Group::new(leader, members, &[], &peers.borrow());
-        let is_unwanted = auto.borrow_mut().on_listed(&group, me);
-        if is_unwanted {
-            let settled = self.look_if_settled(reply, &group).await;
-            let (after, now) = (self.config.placement.vote_withdraws_after, Instant::now());
-            let step = auto.borrow_mut().on_settled(settled, me, after, now);
-            self.take_step(step, leader).await;
-        }
+    /// It lists us. The group, if that does not want our vote.
+    pub(crate) fn on_listed(&mut self, leader: &Address, members: Members) -> Option<Group> {
+        let group = Group::new(leader, members, &[], &self.peers);
+        self.auto_vote.on_listed(&group, &self.me).then_some(group)
     }
 
-    async fn take_step(&self, step: WithdrawalStep, leader: &Address) {
-        match step {
-            WithdrawalStep::Wait => {}
+    /// Our links to the group, which must stay the same until we are removed; or the obstacle.
+    pub(crate) fn links_to(&self, group: &Group) -> Result<BTreeMap<Address, u64>, Obstacle> {
+        let log = &self.replica.borrow().log;
+        let members = [log.members(), log.members_at(log.commit())];
+        group.links(&self.me, members, |member| {
+            Some(self.connection(member)?.id.0)
+        })
+    }
+
+    /// Whether to ask the leader to remove us now, by how settled its group is.
+    pub(crate) fn on_settled(
+        &mut self,
+        leader: &Address,
+        settled: Result<Settled, Obstacle>,
+    ) -> bool {
+        let after = self.config.placement.vote_withdraws_after;
+        match self
+            .auto_vote
+            .on_settled(settled, &self.me, after, self.now)
+        {
+            WithdrawalStep::Wait => false,
             WithdrawalStep::StepDown => {
                 log::info!(
                     "{}: this witness's vote is not needed; no data node takes over leadership, so it stops leading",
                     self.name
                 );
                 self.report(RebuildReason::VoteWithheld);
+                false
             }
             WithdrawalStep::AskRemoval => {
-                let data = self.elector.auto_vote.borrow().unwanted();
                 log::info!(
                     "{}: this witness's vote is not needed beside {} data nodes; asking {leader} to remove it",
                     self.name,
-                    data.unwrap_or_default()
+                    self.auto_vote.unwanted().unwrap_or_default()
                 );
-                let keys = self.keys.borrow().clone();
-                let request = UtilityRequest::Remove(MemberTarget::Address(self.me.clone()));
-                ask_for_change(leader, &keys, request, limits::MEMBERSHIP_TIME_MAX).await;
+                true
             }
         }
     }
 
-    /// All that must stay the same until we are removed, or the obstacle.
-    async fn look_if_settled(
-        &self,
-        reply: &MembersReply,
-        group: &Group,
-    ) -> Result<Settled, Obstacle> {
-        let links = {
-            let log = &self.replica.borrow().log;
-            let members = [log.members(), log.members_at(log.commit())];
-            let connection = |member: &Address| Some(self.connection(member)?.id.0);
-            group.links(&self.me, members, connection)?
-        };
-        let asked = match group.leader == self.me {
-            true => self.ask_group_as_leader(reply).await,
-            false => self.ask_group(&group.leader, reply).await,
-        };
-        let asked = asked.ok_or(Obstacle::NoLeader)?;
-        group.settled(&self.me, links, &asked)
-    }
-
-    /// Whether a member lists us: while nobody leads it may need our vote.
-    async fn is_listed_by_somebody(&self) -> bool {
-        let keys = self.keys.borrow().clone();
-        for member in self.others() {
-            let status = ask_status(&member, &keys, limits::STATUS_TIME_MAX).await;
-            let lists = |s: &StatusReply| s.partners.iter().any(|p| p.address == self.me);
-            if status.as_ref().is_ok_and(lists) {
-                return true;
-            }
-        }
-        false
+    /// A look at the group has ended. `before`: the obstacle when it began.
+    pub(crate) fn end_look_at_group(&mut self, before: Option<&Obstacle>) {
+        self.report_obstacle(before);
+        self.sync_reading();
     }
 
     /// We ask to be added, or our log shows that we were.
-    pub(super) fn enter_group(self: &Rc<Self>) {
-        self.elector.auto_vote.borrow_mut().enter_group();
+    pub(super) fn enter_group(&mut self) {
+        self.auto_vote.enter_group();
         self.sync_reading();
     }
 
     /// Makes all connections anew if we have become a read-only client, or are one no more.
-    fn sync_reading(self: &Rc<Self>) {
-        let reads = self.elector.auto_vote.borrow().is_outside();
-        if self.sockets.is_read_only.replace(reads) == reads {
+    fn sync_reading(&mut self) {
+        let reads = self.auto_vote.is_outside();
+        if mem::replace(&mut self.reads_only, reads) == reads {
             return;
         }
-        if let Some(times) = self.counts.tallies.count_of_member("reading") {
+        if let Some(times) = self.tallies.count_of_member("reading") {
             let name = &self.name;
             match reads {
                 true => log::info!(
@@ -190,11 +119,10 @@ impl Member {
 
     /// Logs why the vote is not withdrawn, if that is news.
     fn report_obstacle(&self, before: Option<&Obstacle>) {
-        let auto = self.elector.auto_vote.borrow();
-        let Some(obstacle) = auto.obstacle().filter(|now| Some(*now) != before) else {
+        let Some(obstacle) = self.auto_vote.obstacle().filter(|now| Some(*now) != before) else {
             return;
         };
-        if let Some(times) = self.counts.tallies.count_of_member("not withdrawn") {
+        if let Some(times) = self.tallies.count_of_member("not withdrawn") {
             log::warn!(
                 "{}: this witness's vote is not needed, but cannot be withdrawn yet: {obstacle}. {}{times}",
                 self.name,
@@ -206,10 +134,12 @@ impl Member {
     /// What an operator should know of a vote that is not wanted: how many data nodes there are,
     /// and when it is withdrawn or why it is not.
     pub(super) fn unwanted_vote(&self) -> Option<String> {
-        let auto = self.elector.auto_vote.borrow();
-        let data = auto.unwanted().filter(|_| self.has_auto_vote())?;
+        let auto = &self.auto_vote;
+        let data = auto
+            .unwanted()
+            .filter(|_| self.config.placement.vote == VotePolicy::Auto)?;
         let after = self.config.placement.vote_withdraws_after;
-        let then = match (auto.obstacle(), auto.remaining(after, Instant::now())) {
+        let then = match (auto.obstacle(), auto.remaining(after, self.now)) {
             (Some(obstacle), _) => format!("not withdrawn yet: {obstacle}"),
             (None, Some(left)) => format!("withdrawn in {}", seconds(ms(left))),
             (None, None) => "to be withdrawn".into(),

@@ -8,7 +8,6 @@ use super::Member;
 use crate::address::Address;
 use crate::config::Subnet;
 use crate::limits;
-use crate::reactor::Instant;
 use crate::reason::Concern;
 use crate::status::Note;
 use crate::status::words::harmless;
@@ -45,9 +44,8 @@ impl Member {
         let mut add = |concern: Concern, about: &str, peer: Option<&Address>| {
             notes.push(self.note(concern, about, peer));
         };
-        let listen_error = self.sockets.listen_error.borrow().clone();
-        if let Some(error) = listen_error {
-            add(Concern::PortUnusable, &error, None);
+        if let Some(error) = &self.listen_error {
+            add(Concern::PortUnusable, error, None);
         }
         for (concern, about) in self.mismatched() {
             add(concern, &about, None);
@@ -105,18 +103,18 @@ impl Member {
 
     /// The members that answer our questions, and should have dialled us by now.
     fn not_dialling(&self) -> Vec<Address> {
-        let (mut others, peers) = (self.others(), self.elector.peers.borrow());
-        let links = self.sockets.links.borrow();
+        let mut others = self.others();
         let is_late = |peer: &Address| {
-            let since = links
+            let since = self
+                .links
                 .get(peer)
                 .and_then(|link| link.report.answers_unlinked);
-            let last = peers.recent_status(peer, Instant::now());
+            let last = self.peers.recent_status(peer, self.now);
             since
                 .zip(last)
                 .is_some_and(|(since, last)| last.at >= since + DIAL_TIME_MAX)
         };
-        let is_open = self.is_member(&self.me) && self.sockets.listen_error.borrow().is_none();
+        let is_open = self.is_member(&self.me) && self.listen_error.is_none();
         others.retain(|peer| is_open && !self.dials(peer) && is_late(peer));
         others
     }
@@ -124,9 +122,9 @@ impl Member {
     /// The members without a link whose last connection was not understood, and why;
     /// and whoever sent an unreadable message meanwhile.
     fn mismatched(&self) -> Vec<(Concern, String)> {
-        let links = self.sockets.links.borrow();
+        let links = &self.links;
         let refused = links.iter().filter_map(|(peer, link)| {
-            let why = link.report.mismatch(Instant::now())?;
+            let why = link.report.mismatch(self.now)?;
             Some(match link.report.has_answered {
                 true => (Concern::NotListed, peer.to_string()),
                 false => (
@@ -136,33 +134,25 @@ impl Member {
             })
         });
         let missing = links.values().any(|link| link.connection.is_none());
-        let last = self.counts.last_unreadable.get().filter(|_| missing);
+        let last = self.counts.last_unreadable.filter(|_| missing);
         let unreadable = last
-            .filter(|(_, at)| at.elapsed() <= limits::UNREADABLE_NEWS_TIME)
+            .filter(|(_, at)| self.since(*at) <= limits::UNREADABLE_NEWS_TIME)
             .map(|(ip, _)| format!("{ip} sends unreadable messages: password mismatch?"))
             .map(|about| (Concern::PasswordMismatch, about));
         refused.chain(unreadable).collect()
-    }
-
-    /// The member that is known by this IP address, where that is its host.
-    pub(super) fn member_at(&self, ip: IpAddr) -> Option<Address> {
-        let replica = self.replica.borrow();
-        let mut members = replica.log.members().iter();
-        let at = |address: &&Address| address.host().parse() == Ok(ip.to_canonical());
-        members.find(at).cloned()
     }
 
     /// Whether there is no password, though others than this host can connect.
     fn is_open(&self) -> bool {
         let host = self.me.host().parse::<IpAddr>();
         let on_loopback = host.is_ok_and(|ip| ip.is_loopback());
-        self.keys.borrow().is_empty() && !on_loopback && !self.config.partner_addrs.is_empty()
+        self.keys.is_empty() && !on_loopback && !self.config.partner_addrs.is_empty()
     }
 
     /// The other members that are witnesses, as they say.
     fn other_witnesses(&self) -> Vec<Address> {
-        let (mut others, peers) = (self.others(), self.elector.peers.borrow());
-        others.retain(|peer| peers.is_witness(peer));
+        let mut others = self.others();
+        others.retain(|peer| self.peers.is_witness(peer));
         others
     }
 }

@@ -1,34 +1,33 @@
 //! What belongs to one leadership of ours, and ends with it.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::election::expiry::Expiry;
 use crate::election::hand_over::HandOver;
 use crate::election::tenure::Tenure;
-use crate::ids::{EntryId, Term};
+use crate::ids::{EntryId, LogIndex, Term};
 use crate::kv::ExpiringWrite;
 use crate::links::leader::{Leader, Peer};
+use crate::raft::proposal::Responder;
 use crate::raft::proposals::Proposals;
 use crate::raft::types::Payload;
 use crate::reactor::Instant;
 
 /// One leadership of ours.
 pub struct Leadership {
-    /// Its term.
+    /// Its term. There is no second one in it (S1).
     pub term: Term,
     /// What is known of the peers.
     pub leader: Leader,
-    /// What is on its way into the log. Shared with the proposals under way,
-    /// which may outlive the leadership.
-    pub proposals: Rc<RefCell<Proposals>>,
-    /// What the engine is given once a follower can be sent more. Not a part of `proposals`,
-    /// because each of them holds that.
-    pub proposed: Vec<Payload>,
-    /// Which expiries are under way. Shared as the proposals are.
-    pub expiry: Rc<RefCell<Expiry<ExpiringWrite>>>,
+    /// What is on its way into the log.
+    pub proposals: Proposals,
+    /// Commands that wait for the first commit of the leadership.
+    pub deferred: Vec<(Arc<[u8]>, Option<Responder>)>,
+    /// What the engine is given once a follower can be sent more.
+    pub proposed: Vec<Proposal>,
+    /// Which expiries are under way.
+    pub expiry: Expiry<ExpiringWrite>,
     /// When it ends, and the engine's lease is renewed.
     pub tenure: Tenure,
     /// The bytes of the snapshots that are being sent.
@@ -45,8 +44,9 @@ impl Leadership {
         Self {
             term,
             leader,
-            expiry: Rc::new(RefCell::new(Expiry::new(proposals.first()))),
-            proposals: Rc::new(RefCell::new(proposals)),
+            expiry: Expiry::new(proposals.first()),
+            proposals,
+            deferred: Vec::new(),
             proposed: Vec::new(),
             tenure: Tenure::new(now),
             snapshots: BTreeMap::new(),
@@ -54,6 +54,25 @@ impl Leadership {
             hand_over: HandOver::default(),
         }
     }
+}
+
+/// A command that was admitted to the log.
+pub struct Proposal {
+    /// What the engine is given.
+    pub payload: Payload,
+    /// What comes back when that has appended or refused it.
+    pub receipt: Receipt,
+}
+
+/// What was noted when a command was admitted.
+#[derive(Debug, Clone, Copy)]
+pub struct Receipt {
+    /// The leadership, which may be over by then.
+    pub term: Term,
+    /// Where it was to stand.
+    pub index: LogIndex,
+    /// The write that it expires, if that is what it does.
+    pub expires: Option<ExpiringWrite>,
 }
 
 /// A snapshot as it is sent.

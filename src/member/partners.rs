@@ -5,10 +5,6 @@ use crate::election::partners::{self, Difference};
 use crate::status::{Level, Note};
 
 impl Member {
-    fn difference(&self) -> Option<Difference> {
-        partners::difference(&self.config.partner_addrs, &self.others())
-    }
-
     /// What differs, once the members are those of the group.
     fn known_difference(&self) -> Option<Difference> {
         self.difference()
@@ -16,11 +12,11 @@ impl Member {
     }
 
     /// Compares at the start, when the file is read, and says what differs.
-    pub(super) fn compare_partners(&self) {
+    pub(crate) fn compare_partners(&mut self) {
         let Some(difference) = self.known_difference() else {
             return;
         };
-        self.elector.other_group.set(difference.disjoint);
+        self.other_group = difference.disjoint;
         if difference.disjoint {
             self.report_no_vote();
         } else {
@@ -30,12 +26,6 @@ impl Member {
                 partners::remedy()
             );
         }
-    }
-
-    /// Whether our state is of a group to which no configured partner belongs. It
-    /// ends by itself when one becomes a member.
-    pub(super) fn is_of_other_group(&self) -> bool {
-        self.elector.other_group.get() && self.difference().is_some_and(|d| d.disjoint)
     }
 
     /// What differs, for the page.

@@ -1,21 +1,21 @@
-//! The connection to each other member, with its tasks, buffers and accounts, and what was logged
-//! of it.
+//! The connection to each other member, what is under way over it, and what was logged of it.
 
-use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::rc::Rc;
 
 use super::assembly::Assembly;
+use super::event::Ticket;
 use crate::histogram::DurationHistogram;
-use crate::ids::Term;
+use crate::ids::{EntryId, Term};
 use crate::limits::UNREADABLE_NEWS_TIME;
-use crate::links::budget::cpu::Account;
 use crate::links::connection::Connection;
+use crate::links::epoch::EpochId;
+use crate::links::follower::EngineVote;
 use crate::logging::tally::Tally;
-use crate::raft::engine::Stopped;
+
 use crate::reactor::Instant;
-use crate::wire::message::NextNodeIdx;
+use crate::wire::message::{Append, NextNodeIdx};
+use crate::wire::snapshot::Snapshot;
 
 /// The connection to another member, with what belongs to it and decides nothing. What the member
 /// has shown over it is in its [`PeerRecord`]: `election` decides by that, without sockets.
@@ -27,10 +27,6 @@ pub struct PeerLink {
     pub connection: Option<Rc<Connection>>,
     /// What is under way over it.
     pub exchange: Exchange,
-    /// The CPU time that it may use: whoever connects again has no more.
-    pub account: Option<Rc<RefCell<Account>>>,
-    /// Dials it, if it is ours to dial.
-    pub dialling: Option<smol::Task<()>>,
     /// How long it took to answer a status request; only shown.
     pub answer_times: DurationHistogram,
     /// What was logged of it.
@@ -42,6 +38,11 @@ impl PeerLink {
     pub fn is_live(&self, connection: &Connection) -> bool {
         let live = self.connection.as_ref();
         live.is_some_and(|live| live.id == connection.id)
+    }
+
+    /// The live connection, if messages may be sent on it.
+    pub fn up(&self) -> Option<&Rc<Connection>> {
+        self.connection.as_ref().filter(|it| it.is_up())
     }
 }
 
@@ -55,10 +56,10 @@ pub struct Exchange {
     pub assembly: Assembly,
     /// A snapshot came while the disk could not be used. Its sender waits for the answer.
     pub snapshot_missed: bool,
-    /// Answers that wait for the disk, less the one that is next.
-    pub answers: Rc<RefCell<VecDeque<PendingAnswer>>>,
-    /// How many, with that one.
-    pub answers_waiting: Rc<Cell<usize>>,
+    /// What its last message waits for. The next one is not handled before.
+    pub awaited: Option<Box<Awaited>>,
+    /// The answers that are not sent yet, in order.
+    pub owed: VecDeque<OwedAnswer>,
     /// How the last heartbeat was answered that brought nothing new.
     pub steady: Option<SteadyAnswer>,
     /// The size of its last answer to an append of ours, less the length prefix; 0 before the
@@ -66,13 +67,62 @@ pub struct Exchange {
     pub answer_bytes: usize,
 }
 
-/// Resolves when all that was taken is durable: whether it was accepted.
-pub type DurableAnswer = Pin<Box<dyn Future<Output = Result<bool, Stopped>>>>;
+impl Exchange {
+    /// Whether the engine has yet to say that this is durable.
+    pub fn is_storing(&self, ticket: Ticket) -> bool {
+        self.owed.iter().any(|it| it.until == Some(ticket))
+    }
+}
 
-/// An answer that is sent once the engine has made durable what it acknowledges.
-pub struct PendingAnswer {
-    /// Resolves then.
-    pub done: DurableAnswer,
+/// All that a Raft message can wait for.
+pub enum Awaited {
+    /// An append, for an engine. If the disk allows that is rebuilt in a moment.
+    Engine {
+        /// What the leader has sent.
+        append: Append,
+        /// Then it goes on without one.
+        until: Instant,
+    },
+    /// Entries that the engine was given, for the log to show them: the next message is judged by
+    /// it. The disk may take longer (E6).
+    Log {
+        /// The call, whose answer ends the wait too.
+        ticket: Ticket,
+        /// The last of them.
+        end: EpochId,
+        /// The leader's term, if they came in an append: they show what it holds (S4).
+        shown_in: Option<Term>,
+    },
+    /// A snapshot that the engine was given, for the disk.
+    Install(Ticket),
+    /// A snapshot of a leader of this term, for that of another: it is judged by what that has left.
+    OtherInstall(Term, Snapshot),
+    /// A request for a vote, for the candidate's `status`: one that comes over a new link should not
+    /// be lost because that is not known yet.
+    Status {
+        /// The term that it asks for.
+        term: Term,
+        /// The end of its log.
+        last: EntryId,
+        /// Then it is judged without.
+        until: Instant,
+    },
+    /// A vote that the engine was asked for, until it is durable or promised (S23).
+    Vote {
+        /// The call.
+        ticket: Ticket,
+        /// The term that the candidate asks for.
+        term: Term,
+        /// What the engine was given.
+        request: EngineVote,
+    },
+}
+
+/// An answer to a leader that waits for the disk, or behind one that does (S1).
+#[derive(Debug, Clone, Copy)]
+pub struct OwedAnswer {
+    /// The call that makes durable what it acknowledges, as long as that is not answered.
+    pub until: Option<Ticket>,
     /// The answer.
     pub answer: NextNodeIdx,
 }

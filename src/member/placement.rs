@@ -1,46 +1,40 @@
 //! Has `election::placement` judge in which zones the members are, logs what an operator should
 //! know of it, and stops leading if our vote is withheld.
 
+use std::mem;
 use std::rc::Rc;
 
 use super::{Member, RebuildReason};
-use crate::election::placement::{Advice, Placement, Voters, judge};
-use crate::reactor::Instant;
+use crate::election::placement::{Advice, Voters, judge};
 
 impl Member {
-    /// What follows from the members' zones.
-    pub fn placement(&self) -> Rc<Placement> {
-        self.servers.placement.borrow().clone()
-    }
-
-    /// Whether we may vote and start elections.
-    pub(super) fn may_vote(&self) -> bool {
-        self.evidence().may_vote()
+    /// Looks again if the store's servers may have changed.
+    fn look_for_servers(&mut self) {
+        if self.servers.list.look(&self.replica.borrow().store) {
+            self.wakers.servers_changed.notify(usize::MAX);
+        }
     }
 
     /// Judges again, logs what changed, and stops leading if it must not vote.
-    pub(super) fn consider_placement(&self) {
+    pub(crate) fn consider_placement(&mut self) {
         self.look_for_servers();
         if self.config.etcd3.is_some() {
             // The member of a data node is in the zone of that node.
             return;
         }
-        let placement = {
-            let servers = self.postgres_servers();
-            let mut known = self.servers.known_zones.borrow_mut();
-            let servers = servers.iter().map(|it| (&it.name, it.zone.as_ref()));
-            known.notice(servers, Instant::now());
-            let voters = Voters {
-                others: self.replica.borrow().others().count(),
-                are_we: self.is_member(&self.me),
-            };
-            judge(&self.config.placement, &known, voters)
+        let servers = self.postgres_servers();
+        let zones = servers.iter().map(|it| (&it.name, it.zone.as_ref()));
+        self.servers.known_zones.notice(zones, self.now);
+        let voters = Voters {
+            others: self.replica.borrow().others().count(),
+            are_we: self.is_member(&self.me),
         };
+        let placement = judge(&self.config.placement, &self.servers.known_zones, voters);
         // The usual case.
-        if placement == **self.servers.placement.borrow() {
+        if placement == *self.servers.placement {
             return;
         }
-        let before = self.servers.placement.replace(Rc::new(placement));
+        let before = mem::replace(&mut self.servers.placement, Rc::new(placement));
         let now = self.placement();
         let (told, advice) = self.with_remedy_context(None, |context| {
             (before.advice(context), now.advice(context))
@@ -53,7 +47,7 @@ impl Member {
             (Some(_), None) => log::info!("{}: this witness may vote again", self.name),
             _ => {}
         }
-        if now.withheld.is_some() && self.leadership.borrow().is_some() {
+        if now.withheld.is_some() && self.leads() {
             self.report(RebuildReason::VoteWithheld);
         }
     }

@@ -1,32 +1,21 @@
 //! Commands on their way into the log: those of other nodes, and our own.
 
-use std::cell::RefCell;
+use std::mem;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_channel::oneshot;
-use futures_lite::future;
 
-use super::{Member, RebuildReason};
+use super::Member;
+use super::leadership::{Leadership, Proposal, Receipt};
+use super::parts::Forwarded;
 use crate::address::Address;
 use crate::election::expiry;
-use crate::ids::{EntryId, LogIndex};
 use crate::links::connection::Connection;
 use crate::raft::proposal::Responder;
-use crate::raft::proposals::{Admitted, Proposals, Route, route};
+use crate::raft::proposals::{Admitted, Route, route};
 use crate::raft::types::Payload;
-use crate::reactor::{self, Instant, within};
 use crate::wire::message::{ApplyError, ApplyOutcome, Message};
-
-/// Why it is not known that a command was applied.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ExecuteError {
-    /// The leader refuses it: it is not applied.
-    Refused,
-    /// It may be applied, or may still be.
-    Unknown,
-}
 
 fn refuse(responder: Option<Responder>, error: ApplyError) {
     if let Some(responder) = responder {
@@ -35,24 +24,15 @@ fn refuse(responder: Option<Responder>, error: ApplyError) {
 }
 
 impl Member {
-    /// Whether a member has committed more than our log holds, as its `status` shows: then we do
-    /// not lead it.
-    pub(super) fn is_behind(&self, peer: &Address) -> bool {
-        let end = self.replica.borrow().log.last().index;
-        let peers = self.elector.peers.borrow();
-        peers.has_committed_beyond(peer, end)
-    }
-
     /// A member or a read-only client proposes a command (spec 3.7).
     pub(super) fn on_apply_command(
-        self: &Rc<Self>,
+        &mut self,
         member: Option<&Address>,
         connection: &Rc<Connection>,
         command: Arc<[u8]>,
         request_id: Option<i64>,
     ) {
-        let leads = self.leadership.borrow().is_some()
-            && !member.is_some_and(|member| self.is_behind(member));
+        let leads = self.leads() && !member.is_some_and(|member| self.is_behind(member));
         let accepted = leads.then(|| self.accepts_proposals());
         if let Some(member) = member.filter(|_| leads) {
             self.note_primary(member, &command);
@@ -72,7 +52,7 @@ impl Member {
         });
         match route(accepted, responder.is_some(), self.known_leader()) {
             Route::Propose => self.propose(command, responder),
-            Route::ProposeLater => self.propose_later(command, responder),
+            Route::ProposeLater => self.defer(command, responder),
             Route::Refuse(error) => refuse(responder, error),
             Route::Forward(leader) => {
                 if let Some(leader) = self.connection(&leader) {
@@ -86,166 +66,171 @@ impl Member {
         }
     }
 
-    /// Proposes once the engine accepts proposals. Not in the connection's own task, which must go
-    /// on reading: this waits for answers that may come on it.
-    fn propose_later(self: &Rc<Self>, command: Arc<[u8]>, responder: Option<Responder>) {
-        let Some(proposals) = self.proposals() else {
-            return; // Responder says that we do not lead.
-        };
-        let bytes = command.len();
-        let waits = proposals.borrow_mut().wait(bytes);
-        if let Err(error) = waits {
-            refuse(responder, error);
-            return;
+    /// Proposes a command of ours, through whoever leads. None: nobody can be asked.
+    pub(crate) fn submit(&mut self, command: Arc<[u8]>) -> Option<oneshot::Receiver<ApplyOutcome>> {
+        let (sender, receiver) = oneshot::channel();
+        if self.leads() {
+            let responder = Some(Responder::new(move |outcome| {
+                let _ = sender.send(outcome);
+            }));
+            match self.accepts_proposals() {
+                true => self.propose(command, responder),
+                false => self.defer(command, responder),
+            }
+            return Some(receiver);
         }
-        let member = self.clone();
-        reactor::spawn(async move {
-            member.await_acceptance().await;
-            proposals.borrow_mut().end_wait(bytes);
-            member.propose(command, responder);
-        })
-        .detach();
+        let connection = self.connection(&self.known_leader()?)?.clone();
+        let Forwarded { requests, last_id } = &mut self.forwarded;
+        *last_id = last_id.wrapping_add(1);
+        requests.retain(|_, waiting| !waiting.is_canceled());
+        requests.insert(*last_id, sender);
+        let request_id = Some(*last_id);
+        self.lift_low_water();
+        connection.send(&Message::ApplyCommand {
+            command,
+            request_id,
+        });
+        Some(receiver)
     }
 
-    fn proposals(&self) -> Option<Rc<RefCell<Proposals>>> {
-        let leadership = self.leadership.borrow();
-        leadership.as_ref().map(|l| l.proposals.clone())
-    }
-
-    /// Whether the engine accepts proposals, or we lead no more and each is refused.
+    /// Whether we lead, and the engine accepts proposals.
     fn accepts_proposals(&self) -> bool {
-        self.proposals().is_none_or(|proposals| {
-            let commit = self.replica.borrow().log.commit();
-            proposals.borrow().are_accepted(commit)
-        })
+        self.leadership
+            .as_ref()
+            .is_some_and(|it| it.proposals.are_accepted(self.commit()))
     }
 
-    /// Resolves when [`Self::accepts_proposals`] holds.
-    async fn await_acceptance(&self) {
-        self.until(|| self.accepts_proposals()).await;
+    /// Keeps a command until the engine accepts proposals. One that is dropped with the leadership is
+    /// refused by its responder.
+    fn defer(&mut self, command: Arc<[u8]>, responder: Option<Responder>) {
+        let Some(leadership) = &mut self.leadership else {
+            return;
+        };
+        match leadership.proposals.wait(command.len()) {
+            Ok(()) => leadership.deferred.push((command, responder)),
+            Err(error) => refuse(responder, error),
+        }
+    }
+
+    /// Proposes what was kept, if the engine accepts that by now.
+    pub(super) fn propose_deferred(&mut self) {
+        let is_due = self.accepts_proposals();
+        let Some(leadership) = self.leadership.as_mut().filter(|_| is_due) else {
+            return;
+        };
+        let deferred = mem::take(&mut leadership.deferred);
+        for (command, _) in &deferred {
+            leadership.proposals.end_wait(command.len());
+        }
+        for (command, responder) in deferred {
+            self.propose(command, responder);
+        }
     }
 
     /// Proposes to our own log, unless the command must be refused.
-    pub(super) fn propose(&self, command: Arc<[u8]>, responder: Option<Responder>) {
-        let Some(proposals) = self.proposals() else {
-            return refuse(responder, ApplyError::NotLeader);
-        };
-        let admitted = self.admit(&mut proposals.borrow_mut(), &command);
-        let Admitted { index, members } = match admitted {
-            Ok(admitted) => admitted,
-            Err(error) => return refuse(responder, error),
-        };
-        let responder = Responder::new(move |outcome| {
-            let appended = matches!(outcome, ApplyOutcome::Appended(_));
-            proposals.borrow_mut().settle(index, appended);
-            if let Some(responder) = responder {
-                responder.answer(outcome);
-            }
-        });
-        let payload = Payload {
-            command,
-            members,
-            responder: Some(responder),
-        };
-        if let Some(leadership) = self.leadership.borrow_mut().as_mut() {
-            leadership.proposed.push(payload);
+    fn propose(&mut self, command: Arc<[u8]>, responder: Option<Responder>) {
+        match self.admit(command) {
+            Ok(proposal) => proposal.payload.responder = responder,
+            Err(error) => refuse(responder, error),
         }
-        self.notify();
     }
 
     /// Lets a command wait for the engine, unless it must be refused.
-    fn admit(
-        &self,
-        proposals: &mut Proposals,
-        command: &Arc<[u8]>,
-    ) -> Result<Admitted, ApplyError> {
+    pub(crate) fn admit(&mut self, command: Arc<[u8]>) -> Result<&mut Proposal, ApplyError> {
+        let leadership = self.leadership.as_mut().ok_or(ApplyError::NotLeader)?;
+        let proposals = &mut leadership.proposals;
         proposals.wait(command.len())?;
         let mut replica = self.replica.borrow_mut();
-        let admitted = proposals.admit(replica.held(), &self.me, command);
+        let admitted = proposals.admit(replica.held(), &self.me, &command);
         if let Some(call) = proposals.take_call() {
-            replica.keep_decoded(command, call);
+            replica.keep_decoded(&command, call);
         }
-        admitted.inspect_err(|_| proposals.end_wait(command.len()))
+        let Admitted { index, members } =
+            admitted.inspect_err(|_| proposals.end_wait(command.len()))?;
+        replica.notify();
+        Ok(leadership.proposed.push_mut(Proposal {
+            payload: Payload {
+                command,
+                members,
+                responder: None,
+            },
+            receipt: Receipt {
+                term: leadership.term,
+                index,
+                expires: None,
+            },
+        }))
     }
 
     /// How many proposals wait for the engine.
-    fn proposed(&self) -> usize {
-        let leadership = self.leadership.borrow();
-        leadership.as_ref().map_or(0, |l| l.proposed.len())
+    pub(crate) fn proposed(&self) -> usize {
+        self.leadership.as_ref().map_or(0, |it| it.proposed.len())
     }
 
     /// Whether the engine may have what was proposed. While entries are on their way to every
     /// follower, more could be sent to nobody. So what comes meanwhile waits for the first answer,
     /// and is then one write to our disk, and one message to each follower.
-    pub(super) fn may_append(&self) -> bool {
-        let leadership = self.leadership.borrow();
-        let leadership = leadership.as_ref();
-        leadership.is_some_and(|l| !l.proposed.is_empty() && !l.leader.is_busy())
+    pub(crate) fn may_append(&self) -> bool {
+        self.leadership
+            .as_ref()
+            .is_some_and(|l| !l.proposed.is_empty() && !l.leader.is_busy())
     }
 
-    /// Gives the engine what was proposed, with what has come already and is handled in the next
-    /// turns: a connection handles one message in each. Only one task does this, or the order of
-    /// admission would be lost.
-    pub(super) async fn append_proposed(&self) {
-        let mut count = 0;
-        while count < self.proposed() {
-            count = self.proposed();
-            future::yield_now().await;
-        }
-        let Some(engine) = self.engine() else { return };
-        let proposed = {
-            let mut leadership = self.leadership.borrow_mut();
-            let Some(leadership) = leadership.as_mut() else {
-                return;
-            };
-            let proposed = std::mem::take(&mut leadership.proposed);
-            let mut proposals = leadership.proposals.borrow_mut();
-            for payload in &proposed {
-                proposals.end_wait(payload.command.len());
-            }
-            proposed
+    /// What the engine is to be given now, in order.
+    pub(crate) fn take_proposed(&mut self) -> Vec<Proposal> {
+        let Some(leadership) = &mut self.leadership else {
+            return Vec::new();
         };
-        for payload in proposed {
-            if let Err(error) = engine.propose(payload).await {
-                self.report(RebuildReason::Stopped(error.to_string()));
+        for proposal in &leadership.proposed {
+            leadership
+                .proposals
+                .end_wait(proposal.payload.command.len());
+        }
+        mem::take(&mut leadership.proposed)
+    }
+
+    /// The engine has appended a proposal, or refused it.
+    pub(super) fn settle(&mut self, receipt: Receipt, is_appended: bool) {
+        if let Some(leadership) = self
+            .leadership
+            .as_mut()
+            .filter(|it| it.term == receipt.term)
+        {
+            leadership.proposals.settle(receipt.index, is_appended);
+            if let Some(write) = receipt.expires {
+                leadership.expiry.answered(write, is_appended);
             }
         }
     }
 
     /// Proposes the expiry of the keys for which that is due (S8).
-    pub(super) fn expire(&self, now: Instant) {
-        let Some(expiry) = self.leadership.borrow().as_ref().map(|l| l.expiry.clone()) else {
+    pub(super) fn expire(&mut self) {
+        let Some(Leadership { expiry, .. }) = &mut self.leadership else {
             return;
         };
-        let proposed: Vec<_> = {
-            let replica = self.replica.borrow();
-            let store = &replica.store;
-            let writes = (expiry.borrow_mut()).on_due(store.due(now), replica.applied, now);
-            let commands = writes.into_iter();
-            commands
-                .filter_map(|write| Some((write, store.expire_command(write)?)))
-                .collect()
+        let commands: Vec<_> = {
+            let (replica, now) = (self.replica.borrow(), self.now);
+            let writes = expiry.on_due(replica.store.due(now), replica.applied, now);
+            let command = |write| Some((write, replica.store.expire_command(write)?));
+            writes.into_iter().filter_map(command).collect()
         };
-        for (write, command) in proposed {
-            let expiry = expiry.clone();
-            let responder = Responder::new(move |outcome| {
-                let accepted = matches!(outcome, ApplyOutcome::Appended(_));
-                expiry.borrow_mut().answered(write, accepted);
-            });
-            self.propose(command, Some(responder));
+        for (write, command) in commands {
+            if let Ok(proposal) = self.admit(command) {
+                proposal.receipt.expires = Some(write);
+            } else if let Some(leadership) = &mut self.leadership {
+                leadership.expiry.answered(write, false);
+            }
         }
     }
 
     /// Has a PySyncObj leader expire the keys that it should have expired by now. It goes by its wall
     /// clock, which may be behind the writer's (H19). An expiry has no effect behind a refresh (S8).
-    pub(super) fn expire_overdue(&self, now: Instant) {
+    pub(super) fn expire_overdue(&mut self) {
         let commands: Vec<_> = {
             let store = &self.replica.borrow().store;
             let overdue = self
-                .elector
                 .overdue
-                .borrow_mut()
-                .take(store.overdue(expiry::OVERDUE_AFTER, now), now);
+                .take(store.overdue(expiry::OVERDUE_AFTER, self.now), self.now);
             overdue
                 .into_iter()
                 .filter_map(|write| store.expire_command(write))
@@ -255,13 +240,13 @@ impl Member {
         if commands.is_empty() || !self.may_vote() {
             return;
         }
-        let is_python = |leader: &Address| !self.elector.peers.borrow().may_be_pg_witness(leader);
+        let is_python = |leader: &Address| !self.peers.may_be_pg_witness(leader);
         let leader = self.known_leader().filter(is_python);
         let Some((connection, leader)) = leader.and_then(|it| Some((self.connection(&it)?, it)))
         else {
             return;
         };
-        if let Some(times) = self.counts.tallies.count_of_member("overdue") {
+        if let Some(times) = self.tallies.count_of_member("overdue") {
             log::warn!(
                 "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the data nodes{times}",
                 self.name
@@ -273,60 +258,5 @@ impl Member {
                 request_id: None,
             });
         }
-    }
-
-    /// Proposes a command for an operator or a client, through the leader, this witness or
-    /// another, and waits until it is applied here. Returns its index.
-    pub(super) async fn execute(
-        self: &Rc<Self>,
-        command: Arc<[u8]>,
-        limit: Duration,
-    ) -> Result<LogIndex, ExecuteError> {
-        let work = async {
-            // H20: a request that comes during an election waits for it.
-            self.until(|| self.known_leader().is_some()).await;
-            match self.ask_leader(command).await {
-                Some(ApplyOutcome::Appended(id)) if self.applied(id).await == Some(true) => {
-                    Ok(id.index)
-                }
-                Some(ApplyOutcome::Refused(ApplyError::RequestDenied | ApplyError::QueueFull)) => {
-                    Err(ExecuteError::Refused)
-                }
-                _ => Err(ExecuteError::Unknown),
-            }
-        };
-        let executed = within(limit, work).await;
-        executed.unwrap_or(Err(ExecuteError::Unknown))
-    }
-
-    async fn ask_leader(self: &Rc<Self>, command: Arc<[u8]>) -> Option<ApplyOutcome> {
-        let (sender, receiver) = oneshot::channel();
-        if self.leadership.borrow().is_some() {
-            let responder = Responder::new(move |outcome| {
-                let _ = sender.send(outcome);
-            });
-            self.await_acceptance().await;
-            self.propose(command, Some(responder));
-        } else {
-            let leader = self.known_leader()?;
-            let connection = self.connection(&leader)?;
-            let request_id = self.forwarded.last_id.get().wrapping_add(1);
-            self.forwarded.last_id.set(request_id);
-            let mut requests = self.forwarded.requests.borrow_mut();
-            requests.retain(|_, waiting| !waiting.is_canceled());
-            requests.insert(request_id, sender);
-            drop(requests);
-            self.lift_low_water();
-            connection.send(&Message::ApplyCommand {
-                command,
-                request_id: Some(request_id),
-            });
-        }
-        receiver.await.ok()
-    }
-
-    async fn applied(&self, id: EntryId) -> Option<bool> {
-        let applied = self.replica.borrow_mut().await_applied(id);
-        applied.await.ok()
     }
 }

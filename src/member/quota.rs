@@ -7,21 +7,15 @@ use super::Member;
 use crate::election::quota::{Load, Overload, StoreFill};
 use crate::ids::{Entry, EntryId};
 use crate::limits::KV_BYTES_QUOTA_EXPIRING;
-use crate::links::follower::noncommittal;
 use crate::raft::log::members_after;
-use crate::reactor::Instant;
 use crate::wire::command::Command;
 use crate::wire::message::NextNodeIdx;
 
 impl Member {
-    pub(super) fn store_fill(&self) -> StoreFill {
-        StoreFill::of(self.replica.borrow().store.bytes())
-    }
-
     /// Logs when the store has become too large, and when that is over.
-    pub(super) fn watch_store(&self) {
+    pub(super) fn watch_store(&mut self) {
         let fill = self.store_fill();
-        if !self.elector.quota.borrow_mut().note(fill) {
+        if !self.quota.note(fill) {
             return;
         }
         let bytes = self.replica.borrow().store.bytes();
@@ -73,17 +67,16 @@ impl Member {
 
     /// The answer to a leader whose entries are not stored: no success, and now and then a reset to
     /// the end of our log, so that it sends a snapshot if it has compacted its own log since.
-    pub(super) fn refuse_for_size(&self, overload: Overload) -> NextNodeIdx {
+    pub(super) fn refuse_for_size(&mut self, overload: Overload) -> NextNodeIdx {
         // We are not stuck: to rebuild the engine would not help.
-        let now = Instant::now();
-        self.accepted.set(now);
-        let reset = self.elector.quota.borrow_mut().asks_for_less(now);
+        self.accepted = self.now;
+        let reset = self.quota.asks_for_less(self.now);
         if reset {
             log::error!("{}: {overload}", self.name);
         }
         NextNodeIdx {
             reset,
-            ..noncommittal(self.replica.borrow().log.last().index.next())
+            ..self.nothing_promised()
         }
     }
 }

@@ -1,12 +1,12 @@
 //! Why the engine must be rebuilt from disk (S14), and which of these reasons that does not end.
-//! Pure: `rebuild` acts.
+//! Pure: the driver acts.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::address::Address;
 use crate::election::past::OtherLeader;
-use crate::ids::Term;
+use crate::ids::{LogIndex, Term};
 use crate::links::follower::Divergence;
 
 /// What makes the supervisor rebuild the engine from disk.
@@ -32,8 +32,8 @@ pub enum RebuildReason {
         /// Where the logs differ.
         divergence: Divergence,
     },
-    /// Membership changes were truncated (E10).
-    MembersTruncated,
+    /// Membership changes are undone: the log is to be truncated behind this entry (E10).
+    MembersTruncated(LogIndex),
     /// A leader is heard from, but nothing that it sends is accepted (E7).
     Stalled,
     /// Leading, and told not to vote, or not wanted to.
@@ -65,7 +65,7 @@ impl RebuildReason {
             Self::Orphaned => 3,
             Self::VoteWithheld => 4,
             Self::NoQuorum => 5,
-            Self::MembersTruncated => 6,
+            Self::MembersTruncated(_) => 6,
             Self::LedByAnother(_) => 7,
             Self::Stopped(_) => 8,
             Self::Stalled => 9,
@@ -125,7 +125,7 @@ impl fmt::Display for RebuildReason {
             }
             Self::OutrunByTwin => f.write_str("another machine has acknowledged entries under this address that this witness lacks"),
 Self::VoteWithheld => f.write_str("this witness must not lead"),
-            Self::MembersTruncated => f.write_str("changes of the members were undone"),
+            Self::MembersTruncated(_) => f.write_str("changes of the members were undone"),
         }
     }
 }

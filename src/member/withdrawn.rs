@@ -2,6 +2,7 @@
 //! committed here is contradicted, and takes part again when a leader holds it, or gives it up when
 //! the others have long gone on without it.
 
+use super::assembly::Assembled;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::election::past::OtherLeader;
@@ -12,17 +13,10 @@ use crate::links::epoch::EpochId;
 use crate::links::follower::Divergence;
 use crate::links::reconcile::{Finding, Reconciliation};
 use crate::raft::replica::Replica;
-use crate::reactor::Instant;
 use crate::reason::Reason;
 use crate::wire::message::{Append, AppendBody, Message, NextNodeIdx};
-use crate::wire::snapshot::Snapshot;
 
 impl Member {
-    /// Whether a leader contradicts what is committed here (S2).
-    pub fn has_diverged(&self) -> bool {
-        self.replica.borrow().diverged.is_some()
-    }
-
     /// What we hold in the place of a committed entry that a leader contradicts.
     fn held_in_place_of(&self, contradicted: Divergence) -> Option<EntryId> {
         let held = self.replica.borrow().log.id_at(contradicted.ours.index);
@@ -37,7 +31,7 @@ impl Member {
 
     /// A leader contradicts what is committed here. Takes no part from now on,
     /// durably; or begins anew if its vote does not count yet.
-    pub(super) fn diverge(&self, peer: &Address, leader_term: Term, divergence: Divergence) {
+    pub(super) fn diverge(&mut self, peer: &Address, leader_term: Term, divergence: Divergence) {
         let (own, held) = (self.own_state(), self.held_in_place_of(divergence));
         match own.on_contradiction(held, leader_term, divergence) {
             Contradiction::BeginAnew => self.report(RebuildReason::Contradicted {
@@ -69,7 +63,7 @@ impl Member {
     }
 
     /// The leader was elected without what is committed here (S2).
-    pub(super) fn diverge_from_shorter(&self, leader: &Address) {
+    pub(super) fn diverge_from_shorter(&mut self, leader: &Address) {
         let (term, ours) = {
             let replica = self.replica.borrow();
             let commit = replica.log.id_at(replica.log.commit());
@@ -78,16 +72,13 @@ impl Member {
         let Some(ours) = ours.map(EpochId::entry_id) else {
             return;
         };
-        let commit = {
-            let peers = self.elector.peers.borrow();
-            peers.last_status(leader).map(|last| last.commit)
-        };
+        let commit = self.peers.last_status(leader).map(|last| last.commit);
         self.diverge(leader, term, shorter_log(ours, term, commit));
     }
 
     /// Looks, while we take no part, whether a leader holds what is committed here.
     pub(super) fn on_append_withdrawn(
-        &self,
+        &mut self,
         peer: &Address,
         connection: &Connection,
         append: Append,
@@ -95,39 +86,19 @@ impl Member {
         let Append { term, commit, body } = append;
         self.consider_giving_up(peer, term, commit);
         // We do not follow it, but the status shows that it leads.
-        if term >= self.replica.borrow().vote.term.term {
-            let mut leaders = self.elector.leaders.borrow_mut();
-            leaders.note(peer, term, Instant::now());
+        if term >= self.saved_term() {
+            self.leaders.note(peer, term, self.now);
         }
-        let may_end = {
-            let (own, peers) = (self.own_state(), self.elector.peers.borrow());
-            own.may_end_with(peer, term, &peers)
-        };
-        if !may_end {
+        if !self.own_state().may_end_with(peer, term, &self.peers) {
             return;
         }
-        let observe_entries = |prev: Option<EntryId>, entries: &[Entry]| {
-            self.observe(peer, |seen, replica| {
-                seen.observe(&replica.log, replica.compared_from(), term, prev, entries)
-            })
-        };
-        let found = match body {
-            AppendBody::Entries { prev, entries } => observe_entries(prev, &entries),
-            AppendBody::Fragment { prev, part, data } => {
-                let entry = self.assemble_entry(peer, term, part, &data);
-                observe_entries(prev, entry.as_slice())
-            }
-            AppendBody::Snapshot(None) => return,
-            AppendBody::Snapshot(Some(chunk)) => {
-                let bytes = self.assemble_snapshot(peer, term, &chunk);
-                let Some(Ok(snapshot)) = bytes.map(|bytes| Snapshot::decode(&bytes)) else {
-                    return;
-                };
-                let entries = [&snapshot.prev, &snapshot.last];
-                self.observe(peer, |seen, replica| {
-                    seen.observe_snapshot(&replica.log, term, entries)
-                })
-            }
+        let found = match self.assemble(peer, term, body) {
+            Assembled::Entries(prev, entries) => self.observe_entries(peer, term, prev, &entries),
+            Assembled::PartOfEntry(prev) => self.observe_entries(peer, term, prev, &[]),
+            Assembled::Snapshot(Ok(snapshot)) => self.observe(peer, |seen, replica| {
+                seen.observe_snapshot(&replica.log, term, [&snapshot.prev, &snapshot.last])
+            }),
+            Assembled::Snapshot(Err(_)) | Assembled::Nothing => return,
         };
         match found {
             Finding::Nothing => {}
@@ -151,10 +122,19 @@ impl Member {
         }
     }
 
+    /// What an append completes of what this leader sends in pieces.
+    pub(super) fn assemble(&mut self, peer: &Address, term: Term, body: AppendBody) -> Assembled {
+        let link = self.links.get_mut(peer);
+        link.map_or(Assembled::Nothing, |link| {
+            link.exchange.assembly.take(term, body)
+        })
+    }
+
     /// Gives up our log if this leader, of whatever term, has long gone on without it (S13).
-    fn consider_giving_up(&self, leader: &Address, term: Term, commit: LogIndex) {
+    fn consider_giving_up(&mut self, leader: &Address, term: Term, commit: LogIndex) {
+        let now = self.now;
         let goes_on = self.observe(leader, |seen, replica| {
-            seen.goes_on_without_us(&replica.log, term, commit, Instant::now())
+            seen.goes_on_without_us(&replica.log, term, commit, now)
         });
         // Should this very message show that it holds our log, nothing comes of the report.
         if goes_on && self.may_give_up_to(leader) {
@@ -172,19 +152,29 @@ impl Member {
         self.is_behind(leader) && self.own_state().may_give_up()
     }
 
+    fn observe_entries(
+        &mut self,
+        peer: &Address,
+        term: Term,
+        prev: Option<EntryId>,
+        entries: &[Entry],
+    ) -> Finding {
+        self.observe(peer, |seen, replica| {
+            seen.observe(&replica.log, replica.compared_from(), term, prev, entries)
+        })
+    }
+
     fn observe<T>(
-        &self,
+        &mut self,
         peer: &Address,
         look: impl FnOnce(&mut Reconciliation, &Replica) -> T,
     ) -> T {
-        let mut peers = self.elector.peers.borrow_mut();
-        look(peers.reconciliation(peer), &self.replica.borrow())
+        look(self.peers.reconciliation(peer), &self.replica.borrow())
     }
 
     /// A candidate names the end of its log, which may be ours.
-    pub(super) fn on_candidate_withdrawn(&self, peer: &Address, last: EntryId) {
-        let ours = self.replica.borrow().log.last().entry_id();
-        if self.own_state().ends_with(ours, last) {
+    pub(super) fn on_candidate_withdrawn(&mut self, peer: &Address, last: EntryId) {
+        if self.own_state().ends_with(self.last_entry(), last) {
             self.take_part_again(peer);
             log::warn!(
                 "{}: {peer} holds all that is committed here: this witness takes part again",
@@ -193,7 +183,7 @@ impl Member {
         }
     }
 
-    fn take_part_again(&self, peer: &Address) {
+    fn take_part_again(&mut self, peer: &Address) {
         let standing = self.own_state().standing_again();
         {
             let mut replica = self.replica.borrow_mut();
@@ -201,7 +191,7 @@ impl Member {
             replica.standing = standing;
         }
         self.save_hard_state();
-        self.elector.peers.borrow_mut().remembers_again(peer);
+        self.peers.remembers_again(peer);
         self.restart_timer();
         self.notify();
     }

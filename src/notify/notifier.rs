@@ -16,10 +16,10 @@ use super::queue::NotificationQueue;
 use super::saved;
 use super::watch::{BothClocks, ClusterState, ClustersWatch};
 use crate::config::{HttpUrl, NotifyConfig, NotifyTarget};
+use crate::driver::Driver;
+use crate::driver::liveness::ProgressWatch;
 use crate::logging::tally::Tallies;
 use crate::machine;
-use crate::member::Member;
-use crate::member::liveness::ProgressWatch;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
 use crate::status::{NotificationOverview, Verdict};
@@ -40,7 +40,7 @@ pub struct NotifierSources {
     /// The name and folder of each configured cluster. One may not have started.
     pub configured: Box<dyn Fn() -> Vec<(String, PathBuf)>>,
     /// The members that run.
-    pub members: Box<dyn Fn() -> Vec<Rc<Member>>>,
+    pub members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
     /// Whether every cluster makes progress.
     pub progress: Rc<ProgressWatch>,
     /// The results of the probes.

@@ -8,8 +8,8 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use pg_witness::driver::liveness::ProgressWatch;
 use pg_witness::limits;
-use pg_witness::member::liveness::ProgressWatch;
 use pg_witness::reactor::Instant;
 
 use crate::fake::{id, noop};

@@ -6,8 +6,8 @@ use std::rc::Rc;
 
 use pg_witness::address::Address;
 use pg_witness::config::{ClusterConfig, Timing};
+use pg_witness::driver::Driver;
 use pg_witness::ids::EntryId;
-use pg_witness::member::Member;
 use pg_witness::wire::message::Message;
 
 use crate::fake::{Fake, fresh_status, id, noop};
@@ -146,7 +146,7 @@ fn a_voter_does_not_start_with_the_address_of_another_member() {
             partner_addrs: vec![world.b.address.clone()],
             ..world.config.clone()
         };
-        let refused = Member::start(wrong, ready(Vec::new()), &world.rig.worker).await;
+        let refused = Driver::start(wrong, ready(Vec::new()), &world.rig.worker).await;
         let why = refused.err().unwrap().to_string();
         let said = format!(
             "self_addr {another} is another member's address, and the state in data_dir is that \

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use pg_witness::address::Address;
 use pg_witness::config::{LoginHost, ProbeConfig};
+use pg_witness::driver::offline;
 use pg_witness::limits::{PROBES_AT_ONCE, REST_API_TIME_MAX};
-use pg_witness::member::offline;
 use pg_witness::probe::{Prober, Target};
 use pg_witness::reactor::{self, Instant, TcpListener, Timer};
 use pg_witness::status::ClusterOverview;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use pg_witness::member::Member;
+use pg_witness::driver::Driver;
 use pg_witness::reactor::Timer;
 
 use crate::rig::{Rig, Running, addresses, leader_of, run};
@@ -50,8 +50,8 @@ fn two_witnesses_of_the_same_clusters_do_not_wait_for_each_other() {
         let member = |cluster: usize, board: usize| clusters[cluster][board].member.clone();
         let (one, other) = ([member(0, 0), member(1, 0)], [member(1, 1), member(0, 1)]);
         let (one, other) = smol::future::zip(
-            Member::take_turns(&one, TURN, LIMIT),
-            Member::take_turns(&other, TURN, LIMIT),
+            Driver::take_turns(&one, TURN, LIMIT),
+            Driver::take_turns(&other, TURN, LIMIT),
         )
         .await;
         assert!(one.is_ok() != other.is_ok(), "{one:?} {other:?}");

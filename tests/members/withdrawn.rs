@@ -250,7 +250,7 @@ fn reset_ends_a_divergence() {
         let here = addresses();
         let (a, b) = contradicted(&rig, &here).await;
         let config = rig.config(&here[0], &[&here[1], &here[2]]);
-        pg_witness::member::offline::reset(&config).unwrap();
+        pg_witness::driver::offline::reset(&config).unwrap();
         let witness = rig.start(config).await;
         a.dial(&here[0]).await;
         b.dial(&here[0]).await;

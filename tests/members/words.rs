@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use pg_witness::address::Address;
 use pg_witness::config::{Bind, ClusterConfig, Etcd3Config};
+use pg_witness::driver::offline::{self, Adopted};
 use pg_witness::ids::Entry;
 use pg_witness::limits;
-use pg_witness::member::offline::{self, Adopted};
 use pg_witness::reactor::{TcpListener, Timer};
 use pg_witness::reason::Reason;
 use pg_witness::status::{ClusterOverview, Failover, FailoverAnswer, Overview, Watcher, metrics};

@@ -10,9 +10,9 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use pg_witness::config::Etcd3Config;
+use pg_witness::driver::Driver;
 use pg_witness::etcd3::request::Etcd3Request;
 use pg_witness::etcd3::service::Etcd3Service;
-use pg_witness::member::Member;
 use pg_witness::reactor::{Timer, simulated};
 use serde_json::{Value, json};
 
@@ -48,7 +48,7 @@ impl Leaders {
 
 /// One Patroni, as long as its pg-witness runs.
 pub async fn run(
-    member: Rc<Member>,
+    member: Rc<Driver>,
     host: IpAddr,
     config: Etcd3Config,
     leaders: Rc<Leaders>,

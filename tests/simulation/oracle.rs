@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use pg_witness::driver::Driver;
 use pg_witness::limits;
-use pg_witness::member::Member;
 use pg_witness::reactor::simulated;
 
 use crate::client::{History, LEASE, LEASE_TTL};
@@ -310,7 +310,7 @@ impl Oracle {
 }
 
 /// S10: nothing that a witness holds grows beyond its cap.
-fn within_caps(name: &str, witness: &Member) -> Result<(), Violation> {
+fn within_caps(name: &str, witness: &Driver) -> Result<(), Violation> {
     for (what, held, most) in witness.held_for_tests() {
         ensure(held <= most, || {
             format!("S10: {name} holds {held} {what}, more than {most}")

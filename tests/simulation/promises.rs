@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use pg_witness::disk::{SimulatedDisk, Standing};
+use pg_witness::driver::Driver;
 use pg_witness::links::epoch::EpochTerm;
-use pg_witness::member::Member;
 
 use crate::registry::{Held, held_by};
 
@@ -32,7 +32,7 @@ struct Promise {
 
 impl Promises {
     /// A witness runs and is so; `disk`: where it writes, unless it has ended.
-    pub fn sees(&self, host: IpAddr, member: &Member, disk: Option<&SimulatedDisk>) {
+    pub fn sees(&self, host: IpAddr, member: &Driver, disk: Option<&SimulatedDisk>) {
         let mut promises = self.0.borrow_mut();
         let promise = promises.entry(host).or_default();
         let replica = member.replica_for_tests();
@@ -56,7 +56,7 @@ impl Promises {
     }
 
     /// A leader was told that it holds this entry, and it does. What is wrong with that.
-    pub fn acknowledges(&self, host: IpAddr, entry: (i64, i64), member: &Member) -> Option<String> {
+    pub fn acknowledges(&self, host: IpAddr, entry: (i64, i64), member: &Driver) -> Option<String> {
         let mut promises = self.0.borrow_mut();
         let promise = promises.entry(host).or_default();
         promise.voter |= member.replica_for_tests().borrow().standing == Standing::Voter;
@@ -70,7 +70,7 @@ impl Promises {
 
     /// A process has found its state. What it has forgotten of what it promised, unless it
     /// knows that it may have forgotten (S7).
-    pub fn opened(&self, host: IpAddr, member: &Member) -> Option<String> {
+    pub fn opened(&self, host: IpAddr, member: &Driver) -> Option<String> {
         let promises = self.0.borrow();
         let promise = promises.get(&host)?;
         let replica = member.replica_for_tests();

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use pg_witness::address::Address;
+use pg_witness::driver::Driver;
 use pg_witness::ids::LogIndex;
-use pg_witness::member::Member;
 use pg_witness::wire::Key;
 
 use crate::data_node::Life;
@@ -38,7 +38,7 @@ pub struct Registry {
 #[derive(Clone)]
 pub enum Registered {
     /// A pg-witness.
-    Witness(Rc<RefCell<Weak<Member>>>),
+    Witness(Rc<RefCell<Weak<Driver>>>),
     /// A PySyncObj node.
     DataNode(Rc<Life>),
 }
@@ -118,7 +118,7 @@ impl Registry {
     }
 
     /// The witness on this host, if it runs.
-    pub fn witness(&self, host: IpAddr) -> Option<Rc<Member>> {
+    pub fn witness(&self, host: IpAddr) -> Option<Rc<Driver>> {
         match self.get(host)? {
             Registered::Witness(member) => member.borrow().upgrade(),
             Registered::DataNode(_) => None,
@@ -150,7 +150,7 @@ impl Registry {
 }
 
 /// What a witness has at an index of its log.
-pub fn held_by(member: &Member, index: i64) -> Held {
+pub fn held_by(member: &Driver, index: i64) -> Held {
     let replica = member.replica_for_tests();
     let replica = replica.borrow();
     let index = u64::try_from(index).ok().and_then(LogIndex::new);

@@ -11,7 +11,7 @@ use pg_witness::config::{
     Timing, VotePolicy,
 };
 use pg_witness::disk::{self, SimulatedDisk, Standing, Worker};
-use pg_witness::member::{Member, offline};
+use pg_witness::driver::{Driver, offline};
 use pg_witness::probe::Prober;
 use pg_witness::reactor::simulated::nodes::Processes;
 use pg_witness::reactor::{self, Timer, simulated};
@@ -41,7 +41,7 @@ struct Cluster {
     /// Its own address as its file names it now, and those of its partners.
     self_addr: RefCell<Address>,
     partner_addrs: RefCell<Vec<Address>>,
-    member: Rc<RefCell<Weak<Member>>>,
+    member: Rc<RefCell<Weak<Driver>>>,
     registry: Rc<Registry>,
     incidents: Rc<Incidents>,
 }
@@ -164,7 +164,7 @@ impl Witness {
     }
 
     /// For who is to know it.
-    pub fn member(&self) -> Rc<RefCell<Weak<Member>>> {
+    pub fn member(&self) -> Rc<RefCell<Weak<Driver>>> {
         self.cluster.member.clone()
     }
 
@@ -193,7 +193,7 @@ impl Cluster {
         let host = self.host;
         loop {
             let keys = std::future::ready(self.registry.keys().to_vec());
-            match Member::start(config.clone(), keys, &worker).await {
+            match Driver::start(config.clone(), keys, &worker).await {
                 Ok(member) => {
                     *self.member.borrow_mut() = Rc::downgrade(&member);
                     if let Some(forgotten) = self.registry.promises.opened(host, &member) {

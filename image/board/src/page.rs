@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures_channel::oneshot::{Receiver, Sender, channel};
 use pg_witness::config::{HttpConfig, ProbeConfig, appliance};
+use pg_witness::driver::liveness::ProgressWatch;
 use pg_witness::http::server;
 use pg_witness::http::site::Site;
-use pg_witness::member::liveness::ProgressWatch;
 use pg_witness::probe::Prober;
 use pg_witness::reactor;
 

@@ -9,7 +9,7 @@ use super::order::MigrationOrder;
 use super::plan::PatroniStore;
 use crate::cli::failure::Failure;
 use crate::config::{self, Bind, ClusterConfig, Config, ConfigSource, Env, PatroniFile};
-use crate::member::offline;
+use crate::driver::offline;
 use crate::status::json::encode;
 
 /// The account of the service.

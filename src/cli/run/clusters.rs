@@ -10,11 +10,11 @@ use futures_channel::oneshot;
 
 use crate::config::{ClusterChange, ClusterConfig};
 use crate::disk::Worker;
+use crate::driver::Driver;
+use crate::driver::error::StartError;
+use crate::driver::liveness::{ClusterProgress, ProgressWatch};
+use crate::driver::{derive_keys, repair};
 use crate::etcd3;
-use crate::member::Member;
-use crate::member::error::StartError;
-use crate::member::liveness::{ClusterProgress, ProgressWatch};
-use crate::member::{derive_keys, repair};
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
 use crate::reason::VoteState;
@@ -42,7 +42,7 @@ pub struct RunningClusters {
 struct Running {
     name: String,
     /// None until it has started.
-    member: Rc<RefCell<Option<Rc<Member>>>>,
+    member: Rc<RefCell<Option<Rc<Driver>>>>,
     life: smol::Task<()>,
 }
 
@@ -72,7 +72,7 @@ impl RunningClusters {
     }
 
     /// The members that have started.
-    pub fn members(&self) -> Vec<Rc<Member>> {
+    pub fn members(&self) -> Vec<Rc<Driver>> {
         let running = self.running.borrow();
         let members = running.iter().map(|one| one.member.borrow().clone());
         members.flatten().collect()
@@ -175,7 +175,7 @@ impl RunningClusters {
         }
     }
 
-    fn member(&self, name: &str) -> Option<Rc<Member>> {
+    fn member(&self, name: &str) -> Option<Rc<Driver>> {
         let running = self.running.borrow();
         let cluster = running.iter().find(|one| one.name == name)?;
         cluster.member.borrow().clone()
@@ -204,7 +204,7 @@ impl RunningClusters {
     async fn live(
         self,
         cluster: Box<ClusterConfig>,
-        slot: Rc<RefCell<Option<Rc<Member>>>>,
+        slot: Rc<RefCell<Option<Rc<Driver>>>>,
         started: oneshot::Sender<Result<(), StartError>>,
     ) {
         let etcd3 = cluster.etcd3.clone();
@@ -225,7 +225,7 @@ impl RunningClusters {
         &self,
         cluster: ClusterConfig,
         started: oneshot::Sender<Result<(), StartError>>,
-    ) -> Rc<Member> {
+    ) -> Rc<Driver> {
         // Nobody waits for the result of a reload: then sending fails, and may.
         match start(cluster.clone(), self.worker.clone()).await {
             Ok(member) => {
@@ -250,14 +250,14 @@ impl RunningClusters {
     }
 }
 
-async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Member>, StartError> {
+async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, StartError> {
     // Derived while the disk is opened.
     let keys = derive_keys(cluster.password.clone());
     repair::carry_out(&mut cluster, &worker).await?;
-    Member::start(cluster, keys, &worker).await
+    Driver::start(cluster, keys, &worker).await
 }
 
-async fn change_password(member: Rc<Member>, password: Secret) {
+async fn change_password(member: Rc<Driver>, password: Secret) {
     let keys = derive_keys(Some(password)).await;
     member.change_keys(keys, PASSWORD_WINDOW);
 }

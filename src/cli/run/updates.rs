@@ -10,8 +10,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::clusters::RunningClusters;
 use crate::cli::service_manager::ServiceNotifier;
 use crate::config::UpdateConfig;
+use crate::driver::Driver;
 use crate::limits::{PROGRAM_BYTES_MAX, STATUS_TIME_MAX};
-use crate::member::Member;
 use crate::notify::download::download;
 use crate::reactor::{self, Timer};
 use crate::status::quiet::why_not_now;
@@ -54,7 +54,7 @@ async fn why_wait(clusters: &RunningClusters) -> Option<String> {
         }
     }
     // Only now, because each turn holds up the others.
-    let taken = Member::take_turns(&members, patience(TURN_TIME), STATUS_TIME_MAX).await;
+    let taken = Driver::take_turns(&members, patience(TURN_TIME), STATUS_TIME_MAX).await;
     let cluster = taken.err()?;
     Some(format!("{cluster}: another witness is being updated"))
 }

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::Member;
+use super::Driver;
 use crate::reactor;
 use crate::wire::command;
 use crate::wire::value::Value;
@@ -12,7 +12,7 @@ use crate::wire::value::Value;
 /// Beside the keys of Patroni, which are below `/service`.
 const KEY: &str = "/pg-witness/updating";
 
-impl Member {
+impl Driver {
     /// Takes the turn in several clusters. All witnesses take them in one order, that of the
     /// smallest address of each: otherwise two could hold what the other one waits for.
     ///
@@ -35,7 +35,7 @@ impl Member {
 
     /// Takes the turn for `time` from now on, unless another witness has it. `limit`: how long to
     /// wait for the answer of the cluster.
-    pub async fn take_turn(self: &Rc<Self>, time: Duration, limit: Duration) -> bool {
+    pub async fn take_turn(&self, time: Duration, limit: Duration) -> bool {
         let now = reactor::wall_clock().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs_f64();
         let stored = Value::dict([

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::error::StartError;
 use super::run::configured_members;
 use super::self_addr;
-use super::twin::ROUND_PAUSE;
+use super::survey::TWIN_PAUSE;
 use crate::address::Address;
 use crate::config::ClusterConfig;
 use crate::disk::{self, DiskError, PeerEvidence, Standing, Worker};
@@ -102,7 +102,7 @@ pub async fn ensure_address_is_free(
         if !twin.may_be_there() {
             return Ok(());
         }
-        Timer::after(ROUND_PAUSE).await;
+        Timer::after(TWIN_PAUSE).await;
     }
 }
 

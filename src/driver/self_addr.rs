@@ -8,7 +8,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
-use super::Member;
+use super::Driver;
 use super::error::StartError;
 use crate::address::Address;
 use crate::config::ClusterConfig;
@@ -106,7 +106,7 @@ impl Resolution {
     }
 }
 
-impl Member {
+impl Driver {
     /// Looks again every [`limits::SELF_ADDR_PERIOD`] and logs what changed.
     pub(super) async fn watch_self_addr(self: Rc<Self>) {
         let mut before = None;

@@ -1,0 +1,100 @@
+//! `vote: auto`: looks at the group at intervals, and asks its leader to remove or to add this witness
+//! if the member wants that.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use super::Driver;
+use crate::address::Address;
+use crate::election::auto_vote::{Group, Obstacle, Settled};
+use crate::limits;
+use crate::links::utility_client::ask_status;
+use crate::member::Member;
+use crate::reactor::Timer;
+use crate::wire::utility::{MembersReply, StatusReply, UtilityRequest};
+
+use super::joining::listed;
+
+/// From one look at the group to the next while something is awaited.
+const LOOK_PAUSE: Duration = Duration::from_secs(1);
+
+/// The same while nothing is.
+const REST_PAUSE: Duration = Duration::from_secs(10);
+
+impl Driver {
+    /// Looks at the group again and again, and does what follows.
+    pub(super) async fn follow_rule(self: Rc<Self>) {
+        loop {
+            if !self.ask(Member::is_of_other_group) {
+                self.look_at_group().await;
+            }
+            let rests = self.ask(|it| it.auto_vote().is_at_rest());
+            Timer::after(if rests { REST_PAUSE } else { LOOK_PAUSE }).await;
+        }
+    }
+
+    async fn look_at_group(&self) {
+        let found = match self.ask(Member::leads) {
+            true => Some((self.me.clone(), self.ask(Member::members))),
+            false => self.find_leader(limits::STATUS_TIME_MAX).await,
+        };
+        let before = self.ask(|it| it.auto_vote().obstacle().cloned());
+        match found {
+            Some((leader, reply)) => {
+                self.look_at_members(&leader, &reply).await;
+                self.tell(|it| it.read_from(&leader));
+            }
+            None => {
+                let is_listed = self.ask(Member::reads_only) && self.is_listed_by_somebody().await;
+                self.tell(|it| it.on_leaderless_group(is_listed));
+            }
+        }
+        self.tell(|it| it.end_look_at_group(before.as_ref()));
+    }
+
+    /// Does what follows from the members that `leader` lists.
+    async fn look_at_members(&self, leader: &Address, reply: &MembersReply) {
+        self.read_members(leader, reply).await;
+        let members = listed(reply);
+        if !members.contains(&self.me) {
+            if let Some(asked) = self.ask_group(leader, reply).await
+                && self.tell(|it| it.on_unlisted(members, &asked))
+            {
+                self.ask_to_be_added(&asked).await;
+            }
+        } else if let Some(group) = self.tell(|it| it.on_listed(leader, members)) {
+            let settled = self.look_if_settled(reply, &group).await;
+            if self.tell(|it| it.on_settled(leader, settled)) {
+                self.ask_for(UtilityRequest::Remove, leader).await;
+            }
+        }
+    }
+
+    /// All that must stay the same until we are removed, or the obstacle.
+    async fn look_if_settled(
+        &self,
+        reply: &MembersReply,
+        group: &Group,
+    ) -> Result<Settled, Obstacle> {
+        let links = self.ask(|it| it.links_to(group))?;
+        let asked = match group.leader == self.me {
+            true => self.ask_group_as_leader(reply).await,
+            false => self.ask_group(&group.leader, reply).await,
+        };
+        let asked = asked.ok_or(Obstacle::NoLeader)?;
+        group.settled(&self.me, links, &asked)
+    }
+
+    /// Whether a member lists us: while nobody leads it may need our vote.
+    async fn is_listed_by_somebody(&self) -> bool {
+        let keys = self.ask(Member::keys);
+        for member in self.ask(Member::others) {
+            let status = ask_status(&member, &keys, limits::STATUS_TIME_MAX).await;
+            let lists = |s: &StatusReply| s.partners.iter().any(|p| p.address == self.me);
+            if status.as_ref().is_ok_and(lists) {
+                return true;
+            }
+        }
+        false
+    }
+}

@@ -1,0 +1,111 @@
+//! Keeps a connection to each member that is ours to dial (spec 1.2).
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use futures_lite::future;
+
+use super::Driver;
+use crate::address::Address;
+use crate::election::twin::Twin;
+use crate::limits;
+use crate::links::connection::Connection;
+use crate::links::leader::Peer;
+use crate::links::resolve;
+use crate::member::Member;
+use crate::member::event::MemberEvent;
+use crate::reactor::{self, Instant, TcpStream, Timer};
+use crate::wire::{Key, Session};
+
+impl Driver {
+    /// Dials again at once when the connection is lost, and with a pause when it cannot be made.
+    pub(super) async fn dial(self: Rc<Self>, peer: Address) {
+        let pause = self
+            .config
+            .timing
+            .connection_retry_time
+            .min(limits::REDIAL_PAUSE_MAX);
+        let mut refused = 0;
+        loop {
+            let began = Instant::now();
+            if self.ask(|it| it.is_to_dial(&peer)) {
+                match resolve::connect(&peer).await {
+                    Ok(_) if !self.may_greet().await => {}
+                    Ok(stream) => {
+                        // While a password is being changed the peer may have the old one.
+                        let key = self.ask(Member::keys).iter().cycle().nth(refused).cloned();
+                        refused = match self.serve_dialled(&peer, stream, key).await {
+                            true => 0,
+                            false => (refused + 1) % limits::PASSWORDS_MAX,
+                        };
+                    }
+                    Err(error) => self.tell(|it| it.on_unreachable(&peer, &error)),
+                }
+            }
+            // A peer that refuses us at once is not dialled again at once.
+            let next = began + pause;
+            if next > Instant::now() {
+                Timer::at(next).await;
+            }
+        }
+    }
+
+    /// Whether a member may be greeted now: our hello would cut a twin off (S24).
+    async fn may_greet(&self) -> bool {
+        if self.ask(Member::twin) == Twin::Unchecked {
+            // Boxed: it is rare, and who dials lives as long as the member.
+            Box::pin(self.search_twin()).await;
+        }
+        !self.ask(Member::twin).may_be_there()
+    }
+
+    /// Serves a connection that we made; whether the peer understood us.
+    async fn serve_dialled(
+        &self,
+        address: &Address,
+        stream: TcpStream,
+        key: Option<Arc<Key>>,
+    ) -> bool {
+        // With a key, the peer has shown that it has the same one once we may send.
+        let is_proven = key.is_some();
+        let session = Session::dial(self.ask(Member::hello), key, reactor::draw());
+        let (peer, connection) = (
+            &Peer::Member(address.clone()),
+            &Connection::new(stream, session),
+        );
+        self.sockets.borrow_mut().admit(address, connection);
+        let announced = Cell::new(false);
+        let announce = || {
+            if connection.is_up() && !announced.replace(true) {
+                self.step(MemberEvent::Up {
+                    peer,
+                    connection,
+                    is_proven,
+                });
+            }
+        };
+        announce();
+        let serve = connection.serve_with(&announce, |value| {
+            self.step(MemberEvent::Message(peer, connection, &value));
+            future::ready(())
+        });
+        let late = async {
+            Timer::after(limits::LINK_PROOF_TIME).await;
+            if announced.get() {
+                self.step(MemberEvent::Proven(address, connection));
+            }
+            Timer::after(limits::HELLO_TIME_MAX).await;
+            if !announced.get() {
+                connection.close();
+            }
+            future::pending().await
+        };
+        let closed = future::or(serve, late).await;
+        match announced.get() {
+            true => self.step(MemberEvent::Down(peer, connection, &closed)),
+            false => self.tell(|it| it.report_mismatch(address, &closed)),
+        }
+        announced.get()
+    }
+}

@@ -1,0 +1,92 @@
+//! Carries out what the member wants.
+
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use futures_lite::future;
+
+use super::Driver;
+use crate::address::Address;
+use crate::member::event::{EngineCall, MemberEffect, MemberEvent, Series, Ticket};
+use crate::reactor::{self, Timer};
+
+use std::pin::Pin;
+
+type BoxedTask = Pin<Box<dyn Future<Output = ()>>>;
+
+impl Driver {
+    pub(super) fn carry_out(&self, effects: Vec<MemberEffect>) {
+        // The usual case.
+        if effects.is_empty() {
+            return;
+        }
+        let Some(this) = self.this.upgrade() else {
+            return;
+        };
+        for effect in effects {
+            let this = this.clone();
+            match effect {
+                MemberEffect::Call(peer, ticket, call) => this.call(peer, ticket, call),
+                MemberEffect::WakeAt(at) => detach(Box::pin(async move {
+                    Timer::at(at).await;
+                    this.step(MemberEvent::Changed);
+                })),
+                MemberEffect::Dial(peer) => {
+                    let dial = || reactor::spawn(this.dial(peer.clone()));
+                    self.sockets.borrow_mut().keep_dialling(&peer, dial);
+                }
+                MemberEffect::Forget(peer) => self.sockets.borrow_mut().forget(&peer),
+                MemberEffect::Start(series) => detach(this.series(series)),
+            }
+        }
+    }
+
+    fn series(self: Rc<Self>, series: Series) -> BoxedTask {
+        match series {
+            Series::Verify(peer) => Box::pin(self.verify(peer)),
+            Series::Refresh(peer) => Box::pin(self.refresh(peer)),
+            Series::AskNewcomer(node) => Box::pin(async move {
+                self.consider_newcomer(&node).await;
+            }),
+            Series::AskBoth(candidate) => Box::pin(self.ask_both(candidate)),
+            Series::HandOver(ready) => Box::pin(self.hand_over(ready)),
+            Series::TakeBack(leader) => Box::pin(self.seek_taking_back(leader)),
+            Series::WatchTwin => Box::pin(self.watch_twin()),
+            Series::SaveFailovers => Box::pin(self.save_failovers()),
+        }
+    }
+
+    /// Each call is answered, once, and in a later turn.
+    fn call(self: Rc<Self>, peer: Address, ticket: Ticket, call: EngineCall) {
+        let is_vote = matches!(call, EngineCall::Vote(_));
+        let (engine, from) = (self.engine(), peer.clone());
+        let mut answer: Pin<Box<dyn Future<Output = _>>> = match (engine, call) {
+            (None, _) => Box::pin(future::ready(Ok(false))),
+            (Some(engine), EngineCall::Append(append)) => Box::pin(engine.append(&from, append)),
+            (Some(engine), EngineCall::Install(install, state)) => {
+                Box::pin(async move { engine.install(&from, install, *state).await })
+            }
+            (Some(engine), EngineCall::Vote(vote)) => {
+                Box::pin(async move { engine.vote(&from, vote).await })
+            }
+        };
+        // Its first poll is its place in the engine's queue.
+        let polled = answer
+            .as_mut()
+            .poll(&mut Context::from_waker(Waker::noop()));
+        detach(Box::pin(async move {
+            let result = match polled {
+                Poll::Ready(result) => result,
+                Poll::Pending => answer.await,
+            };
+            self.step(match is_vote {
+                true => MemberEvent::Voted(&peer, ticket, result),
+                false => MemberEvent::Stored(&peer, ticket, result),
+            });
+        }));
+    }
+}
+
+fn detach(task: BoxedTask) {
+    reactor::spawn(task).detach();
+}

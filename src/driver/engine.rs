@@ -1,0 +1,149 @@
+//! Starts and stops openraft, watches its role, hands it proposals, and answers what it asks of the
+//! links.
+
+use std::mem;
+use std::rc::Rc;
+
+use event_listener::EventListener;
+use futures_lite::future;
+
+use super::Driver;
+use super::error::StartError;
+use crate::address::Address;
+use crate::ids::{EntryId, Term};
+use crate::limits;
+use crate::member::Member;
+use crate::member::event::{EngineState, MemberEvent};
+use crate::member::leadership::Proposal;
+use crate::raft::engine::{Engine, Stopped};
+use crate::raft::network::{PeerProgress, Peers};
+use crate::raft::proposal::Responder;
+use crate::reactor::{Timer, within};
+use crate::wire::message::ApplyOutcome;
+
+impl Driver {
+    pub(super) async fn start_engine(self: &Rc<Self>) -> Result<(), StartError> {
+        let engine = Engine::start(self.replica.clone(), self.name.clone(), self.clone());
+        let engine = engine.await.map_err(StartError::Engine)?;
+        let state = state_of(&engine);
+        self.engine.replace(Some(Rc::new(engine)));
+        self.engine_started.notify(usize::MAX);
+        self.step(MemberEvent::EngineStarted(state));
+        Ok(())
+    }
+
+    pub(super) async fn stop_engine(&self) {
+        self.step(MemberEvent::EngineStopping);
+        if let Some(engine) = self.engine.take() {
+            engine.stop().await;
+        }
+    }
+
+    /// Tells the member if the engine has ended by itself.
+    pub(super) fn check(&self, answer: Result<(), Stopped>) {
+        if let Err(error) = answer {
+            self.step(MemberEvent::EngineFailed(error));
+        }
+    }
+
+    /// Tells the member its role and term. Changes of the log do not wake this task.
+    pub(super) async fn watch_role(self: Rc<Self>) {
+        let another = || self.engine_started.listen();
+        loop {
+            let Some(engine) = self.engine() else {
+                another().await;
+                continue;
+            };
+            let changed = engine.changes();
+            self.step(MemberEvent::EngineChanged(state_of(&engine)));
+            if let Err(error) = engine.running() {
+                self.step(MemberEvent::EngineFailed(error));
+                another().await;
+                continue;
+            }
+            drop(engine);
+            future::or(changed, another()).await;
+        }
+    }
+
+    /// Gives the engine what was proposed, with what has come already and is handled in the next
+    /// turns: a connection handles one message in each. Only one task does this, or the order of
+    /// admission would be lost.
+    pub(super) async fn append_proposed(&self) {
+        let mut count = 0;
+        while mem::replace(&mut count, self.ask(Member::proposed)) < count {
+            future::yield_now().await;
+        }
+        let Some(engine) = self.engine() else { return };
+        for Proposal {
+            mut payload,
+            receipt,
+        } in self.tell(Member::take_proposed)
+        {
+            let (this, proposer) = (self.this.clone(), payload.responder.take());
+            payload.responder = Some(Responder::new(move |outcome| {
+                if let Some(this) = this.upgrade() {
+                    this.step(MemberEvent::Settled(
+                        receipt,
+                        matches!(outcome, ApplyOutcome::Appended(_)),
+                    ));
+                }
+                if let Some(proposer) = proposer {
+                    proposer.answer(outcome);
+                }
+            }));
+            self.check(engine.propose(payload).await);
+        }
+    }
+
+    /// Asks the engine again and again: its answers are progress, and for a while that it waits for
+    /// the disk. While there is none, the supervisor's attempts to make one are.
+    pub(super) async fn monitor_engine(self: Rc<Self>) {
+        loop {
+            Timer::some_time_after(limits::ENGINE_CHECK_PERIOD).await;
+            let Some(engine) = self.engine() else {
+                continue;
+            };
+            // One that does not answer in time may have been replaced meanwhile.
+            let answer = within(limits::ENGINE_CHECK_PERIOD, engine.answer()).await;
+            let waiting = self.replica.borrow().disk.waiting();
+            let waits_for_disk = (limits::DISK_SLOW_TIME..limits::DISK_PATIENCE).contains(&waiting);
+            if waits_for_disk || matches!(answer, Some(Ok(()))) {
+                self.cluster_progress.note();
+            }
+        }
+    }
+}
+
+fn state_of(engine: &Engine) -> EngineState {
+    EngineState {
+        role: engine.role(),
+        term: engine.plain_term(),
+    }
+}
+
+impl Peers for Driver {
+    fn seen_term(&self, peer: &Address) -> Term {
+        self.member.borrow().peers().seen_term(peer)
+    }
+
+    fn request_vote(&self, peer: &Address, term: Term, last: EntryId) {
+        self.tell(|it| it.request_vote(peer, term, last));
+    }
+
+    fn granted(&self, peer: &Address, term: Term) -> bool {
+        self.member.borrow().peers().has_granted(peer, term)
+    }
+
+    fn progress(&self, peer: &Address, term: Term) -> PeerProgress {
+        self.member.borrow().progress(peer, term)
+    }
+
+    fn listen(&self) -> EventListener {
+        self.wakers.peers_changed.listen()
+    }
+
+    fn wake(&self) {
+        self.wakers.peers_changed.notify(usize::MAX);
+    }
+}

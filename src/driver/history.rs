@@ -1,0 +1,148 @@
+//! Saves the failovers beside the cluster's state. A record on disk is JSON, so that a later version
+//! may add keys. One that cannot be read is left out, and prevents no start.
+
+use std::path::Path;
+use std::rc::Rc;
+use std::time::{Duration, SystemTime};
+
+use serde::Serialize;
+
+use super::Driver;
+use crate::disk::Worker;
+use crate::field::Object;
+use crate::limits::FAILOVERS_MAX;
+use crate::member::Member;
+use crate::servers::primaries::Primaries;
+use crate::status::patroni::name_of;
+use crate::status::words::ms;
+use crate::status::{Failover, FailoverCause, json};
+
+/// The file of the records, beside the state.
+const FILE: &str = "history";
+
+impl Driver {
+    /// Saves the failovers that are not on disk yet, one after the other, so that a slow
+    /// disk never has more than one of them to write.
+    pub(super) async fn save_failovers(self: Rc<Self>) {
+        while let Some(failover) = self.tell(Member::next_to_save) {
+            let slot = failover.number % (FAILOVERS_MAX as u64);
+            let slot = usize::try_from(slot).unwrap_or_default();
+            let record = json::encode(&SavedFailover::of(&failover)).unwrap_or_default();
+            let file = self.config.data_dir.join(FILE);
+            if let Err(error) = self.worker.save_record(&file, slot, &record).await {
+                log::warn!(
+                    "{}: a change of primary is missing in the saved history: {error}",
+                    self.name
+                );
+            }
+        }
+    }
+}
+
+/// The primaries as an earlier run left them.
+pub(super) async fn recall(cluster: &str, dir: &Path, worker: &Worker) -> Primaries {
+    let records = match worker.read_records(&dir.join(FILE), FAILOVERS_MAX).await {
+        Ok(records) => records,
+        Err(error) => {
+            log::warn!("{cluster}: the history of failovers cannot be read: {error}");
+            return Primaries::default();
+        }
+    };
+    let found = records.whole.len().saturating_add(records.damaged);
+    let mut failovers: Vec<_> = records.whole.iter().filter_map(|it| failover(it)).collect();
+    let lost = found.saturating_sub(failovers.len());
+    if lost > 0 {
+        log::warn!("{cluster}: damaged records left out of the history of failovers: {lost}");
+    }
+    failovers.sort_by_key(|failover| failover.number);
+    Primaries::recall(failovers)
+}
+
+/// A failover as it is kept on disk.
+#[derive(Serialize)]
+#[serde(rename_all = "kebab-case")]
+struct SavedFailover<'a> {
+    number: u64,
+    path: &'a str,
+    from: Option<&'a str>,
+    to: &'a str,
+    timeline: Option<u64>,
+    /// Since the epoch.
+    at_ms: u64,
+    without_ms: Option<u64>,
+    cause: &'static str,
+}
+
+impl<'a> SavedFailover<'a> {
+    fn of(failover: &'a Failover) -> Self {
+        let at = failover.at.duration_since(SystemTime::UNIX_EPOCH);
+        Self {
+            number: failover.number,
+            path: &failover.path,
+            from: failover.from.as_deref(),
+            to: &failover.to,
+            timeline: failover.timeline,
+            at_ms: at.map_or(0, ms),
+            without_ms: failover.without_ms,
+            cause: failover.cause.as_str(),
+        }
+    }
+}
+
+/// The failover in a record, if it is one.
+fn failover(record: &[u8]) -> Option<Failover> {
+    let json = Object::parse(std::str::from_utf8(record).ok()?)?;
+    let text = |name| json.get::<String>(&[name]);
+    let path = text("path")?;
+    let cause = match text("cause").as_deref() {
+        Some("expired") => FailoverCause::Expired,
+        Some("released") => FailoverCause::Released,
+        _ => FailoverCause::Unknown,
+    };
+    let at = Duration::from_millis(json.get(&["at-ms"])?);
+    Some(Failover {
+        number: json.get(&["number"])?,
+        scope: name_of(&path).into(),
+        path,
+        from: text("from"),
+        to: text("to")?,
+        timeline: json.get(&["timeline"]),
+        at: SystemTime::UNIX_EPOCH.checked_add(at)?,
+        without_ms: json.get(&["without-ms"]),
+        cause,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_saved_is_read() {
+        let whole = Failover {
+            number: 7,
+            scope: "orders".into(),
+            path: "/service/orders".into(),
+            from: Some("pg \"1\" é".into()),
+            to: "pg2".into(),
+            timeline: Some(2),
+            at: SystemTime::UNIX_EPOCH + Duration::from_millis(1_790_000_000_123),
+            without_ms: Some(18_000),
+            cause: FailoverCause::Expired,
+        };
+        let first = Failover {
+            from: None,
+            timeline: None,
+            without_ms: None,
+            cause: FailoverCause::Unknown,
+            ..whole.clone()
+        };
+        for saved in [whole, first] {
+            let record = json::encode(&SavedFailover::of(&saved)).unwrap();
+            assert_eq!(failover(&record), Some(saved));
+        }
+        for damaged in ["", "{}", "[1]", "{\"number\": 1}", "\u{0}"] {
+            assert_eq!(failover(damaged.as_bytes()), None, "{damaged}");
+        }
+    }
+}

@@ -1,0 +1,78 @@
+//! Saves what an empty log begins with (S7), while no engine runs.
+
+use super::Driver;
+use super::error::StartError;
+use crate::disk::Standing;
+use crate::election::beginning;
+use crate::ids::{LogIndex, Term};
+use crate::member::Member;
+use crate::member::parts::InitialState;
+use crate::raft::log::Log;
+use crate::raft::types::Members;
+
+impl Driver {
+    pub(super) fn has_yet_to_begin(&self) -> bool {
+        self.ask(Member::own_state).has_yet_to_begin()
+    }
+
+    /// Begins an empty log with these members, and saves that.
+    pub(super) async fn begin_empty(&self, members: Members) -> Result<(), StartError> {
+        self.replica.borrow_mut().log = Log::initial(members);
+        self.install_checkpoint().await?;
+        log::info!(
+            "{}: no state in {}: no vote until the cluster proves to be new, or commits without this witness",
+            self.name,
+            self.config.data_dir.display()
+        );
+        Ok(())
+    }
+
+    async fn install_checkpoint(&self) -> Result<(), StartError> {
+        let written = {
+            let replica = self.replica.borrow();
+            let (checkpoint, tail) = replica.checkpoint();
+            replica.disk.install(checkpoint, tail, LogIndex::FIRST)
+        };
+        Ok(written.await?)
+    }
+
+    /// Saves what the next engine is to begin with; none runs now. Should the disk fail, the next
+    /// opening finds us recovering still, which is safe.
+    pub(super) async fn save_initial_state(&self) {
+        let Some(state) = self.tell(|it| it.initial_state().take()) else {
+            return;
+        };
+        let saved = match state {
+            InitialState::Members(members) => self.set_initial_members(members).await,
+            InitialState::Voter(term) => self.spend_vote(term).await,
+        };
+        if let Err(error) = saved {
+            log::error!("{}: the initial state cannot be saved: {error}", self.name);
+        }
+    }
+
+    async fn set_initial_members(&self, members: Members) -> Result<(), StartError> {
+        if !self.ask(Member::own_state).takes_members() {
+            return Ok(());
+        }
+        // Usually they are those of the configuration, which are saved already.
+        if *self.replica.borrow().log.members() != members {
+            self.replica.borrow_mut().log = Log::initial(members);
+            self.install_checkpoint().await?;
+        }
+        // What the leader said of them is saved behind them: alone it would be about others.
+        self.ask(Member::save_peer_evidence);
+        Ok(())
+    }
+
+    async fn spend_vote(&self, term: Term) -> Result<(), StartError> {
+        let saved = {
+            let mut replica = self.replica.borrow_mut();
+            replica.vote = beginning::spent_vote(&replica.vote, term, &self.me);
+            replica.standing = Standing::Voter;
+            replica.peer_evidence = Default::default();
+            replica.disk.save_hard_state(replica.hard_state())
+        };
+        Ok(saved.await?)
+    }
+}

@@ -1,0 +1,203 @@
+//! Starts a member, runs its tasks, and stops it.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use event_listener::Event;
+use smol::lock::Semaphore;
+
+use super::error::StartError;
+use super::liveness::ClusterProgress;
+use super::{Driver, history, self_addr};
+use crate::config::ClusterConfig;
+use crate::disk::{Condition, Recovered, Standing, Worker};
+use crate::limits;
+use crate::logging::tally::Tallies;
+use crate::member::Member;
+use crate::member::parts::Wakers;
+use crate::raft::replica::{self, Replica, Shared};
+use crate::raft::types::Members;
+use crate::reactor::{self, Instant, Timer};
+use crate::secret::Secret;
+use crate::wire::Key;
+
+/// How long the partners are asked who the members are, when our own disk does
+/// not know (spec 8.3).
+const MEMBERS_WAIT: Duration = Duration::from_millis(1500);
+
+/// The key of a password, if there is one. Begins at once; it takes seconds on a small board, and never
+/// runs on the thread that votes. The task returns a pointer: of a key itself its memory would keep a
+/// copy that nobody overwrites (S11).
+pub fn derive_keys(password: Option<Secret>) -> impl Future<Output = Vec<Arc<Key>>> {
+    let derive = |password: Secret| smol::unblock(move || Arc::new(Key::derive(password.expose())));
+    let key = password.map(derive);
+    async {
+        match key {
+            Some(key) => vec![key.await],
+            None => Vec::new(),
+        }
+    }
+}
+
+impl Driver {
+    /// Opens the cluster's state and starts everything. `keys` are derived from
+    /// the cluster's password, the preferred one first; none means no password. They are
+    /// awaited when the disk is open.
+    pub async fn start(
+        config: ClusterConfig,
+        keys: impl Future<Output = Vec<Arc<Key>>>,
+        worker: &Worker,
+    ) -> Result<Rc<Self>, StartError> {
+        let (name, config): (Rc<str>, _) = (config.name.as_str().into(), Rc::new(config));
+        let (disk, recovered) = replica::open(&config.data_dir, worker).await?;
+        report_condition(&name, &recovered);
+        let lost = recovered.set_aside;
+        let fresh = recovered.checkpoint.is_none() && recovered.entries.is_empty();
+        let (me, members) = (config.self_addr.clone(), configured_members(&config));
+        let wakers = Rc::new(Wakers::default());
+        let (changed, now) = (wakers.changed.clone(), Instant::now());
+        let replica = Replica::new(me.clone(), members, disk, recovered, changed, now)
+            .map_err(StartError::Checkpoint)?;
+        self_addr::admit(&config, &replica, worker).await?;
+        let primaries = history::recall(&name, &config.data_dir, worker).await;
+        let keys = keys.await.into_iter().take(limits::PASSWORDS_MAX).collect();
+        let (replica, now): (Shared, _) = (Rc::new(replica.into()), Instant::now());
+        let driver = Rc::new_cyclic(|this| Self {
+            member: Member::new(
+                config.clone(),
+                keys,
+                replica.clone(),
+                primaries,
+                wakers.clone(),
+                now,
+            )
+            .into(),
+            cluster_progress: Rc::new(ClusterProgress::new(name.clone())),
+            name,
+            me,
+            config,
+            this: this.clone(),
+            wakers,
+            replica,
+            worker: worker.clone(),
+            engine: RefCell::default(),
+            engine_started: Event::new(),
+            sockets: RefCell::default(),
+            newcomer_questions: Semaphore::new(limits::NEWCOMERS_ASKED_MAX),
+            tallies: Tallies::default(),
+        });
+        if fresh || driver.has_yet_to_begin() {
+            // The configuration may name others than at the last start.
+            driver
+                .begin_empty(configured_members(&driver.config))
+                .await?;
+        }
+        driver.tell(|it| it.begin_recovery(lost));
+        // To a log that has begun the answer says nothing.
+        if driver.has_yet_to_begin()
+            && let Some((leader, reply)) = driver.find_leader(MEMBERS_WAIT).await
+        {
+            driver.read_members(&leader, &reply).await;
+            driver.save_initial_state().await;
+        }
+        driver.tell(Member::compare_partners);
+        // Before the first vote.
+        driver.tell(Member::consider_placement);
+        driver.start_engine().await?;
+        Ok(driver)
+    }
+
+    /// Runs until [`Driver::stop`].
+    pub async fn run(self: Rc<Self>) {
+        let tasks = [
+            reactor::spawn(self.clone().listen_for_ever()),
+            reactor::spawn(self.clone().watch_role()),
+            reactor::spawn(self.clone().watch_changes()),
+            reactor::spawn(self.clone().tick()),
+            reactor::spawn(self.clone().start_elections_when_due()),
+            reactor::spawn(self.clone().join()),
+            reactor::spawn(self.clone().watch_self_addr()),
+            reactor::spawn(self.clone().repeat_no_vote()),
+            reactor::spawn(self.clone().monitor_engine()),
+        ];
+        self.supervise().await;
+        for task in tasks {
+            task.cancel().await;
+        }
+        self.tell(Member::close_links);
+        self.sockets.borrow_mut().forget_all();
+        self.stop_engine().await;
+        let closed = self.replica.borrow_mut().close();
+        if let Err(error) = closed.await {
+            log::error!("{}: the state cannot be closed: {error}", self.name);
+        }
+    }
+
+    /// Ends [`Driver::run`].
+    pub fn stop(&self) {
+        self.tell(Member::stop);
+    }
+
+    /// Takes another password, at once and for all that we dial. The old one is
+    /// accepted, and tried where the new one is refused, for `window`.
+    pub fn change_keys(&self, keys: Vec<Arc<Key>>, window: Duration) {
+        let old = self.tell(|it| it.add_keys(keys));
+        log::info!(
+            "{}: password changed; the old one is accepted for {} minutes",
+            self.name,
+            window.as_secs() / 60
+        );
+        let this = self.this.clone();
+        reactor::spawn(async move {
+            Timer::after(window).await;
+            if let Some(this) = this.upgrade() {
+                this.tell(|it| it.drop_keys(&old));
+                log::info!("{}: the old password is no longer accepted", this.name);
+            }
+        })
+        .detach();
+    }
+}
+
+/// Logs what the disk gave back.
+pub(super) fn report_condition(name: &str, recovered: &Recovered) {
+    match &recovered.condition {
+        Condition::Fresh | Condition::Intact => {}
+        Condition::SetAside { folder } => log::info!(
+            "{name}: an earlier state was set aside; it is kept in {}",
+            folder.display()
+        ),
+        Condition::TornTail { bytes } => log::info!(
+            "{name}: the last {bytes} bytes of the log were not written whole, as a power cut leaves them; they were never acknowledged"
+        ),
+        Condition::Damaged { what, set_aside } => log::error!(
+            "{name}: the state on disk cannot be used: {what}. It is kept in {}; this witness starts without it and does not vote until that is safe",
+            set_aside.display()
+        ),
+    }
+    if recovered.is_without_state() {
+        return;
+    }
+    if let Some(hard_state) = &recovered.hard_state {
+        let standing = match hard_state.standing {
+            Standing::Voter => "a voter",
+            Standing::Recovering => "not a voter yet",
+            Standing::Orphaned => "of a cluster that was recreated without it",
+        };
+        log::info!("{name}: state found, term {}, {standing}", hard_state.term);
+    } else if recovered.checkpoint.is_some() {
+        log::info!("{name}: state found, not a voter yet");
+    }
+}
+
+/// The members by the configuration, we among them.
+pub(super) fn configured_members(config: &ClusterConfig) -> Members {
+    config
+        .partner_addrs
+        .iter()
+        .cloned()
+        .chain([config.self_addr.clone()])
+        .collect()
+}

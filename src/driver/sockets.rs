@@ -1,0 +1,62 @@
+//! What the driver keeps of its sockets. Connections that are up are the member's.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::address::Address;
+use crate::links::budget::Class;
+use crate::links::budget::cpu::Account;
+use crate::links::connection::Connection;
+use crate::member::parts::ConnectionsById;
+
+/// Who is dialled, and who has dialled us.
+#[derive(Default)]
+pub(super) struct Sockets {
+    /// Connections that have not named their node.
+    pub(super) pending: ConnectionsById,
+    members: BTreeMap<Address, MemberSockets>,
+}
+
+/// What outlasts the connections of one member.
+struct MemberSockets {
+    /// The CPU time that it may use: whoever connects again has no more.
+    account: Rc<RefCell<Account>>,
+    /// Dials it, if it is ours to dial.
+    dialling: Option<smol::Task<()>>,
+}
+
+impl Sockets {
+    fn member(&mut self, address: &Address) -> &mut MemberSockets {
+        self.members
+            .entry(address.clone())
+            .or_insert_with(|| MemberSockets {
+                account: Class::Member.account(),
+                dialling: None,
+            })
+    }
+
+    /// Charges a connection to this member.
+    pub(super) fn admit(&mut self, address: &Address, connection: &Connection) {
+        connection.admit(Class::Member, self.member(address).account.clone());
+    }
+
+    /// Starts the task that dials this member, unless it has one.
+    pub(super) fn keep_dialling(
+        &mut self,
+        address: &Address,
+        start: impl FnOnce() -> smol::Task<()>,
+    ) {
+        self.member(address).dialling.get_or_insert_with(start);
+    }
+
+    /// Dials it no more.
+    pub(super) fn forget(&mut self, address: &Address) {
+        self.members.remove(address);
+    }
+
+    /// Dials nobody any more.
+    pub(super) fn forget_all(&mut self) {
+        self.members.clear();
+    }
+}

@@ -1,0 +1,102 @@
+//! Requests of operators and of other nodes (spec 3.8): `members`, `status`, `add`, `remove` and
+//! `transfer`, answered as PySyncObj answers them, and `update`, which only a pg-witness knows.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+
+use super::Driver;
+use crate::address::Address;
+use crate::limits;
+use crate::machine;
+use crate::member::Member;
+use crate::reactor::within;
+use crate::update::{self, Inbox};
+use crate::wire::pickle::Encode;
+use crate::wire::utility::{MemberTarget, ProgramPart, UtilityRequest, set_version_reply};
+use crate::wire::{Value, command};
+
+fn text(reply: &str) -> Box<dyn Encode> {
+    Box::new(Value::str(reply))
+}
+
+/// Takes a part of a new program, if this machine is a board.
+async fn receive(part: ProgramPart) -> String {
+    let outcome = UtilityRequest::Update(part.clone()).outcome(true);
+    let taken = smol::unblock(move || match Path::new(update::FOLDER).parent() {
+        Some(data) if machine::is_board() && data.is_dir() => {
+            Inbox::new(update::FOLDER).take(&part.bytes, part.offset, part.total)
+        }
+        _ => Err(io::Error::other(
+            "this machine is no board of pg-witness; update its package",
+        )),
+    });
+    match taken.await {
+        Ok(_) => outcome,
+        Err(error) => format!("FAIL UPDATE {error}"),
+    }
+}
+
+impl Driver {
+    /// Serves one request. Returns the reply.
+    pub(super) async fn on_utility(
+        &self,
+        request: UtilityRequest,
+        from: SocketAddr,
+    ) -> Box<dyn Encode> {
+        let done = match &request {
+            UtilityRequest::Members => return Box::new(self.ask(Member::members)),
+            UtilityRequest::Status => return Box::new(self.ask(Member::status)),
+            UtilityRequest::SetVersion(version) => return text(&set_version_reply(*version)),
+            UtilityRequest::Add(MemberTarget::Address(address)) => {
+                self.change_members(true, address, from).await
+            }
+            // Every patronictl asks to add None (spec 3.8).
+            UtilityRequest::Add(other) => return text(other.complaint().unwrap_or_default()),
+            UtilityRequest::Remove(MemberTarget::Address(address)) => {
+                *address != self.me && self.change_members(false, address, from).await
+            }
+            UtilityRequest::Transfer(target) => self.ask(|it| it.hand_over_to(target.as_ref())),
+            UtilityRequest::Update(part) => return text(&receive(part.clone()).await),
+            UtilityRequest::Remove(_) | UtilityRequest::Unknown => false,
+        };
+        text(&request.outcome(done))
+    }
+
+    /// Whether the change is committed and applied here within [`limits::MEMBERSHIP_TIME_MAX`].
+    async fn change_members(&self, add: bool, address: &Address, from: SocketAddr) -> bool {
+        if self.ask(|it| it.is_member(address)) == add {
+            // The end of the log may still be truncated, and the change undone.
+            let applied = self.until(|_| {
+                let replica = self.replica.borrow();
+                replica.log.members_at(replica.applied).contains(address) == add
+            });
+            return within(limits::MEMBERSHIP_TIME_MAX, applied).await.is_some();
+        }
+        let who = match self.member_at(from.ip()) {
+            Some(member) => format!("from the host of member {member}"),
+            None => "from no member's host".into(),
+        };
+        if let Some(times) = self.tallies.count_of_member("membership") {
+            let name = &self.name;
+            match add {
+                true => log::warn!("{name}: {from} asks to add {address}, {who}{times}"),
+                false => log::warn!("{name}: {from} asks to remove {address}, {who}{times}"),
+            }
+        }
+        self.execute(
+            command::membership(add, address),
+            limits::MEMBERSHIP_TIME_MAX,
+        )
+        .await
+        .is_ok()
+    }
+
+    /// The member that is known by this IP address, where that is its host.
+    fn member_at(&self, ip: IpAddr) -> Option<Address> {
+        let replica = self.replica.borrow();
+        let mut members = replica.log.members().iter();
+        let at = |address: &&Address| address.host().parse() == Ok(ip.to_canonical());
+        members.find(at).cloned()
+    }
+}

@@ -1,0 +1,226 @@
+//! The door: each event goes to the file that it belongs to. Nothing is awaited between a Raft message
+//! and its answer: a message that has to wait is kept with its link, and goes on in a later step.
+
+use std::mem;
+use std::rc::Rc;
+
+use super::event::{MemberEffect, MemberEvent};
+use super::peer_link::Awaited;
+use super::{Member, RebuildReason};
+use crate::address::Address;
+use crate::election::terms;
+use crate::ids::Term;
+use crate::links::connection::Connection;
+use crate::links::leader::Peer;
+use crate::reactor::Instant;
+use crate::wire::Value;
+use crate::wire::message::{Append, Message, NextNodeIdx};
+
+/// The term that a message names.
+fn term_of(message: &Message) -> Option<Term> {
+    match message {
+        Message::AppendEntries(Append { term, .. })
+        | Message::RequestVote { term, .. }
+        | Message::ResponseVote { term }
+        | Message::TimeoutNow { term } => Some(*term),
+        _ => None,
+    }
+}
+
+impl Member {
+    /// Takes in what has happened at `now`. Returns what the driver is to do. Usually that is nothing,
+    /// which takes no memory.
+    pub fn step(&mut self, now: Instant, event: MemberEvent<'_>) -> Vec<MemberEffect> {
+        self.now = now;
+        self.on_event(event);
+        self.take_effects()
+    }
+
+    /// The member at `now`, for a timer or a series. What it is told there may have effects.
+    pub(crate) fn at(&mut self, now: Instant) -> &mut Self {
+        self.now = now;
+        self
+    }
+
+    pub(crate) fn take_effects(&mut self) -> Vec<MemberEffect> {
+        mem::take(&mut self.effects)
+    }
+
+    fn on_event(&mut self, event: MemberEvent<'_>) {
+        match event {
+            MemberEvent::Up {
+                peer,
+                connection,
+                is_proven,
+            } => match peer {
+                Peer::Member(peer) => self.connected(peer, connection, is_proven),
+                Peer::ReadOnly(_) => self.reader_connected(peer, connection),
+            },
+            MemberEvent::Proven(peer, connection) => self.prove(peer, connection),
+            MemberEvent::Message(Peer::Member(peer), connection, value) => {
+                self.on_link(peer, connection, value)
+            }
+            MemberEvent::Message(reader, connection, value) => {
+                self.on_reader(reader, connection, value)
+            }
+            MemberEvent::Down(Peer::Member(peer), connection, why) => {
+                self.disconnected(peer, connection, why)
+            }
+            MemberEvent::Down(reader, connection, _) => {
+                self.readers.remove(&connection.id);
+                self.stop_leading_peer(reader, connection);
+            }
+            MemberEvent::EngineStarted(engine) => self.on_engine_started(engine),
+            MemberEvent::EngineChanged(engine) => self.on_engine_changed(engine),
+            MemberEvent::EngineStopping => self.machinery.engine = None,
+            MemberEvent::EngineFailed(error) => {
+                self.report(RebuildReason::Stopped(error.to_string()))
+            }
+            MemberEvent::Stored(peer, ticket, result) => {
+                self.machinery.unanswered -= 1;
+                self.on_stored(peer, ticket, result);
+                self.resume_links();
+            }
+            MemberEvent::Voted(peer, ticket, result) => {
+                self.machinery.unanswered -= 1;
+                self.on_voted(peer, ticket, result);
+            }
+            MemberEvent::Settled(receipt, is_appended) => self.settle(receipt, is_appended),
+            MemberEvent::Changed => {
+                self.resume_links();
+                self.watch_members();
+                self.propose_deferred();
+            }
+        }
+    }
+
+    /// Goes on with each message whose wait is over.
+    fn resume_links(&mut self) {
+        while let Some((peer, connection, awaited)) = self.unpause_next() {
+            let (peer, connection) = (&peer, &connection);
+            match awaited {
+                Awaited::Engine { append, .. } => self.follow(peer, connection, append),
+                Awaited::Log { end, shown_in, .. } => self.on_taken(peer, end, shown_in),
+                Awaited::Install(_) => {}
+                Awaited::OtherInstall(term, snapshot) => {
+                    self.on_snapshot(peer, connection, term, snapshot)
+                }
+                Awaited::Status { term, last, .. } => {
+                    self.judge_candidate(peer, connection, term, last)
+                }
+                Awaited::Vote { term, .. } => self.give_vote(peer, connection, term),
+            }
+        }
+    }
+
+    fn on_link(&mut self, peer: &Address, connection: &Rc<Connection>, value: &Value) {
+        if self.answer_again(peer, connection, value) {
+            return;
+        }
+        self.prove(peer, connection);
+        match Message::decode(value) {
+            Ok(message) => self.on_message(peer, connection, message),
+            Err(error) => {
+                if let Some(times) = self.tallies.count("malformed") {
+                    let name = &self.name;
+                    log::warn!("{name}: malformed message from {peer}: {error}{times}");
+                }
+                connection.close();
+            }
+        }
+        // What it waits for may hold already.
+        if connection.is_paused() {
+            self.resume_links();
+        }
+    }
+
+    fn on_message(&mut self, peer: &Address, connection: &Rc<Connection>, message: Message) {
+        // After a reset a follower is sent nothing, not even a heartbeat, until all answers are in.
+        let is_usual = matches!(
+            message,
+            Message::Keepalive | Message::NextNodeIdx(NextNodeIdx { reset: false, .. })
+        );
+        if !is_usual {
+            self.lift_low_water();
+        }
+        if let Some(term) = term_of(&message).filter(|term| !self.accepts_term(*term)) {
+            self.refuse(
+                "term",
+                format_args!("{peer} names term {term}, too far ahead of what the group has shown"),
+            );
+            // Connected anew it is asked for its status, which may show that term.
+            return connection.close();
+        }
+        match message {
+            Message::AppendEntries(append) => {
+                self.saw_term(peer, append.term);
+                self.on_append(peer, connection, append);
+            }
+            Message::NextNodeIdx(reply) => {
+                self.measure_reply(peer, connection);
+                self.on_reply(&Peer::Member(peer.clone()), connection, &reply);
+            }
+            Message::RequestVote { term, last } => {
+                self.saw_term(peer, term);
+                self.on_request_vote(peer, connection, term, last);
+            }
+            Message::ResponseVote { term } => self.on_vote(peer, connection, term),
+            Message::ApplyCommand {
+                command,
+                request_id,
+            } => {
+                self.on_apply_command(Some(peer), connection, command, request_id);
+            }
+            Message::ApplyCommandResponse {
+                request_id,
+                outcome,
+            } => {
+                if let Some(sender) = self.forwarded.requests.remove(&request_id) {
+                    let _ = sender.send(outcome);
+                }
+            }
+            Message::TimeoutNow { term } => self.on_timeout_now(peer, term),
+            Message::Keepalive | Message::Unknown => {}
+        }
+    }
+
+    /// Whether our group may have reached this term.
+    fn accepts_term(&self, term: Term) -> bool {
+        let replica = self.replica.borrow();
+        let ours = replica.vote.term.term;
+        // The usual case.
+        if term <= ours {
+            return true;
+        }
+        let members = replica.log.members();
+        let others = members.iter().filter(|address| **address != self.me);
+
+        let shown = others.filter_map(|peer| Some(self.peers.last_status(peer)?.term));
+        term.get() <= terms::ceiling(ours, shown.collect(), members.len())
+    }
+
+    fn saw_term(&mut self, peer: &Address, term: Term) {
+        if self.peers.saw_term(peer, term) {
+            self.wakers.peers_changed.notify(usize::MAX);
+        }
+    }
+
+    fn on_reader(&mut self, reader: &Peer, connection: &Rc<Connection>, value: &Value) {
+        match Message::decode(value) {
+            Ok(Message::NextNodeIdx(reply)) => {
+                self.on_reply(reader, connection, &reply);
+            }
+            Ok(Message::ApplyCommand {
+                command,
+                request_id,
+            }) => {
+                self.on_apply_command(None, connection, command, request_id);
+            }
+            Ok(_) => {}
+            Err(error) => {
+                self.refuse("malformed", format_args!("a read-only client: {error}"));
+                connection.close();
+            }
+        }
+    }
+}
