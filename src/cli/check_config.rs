@@ -165,15 +165,7 @@ fn write_cluster(cluster: &ClusterConfig, text: &mut String) -> std::fmt::Result
     ] {
         writeln!(text, "    {key:<24} {value}")?;
     }
-    let timing = &cluster.timing;
-    for (key, value) in [
-        ("append_entries_period", timing.append_entries_period),
-        ("min_timeout", timing.min_timeout),
-        ("max_timeout", timing.max_timeout),
-        ("connection_timeout", timing.connection_timeout),
-        ("connection_retry_time", timing.connection_retry_time),
-        ("leader_fallback_timeout", timing.leader_fallback_timeout),
-    ] {
+    for (key, value) in cluster.timing.all() {
         writeln!(text, "    {key:<24} {} s", value.as_secs_f64())?;
     }
     Ok(())

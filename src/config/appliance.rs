@@ -3,33 +3,16 @@
 //! machines the section may stand there and means nothing.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
-use std::path::PathBuf;
 
 use super::addressing::Addressing;
 use super::env::Env;
 use super::error::{ConfigError, Located};
 use super::list::each;
-use super::update::{RawUpdate, UpdateConfig};
-use super::variables::ON_A_BOARD;
-use super::wireguard::{JsonWireguard, WireguardConfig};
+use super::section::Section;
+use super::update::UpdateConfig;
+use super::variables::{self, ON_A_BOARD};
+use super::wireguard::WireguardConfig;
 use crate::limits::{HOST_BYTES_MAX, SERVERS_MAX};
-
-/// The keys of `appliance`.
-pub const KEYS: [&str; 13] = [
-    "hostname",
-    "address",
-    "gateway",
-    "address6",
-    "gateway6",
-    "dns",
-    "ntp",
-    "update_keys",
-    "update_from",
-    "update_hour",
-    "wireguard",
-    "mdns",
-    "factory_reset",
-];
 
 /// Where the data partition is mounted: the folder of all state unless the file
 /// says another.
@@ -89,100 +72,43 @@ impl Default for ApplianceConfig {
     }
 }
 
-/// What was written about it.
-#[derive(Default)]
-pub struct RawAppliance {
-    /// Whether the section is there.
-    pub present: bool,
-    /// `hostname`
-    pub hostname: Option<Located<String>>,
-    /// `address`: `dhcp`, `off` or an address with its prefix.
-    pub address: Option<Located<String>>,
-    /// `gateway`
-    pub gateway: Option<Located<String>>,
-    /// `address6`: `auto`, `off` or an address with its prefix.
-    pub address6: Option<Located<String>>,
-    /// `gateway6`
-    pub gateway6: Option<Located<String>>,
-    /// `dns`
-    pub dns: Option<Located<Vec<String>>>,
-    /// `ntp`
-    pub ntp: Option<Located<Vec<String>>>,
-    /// `update_keys`, `update_from` and `update_hour`
-    pub update: RawUpdate,
-    /// `wireguard`
-    pub wireguard: Option<Located<JsonWireguard>>,
-    /// `mdns`
-    pub mdns: Option<bool>,
-    /// `factory_reset`
-    pub factory_reset: Option<Located<String>>,
+/// Checks and types the section `appliance` of a file, with the variables over it. None where the
+/// machine is not ours.
+pub(super) fn read(top: &mut Section, env: &Env) -> Result<Option<ApplianceConfig>, ConfigError> {
+    if !top.has("appliance") && env.text(ON_A_BOARD)?.is_none() {
+        return Ok(None);
+    }
+    let mut card = top.take("appliance");
+    variables::overlay(&mut card, env)?;
+    let tunnel = card.take_all("wireguard").pop();
+    let default = ApplianceConfig::default();
+    Ok(Some(ApplianceConfig {
+        hostname: card
+            .text("hostname")
+            .map_or(Ok(default.hostname), hostname)?,
+        ipv4: Addressing::parse(card.text("address"), card.text("gateway"), "dhcp")?,
+        ipv6: Addressing::parse(card.text("address6"), card.text("gateway6"), "auto")?,
+        dns: each(card.texts("dns"), SERVERS_MAX, name_server)?,
+        ntp: match card.texts("ntp") {
+            None => default.ntp,
+            servers => Ntp::Servers(each(servers, SERVERS_MAX, time_server)?),
+        },
+        update: UpdateConfig::read(&card)?,
+        wireguard: tunnel.map(WireguardConfig::read).transpose()?,
+        mdns: card.flag("mdns").unwrap_or(default.mdns),
+        factory_reset: card.text("factory_reset").map(occasion).transpose()?,
+    }))
 }
 
-impl RawAppliance {
-    /// Checks and types it, the variables (on a card: words of the kernel's
-    /// command line) over what was written. None where the machine is not ours.
-    pub fn validate(mut self, env: &Env) -> Result<Option<ApplianceConfig>, ConfigError> {
-        if !self.present && env.text(ON_A_BOARD)?.is_none() {
-            return Ok(None);
-        }
-        self.overlay(env)?;
-        let default = ApplianceConfig::default();
-        Ok(Some(ApplianceConfig {
-            hostname: match &self.hostname {
-                Some(said) => hostname(said)?,
-                None => default.hostname,
-            },
-            ipv4: Addressing::parse(self.address.as_ref(), self.gateway.as_ref(), "dhcp")?,
-            ipv6: Addressing::parse(self.address6.as_ref(), self.gateway6.as_ref(), "auto")?,
-            dns: match &self.dns {
-                Some(said) => each(said, SERVERS_MAX, |text| {
-                    text.parse()
-                        .map_err(|_| "write an IP address such as 10.0.0.1")
-                })?,
-                None => default.dns,
-            },
-            ntp: match &self.ntp {
-                Some(said) => Ntp::Servers(each(said, SERVERS_MAX, |text| {
-                    let host = text.bytes().all(|b| b.is_ascii_graphic());
-                    match host && !text.is_empty() && text.len() <= HOST_BYTES_MAX {
-                        true => Ok(text.to_owned()),
-                        false => Err("write a name or an IP address, without a port"),
-                    }
-                })?),
-                None => default.ntp,
-            },
-            update: self.update.validate()?,
-            wireguard: match &self.wireguard {
-                Some(said) => Some(said.value.validate(&said.place)?),
-                None => None,
-            },
-            mdns: self.mdns.unwrap_or(default.mdns),
-            factory_reset: self.factory_reset.as_ref().map(occasion).transpose()?,
-        }))
-    }
+fn name_server(text: &str) -> Result<IpAddr, &'static str> {
+    let address = text.parse();
+    address.map_err(|_| "write an IP address such as 10.0.0.1")
+}
 
-    fn overlay(&mut self, env: &Env) -> Result<(), ConfigError> {
-        let texts = [
-            ("PG_WITNESS_HOSTNAME", &mut self.hostname),
-            ("PG_WITNESS_ADDRESS", &mut self.address),
-            ("PG_WITNESS_GATEWAY", &mut self.gateway),
-            ("PG_WITNESS_ADDRESS6", &mut self.address6),
-            ("PG_WITNESS_GATEWAY6", &mut self.gateway6),
-        ];
-        for (name, over) in texts {
-            if let Some(said) = env.located(name)? {
-                *over = Some(said);
-            }
-        }
-        for (name, over) in [
-            ("PG_WITNESS_DNS", &mut self.dns),
-            ("PG_WITNESS_NTP", &mut self.ntp),
-        ] {
-            if let Some(said) = env.list(name)? {
-                *over = Some(said);
-            }
-        }
-        Ok(())
+fn time_server(text: &str) -> Result<String, &'static str> {
+    match (1..=HOST_BYTES_MAX).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_graphic()) {
+        true => Ok(text.to_owned()),
+        false => Err("write a name or an IP address, without a port"),
     }
 }
 
@@ -227,14 +153,10 @@ pub fn page() -> super::HttpConfig {
     }
 }
 
-/// The data partition's folder, as the default of `data_dir`.
-pub fn data_dir() -> PathBuf {
-    DATA.into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Place, json, keys};
 
     #[test]
     fn the_example_on_the_card_is_accepted() {
@@ -279,10 +201,8 @@ mod tests {
 
     #[test]
     fn the_kernels_command_line_goes_over_the_file() {
-        let raw = RawAppliance {
-            hostname: Some("from-the-file".into()),
-            ..RawAppliance::default()
-        };
+        let file = |text| json::read(text, &Place::top("t"), keys::FILE).unwrap();
+        let mut top = file(r#"{"appliance": {"hostname": "from-the-file"}}"#);
         let env: Env = [
             (ON_A_BOARD, "1"),
             ("PG_WITNESS_HOSTNAME", "from-the-kernel"),
@@ -291,16 +211,13 @@ mod tests {
         ]
         .into_iter()
         .collect();
-        let config = raw.validate(&env).unwrap().unwrap();
+        let config = read(&mut top, &env).unwrap().unwrap();
         assert_eq!(config.hostname, "from-the-kernel");
         assert!(matches!(config.ipv4, Addressing::Static { prefix: 24, .. }));
         assert_eq!(
             config.ntp,
             Ntp::Servers(vec!["10.0.3.1".into(), "10.0.3.2".into()])
         );
-        assert_eq!(
-            RawAppliance::default().validate(&Env::default()).unwrap(),
-            None
-        );
+        assert_eq!(read(&mut file("{}"), &Env::default()).unwrap(), None);
     }
 }

@@ -2,26 +2,19 @@
 
 use std::path::Path;
 
-use log::LevelFilter;
-
 use super::commands::Commands;
 use super::env::Env;
 use super::error::{ConfigError, Place};
-use super::http::{RawHttp, beside_clusters};
-use super::notify::RawNotify;
-use super::probe::RawProbe;
 use super::{
-    Bind, Bootstrap, ClusterConfig, Config, Election, LogConfig, PlacementConfig, RepairOrder,
-    Source, Timing, address, patroni,
+    Bind, Bootstrap, ClusterConfig, Election, PlacementConfig, RepairOrder, Timing, address,
 };
-use crate::logging::LogFormat;
 
 /// The name of the demonstration cluster.
 pub const DEMO_CLUSTER: &str = "demo";
 
 /// One cluster to try the program with: alone, on the loopback, state in the
 /// user's own folder.
-pub(super) fn demo(env: &Env, mut warnings: Vec<String>) -> Result<Config, ConfigError> {
+pub(super) fn cluster(env: &Env) -> Result<ClusterConfig, ConfigError> {
     let place = Place::top("demo");
     let absolute = |path: &&Path| path.is_absolute();
     let state = match env.path("XDG_STATE_HOME").filter(absolute) {
@@ -39,7 +32,7 @@ pub(super) fn demo(env: &Env, mut warnings: Vec<String>) -> Result<Config, Confi
         host: self_addr.host().into(),
         port: self_addr.port(),
     });
-    let clusters = vec![ClusterConfig {
+    Ok(ClusterConfig {
         name: DEMO_CLUSTER.into(),
         self_addr,
         bind_addr,
@@ -55,20 +48,5 @@ pub(super) fn demo(env: &Env, mut warnings: Vec<String>) -> Result<Config, Confi
         etcd3: None,
         repair: RepairOrder::default(),
         commands: Commands::default(),
-    }];
-    let http = beside_clusters(RawHttp::default(), &clusters, env, &mut warnings)?;
-    Ok(Config {
-        clusters,
-        log: LogConfig {
-            level: patroni::level_variable(env)?.unwrap_or(LevelFilter::Info),
-            format: LogFormat::default(),
-        },
-        http,
-        probe: RawProbe::default().validate(env)?,
-        notify: RawNotify::default().validate(env, false)?,
-        appliance: None,
-        source: Source::Demo,
-        environment_file: None,
-        warnings,
     })
 }

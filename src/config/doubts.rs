@@ -7,34 +7,34 @@ use super::address::{ip, is_loopback};
 use super::addressing::Addressing;
 use super::appliance::ApplianceConfig;
 use super::error::{Place, shown};
-use super::raw::RawCluster;
+use super::section::Section;
 use super::{Bootstrap, ClusterConfig, slips};
 
-/// The doubts about one cluster: `raw` is what was written of it.
-pub fn of_cluster(raw: &RawCluster, cluster: &ClusterConfig) -> Vec<String> {
-    let mut doubts = partners(raw, cluster);
-    doubts.extend(loopback(raw, cluster));
-    doubts.extend(plain(cluster, &raw.place));
-    doubts.extend(password(raw, cluster));
-    let data_dir = raw.data_dir.as_ref();
+/// The doubts about one cluster: as it was `written`, and as it is in effect.
+pub fn of_cluster(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
+    let mut doubts = partners(written, cluster);
+    doubts.extend(loopback(written, cluster));
+    doubts.extend(plain(cluster, &written.place));
+    doubts.extend(password(written, cluster));
+    let data_dir = written.text("data_dir");
     doubts.extend(data_dir.and_then(|said| slips::of_value(&said.value, &said.place)));
     doubts
 }
 
 /// A password that is hardly the one that was meant, wherever it is written.
-fn password(raw: &RawCluster, cluster: &ClusterConfig) -> Option<String> {
+fn password(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     let place = match &cluster.password_file {
         Some(file) => &Place::top(file.display().to_string()),
-        None => &raw.password.as_ref()?.place,
+        None => &written.text("password")?.place,
     };
     slips::of_password(cluster.password.as_ref()?.expose(), place)
 }
 
 /// Partners that are none, and none at all.
-fn partners(raw: &RawCluster, cluster: &ClusterConfig) -> Vec<String> {
+fn partners(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut seen = HashSet::new();
-    if let Some(said) = &raw.partner_addrs {
+    if let Some(said) = written.texts("partner_addrs") {
         for (index, text) in said.value.iter().enumerate() {
             let place = said.place.element(index);
             let name = shown(text);
@@ -50,18 +50,18 @@ fn partners(raw: &RawCluster, cluster: &ClusterConfig) -> Vec<String> {
     if cluster.partner_addrs.is_empty() && cluster.bootstrap != Bootstrap::New {
         doubts.push(format!(
             "{}: no data node is listed, so this witness founds a cluster of its own and is nobody's third vote; list the data nodes, such as 10.0.0.1:2222, 10.0.0.2:2222",
-            raw.place.key("partner_addrs")
+            written.place.key("partner_addrs")
         ));
     }
     doubts
 }
 
 /// A member that others cannot reach by the name it has.
-fn loopback(raw: &RawCluster, cluster: &ClusterConfig) -> Option<String> {
+fn loopback(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     let ours = is_loopback(cluster.self_addr.host());
     let place = match ours {
-        true => raw.self_addr.as_ref()?.place.clone(),
-        false => raw.partner_addrs.as_ref()?.place.clone(),
+        true => written.text("self_addr")?.place.clone(),
+        false => written.texts("partner_addrs")?.place.clone(),
     };
     let partners = &cluster.partner_addrs;
     let other = partners.iter().find(|p| is_loopback(p.host()) != ours)?;

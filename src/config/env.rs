@@ -48,19 +48,10 @@ impl Env {
             .ok_or_else(|| Place::variable(name).refuse("is not UTF-8"))
     }
 
-    /// [`Env::text`] with its place. The text is copied: it must not be a secret.
+    /// [`Env::text`] with its place. The text is copied: whoever keeps a secret overwrites it.
     pub(super) fn located(&self, name: &str) -> Result<Option<Located<String>>, ConfigError> {
-        let text = self.text(name)?.map(str::to_owned);
-        Ok(text.map(|value| Located {
-            value,
-            place: Place::variable(name),
-        }))
-    }
-
-    /// What stands between the commas of a variable.
-    pub(super) fn list(&self, name: &str) -> Result<Option<Located<Vec<String>>>, ConfigError> {
-        let parts = |text: String| text.split(',').map(|part| part.trim().to_owned()).collect();
-        Ok(self.located(name)?.map(|said| said.map(parts)))
+        let text = self.text(name)?;
+        Ok(text.map(|text| Place::variable(name).with(text.into())))
     }
 
     /// The value of a variable that holds a path; none when unset or empty.

@@ -2,8 +2,9 @@
 //! the remedy. A secret's value is never part of an error (S11).
 
 use std::fmt;
-use std::str::FromStr;
+use std::time::Duration;
 
+use crate::limits::SECONDS_MAX;
 use crate::text::escaped;
 
 /// Where a value is written: a file and the path inside it, or a variable of the
@@ -72,6 +73,12 @@ impl Place {
         }
     }
 
+    /// A value that is written here.
+    pub fn with<T>(&self, value: T) -> Located<T> {
+        let place = self.clone();
+        Located { value, place }
+    }
+
     /// That what is written here is invalid, for this reason. The value may be a secret: it is
     /// not shown.
     pub fn refuse(&self, why: impl Into<String>) -> ConfigError {
@@ -88,6 +95,15 @@ impl Place {
             place: self.clone(),
             value: Some(value.into()),
             why: why.into(),
+        }
+    }
+
+    /// That a value of another kind is needed here than the one that was `found`.
+    pub fn wrong_type(&self, found: impl Into<String>, remedy: impl Into<String>) -> ConfigError {
+        ConfigError::WrongType {
+            place: self.clone(),
+            found: found.into(),
+            remedy: remedy.into(),
         }
     }
 
@@ -119,38 +135,18 @@ pub struct Located<T> {
     pub place: Place,
 }
 
-impl<T> Located<T> {
-    /// Another value from the same place.
-    pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Located<U> {
-        Located {
-            value: change(self.value),
-            place: self.place,
-        }
-    }
-}
-
 impl Located<String> {
     /// That this text, which is no secret, is invalid, for this reason.
     pub fn refuse(&self, why: impl Into<String>) -> ConfigError {
         self.place.refuse_value(&self.value, why)
     }
+}
 
-    /// The number that the text is; `why` says what to write if it is none.
-    pub fn number<T: FromStr>(self, why: &str) -> Result<Located<T>, ConfigError> {
-        let number = self.value.trim().parse();
-        let number = number.map_err(|_| self.refuse(why))?;
-        Ok(self.map(|_| number))
-    }
-
-    /// Whether the text says yes. An error does not show it: somebody may have written a hash where
-    /// `md5` is to be true.
-    pub fn truth(self) -> Result<Located<bool>, ConfigError> {
-        let truth = match self.value.as_str() {
-            "true" | "on" | "yes" | "1" => true,
-            "false" | "off" | "no" | "0" => false,
-            _ => return Err(self.place.refuse("must be true or false")),
-        };
-        Ok(self.map(|_| truth))
+impl Located<f64> {
+    /// These seconds, if they are from `min` to [`SECONDS_MAX`].
+    pub fn duration(&self, min: f64) -> Option<Duration> {
+        let duration = Duration::try_from_secs_f64(self.value).ok();
+        duration.filter(|_| (min..=SECONDS_MAX).contains(&self.value))
     }
 }
 
@@ -158,19 +154,8 @@ impl Located<String> {
 #[cfg(test)]
 impl From<&str> for Located<String> {
     fn from(text: &str) -> Self {
-        Self {
-            value: text.into(),
-            place: Place::top("test"),
-        }
+        Place::top("test").with(text.into())
     }
-}
-
-/// The value of `key` inside `place`, if there is one.
-pub fn located<T>(value: Option<T>, place: &Place, key: &str) -> Option<Located<T>> {
-    value.map(|value| Located {
-        value,
-        place: place.key(key),
-    })
 }
 
 /// Why a configuration is refused.
@@ -221,10 +206,8 @@ pub enum ConfigError {
     Unknown {
         /// The place of the key.
         place: Place,
-        /// The known key most like it.
-        nearest: Option<&'static str>,
-        /// All keys that may stand here.
-        known: &'static [&'static str],
+        /// The known key most like it, or all that may stand here.
+        remedy: String,
     },
     /// A value that cannot be right, or does not fit the others.
     Invalid {
@@ -268,16 +251,7 @@ impl fmt::Display for ConfigError {
                 found,
                 remedy,
             } => write!(f, "{place}: {found}; {remedy}"),
-            Self::Unknown {
-                place,
-                nearest: Some(nearest),
-                ..
-            } => write!(f, "{place}: unknown key; did you mean {nearest}?"),
-            Self::Unknown { place, known, .. } => {
-                write!(f, "{place}: unknown key; remove it (known here: ")?;
-                f.write_str(&known.join(", "))?;
-                f.write_str(")")
-            }
+            Self::Unknown { place, remedy } => write!(f, "{place}: unknown key; {remedy}"),
             Self::Invalid {
                 place,
                 value: Some(value),

@@ -4,14 +4,12 @@
 use std::path::{Path, PathBuf};
 
 use super::env::Env;
-use super::error::{ConfigError, Located, Place};
+use super::error::{ConfigError, Place};
 use super::list::each;
-use super::{Bind, ClusterConfig, address, file};
+use super::section::Section;
+use super::{Bind, ClusterConfig, address, file, variables};
 use crate::limits::SERVERS_MAX;
 use crate::secret::Secret;
-
-/// The keys of `http`.
-pub const KEYS: [&str; 4] = ["listen", "token_file", "read_only", "hosts"];
 
 /// The default port, on a card too. It must differ from every port of a Patroni on
 /// the same host: REST APIs are numbered upward from 8008, and Patroni's own
@@ -74,106 +72,60 @@ impl HttpConfig {
     }
 }
 
-/// What was written about it.
-#[derive(Default)]
-pub struct RawHttp {
-    /// `listen`: an address, or `off`.
-    pub listen: Option<Located<String>>,
-    /// Whether `listen` is a card's default, which nobody wrote.
-    pub is_default: bool,
-    /// `token_file`
-    pub token_file: Option<Located<PathBuf>>,
-    /// `read_only`
-    pub read_only: Option<Located<bool>>,
-    /// `hosts`
-    pub hosts: Option<Located<Vec<String>>>,
+/// Checks and types the section `http`, with the variables over it. None if it is switched off;
+/// else with the place of its address, unless that is a default that may give way.
+fn read(
+    mut http: Section,
+    card: Option<HttpConfig>,
+    env: &Env,
+) -> Result<Option<(HttpConfig, Option<Place>)>, ConfigError> {
+    let mut place = card.as_ref().map(|_| http.place.key("listen"));
+    let mut config = card.unwrap_or_default();
+    // A card is open for reading only while its file names no token.
+    config.read_only &= !http.has("token_file");
+    variables::overlay(&mut http, env)?;
+    if let Some(listen) = http.text("listen") {
+        if listen.value == "off" {
+            return Ok(None);
+        }
+        config.listen = address::bind(listen)?;
+        config.former_port = false;
+        place = Some(listen.place.clone());
+    }
+    if let Some(file) = http.path("token_file") {
+        config.token = Some(file::password_of(&file, env)?);
+        config.token_file = Some(file.value);
+    }
+    config.read_only = http.flag("read_only").unwrap_or(config.read_only);
+    config.hosts = each(http.texts("hosts"), SERVERS_MAX, host)?;
+    match place {
+        Some(place) if config.token.is_none() && !config.read_only && !config.is_loopback() => {
+            Err(place.refuse(format!(
+                "{} is open to the network: name a token_file, or set read_only to true",
+                config.listen
+            )))
+        }
+        place => Ok(Some((config, place))),
+    }
 }
 
-impl RawHttp {
-    /// Checks and types it, the environment over what was written. None if it is
-    /// switched off; else with whether an address was said.
-    pub fn validate(
-        mut self,
-        env: &Env,
-    ) -> Result<Option<(HttpConfig, Option<Place>)>, ConfigError> {
-        self.overlay(env)?;
-        let said = match &self.listen {
-            Some(listen) if listen.value == "off" => return Ok(None),
-            listen => listen.as_ref(),
-        };
-        let mut config = HttpConfig::default();
-        if let Some(listen) = said {
-            config.listen = address::bind(listen)?;
-            config.former_port = self.is_default;
-        }
-        if let Some(file) = &self.token_file {
-            config.token = Some(file::password_of(file, env)?);
-            config.token_file = Some(file.value.clone());
-        }
-        config.read_only = self.read_only.is_some_and(|said| said.value);
-        if let Some(hosts) = &self.hosts {
-            config.hosts = each(hosts, SERVERS_MAX, |host| match address::not_a_host(host) {
-                None => Ok(host.to_ascii_lowercase()),
-                Some(_) => Err("write a name without a port, such as witness.example.org"),
-            })?;
-        }
-        let place = said.map(|said| said.place.clone());
-        match place {
-            Some(place) if config.token.is_none() && !config.read_only && !config.is_loopback() => {
-                Err(place.refuse(format!(
-                    "{} is open to the network: name a token_file, or set read_only to true",
-                    config.listen
-                )))
-            }
-            place => Ok(Some((config, place))),
-        }
-    }
-
-    /// Where nothing was said, what `default` says.
-    pub fn default_to(&mut self, default: &HttpConfig, place: &Place) {
-        let place = &place.key("http");
-        if self.listen.is_none() {
-            self.is_default = true;
-            self.listen = Some(Located {
-                value: default.listen.to_string(),
-                place: place.key("listen"),
-            });
-        }
-        if self.read_only.is_none() && self.token_file.is_none() {
-            self.read_only = Some(Located {
-                value: default.read_only,
-                place: place.key("read_only"),
-            });
-        }
-    }
-
-    fn overlay(&mut self, env: &Env) -> Result<(), ConfigError> {
-        if let Some(said) = env.located("PG_WITNESS_HTTP_LISTEN")? {
-            self.listen = Some(said);
-            self.is_default = false;
-        }
-        if let Some(said) = env.list("PG_WITNESS_HTTP_HOSTS")? {
-            self.hosts = Some(said);
-        }
-        if let Some(said) = env.located("PG_WITNESS_HTTP_TOKEN_FILE")? {
-            self.token_file = Some(said.map(PathBuf::from));
-        }
-        if let Some(said) = env.located("PG_WITNESS_HTTP_READ_ONLY")? {
-            self.read_only = Some(said.truth()?);
-        }
-        Ok(())
+fn host(name: &str) -> Result<String, &'static str> {
+    match address::not_a_host(name) {
+        None => Ok(name.to_ascii_lowercase()),
+        Some(_) => Err("write a name without a port, such as witness.example.org"),
     }
 }
 
 /// Where the status is served. An address that was said must be free; the
-/// default gives way to a cluster that was there before it.
+/// default gives way to a cluster that was there before it. `card`: the defaults of one.
 pub(super) fn beside_clusters(
-    raw: RawHttp,
+    http: Section,
+    card: Option<HttpConfig>,
     clusters: &[ClusterConfig],
     env: &Env,
     warnings: &mut Vec<String>,
 ) -> Result<Option<HttpConfig>, ConfigError> {
-    let Some((mut http, place)) = raw.validate(env)? else {
+    let Some((mut http, place)) = read(http, card, env)? else {
         return Ok(None);
     };
     let listen = http.listen.host.clone();
@@ -210,9 +162,5 @@ pub(super) fn beside_clusters(
 
 /// The token in a file named on the command line.
 pub fn file_token(path: &Path, env: &Env) -> Result<Secret, ConfigError> {
-    let said = Located {
-        value: path.to_path_buf(),
-        place: Place::top("--token-file"),
-    };
-    file::password_of(&said, env)
+    file::read_password(path, "--token-file", env)
 }

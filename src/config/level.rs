@@ -4,21 +4,21 @@
 use log::LevelFilter;
 
 use super::env::Env;
-use super::error::{ConfigError, Located};
-use super::suggest::choice;
+use super::error::{ConfigError, Located, Place};
+use super::section::Section;
+use super::{keys, variables};
 use crate::logging::LogFormat;
 
-/// The variable that sets the format, over the file.
-const FORMAT: &str = "PG_WITNESS_LOG_FORMAT";
-
-/// The format of a name.
-pub fn format(said: &Located<String>) -> Result<LogFormat, ConfigError> {
-    choice(said, &LogFormat::NAMES)
+/// The format that the section `log` names.
+pub fn format(log: &Section) -> Result<Option<LogFormat>, ConfigError> {
+    log.word("format", &LogFormat::NAMES)
 }
 
 /// The format that the environment sets.
 pub fn format_variable(env: &Env) -> Result<Option<LogFormat>, ConfigError> {
-    env.located(FORMAT)?.as_ref().map(format).transpose()
+    let mut log = Section::new(Place::top("environment"), keys::LOG);
+    variables::overlay(&mut log, env)?;
+    format(&log)
 }
 
 /// The level of a name in any case.

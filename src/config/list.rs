@@ -2,12 +2,15 @@
 
 use super::error::{ConfigError, Located};
 
-/// Reads each item, of which there may be `count_max`; an error names it.
+/// Reads each item of a list that may be missing, of which there may be `count_max`; an error names it.
 pub(super) fn each<T, E: Into<String>>(
-    said: &Located<Vec<String>>,
+    said: Option<&Located<Vec<String>>>,
     count_max: usize,
     parse: impl Fn(&str) -> Result<T, E>,
 ) -> Result<Vec<T>, ConfigError> {
+    let Some(said) = said else {
+        return Ok(Vec::new());
+    };
     if said.value.len() > count_max {
         let why = format!("more than {count_max} are listed");
         return Err(said.place.refuse(why));

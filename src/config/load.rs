@@ -1,24 +1,22 @@
-//! Which file or variables are read, and what must hold between the clusters.
+//! Which files and variables are read, and which of them goes over which.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
 
 use super::appliance::{self, ApplianceConfig};
+use super::cluster::{self, Dialect};
 use super::commands::{Commands, Process};
-use super::demo::demo;
 use super::env::Env;
-use super::error::{ConfigError, Located, Place, shown};
-use super::http::{RawHttp, beside_clusters};
+use super::error::{ConfigError, Place};
 use super::node::YamlNode;
-use super::notify::RawNotify;
-use super::probe::RawProbe;
-use super::raw::{Dialect, RawCluster};
+use super::patroni::{self, Patroni};
+use super::section::{Section, Written};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
-use super::{Bind, ClusterConfig, Config, ConfigSource, LogConfig};
-use super::{Source, doubts, file, json, level, patroni, service, slips, variables};
+use super::{ClusterConfig, Config, ConfigSource, LogConfig, NotifyConfig, ProbeConfig, Source};
+use super::{clusters, demo, doubts, file, http, json, keys, level, service, slips, variables};
 use crate::logging::LogFormat;
 use crate::{limits, reactor};
 
@@ -86,11 +84,10 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
                 "environment: PATRONI_RAFT_*: ignored, for {PATRONI_CONFIGURATION} is set"
             ));
         }
-        let root = slips::parse_yaml(text, &patroni::RAFT_KEYS, &place, &mut warnings)?;
+        let root = slips::parse_yaml(text, &place, &mut warnings)?;
         let read = patroni::read(root, &place, &mut warnings)?;
         read.refuse_copy(|host| is_this_machine(host, env))?;
-        let level = read.level;
-        return one(read.cluster, level, Source::PatroniVariable, env, warnings);
+        return one(read, Source::PatroniVariable, env, warnings);
     }
     let default_file = source.default_file.as_deref();
     let default_file = default_file.filter(|file| file::is_given(file));
@@ -98,11 +95,8 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         return load_path(path, env, warnings);
     }
     if patroni::configured(env) {
-        let mut cluster = RawCluster::empty(Place::variables("PATRONI_RAFT_"));
-        patroni::overlay(&mut cluster, env, &mut warnings)?;
-        cluster.name = patroni::scope(env)?;
-        let level = patroni::level_variable(env)?;
-        return one(cluster, level, Source::Environment, env, warnings);
+        let read = Patroni::of_variables();
+        return load_patroni(read, Source::Environment, env, warnings);
     }
     patroni::strays(env, &mut warnings)?;
     if source.as_controller {
@@ -118,16 +112,23 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
              PATRONI_RAFT_DATA_DIR, and PATRONI_RAFT_PASSWORD if the data nodes have a password",
         ));
     }
-    demo(env, warnings)
+    let clusters = vec![demo::cluster(env)?];
+    let log = log(patroni::level_variable(env)?, None);
+    whole(no_file(), clusters, log, None, Source::Demo, env, warnings)
 }
 
 /// How the machine is to be set up as far as a file says so that may be wrong
 /// elsewhere: what is shown of the mistake is shown at the address it names.
 pub fn appliance_alone(path: &Path, env: &Env) -> ApplianceConfig {
     let text = file::read(path).ok();
-    let raw = text.and_then(|file| json::appliance(&file.text, &file.place));
-    let found = raw.unwrap_or_default().validate(env);
+    let top = text.and_then(|file| json::read(&file.text, &file.place, keys::FILE).ok());
+    let found = appliance::read(&mut top.unwrap_or_else(no_file), env);
     found.ok().flatten().unwrap_or_default()
+}
+
+/// The top of our own file where there is none, for the variables to go over.
+fn no_file() -> Section {
+    Section::new(Place::top("environment"), keys::FILE)
 }
 
 /// What stands for a JSON file that is not there while `conf.d` beside it has clusters.
@@ -138,8 +139,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
         let mut root = BTreeMap::new();
         for path in file::yaml_files(path)? {
             let file = file::read(&path)?;
-            let node =
-                slips::parse_yaml(&file.text, &patroni::RAFT_KEYS, &file.place, &mut warnings)?;
+            let node = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
             // Read for its own sake first, so that an error names this file.
             let alone = patroni::read(node.clone(), &file.place, &mut Vec::new())?;
             check_privacy(&alone.cluster, &file, &path, env, &mut warnings);
@@ -149,7 +149,7 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
         }
         let place = Place::top(path.display().to_string());
         let read = patroni::read(YamlNode::Map(root), &place, &mut warnings)?;
-        return load_patroni(read, path, env, warnings);
+        return load_patroni(read, Source::Patroni(path.into()), env, warnings);
     }
     let more = file::cluster_files(path)?;
     let file = match file::read(path) {
@@ -170,26 +170,24 @@ fn load_path(path: &Path, env: &Env, mut warnings: Vec<String>) -> Result<Config
             path.display()
         ));
     }
-    let root = slips::parse_yaml(&file.text, &patroni::RAFT_KEYS, &file.place, &mut warnings)?;
+    let root = slips::parse_yaml(&file.text, &file.place, &mut warnings)?;
     let read = patroni::read(root, &file.place, &mut warnings)?;
     check_privacy(&read.cluster, &file, path, env, &mut warnings);
-    load_patroni(read, path, env, warnings)
+    load_patroni(read, Source::Patroni(path.into()), env, warnings)
 }
 
+/// Patroni's file with its variables over it.
 fn load_patroni(
-    mut read: patroni::Patroni,
-    path: &Path,
+    mut read: Patroni,
+    source: Source,
     env: &Env,
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
     patroni::overlay(&mut read.cluster, env, &mut warnings)?;
     read.refuse_copy(|host| is_this_machine(host, env))?;
-    if let Some(scope) = patroni::scope(env)? {
-        read.cluster.name = Some(scope);
-    }
-    let level = patroni::level_variable(env)?.or(read.level);
-    let source = Source::Patroni(path.into());
-    one(read.cluster, level, source, env, warnings)
+    read.scope = patroni::scope(env)?.or(read.scope);
+    read.level = patroni::level_variable(env)?.or(read.level);
+    one(read, source, env, warnings)
 }
 
 /// Whether a host is this machine. None if that cannot be told: a board reads its file before it has
@@ -205,98 +203,94 @@ fn is_this_machine(host: &str, env: &Env) -> Option<bool> {
 
 /// Warns of a file with a password that others may read.
 fn check_privacy(
-    cluster: &RawCluster,
+    cluster: &Section,
     file: &file::Text,
     path: &Path,
     env: &Env,
     warnings: &mut Vec<String>,
 ) {
-    if cluster.password.is_some() {
+    if cluster.has("password") {
         warnings.extend(file.exposure(path, env));
     }
 }
 
 /// The configuration of Patroni's one cluster.
 fn one(
-    mut cluster: RawCluster,
-    level: Option<LevelFilter>,
+    mut read: Patroni,
     source: Source,
     env: &Env,
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
-    cluster.placement.overlay(env, true)?;
-    if cluster.data_dir.is_none() {
+    if !read.cluster.has("data_dir") {
         warnings.push(format!(
             "{}: not given; the state goes to the current directory, as Patroni's would",
-            cluster.place.key("data_dir")
+            read.cluster.place.key("data_dir")
         ));
     }
-    let name = cluster.name.clone();
-    let cluster = RawCluster {
-        name: None,
-        ..cluster
-    };
-    let mut valid = cluster.validate(Dialect::Patroni, None, env)?;
-    // A scope is Patroni's to choose: it names log lines, never a folder.
-    if let Some(name) = name {
-        valid.name = name.value;
+    let mut top = no_file();
+    variables::overlay(&mut top, env)?;
+    let dialect = Dialect::Patroni(read.scope.as_deref());
+    let cluster = cluster::read(&mut read.cluster, &top, dialect, env)?;
+    warnings.extend(doubts::of_cluster(&read.cluster, &cluster));
+    let log = log(read.level, None);
+    whole(top, vec![cluster], log, None, source, env, warnings)
+}
+
+fn log(level: Option<LevelFilter>, format: Option<LogFormat>) -> LogConfig {
+    LogConfig {
+        level: level.unwrap_or(LevelFilter::Info),
+        format: format.unwrap_or_default(),
     }
-    file::take_credential(&mut valid, env)?;
-    warnings.extend(doubts::of_cluster(&cluster, &valid));
-    let clusters = vec![valid];
-    let http = beside_clusters(RawHttp::default(), &clusters, env, &mut warnings)?;
+}
+
+/// The configuration of these clusters, with the sections of `top` that are the same in every dialect.
+fn whole(
+    mut top: Section,
+    clusters: Vec<ClusterConfig>,
+    log: LogConfig,
+    appliance: Option<ApplianceConfig>,
+    source: Source,
+    env: &Env,
+    mut warnings: Vec<String>,
+) -> Result<Config, ConfigError> {
+    let page = appliance.as_ref().map(|_| appliance::page());
     Ok(Config {
+        http: http::beside_clusters(top.take("http"), page, &clusters, env, &mut warnings)?,
+        probe: ProbeConfig::read(top.take("probe"), env)?,
+        notify: NotifyConfig::read(top.take("notify"), appliance.is_some(), env)?,
         clusters,
-        log: LogConfig {
-            level: level.unwrap_or(LevelFilter::Info),
-            format: LogFormat::default(),
-        },
-        http,
-        probe: RawProbe::default().validate(env)?,
-        notify: RawNotify::default().validate(env, false)?,
-        appliance: None,
+        log,
+        appliance,
         source,
         environment_file: None,
         warnings,
     })
 }
 
-/// Adds the clusters of `files`, one in each, which is named like its file unless it says
-/// otherwise.
-fn add_clusters(
-    clusters: &mut Vec<RawCluster>,
-    files: &[PathBuf],
-    env: &Env,
-    warnings: &mut Vec<String>,
-) -> Result<(), ConfigError> {
-    for path in files {
-        let file = file::read(path)?;
-        let mut cluster = json::read_cluster(&file.text, &file.place)?;
-        check_privacy(&cluster, &file, path, env, warnings);
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        cluster.name.get_or_insert(Located {
-            value: stem.into_owned(),
-            place: file.place.clone(),
-        });
-        clusters.push(cluster);
+/// An empty password is no secret, and in our file a slip.
+fn refuse_empty_password(cluster: &Section) -> Result<(), ConfigError> {
+    let why = "empty; remove it if the cluster has none";
+    match cluster.text("password").filter(|it| it.value.is_empty()) {
+        Some(said) => Err(said.place.refuse(why)),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-/// Refuses no clusters at all, and more than one process may serve.
-fn check_count(clusters: &[RawCluster], place: &Place) -> Result<(), ConfigError> {
-    let place = place.key("clusters");
-    match clusters.len() {
-        0 => {
-            let example = "\"clusters\": [{\"name\": \"main\", ...}]";
-            Err(place.missing(format!("list at least one cluster: {example}")))
-        }
-        1..=limits::CLUSTERS_MAX => Ok(()),
-        _ => Err(place.refuse(format!(
-            "more than {} clusters; start a second witness",
-            limits::CLUSTERS_MAX
-        ))),
+/// The cluster in a file of its own, which is named like that unless it says otherwise.
+fn cluster_file(
+    path: &Path,
+    env: &Env,
+    warnings: &mut Vec<String>,
+) -> Result<Section, ConfigError> {
+    let file = file::read(path)?;
+    let mut cluster = json::read(&file.text, &file.place, keys::CLUSTER)?;
+    refuse_empty_password(&cluster)?;
+    check_privacy(&cluster, &file, path, env, warnings);
+    if !cluster.has("name") {
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        cluster.set("name", Some(Written::Text(file.place.with(stem.into()))));
     }
+    Ok(cluster)
 }
 
 fn load_json(
@@ -306,116 +300,25 @@ fn load_json(
     env: &Env,
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
-    let mut read = json::read(&file.text, &file.place)?;
-    for cluster in &read.clusters {
+    let mut top = json::read(&file.text, &file.place, keys::FILE)?;
+    let mut written = top.take_all("clusters");
+    for cluster in &written {
+        refuse_empty_password(cluster)?;
         check_privacy(cluster, file, path, env, &mut warnings);
     }
     warnings.dedup();
-    add_clusters(&mut read.clusters, more, env, &mut warnings)?;
-    check_count(&read.clusters, &file.place)?;
-    for cluster in &mut read.clusters {
-        cluster.placement.zone = read.zone.clone();
-        cluster.placement.zone_policy = read.zone_policy.clone();
+    let logging = top.take("log");
+    let level = logging.text("level").map(level::level).transpose()?;
+    let format = level::format(&logging)?;
+    for path in more {
+        written.push(cluster_file(path, env, &mut warnings)?);
     }
-    overlay(&mut read.clusters, path, env, &mut warnings)?;
-    let appliance = read.appliance.validate(env)?;
-    if let Some(said) = &read.data_dir {
-        warnings.extend(slips::of_value(&said.value, &said.place));
-    }
-    let data_dir = read.data_dir.map(|said| PathBuf::from(said.value));
-    let data_dir = data_dir.or_else(|| appliance.as_ref().map(|_| appliance::data_dir()));
-    let mut clusters = Vec::new();
-    let mut places = Vec::new();
-    let alone = read.clusters.len() == 1;
-    for mut cluster in read.clusters {
-        cluster.placement.overlay(env, alone)?;
-        let mut valid = cluster.validate(Dialect::Own, data_dir.clone(), env)?;
-        if let Some(tunnel) = appliance.as_ref().and_then(|it| it.wireguard.as_ref()) {
-            valid.stay_within(tunnel.address);
-        }
-        file::take_credential(&mut valid, env)?;
-        warnings.extend(doubts::of_cluster(&cluster, &valid));
-        places.push(cluster.place);
-        clusters.push(valid);
-    }
-    if let Some(card) = &appliance {
-        warnings.extend(doubts::of_card(card, clusters.iter().zip(&places)));
-    }
-    check_distinct(&clusters, &places)?;
-    if appliance.is_some() {
-        read.http.default_to(&appliance::page(), &file.place);
-    }
-    let http = beside_clusters(read.http, &clusters, env, &mut warnings)?;
-    Ok(Config {
-        clusters,
-        log: LogConfig {
-            level: patroni::level_variable(env)?
-                .or(read.level)
-                .unwrap_or(LevelFilter::Info),
-            format: read.format.unwrap_or_default(),
-        },
-        http,
-        probe: read.probe.validate(env)?,
-        notify: read.notify.validate(env, appliance.is_some())?,
-        appliance,
-        source: Source::Own(path.into()),
-        environment_file: None,
-        warnings,
-    })
-}
-
-/// What the environment says goes over the only cluster of a file. Of several it would not be clear
-/// which one is meant.
-fn overlay(
-    clusters: &mut [RawCluster],
-    path: &Path,
-    env: &Env,
-    warnings: &mut Vec<String>,
-) -> Result<(), ConfigError> {
-    match clusters {
-        [cluster] => patroni::overlay(cluster, env, warnings),
-        clusters if patroni::configured(env) => {
-            Err(Place::variable("PATRONI_RAFT_*").refuse(format!(
-                "ambiguous: {} has {} clusters; unset the variables and write their values in the \
-                 file",
-                path.display(),
-                clusters.len()
-            )))
-        }
-        _ => Ok(()),
-    }
-}
-
-/// What must differ from cluster to cluster: name, address, folder and port.
-fn check_distinct(clusters: &[ClusterConfig], places: &[Place]) -> Result<(), ConfigError> {
-    let mut seen: HashMap<(&str, String), &str> = HashMap::new();
-    let mut listens: HashMap<u16, Vec<(Bind, &str)>> = HashMap::new();
-    for (cluster, place) in clusters.iter().zip(places) {
-        let unique = [
-            ("name", cluster.name.clone()),
-            ("self_addr", cluster.self_addr.to_string()),
-            ("data_dir", cluster.data_dir.display().to_string()),
-        ];
-        for (key, value) in unique {
-            if let Some(other) = seen.insert((key, value.clone()), &cluster.name) {
-                let value = shown(&value);
-                let why = format!("{value} is cluster {other}'s already; give another");
-                return Err(place.key(key).refuse(why));
-            }
-        }
-        let etcd3 = cluster.etcd3.as_ref();
-        let etcd3 = etcd3.map(|etcd3| (place.key("etcd3").key("listen"), etcd3.listen.clone()));
-        for (place, bind) in [Some((place.key("bind_addr"), cluster.bind())), etcd3]
-            .into_iter()
-            .flatten()
-        {
-            let taken = listens.entry(bind.port).or_default();
-            if let Some((_, other)) = taken.iter().find(|(other, _)| other.collides(&bind)) {
-                let why = format!("{bind} is where cluster {other} listens; give another port");
-                return Err(place.refuse(why));
-            }
-            taken.push((bind, &cluster.name));
-        }
-    }
-    Ok(())
+    clusters::check_count(&written, &file.place)?;
+    clusters::overlay(&mut written, path, env, &mut warnings)?;
+    variables::overlay(&mut top, env)?;
+    let appliance = appliance::read(&mut top, env)?;
+    let clusters = clusters::read(&mut written, &top, appliance.as_ref(), env, &mut warnings)?;
+    let log = log(patroni::level_variable(env)?.or(level), format);
+    let source = Source::Own(path.into());
+    whole(top, clusters, log, appliance, source, env, warnings)
 }

@@ -4,6 +4,10 @@
 //! Two dialects: Patroni's own YAML (`patroni`), so that a witness takes over
 //! from `patroni_raft_controller` with the file that is there, and our JSON
 //! (`json`) for many clusters and for settings that Patroni does not have.
+//!
+//! `keys` is the table of all keys. By it `json`, `patroni` and `variables` read what was written
+//! into one tree, `section`. Of that, `cluster`, `http`, `probe`, `notify` and `appliance` make the
+//! checked types. `load` decides which files are read.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -18,6 +22,8 @@ mod action;
 mod address;
 mod addressing;
 pub mod appliance;
+mod cluster;
+mod clusters;
 mod commands;
 mod demo;
 mod doubts;
@@ -27,6 +33,7 @@ mod etcd3;
 mod file;
 mod http;
 mod json;
+mod keys;
 mod level;
 mod list;
 mod load;
@@ -37,11 +44,12 @@ mod patroni;
 mod patroni_file;
 mod placement;
 mod probe;
-mod raw;
 mod reload;
 mod remote;
 mod scalar;
+mod section;
 mod service;
+mod setting;
 mod slips;
 mod suggest;
 #[cfg(test)]
@@ -62,10 +70,10 @@ pub use error::{ConfigError, Place, shown};
 pub use etcd3::Etcd3Config;
 pub use file::{is_configuration, read_password};
 pub use http::{HttpConfig, file_token};
+pub use keys::PASSWORD_FILE;
 pub use load::{DEMO, appliance_alone, load};
 pub use network::Subnet;
 pub use notify::{Channel, HttpFormat, NotifyConfig, NotifyTarget, SHELL};
-pub use patroni::PASSWORD_FILE;
 pub use patroni_file::PatroniFile;
 pub use placement::{PlacementConfig, VotePolicy, ZonePolicy};
 pub use probe::{LoginHost, ProbeConfig};

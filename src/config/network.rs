@@ -4,13 +4,9 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use super::env::Env;
 use super::error::{ConfigError, Located};
 use super::list::each;
 use crate::limits::NETWORKS_MAX;
-
-/// The variable that lists networks for every cluster.
-const VARIABLE: &str = "PG_WITNESS_ALLOW_FROM";
 
 /// Addresses that begin alike.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,16 +85,16 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// The networks of a list, or of the variable over it; none means all.
-pub fn networks(said: Option<Located<Vec<String>>>, env: &Env) -> Result<Vec<Subnet>, ConfigError> {
-    let Some(said) = env.list(VARIABLE)?.or(said) else {
+/// The networks of a list; none means all.
+pub fn networks(said: Option<&Located<Vec<String>>>) -> Result<Vec<Subnet>, ConfigError> {
+    let Some(said) = said else {
         return Ok(Vec::new());
     };
     if said.value.is_empty() {
         let why = "list at least one network, or remove it to allow all";
         return Err(said.place.refuse(why));
     }
-    each(&said, NETWORKS_MAX, |text| {
+    each(Some(said), NETWORKS_MAX, |text| {
         let network = text.parse::<Subnet>();
         network.map_err(|why| format!("{why}; write a network such as 10.0.0.0/8 or fd00::/8"))
     })

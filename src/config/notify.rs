@@ -1,5 +1,5 @@
 //! Who is notified, and how: `notify` of our own file, and `PG_WITNESS_NOTIFY_*`, which
-//! override it and are the only way beside Patroni's YAML. `raw` reads and checks what was
+//! override it and are the only way beside Patroni's YAML. `read` checks what was
 //! written.
 //!
 //! Everything is sent in plain text, so `https://` is refused with the remedy. Tokens, and
@@ -12,9 +12,7 @@ use std::time::Duration;
 use super::remote::{HttpUrl, RemoteHost};
 use crate::secret::Secret;
 
-mod raw;
-
-pub use raw::{HTTP_KEYS, JsonNotify, KEYS, RawNotify, SMTP_KEYS, wanted};
+mod read;
 
 /// The default of `after`: as long as the alert in `image/monitoring/alerts.yml` waits.
 const AFTER: Duration = Duration::from_secs(180);

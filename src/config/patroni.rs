@@ -6,31 +6,12 @@ use std::collections::BTreeMap;
 use log::LevelFilter;
 
 use super::env::Env;
-use super::error::{ConfigError, Located, Place};
+use super::error::{ConfigError, Place};
 use super::node::{YamlKey, YamlNode};
-use super::raw::RawCluster;
-use super::suggest::nearest;
-use super::timing;
-use super::{level, slips, yaml};
-use crate::secret::Secret;
-
-/// The keys of `raft:`.
-pub const RAFT_KEYS: [&str; 14] = [
-    "self_addr",
-    "bind_addr",
-    "partner_addrs",
-    "data_dir",
-    "password",
-    "append_entries_period",
-    "min_timeout",
-    "max_timeout",
-    "connection_timeout",
-    "connection_retry_time",
-    "leader_fallback_timeout",
-    "ttl",
-    "loop_wait",
-    "retry_timeout",
-];
+use super::section::{Section, Written};
+use super::setting::{RaftKind, Setting};
+use super::suggest::{nearest, unknown};
+use super::{keys, level, slips, variables, yaml};
 
 /// Sections of our own JSON that somebody may look for in Patroni's YAML, and what
 /// says the same beside it.
@@ -55,11 +36,24 @@ const PREFIX: &str = "PATRONI_RAFT_";
 /// What Patroni's file says to us.
 pub struct Patroni {
     /// The `raft:` section.
-    pub cluster: RawCluster,
+    pub cluster: Section,
+    /// `scope`, which names the cluster.
+    pub scope: Option<String>,
     /// `log.level`, when it was given.
     pub level: Option<LevelFilter>,
     /// The hosts of `connect_address`, of `restapi` and of `postgresql`: those of a data node.
     pub server_hosts: Vec<String>,
+}
+
+/// The sections of a file.
+pub fn sections(root: YamlNode, place: &Place) -> Result<BTreeMap<YamlKey, YamlNode>, ConfigError> {
+    match root {
+        YamlNode::Map(sections) => Ok(sections),
+        other => Err(place.wrong_type(
+            format!("the file is {}", other.kind()),
+            "Patroni's file has sections, one of them raft:",
+        )),
+    }
 }
 
 /// Understands a tree; `warnings` gets what is odd but harmless.
@@ -68,13 +62,7 @@ pub fn read(
     place: &Place,
     warnings: &mut Vec<String>,
 ) -> Result<Patroni, ConfigError> {
-    let YamlNode::Map(mut root) = root else {
-        return Err(ConfigError::WrongType {
-            place: place.clone(),
-            found: format!("the file is {}", root.kind()),
-            remedy: "Patroni's file has sections, one of them raft:".into(),
-        });
-    };
+    let mut root = sections(root, place)?;
     for (name, advice) in OWN_SECTIONS {
         if root.contains_key(&YamlKey::Text(name.into())) {
             let place = place.key(name);
@@ -84,24 +72,20 @@ pub fn read(
         }
     }
     let mut section = |name: &str| root.remove(&YamlKey::Text(name.into()));
-    let raft_place = place.key("raft");
-    let mut cluster = match section("raft") {
-        Some(YamlNode::Map(raft)) => raft_section(raft, &raft_place, warnings)?,
-        None => RawCluster::empty(raft_place),
+    let mut cluster = Section::new(place.key("raft"), keys::CLUSTER);
+    match section("raft") {
+        Some(YamlNode::Map(raft)) => read_raft(raft, &mut cluster, warnings)?,
         Some(other) => {
-            return Err(ConfigError::WrongType {
-                place: raft_place,
-                found: other.kind().into(),
-                remedy: "it needs keys, self_addr and partner_addrs first of all".into(),
-            });
+            let remedy = "it needs keys, self_addr and partner_addrs first of all";
+            return Err(cluster.place.wrong_type(other.kind(), remedy));
         }
-    };
-    let scope = section("scope");
-    if let Some(YamlNode::Text(scope)) = &scope {
-        warnings.extend(slips::of_value(scope, &place.key("scope")));
+        None => {}
     }
-    cluster.name = match scope {
-        Some(YamlNode::Text(scope)) if printable(&scope) => Some(plain(&scope, place.key("scope"))),
+    let scope = match section("scope") {
+        Some(YamlNode::Text(scope)) => {
+            warnings.extend(slips::of_value(&scope, &place.key("scope")));
+            printable(&scope)
+        }
         _ => None,
     };
     let level = section("log").and_then(|log| log_level(log, place, warnings));
@@ -111,6 +95,7 @@ pub fn read(
         .collect();
     Ok(Patroni {
         cluster,
+        scope,
         level,
         server_hosts,
     })
@@ -133,10 +118,20 @@ fn host_of(address: &str) -> &str {
 }
 
 impl Patroni {
+    /// Where there is no file, and all is said by variables.
+    pub fn of_variables() -> Self {
+        Self {
+            cluster: Section::new(Place::variables(PREFIX), keys::CLUSTER),
+            scope: None,
+            level: None,
+            server_hosts: Vec::new(),
+        }
+    }
+
     /// Refuses the file of a data node that was copied to another machine as it is: the witness would
     /// vote under that node's name. `is_ours`: whether a host is this machine, if that can be told.
     pub fn refuse_copy(&self, is_ours: impl Fn(&str) -> Option<bool>) -> Result<(), ConfigError> {
-        let Some(self_addr) = &self.cluster.self_addr else {
+        let Some(self_addr) = self.cluster.text("self_addr") else {
             return Ok(());
         };
         let host = host_of(&self_addr.value);
@@ -145,23 +140,20 @@ impl Patroni {
             .iter()
             .any(|it| it.eq_ignore_ascii_case(host));
         match is_of_server && is_ours(host) == Some(false) {
-            true => Err(ConfigError::Invalid {
-                place: self_addr.place.clone(),
-                value: Some(self_addr.value.clone()),
-                why: "the host of connect_address, and no address of this machine: this is a data \
-                      node's file. Write this machine's address here, and that one into partner_addrs; \
-                      if self_addr is right (NAT), remove connect_address"
-                    .into(),
-            }),
+            true => Err(self_addr.refuse(
+                "the host of connect_address, and no address of this machine: this is a data \
+                 node's file. Write this machine's address here, and that one into partner_addrs; \
+                 if self_addr is right (NAT), remove connect_address",
+            )),
             false => Ok(()),
         }
     }
 }
 
-/// A scope that may stand in a log line and on a command line.
-fn printable(scope: &str) -> bool {
+/// The scope, if it may stand in a log line and on a command line.
+fn printable(scope: &str) -> Option<String> {
     let harmless = |c: char| !c.is_control() && !c.is_whitespace();
-    !scope.is_empty() && scope.len() <= 255 && scope.chars().all(harmless)
+    ((1..=255).contains(&scope.len()) && scope.chars().all(harmless)).then(|| scope.into())
 }
 
 /// The rest of `log:` is Patroni's; so a level we do not know is no error.
@@ -172,7 +164,7 @@ fn log_level(log: YamlNode, place: &Place, warnings: &mut Vec<String>) -> Option
     let place = place.key("log").key("level");
     match log.remove(&YamlKey::Text("level".into()))? {
         YamlNode::Null => None,
-        YamlNode::Text(value) => level::level(&plain(&value, place))
+        YamlNode::Text(value) => level::level(&place.with(value.as_str().into()))
             .map_err(|error| warnings.push(format!("{error}; info is used")))
             .ok(),
         other => {
@@ -182,176 +174,106 @@ fn log_level(log: YamlNode, place: &Place, warnings: &mut Vec<String>) -> Option
     }
 }
 
-fn raft_section(
+fn read_raft(
     raft: BTreeMap<YamlKey, YamlNode>,
+    cluster: &mut Section,
+    warnings: &mut Vec<String>,
+) -> Result<(), ConfigError> {
+    for (key, node) in raft {
+        let key = key.as_str();
+        let place = cluster.place.key(key);
+        let setting = keys::CLUSTER.iter().find(|setting| setting.name == key);
+        let Some((name, kind)) = setting.and_then(|it| Some((it.name, it.in_raft?))) else {
+            return Err(unknown(place, key, &keys::of_raft()));
+        };
+        cluster.set(name, value(node, kind, &place, warnings)?);
+    }
+    Ok(())
+}
+
+/// The value of a key of `raft:`; none if it is as if the key were not there.
+fn value(
+    node: YamlNode,
+    kind: RaftKind,
     place: &Place,
     warnings: &mut Vec<String>,
-) -> Result<RawCluster, ConfigError> {
-    let mut raw = RawCluster::empty(place.clone());
-    for (key, node) in raft {
-        let at = place.key(key.as_str());
-        let YamlKey::Text(key) = &key else {
-            return Err(unknown(at, key.as_str()));
-        };
-        match key.as_str() {
-            "self_addr" => raw.self_addr = text(node, at)?,
-            "bind_addr" => raw.bind_addr = text(node, at)?,
-            "data_dir" => raw.data_dir = data_dir(node, at)?,
-            "password" => raw.password = password(node, at)?,
-            "partner_addrs" => raw.partner_addrs = Some(partners(node, at, warnings)?),
-            key => match position(key).and_then(|position| raw.timing.get_mut(position)) {
-                Some(slot) => *slot = seconds(key, node, at)?,
-                None => return Err(unknown(at, key)),
-            },
+) -> Result<Option<Written>, ConfigError> {
+    use RaftKind::{Address, Addresses, Folder, Password, Time, TimeOrDigits};
+    let seconds = |value| Written::Seconds(place.with(value));
+    Ok(Some(match (kind, node) {
+        // Not the partners: forgotten ones must not found a cluster.
+        (Address | Password | Time | TimeOrDigits, YamlNode::Null) => return Ok(None),
+        (Address | Folder | Password, YamlNode::Text(text)) => {
+            Written::Text(place.with(text.as_str().into()))
         }
-    }
-    Ok(raw)
-}
-
-fn position(key: &str) -> Option<usize> {
-    timing::KEYS.iter().position(|known| *known == key)
-}
-
-fn unknown(place: Place, key: &str) -> ConfigError {
-    ConfigError::Unknown {
-        place,
-        nearest: nearest(key, &RAFT_KEYS),
-        known: &RAFT_KEYS,
-    }
-}
-
-/// A text that is no secret.
-fn plain(text: &str, place: Place) -> Located<String> {
-    let value = text.into();
-    Located { value, place }
-}
-
-fn text(node: YamlNode, place: Place) -> Result<Option<Located<String>>, ConfigError> {
-    match node {
-        YamlNode::Null => Ok(None),
-        YamlNode::Text(value) => Ok(Some(plain(&value, place))),
-        other => Err(ConfigError::WrongType {
-            place,
-            found: other.reading(),
-            remedy: "write host:port as one text, in quotes if need be".into(),
-        }),
-    }
-}
-
-fn data_dir(node: YamlNode, place: Place) -> Result<Option<Located<String>>, ConfigError> {
-    match node {
-        YamlNode::Text(value) => Ok(Some(plain(&value, place))),
-        other => Err(ConfigError::WrongType {
-            place,
-            found: other.reading(),
-            remedy: "write a path, in quotes if need be, such as /var/lib/pg-witness".into(),
-        }),
-    }
-}
-
-/// A password of another kind than text stops Patroni itself: PySyncObj calls
-/// `password.encode()`, which only a text has. An empty one encrypts.
-fn password(node: YamlNode, place: Place) -> Result<Option<Located<Secret>>, ConfigError> {
-    let text = match node {
-        YamlNode::Null => return Ok(None),
-        YamlNode::Text(text) => text,
-        YamlNode::Bytes(bytes) => String::from_utf8(bytes)
-            .map_err(|_| place.refuse("!!binary that is not UTF-8; write the password as a text"))?
-            .into(),
-        other => {
-            return Err(ConfigError::WrongType {
-                place,
-                found: other.kind().into(),
-                remedy: "Patroni itself stops at such a password; put it in quotes, here and on \
-                         the data nodes"
-                    .into(),
-            });
+        (Password, YamlNode::Bytes(bytes)) => {
+            let why = "!!binary that is not UTF-8; write the password as a text";
+            Written::Text(place.with(String::from_utf8(bytes).map_err(|_| place.refuse(why))?))
         }
-    };
-    let value = Secret::verbatim(&text);
-    Ok(Some(Located { value, place }))
-}
-
-/// A list; a text with commas, on which Patroni itself stops, is taken for what
-/// it means. Empty is refused: forgotten partners must not found a cluster.
-fn partners(
-    node: YamlNode,
-    place: Place,
-    warnings: &mut Vec<String>,
-) -> Result<Located<Vec<String>>, ConfigError> {
-    let list = match node {
-        YamlNode::List(list) => list,
-        YamlNode::Text(text) => {
+        (Addresses, YamlNode::List(list)) => partners(&list, place)?,
+        // Patroni itself stops at a text with commas; it is taken for what it means.
+        (Addresses, YamlNode::Text(text)) => {
             warnings.push(format!(
                 "{place}: a text where Patroni needs a list; write it as [{}]",
                 text.as_str()
             ));
-            return partners_text(&text, place);
+            partners_text(&text, place)?
         }
-        other => {
-            return Err(ConfigError::WrongType {
-                place,
-                found: other.reading(),
-                remedy: "list the data nodes, such as [10.0.0.1:2222, 10.0.0.2:2222], or [] to \
-                         found a cluster alone"
-                    .into(),
-            });
+        // A day is the cap, so what is beyond an i32 is refused as too long.
+        (Time | TimeOrDigits, YamlNode::Int(value)) => {
+            let value = value.and_then(|value| i32::try_from(value).ok());
+            seconds(value.map_or(f64::INFINITY, f64::from))
+        }
+        (Time | TimeOrDigits, YamlNode::Float(value)) => seconds(value),
+        (TimeOrDigits, YamlNode::Text(digits)) if digits.parse::<u16>().is_ok() => {
+            seconds(digits.parse().unwrap_or(f64::NAN))
+        }
+        (kind, other) => return Err(wrong_type(&other, kind, place)),
+    }))
+}
+
+fn wrong_type(found: &YamlNode, wanted: RaftKind, place: &Place) -> ConfigError {
+    let remedy = match wanted {
+        RaftKind::Address => "write host:port as one text, in quotes if need be",
+        RaftKind::Addresses => {
+            "list the data nodes, such as [10.0.0.1:2222, 10.0.0.2:2222], or [] to found a \
+             cluster alone"
+        }
+        RaftKind::Folder => "write a path, in quotes if need be, such as /var/lib/pg-witness",
+        RaftKind::Time | RaftKind::TimeOrDigits => keys::GIVE_SECONDS,
+        // PySyncObj calls `password.encode()`, which only a text has. The value is not shown (S11).
+        RaftKind::Password => {
+            let remedy = "Patroni itself stops at such a password; put it in quotes, here and on \
+                          the data nodes";
+            return place.wrong_type(found.kind(), remedy);
         }
     };
-    let mut value = Vec::new();
-    for (index, node) in list.into_iter().enumerate() {
+    place.wrong_type(found.reading(), remedy)
+}
+
+fn partners(list: &[YamlNode], place: &Place) -> Result<Written, ConfigError> {
+    let mut texts = Vec::new();
+    for (index, node) in list.iter().enumerate() {
         let YamlNode::Text(text) = node else {
-            return Err(ConfigError::WrongType {
-                place: place.element(index),
-                found: node.reading(),
-                remedy: "write host:port as one text, in quotes if need be".into(),
-            });
+            return Err(wrong_type(node, RaftKind::Address, &place.element(index)));
         };
-        value.push(text.as_str().into());
+        texts.push(text.as_str().into());
     }
-    Ok(Located { value, place })
+    Ok(Written::Texts(place.with(texts)))
 }
 
 /// A list of the environment: YAML, wrapped in brackets when it neither starts
 /// with a hyphen nor holds a bracket (Patroni 4.1.5, `_parse_list`).
-fn partners_text(text: &str, place: Place) -> Result<Located<Vec<String>>, ConfigError> {
-    let listed = text.trim().starts_with('-') || text.contains('[');
-    let wrapped = if listed {
-        text.into()
-    } else {
-        format!("[{text}]")
+fn partners_text(text: &str, place: &Place) -> Result<Written, ConfigError> {
+    let wrapped = match text.trim().starts_with('-') || text.contains('[') {
+        true => text.into(),
+        false => format!("[{text}]"),
     };
-    match yaml::parse(&wrapped, &place)? {
-        list @ YamlNode::List(_) => partners(list, place, &mut Vec::new()),
-        other => Err(ConfigError::WrongType {
-            place,
-            found: other.kind().into(),
-            remedy: "list the data nodes, such as 10.0.0.1:2222,10.0.0.2:2222".into(),
-        }),
+    let remedy = "list the data nodes, such as 10.0.0.1:2222,10.0.0.2:2222";
+    match yaml::parse(&wrapped, place)? {
+        YamlNode::List(list) => partners(&list, place),
+        other => Err(place.wrong_type(other.kind(), remedy)),
     }
-}
-
-fn seconds(key: &str, node: YamlNode, place: Place) -> Result<Option<Located<f64>>, ConfigError> {
-    let value = match &node {
-        YamlNode::Null => return Ok(None),
-        // A day is the cap, so what is beyond an i32 is refused as too long.
-        YamlNode::Int(value) => value
-            .and_then(|value| i32::try_from(value).ok())
-            .map_or(f64::INFINITY, f64::from),
-        YamlNode::Float(value) => *value,
-        // The one that Patroni converts itself: `int(config.get('retry_timeout'))`.
-        YamlNode::Text(digits) if key == "retry_timeout" && digits.parse::<u16>().is_ok() => {
-            digits.parse().unwrap_or(f64::NAN)
-        }
-        other => {
-            return Err(ConfigError::WrongType {
-                place,
-                found: other.reading(),
-                remedy: "give seconds as a number, such as 1.5".into(),
-            });
-        }
-    };
-    Ok(Some(Located { value, place }))
 }
 
 /// Whether the environment alone makes a configuration.
@@ -364,24 +286,10 @@ pub fn names_a_member(env: &Env) -> bool {
     env.path("PATRONI_RAFT_SELF_ADDR").is_some()
 }
 
-/// Names a file with the password. Patroni has no such variable.
-pub const PASSWORD_FILE: &str = "PATRONI_RAFT_PASSWORD_FILE";
-
-/// The key of `raft:` that a variable sets; `ttl` and its kin have none.
-fn setting(variable: &str) -> Option<&'static str> {
-    if variable == PASSWORD_FILE {
-        return Some("password_file");
-    }
-    let key = variable.strip_prefix(PREFIX)?;
-    RAFT_KEYS
-        .into_iter()
-        .find(|known| variable_of(known).is_some_and(|name| name == key))
-}
-
-/// The variable of a key, without its prefix.
-fn variable_of(key: &str) -> Option<String> {
-    let lent = position(key).is_some_and(|position| position >= timing::OF_PYSYNCOBJ);
-    (!lent).then(|| key.to_ascii_uppercase())
+/// The key that a variable sets.
+fn setting(variable: &str) -> Option<&'static Setting> {
+    let mut settings = keys::CLUSTER.iter();
+    settings.find(|setting| setting.variable == Some(variable))
 }
 
 /// A variable that sets nothing: refused where it is a slip of the pen, for the
@@ -390,9 +298,9 @@ fn variable_of(key: &str) -> Option<String> {
 fn stray(variable: &str, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     let place = Place::variable(variable);
     let key = variable.strip_prefix(PREFIX).unwrap_or(variable);
-    if let Some(meant) = nearest(key, &RAFT_KEYS).filter(|meant| variable_of(meant).is_some()) {
-        let meant = meant.to_uppercase();
-        let why = format!("not a setting; did you mean {PREFIX}{meant}?");
+    let meant = nearest(key, &keys::of_raft()).map(|key| format!("{PREFIX}{}", key.to_uppercase()));
+    if let Some(meant) = meant.filter(|meant| setting(meant).is_some()) {
+        let why = format!("not a setting; did you mean {meant}?");
         return Err(place.refuse(why));
     }
     warnings.push(format!("{place}: not a setting of raft; ignored"));
@@ -408,53 +316,40 @@ pub fn strays(env: &Env, warnings: &mut Vec<String>) -> Result<(), ConfigError> 
 
 /// The variables over a cluster.
 pub fn overlay(
-    cluster: &mut RawCluster,
+    cluster: &mut Section,
     env: &Env,
     warnings: &mut Vec<String>,
 ) -> Result<(), ConfigError> {
     for variable in env.names(PREFIX) {
-        let place = Place::variable(variable);
-        let Some(key) = setting(variable) else {
+        let Some(setting) = setting(variable) else {
             stray(variable, warnings)?;
             continue;
         };
-        let Some(value) = env.text(variable)? else {
+        let Some(said) = env.located(variable)? else {
             continue;
         };
-        let said = |place| Some(plain(value, place));
-        match key {
-            "self_addr" => cluster.self_addr = said(place),
-            "bind_addr" => cluster.bind_addr = said(place),
-            "data_dir" => cluster.data_dir = said(place),
-            "partner_addrs" => cluster.partner_addrs = Some(partners_text(value, place)?),
-            "password" => {
-                let value = Secret::verbatim(value);
-                cluster.password = Some(Located { value, place });
-                cluster.password_file = None;
+        // Either way to give the password replaces the other one of the file.
+        match variable {
+            keys::PASSWORD => cluster.set("password_file", None),
+            keys::PASSWORD_FILE if env.path(keys::PASSWORD).is_some() => {
+                let why = "PATRONI_RAFT_PASSWORD is set too; unset one of them";
+                return Err(said.place.refuse(why));
             }
-            "password_file" if env.text("PATRONI_RAFT_PASSWORD")?.is_some() => {
-                return Err(place.refuse("PATRONI_RAFT_PASSWORD is set too; unset one of them"));
-            }
-            "password_file" => {
-                let value = value.into();
-                cluster.password_file = Some(Located { value, place });
-                cluster.password = None;
-            }
-            key => {
-                if let Some(slot) = position(key).and_then(|at| cluster.timing.get_mut(at)) {
-                    let said = plain(value, place);
-                    *slot = Some(said.number("give seconds as a number, such as 1.5")?);
-                }
-            }
+            keys::PASSWORD_FILE => cluster.set("password", None),
+            _ => {}
         }
+        let value = match setting.in_raft {
+            Some(RaftKind::Addresses) => partners_text(&said.value, &said.place)?,
+            _ => variables::value(said, setting.kind)?,
+        };
+        cluster.set(setting.name, Some(value));
     }
     Ok(())
 }
 
 /// `PATRONI_SCOPE`, which names the cluster over `scope:`.
-pub fn scope(env: &Env) -> Result<Option<Located<String>>, ConfigError> {
-    let scope = env.located("PATRONI_SCOPE")?;
-    Ok(scope.filter(|scope| printable(&scope.value)))
+pub fn scope(env: &Env) -> Result<Option<String>, ConfigError> {
+    Ok(env.text("PATRONI_SCOPE")?.and_then(printable))
 }
 
 /// `PATRONI_LOG_LEVEL`, or `PATRONI_LOGLEVEL` of old.

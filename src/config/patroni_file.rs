@@ -9,9 +9,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place};
-use super::file;
 use super::node::{YamlKey, YamlNode};
-use super::yaml;
+use super::{file, patroni, yaml};
 
 /// The stores that Patroni prefers to `etcd3`.
 const PREFERRED: [&str; 2] = ["consul", "etcd"];
@@ -126,14 +125,7 @@ fn section(address: &str) -> String {
 }
 
 fn sections(text: &str, place: &Place) -> Result<BTreeMap<YamlKey, YamlNode>, ConfigError> {
-    match yaml::parse(text, place)? {
-        YamlNode::Map(sections) => Ok(sections),
-        other => Err(ConfigError::WrongType {
-            place: place.clone(),
-            found: format!("the file is {}", other.kind()),
-            remedy: "Patroni's file has sections, one of them raft:".into(),
-        }),
-    }
+    patroni::sections(yaml::parse(text, place)?, place)
 }
 
 /// Replaces the text of a file at once, so that it is never half of it. Owner and permissions

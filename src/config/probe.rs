@@ -6,35 +6,15 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::address;
 use super::env::Env;
 use super::error::{ConfigError, Located};
-use super::file;
 use super::list::each;
 use super::network::Subnet;
+use super::section::Section;
+use super::{address, file, keys, variables};
 use crate::address::Address;
 use crate::limits::{NETWORKS_MAX, PROBE_TRIES_MAX, SECONDS_MAX};
 use crate::secret::Secret;
-
-/// What every variable of the section begins with.
-const PREFIX: &str = "PG_WITNESS_PROBE_";
-
-/// The keys of `probe`; in capitals behind [`PREFIX`] the variables.
-pub const KEYS: [&str; 10] = [
-    "allow",
-    "md5",
-    "enabled",
-    "interval",
-    "timeout",
-    "tries",
-    "retry_pause",
-    "user",
-    "database",
-    "password_file",
-];
-
-/// What is said of a time or a count that is none.
-const NUMBER: &str = "must be a number";
 
 /// Longest name of a role or a database: PostgreSQL's own.
 const NAME_BYTES_MAX: usize = 63;
@@ -150,129 +130,59 @@ impl Default for ProbeConfig {
     }
 }
 
-/// What was written; all of it optional.
-#[derive(Default)]
-pub struct RawProbe {
-    /// `enabled`
-    pub enabled: Option<Located<bool>>,
-    /// `interval`, in seconds.
-    pub interval: Option<Located<f64>>,
-    /// `timeout`, in seconds.
-    pub timeout: Option<Located<f64>>,
-    /// `tries`
-    pub tries: Option<Located<u32>>,
-    /// `retry_pause`, in seconds.
-    pub retry_pause: Option<Located<f64>>,
-    /// `user`
-    pub user: Option<Located<String>>,
-    /// `database`
-    pub database: Option<Located<String>>,
-    /// `password_file`
-    pub password_file: Option<Located<PathBuf>>,
-    /// `allow`
-    pub allow: Option<Located<Vec<String>>>,
-    /// `md5`
-    pub md5: Option<Located<bool>>,
-}
-
-impl RawProbe {
-    /// The file's words with the environment's over them, checked and typed.
-    pub fn validate(mut self, env: &Env) -> Result<ProbeConfig, ConfigError> {
-        self.overlay(env)?;
-        let default = ProbeConfig::default();
-        let asks_by_name = self.user.is_some();
-        let user = name(self.user, default.user)?;
-        let database = name(self.database, default.database)?;
-        let password = match &self.password_file {
-            Some(path) if !asks_by_name => {
-                let why = "a password is somebody's: give user too";
-                return Err(path.place.refuse(why));
+impl ProbeConfig {
+    /// Checks and types the section `probe`, with the variables over it.
+    pub(super) fn read(mut probe: Section, env: &Env) -> Result<Self, ConfigError> {
+        variables::overlay_checked(&mut probe, &mut [], keys::PROBE_PREFIX, env)?;
+        let default = Self::default();
+        let user = probe.text("user").map_or(Ok(default.user), name)?;
+        let database = probe.text("database").map_or(Ok(default.database), name)?;
+        let password_file = probe.path("password_file");
+        let password = match &password_file {
+            Some(path) if !probe.has("user") => {
+                return Err(path.place.refuse("a password is somebody's: give user too"));
             }
             Some(path) => Some(file::password_of(path, env)?),
             None => None,
         };
-        Ok(ProbeConfig {
-            enabled: self.enabled.is_none_or(|said| said.value),
-            interval: seconds(self.interval, default.interval)?,
-            timeout: seconds(self.timeout, default.timeout)?,
-            tries: tries(self.tries, default.tries)?,
-            retry_pause: seconds(self.retry_pause, default.retry_pause)?,
+        let time = |key, default| probe.seconds(key).map_or(Ok(default), seconds);
+        Ok(Self {
+            enabled: probe.flag("enabled").unwrap_or(default.enabled),
+            interval: time("interval", default.interval)?,
+            timeout: time("timeout", default.timeout)?,
+            tries: probe.whole("tries").map_or(Ok(default.tries), tries)?,
+            retry_pause: time("retry_pause", default.retry_pause)?,
             user,
             database,
             password,
-            password_file: self.password_file.map(|said| said.value),
-            login_to: match &self.allow {
-                Some(said) => each(said, NETWORKS_MAX, LoginHost::new)?,
-                None => default.login_to,
-            },
-            md5: self.md5.is_some_and(|said| said.value),
+            password_file: password_file.map(|said| said.value),
+            login_to: each(probe.texts("allow"), NETWORKS_MAX, LoginHost::new)?,
+            md5: probe.flag("md5").unwrap_or(default.md5),
         })
-    }
-
-    fn overlay(&mut self, env: &Env) -> Result<(), ConfigError> {
-        for name in env.names(PREFIX) {
-            let key = name.strip_prefix(PREFIX).unwrap_or(name).to_lowercase();
-            let Some(said) = env.located(name)? else {
-                continue;
-            };
-            match key.as_str() {
-                "allow" => self.allow = env.list(name)?,
-                "md5" => self.md5 = Some(said.truth()?),
-                "enabled" => self.enabled = Some(said.truth()?),
-                "interval" => self.interval = Some(said.number(NUMBER)?),
-                "timeout" => self.timeout = Some(said.number(NUMBER)?),
-                "tries" => self.tries = Some(said.number(NUMBER)?),
-                "retry_pause" => self.retry_pause = Some(said.number(NUMBER)?),
-                "user" => self.user = Some(said),
-                "database" => self.database = Some(said),
-                "password_file" => self.password_file = Some(said.map(PathBuf::from)),
-                _ => {
-                    return Err(ConfigError::Unknown {
-                        place: said.place,
-                        nearest: super::nearest(&key, &KEYS),
-                        known: &KEYS,
-                    });
-                }
-            }
-        }
-        Ok(())
     }
 }
 
-fn seconds(said: Option<Located<f64>>, default: Duration) -> Result<Duration, ConfigError> {
-    let Some(said) = said else { return Ok(default) };
-    if (SECONDS_MIN..=SECONDS_MAX).contains(&said.value)
-        && let Ok(duration) = Duration::try_from_secs_f64(said.value)
-    {
-        return Ok(duration);
+fn seconds(said: &Located<f64>) -> Result<Duration, ConfigError> {
+    said.duration(SECONDS_MIN).ok_or_else(|| {
+        said.place.refuse(format!(
+            "{} is no such time; give seconds from {SECONDS_MIN} to {SECONDS_MAX}",
+            said.value
+        ))
+    })
+}
+
+fn tries(said: &Located<u32>) -> Result<u32, ConfigError> {
+    if (1..=PROBE_TRIES_MAX).contains(&said.value) {
+        return Ok(said.value);
     }
-    let why = format!(
-        "{} is no such time; give seconds from {SECONDS_MIN} to {SECONDS_MAX}",
-        said.value
-    );
+    let why = format!("must be from 1 to {PROBE_TRIES_MAX}");
     Err(said.place.refuse(why))
 }
 
-fn tries(said: Option<Located<u32>>, default: u32) -> Result<u32, ConfigError> {
-    match said {
-        None => Ok(default),
-        Some(said) if (1..=PROBE_TRIES_MAX).contains(&said.value) => Ok(said.value),
-        Some(said) => {
-            let why = format!("must be from 1 to {PROBE_TRIES_MAX}");
-            Err(said.place.refuse(why))
-        }
+fn name(said: &Located<String>) -> Result<String, ConfigError> {
+    if (1..=NAME_BYTES_MAX).contains(&said.value.len()) && !said.value.contains('\0') {
+        return Ok(said.value.clone());
     }
-}
-
-fn name(said: Option<Located<String>>, default: String) -> Result<String, ConfigError> {
-    match said {
-        None => Ok(default),
-        Some(said)
-            if said.value.contains('\0') || !(1..=NAME_BYTES_MAX).contains(&said.value.len()) =>
-        {
-            let why = format!("must be a name of 1 to {NAME_BYTES_MAX} bytes");
-            Err(said.place.refuse(why))
-        }
-        Some(said) => Ok(said.value),
-    }
+    let why = format!("must be a name of 1 to {NAME_BYTES_MAX} bytes");
+    Err(said.place.refuse(why))
 }

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 use super::env::Env;
 use super::error::{ConfigError, Place, shown};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
-use super::{ConfigSource, file, patroni, slips, variables};
+use super::{ConfigSource, file, keys, patroni, slips, variables};
 
 /// The file's name, beside the package's configuration.
 const NAME: &str = "environment";
@@ -28,9 +28,6 @@ const CREDENTIALS: &str = "run/credentials/pg-witness.service";
 /// What the variables begin with that are ours to read. No other may change what a
 /// command does, such as where it finds a program.
 const PREFIXES: [&str; 2] = ["PATRONI_", variables::PREFIX];
-
-/// The variable that may hold a password.
-const PASSWORD: &str = "PATRONI_RAFT_PASSWORD";
 
 /// What the service is started with.
 pub struct Service {
@@ -95,7 +92,7 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
                 read.place
             ));
         } else if PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
-            if name == PASSWORD {
+            if name == keys::PASSWORD {
                 warnings.extend(read.exposure(&path, env));
             }
             if found.insert(name.clone(), value).is_some() {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::error::{ConfigError, Place};
 use super::node::YamlNode;
-use super::yaml;
+use super::{keys, yaml};
 
 /// What stands for a password in this manual, and in many others.
 const EXAMPLES: [&str; 3] = ["choose-one", "changeme", "change-me"];
@@ -60,12 +60,12 @@ pub fn twice(place: &Place) -> String {
 /// Parses Patroni's YAML, and warns of what that drops of the keys that the witness reads.
 pub fn parse_yaml(
     text: &str,
-    raft_keys: &[&str],
     place: &Place,
     warnings: &mut Vec<String>,
 ) -> Result<YamlNode, ConfigError> {
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     let mut password = None;
+    let raft_keys = keys::of_raft();
     let root = yaml::parse_with_keys(text, place, &mut |path, end| {
         match path {
             // What stood in an earlier section is gone with it.

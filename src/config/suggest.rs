@@ -1,6 +1,6 @@
 //! "Did you mean": the known word most like a mistyped one.
 
-use super::error::{ConfigError, Located};
+use super::error::{ConfigError, Located, Place};
 
 /// One of a few words.
 pub fn choice<T: Copy>(said: &Located<String>, words: &[(&str, T)]) -> Result<T, ConfigError> {
@@ -13,6 +13,15 @@ pub fn choice<T: Copy>(said: &Located<String>, words: &[(&str, T)]) -> Result<T,
         None => format!("must be {}", known.join(" or ")),
     };
     Err(said.refuse(why))
+}
+
+/// That the key at `place` is none of those that are `known`.
+pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
+    let remedy = match nearest(key, known) {
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None => format!("remove it (known here: {})", known.join(", ")),
+    };
+    ConfigError::Unknown { place, remedy }
 }
 
 /// The word of `known` that is nearest to `word`, whatever the case of both; none

@@ -14,6 +14,7 @@ use crate::limits;
 
 mod files;
 mod manual;
+mod table;
 
 /// A folder of this test's own, removed at its end.
 pub struct Folder(PathBuf);
@@ -274,7 +275,7 @@ fn no_text_can_stop_it() {
             yaml::parse(text, &place)
                 .and_then(|root| patroni::read(root, &place, &mut Vec::new()).map(drop)),
         );
-        told(json::read(text, &place).map(drop));
+        told(json::read(text, &place, keys::FILE).map(drop));
     };
     for good in [yaml, json] {
         for at in 0..=good.len() {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::error::{ConfigError, Located, Place};
+use super::section::Section;
 use crate::limits::SECONDS_MAX;
 
 /// The times of one cluster, checked against one another.
@@ -23,26 +24,6 @@ pub struct Timing {
     pub leader_fallback_timeout: Duration,
 }
 
-/// The keys: those of [`Timing`]'s fields in their order, then Patroni's.
-pub const KEYS: [&str; 9] = [
-    "append_entries_period",
-    "min_timeout",
-    "max_timeout",
-    "connection_timeout",
-    "connection_retry_time",
-    "leader_fallback_timeout",
-    "ttl",
-    "loop_wait",
-    "retry_timeout",
-];
-
-/// How many of [`KEYS`] are PySyncObj's: those have a variable of the
-/// environment too.
-pub const OF_PYSYNCOBJ: usize = 6;
-
-/// What was written of [`KEYS`], in their order.
-pub type Written = [Option<Located<f64>>; 9];
-
 impl Default for Timing {
     fn default() -> Self {
         let ms = Duration::from_millis;
@@ -58,30 +39,36 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// What was written over the defaults. `cluster` is where a collision of
-    /// two times is told.
-    pub fn new(written: Written, cluster: &Place) -> Result<Self, ConfigError> {
+    /// The times of a cluster over the defaults.
+    pub(super) fn read(cluster: &Section) -> Result<Self, ConfigError> {
         let mut timing = Self::default();
-        let fields = [
-            &mut timing.append_entries_period,
-            &mut timing.min_timeout,
-            &mut timing.max_timeout,
-            &mut timing.connection_timeout,
-            &mut timing.connection_retry_time,
-            &mut timing.leader_fallback_timeout,
-        ];
-        let mut written = written.into_iter();
-        for (field, said) in fields.into_iter().zip(&mut written) {
-            if let Some(said) = said {
-                *field = duration(&said)?;
+        for (key, field) in timing.fields() {
+            if let Some(said) = cluster.seconds(key) {
+                *field = duration(said)?;
             }
         }
-        // Patroni's have no effect here. Zero is "not set" to it (`or 30`).
-        for said in written.flatten().filter(|said| said.value != 0.0) {
-            duration(&said)?;
+        // Patroni's own have no effect here.
+        for setting in cluster.keys.iter().filter(|it| it.in_raft.is_some()) {
+            cluster.seconds(setting.name).map(duration).transpose()?;
         }
-        timing.check(cluster)?;
+        timing.check(&cluster.place)?;
         Ok(timing)
+    }
+
+    fn fields(&mut self) -> [(&'static str, &mut Duration); 6] {
+        [
+            ("append_entries_period", &mut self.append_entries_period),
+            ("min_timeout", &mut self.min_timeout),
+            ("max_timeout", &mut self.max_timeout),
+            ("connection_timeout", &mut self.connection_timeout),
+            ("connection_retry_time", &mut self.connection_retry_time),
+            ("leader_fallback_timeout", &mut self.leader_fallback_timeout),
+        ]
+    }
+
+    /// All times, with their keys.
+    pub fn all(mut self) -> [(&'static str, Duration); 6] {
+        self.fields().map(|(key, time)| (key, *time))
     }
 
     /// About how long a link may be silent before something is sent over it; in the worst case almost
@@ -101,21 +88,10 @@ impl Timing {
 
     /// PySyncObj's times that are not as by default, with their keys.
     pub fn changed(&self) -> impl Iterator<Item = (&'static str, Duration)> {
-        let default = Self::default();
-        let fields = |timing: &Self| {
-            [
-                timing.append_entries_period,
-                timing.min_timeout,
-                timing.max_timeout,
-                timing.connection_timeout,
-                timing.connection_retry_time,
-                timing.leader_fallback_timeout,
-            ]
-        };
-        let pairs = fields(self).into_iter().zip(fields(&default));
-        let keys = KEYS.into_iter().zip(pairs);
-        keys.filter(|(_, (time, default))| time != default)
-            .map(|(key, (time, _))| (key, time))
+        let default = Self::default().all();
+        self.all()
+            .into_iter()
+            .filter(move |it| !default.contains(it))
     }
 
     /// PySyncObj's own rules (spec 8.2).
@@ -171,13 +147,11 @@ impl Timing {
 }
 
 fn duration(said: &Located<f64>) -> Result<Duration, ConfigError> {
-    if (0.0..=SECONDS_MAX).contains(&said.value)
-        && let Ok(duration) = Duration::try_from_secs_f64(said.value)
-    {
-        return Ok(duration);
-    }
-    Err(said.place.refuse(format!(
-        "{} is no time; give seconds from 0 to {SECONDS_MAX}",
-        said.value
-    )))
+    said.duration(0.0).ok_or_else(|| {
+        let why = format!(
+            "{} is no time; give seconds from 0 to {SECONDS_MAX}",
+            said.value
+        );
+        said.place.refuse(why)
+    })
 }

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD as BASE64;
 use super::error::{ConfigError, Located};
 use super::list::each;
 use super::remote::{HttpUrl, http_url};
+use super::section::Section;
 use crate::limits::SERVERS_MAX;
 
 /// New versions of the program.
@@ -19,34 +20,18 @@ pub struct UpdateConfig {
     pub hour: u8,
 }
 
-/// What was written about it.
-#[derive(Default)]
-pub struct RawUpdate {
-    /// `update_keys`
-    pub keys: Option<Located<Vec<String>>>,
-    /// `update_from`
-    pub from: Option<Located<String>>,
-    /// `update_hour`
-    pub hour: Option<Located<u8>>,
-}
-
-impl RawUpdate {
-    /// Checks and types it.
-    pub fn validate(&self) -> Result<UpdateConfig, ConfigError> {
-        let hour = match &self.hour {
-            Some(said) if said.value > 23 => {
-                let hour = said.value.to_string();
-                let why = "write an hour from 0 to 23, UTC";
-                return Err(said.place.refuse_value(&hour, why));
-            }
-            said => said.as_ref().map_or(0, |said| said.value),
+impl UpdateConfig {
+    /// Checks and types the keys of `appliance` that begin with `update_`.
+    pub(super) fn read(appliance: &Section) -> Result<Self, ConfigError> {
+        let hour = |said: &Located<u32>| {
+            let hour = u8::try_from(said.value).ok().filter(|hour| *hour < 24);
+            let why = "write an hour from 0 to 23, UTC";
+            hour.ok_or_else(|| said.place.refuse_value(&said.value.to_string(), why))
         };
-        let keys = self.keys.as_ref();
-        let keys = keys.map(|said| each(said, SERVERS_MAX, public_key));
-        Ok(UpdateConfig {
-            keys: keys.transpose()?.unwrap_or_default(),
-            from: self.from.as_ref().map(http_url).transpose()?,
-            hour,
+        Ok(Self {
+            hour: appliance.whole("update_hour").map_or(Ok(0), hour)?,
+            keys: each(appliance.texts("update_keys"), SERVERS_MAX, public_key)?,
+            from: appliance.text("update_from").map(http_url).transpose()?,
         })
     }
 }
@@ -63,7 +48,7 @@ fn public_key(text: &str) -> Result<String, &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::error::Place;
+    use crate::config::{Place, json, keys};
 
     #[test]
     fn keys_and_hours_are_checked() {
@@ -77,18 +62,12 @@ mod tests {
         ] {
             assert!(public_key(wrong).is_err(), "{wrong}");
         }
-        let place = Place::top("pg-witness.json")
-            .key("appliance")
-            .key("update_hour");
-        let hour = |value| RawUpdate {
-            hour: Some(Located {
-                value,
-                place: place.clone(),
-            }),
-            ..RawUpdate::default()
+        let hour = |hour: u8| {
+            let text = format!("{{\"update_hour\": {hour}}}");
+            UpdateConfig::read(&json::read(&text, &Place::top("t"), keys::APPLIANCE).unwrap())
         };
-        assert_eq!(hour(23).validate().unwrap().hour, 23);
-        let refused = hour(24).validate().unwrap_err().to_string();
+        assert_eq!(hour(23).unwrap().hour, 23);
+        let refused = hour(24).unwrap_err().to_string();
         assert!(refused.contains("from 0 to 23"), "{refused}");
     }
 }

@@ -1,8 +1,14 @@
-//! The names of our own variables: one that is none of them is a slip, of which
-//! nothing else would tell.
+//! Our own variables: they go over what a file says, as `keys` names them. One that is none of them
+//! is a slip, of which nothing else would tell.
+
+use std::collections::BTreeMap;
 
 use super::env::Env;
-use super::suggest::nearest;
+use super::error::{ConfigError, Located, Place};
+use super::keys::{self, NOTIFY_PREFIX, PROBE_PREFIX};
+use super::section::{Section, Written};
+use super::setting::{self, Setting, ValueKind};
+use super::suggest::{nearest, unknown};
 
 /// The variable that may hold Patroni's whole YAML.
 pub const PATRONI_CONFIGURATION: &str = "PATRONI_CONFIGURATION";
@@ -17,40 +23,21 @@ pub const ON_A_BOARD: &str = "PG_WITNESS_APPLIANCE";
 /// What each of our own begins with.
 pub const PREFIX: &str = "PG_WITNESS_";
 
-/// All that this program reads, but for the keys of `probe` and `notify`, which are refused
-/// where they are read.
-pub const KNOWN: [&str; 30] = [
-    "PG_WITNESS_ADDRESS",
-    "PG_WITNESS_ADDRESS6",
-    "PG_WITNESS_ALLOW_FROM",
-    "PG_WITNESS_APPLIANCE",
-    "PG_WITNESS_BOOTSTRAP",
+/// Those that this program reads and that set no key.
+const WITHOUT_KEY: [&str; 9] = [
+    ON_A_BOARD,
     "PG_WITNESS_BUG",
     "PG_WITNESS_DEMO",
-    "PG_WITNESS_DNS",
-    "PG_WITNESS_GATEWAY",
-    "PG_WITNESS_GATEWAY6",
-    "PG_WITNESS_HOSTNAME",
-    "PG_WITNESS_HTTP_HOSTS",
-    "PG_WITNESS_HTTP_LISTEN",
-    "PG_WITNESS_HTTP_READ_ONLY",
-    "PG_WITNESS_HTTP_TOKEN_FILE",
     "PG_WITNESS_HURRY",
-    "PG_WITNESS_LOG_FORMAT",
-    "PG_WITNESS_MEMBER_ZONES",
-    "PG_WITNESS_NOTIFY_",
-    "PG_WITNESS_NTP",
-    "PG_WITNESS_PROBE_",
     "PG_WITNESS_SEEDS",
     "PG_WITNESS_STOP_ENGINES_AFTER_MS",
     "PG_WITNESS_SYSTEM",
     "PG_WITNESS_TRIAL",
-    "PG_WITNESS_VOTE",
-    "PG_WITNESS_VOTE_WITHDRAWS_AFTER",
     "PG_WITNESS_WATCHDOG",
-    "PG_WITNESS_ZONE",
-    "PG_WITNESS_ZONE_POLICY",
 ];
+
+/// Those that begin like this are read by [`overlay_checked`].
+const CHECKED: [&str; 2] = [NOTIFY_PREFIX, PROBE_PREFIX];
 
 /// Names under which the tests' own tools are told something, and those that
 /// Kubernetes and Docker set for a service that is called pg-witness.
@@ -66,16 +53,114 @@ const OF_OTHERS: [&str; 9] = [
     "PG_WITNESS_TCP_",
 ];
 
+/// Sets each key of a section whose variable is set, if that is one of our own.
+pub fn overlay(section: &mut Section, env: &Env) -> Result<(), ConfigError> {
+    for setting in section.keys {
+        if let Some(variable) = setting.variable.filter(|name| name.starts_with(PREFIX))
+            && let Some(said) = env.located(variable)?
+        {
+            section.set(setting.name, Some(value(said, setting.kind)?));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a variable of our own that means one cluster, for whoever has several.
+pub fn refuse_those_of_one(env: &Env) -> Result<(), ConfigError> {
+    let of_one = keys::CLUSTER.iter().filter(|setting| setting.is_of_one);
+    for name in of_one.filter_map(|setting| setting.variable) {
+        if name.starts_with(PREFIX) && env.text(name)?.is_some() {
+            let why = "ambiguous: there are several clusters; write it in the file";
+            return Err(Place::variable(name).refuse(why));
+        }
+    }
+    Ok(())
+}
+
+/// What a variable says, as a value of this kind.
+pub fn value(said: Located<String>, kind: ValueKind) -> Result<Written, ConfigError> {
+    let Located { value: text, place } = &said;
+    Ok(match kind {
+        // An error does not show it: somebody may have written a hash where `md5` is to be true.
+        ValueKind::Flag => match text.as_str() {
+            "true" | "on" | "yes" | "1" => Written::Flag(true),
+            "false" | "off" | "no" | "0" => Written::Flag(false),
+            _ => return Err(place.refuse("must be true or false")),
+        },
+        ValueKind::Seconds(why) => {
+            Written::Seconds(place.with(text.trim().parse().map_err(|_| said.refuse(why))?))
+        }
+        ValueKind::Whole(max) => {
+            let number = text.trim().parse().ok().filter(|number| *number <= max);
+            Written::Whole(place.with(number.ok_or_else(|| said.refuse("must be a number"))?))
+        }
+        ValueKind::Texts => {
+            Written::Texts(place.with(text.split(',').map(|part| part.trim().into()).collect()))
+        }
+        ValueKind::Zones => {
+            let mut zones = BTreeMap::new();
+            for pair in text.split(',') {
+                let Some((member, zone)) = pair.split_once('=') else {
+                    return Err(place.refuse("write it as pg1=zone-a,pg2=zone-b"));
+                };
+                zones.insert(member.trim().into(), zone.trim().into());
+            }
+            Written::Zones(place.with(zones))
+        }
+        _ => Written::Text(said),
+    })
+}
+
+/// Sets the key of each variable that begins with `prefix`, whatever the case of the rest, and
+/// refuses one that has none. `inner`: an empty element for each list of objects in `section`.
+pub fn overlay_checked(
+    section: &mut Section,
+    inner: &mut [Section],
+    prefix: &str,
+    env: &Env,
+) -> Result<(), ConfigError> {
+    let key = |name: &str| name.strip_prefix(prefix).unwrap_or(name).to_lowercase();
+    let known: Vec<String> = setting::variables(section.keys)
+        .into_iter()
+        .map(key)
+        .collect();
+    let known: Vec<&str> = known.iter().map(String::as_str).collect();
+    for name in env.names(prefix) {
+        let Some(said) = env.located(name)? else {
+            continue;
+        };
+        let is_it = |it: &&Setting| it.variable.is_some_and(|it| it.eq_ignore_ascii_case(name));
+        let mut sections = inner.iter_mut().chain([&mut *section]);
+        match sections.find_map(|it| Some((it.keys.iter().find(is_it)?, it))) {
+            Some((setting, owner)) => owner.set(setting.name, Some(value(said, setting.kind)?)),
+            None => return Err(unknown(said.place, &key(name), &known)),
+        }
+    }
+    Ok(())
+}
+
+fn is_checked(name: &str) -> bool {
+    CHECKED.iter().any(|prefix| name.starts_with(prefix))
+}
+
+/// All of our own, in the order of the alphabet; of the [`CHECKED`] ones only the prefixes.
+pub fn known() -> Vec<&'static str> {
+    let mut known = setting::variables(keys::FILE);
+    known.retain(|name| name.starts_with(PREFIX) && !is_checked(name));
+    known.extend(WITHOUT_KEY.iter().chain(&CHECKED));
+    known.sort_unstable();
+    known
+}
+
 /// One line for each variable that means nothing.
 pub fn strays(env: &Env) -> Vec<String> {
-    let known: Vec<&str> = KNOWN
+    let all = known();
+    let known: Vec<&str> = all
         .iter()
-        .filter_map(|k| k.strip_prefix(PREFIX))
+        .filter_map(|it| it.strip_prefix(PREFIX))
         .collect();
     env.names(PREFIX)
-        .filter(|name| !KNOWN.contains(name))
-        .filter(|name| !name.starts_with("PG_WITNESS_PROBE_"))
-        .filter(|name| !name.starts_with("PG_WITNESS_NOTIFY_"))
+        .filter(|name| !all.contains(name) && !is_checked(name))
         .filter(|name| !OF_OTHERS.iter().any(|other| name.starts_with(other)))
         .map(|name| {
             let advice = match nearest(name.strip_prefix(PREFIX).unwrap_or(name), &known) {
@@ -123,7 +208,7 @@ mod tests {
         let read = quoted(&text);
         assert!(read.len() > 20);
         for name in read {
-            let known = KNOWN.contains(&name) || OF_OTHERS.iter().any(|o| name.starts_with(o));
+            let known = known().contains(&name) || OF_OTHERS.iter().any(|o| name.starts_with(o));
             let section = ["PG_WITNESS_PROBE_", "PG_WITNESS_NOTIFY_"];
             assert!(
                 known || section.iter().any(|s| name.starts_with(s)),

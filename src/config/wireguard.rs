@@ -4,20 +4,14 @@ use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use serde::Deserialize;
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroizing;
 
-use super::error::{ConfigError, Place};
+use super::error::ConfigError;
 use super::network::Subnet;
 use super::remote::{RemoteHost, remote};
+use super::section::Section;
 use crate::limits::PARTNERS_MAX;
 use crate::secret::Secret;
-
-/// The keys of `wireguard`.
-pub const KEYS: [&str; 4] = ["address", "private_key", "listen_port", "peers"];
-
-/// The keys of a peer.
-pub const PEER_KEYS: [&str; 4] = ["public_key", "endpoint", "allowed_ips", "keepalive"];
 
 /// Where a peer listens unless it says otherwise.
 const PORT: u16 = 51_820;
@@ -53,31 +47,6 @@ pub struct WireguardPeer {
     pub keepalive: u16,
 }
 
-/// `wireguard` in our own file.
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct JsonWireguard {
-    address: Option<String>,
-    private_key: Option<String>,
-    listen_port: Option<u16>,
-    peers: Option<Vec<JsonPeer>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct JsonPeer {
-    public_key: Option<String>,
-    endpoint: Option<String>,
-    allowed_ips: Option<Vec<String>>,
-    keepalive: Option<u16>,
-}
-
-impl Drop for JsonWireguard {
-    fn drop(&mut self) {
-        self.private_key.zeroize();
-    }
-}
-
 /// The bytes of a key in base64, which may be a private one.
 pub fn key(text: &str) -> Option<Zeroizing<[u8; 32]>> {
     let bytes = Zeroizing::new(BASE64.decode(text).ok()?);
@@ -85,100 +54,78 @@ pub fn key(text: &str) -> Option<Zeroizing<[u8; 32]>> {
     Some(Zeroizing::new(key))
 }
 
-impl JsonWireguard {
-    /// Checks and types it.
-    pub fn validate(&self, place: &Place) -> Result<WireguardConfig, ConfigError> {
-        let address = required(self.address.as_ref(), place, "address", "10.99.0.9/24")?;
-        let at = place.key("address");
-        let (ip, prefix) = address.split_once('/').unwrap_or((address, ""));
-        let (Ok(ip), Ok(prefix)) = (ip.parse::<IpAddr>(), prefix.parse::<u8>()) else {
-            let why = "write an address with its prefix such as 10.99.0.9/24";
-            return Err(at.refuse_value(address, why));
+impl WireguardConfig {
+    /// Checks and types the section `wireguard`.
+    pub(super) fn read(mut tunnel: Section) -> Result<Self, ConfigError> {
+        let peers = tunnel.take_all("peers");
+        let said = tunnel.required("address", "write 10.99.0.9/24")?;
+        let (address, prefix) = said.value.split_once('/').unwrap_or_default();
+        let (Ok(address), Ok(prefix)) = (address.parse::<IpAddr>(), prefix.parse::<u8>()) else {
+            return Err(said.refuse("write an address with its prefix such as 10.99.0.9/24"));
         };
-        if prefix > if ip.is_ipv4() { 32 } else { 128 } {
-            return Err(at.refuse_value(address, "the prefix is longer than the address"));
+        if prefix > if address.is_ipv4() { 32 } else { 128 } {
+            return Err(said.refuse("the prefix is longer than the address"));
         }
-        if self
-            .private_key
-            .as_ref()
-            .is_some_and(|text| key(text).is_none())
-        {
+        let private_key = tunnel.text("private_key");
+        if let Some(said) = private_key.filter(|said| key(&said.value).is_none()) {
             let why = "write what wg genkey prints, or remove it: the board then makes one";
-            return Err(place.key("private_key").refuse(why));
+            return Err(said.place.refuse(why));
         }
-        let peers = self.peers.as_deref().unwrap_or_default();
         if peers.is_empty() || peers.len() > PARTNERS_MAX {
             let remedy = format!("name the data nodes, at most {PARTNERS_MAX}");
-            return Err(place.key("peers").missing(remedy));
+            return Err(tunnel.missing("peers", &remedy));
         }
-        let peer =
-            |(index, peer): (usize, &JsonPeer)| peer.validate(&place.key("peers").element(index));
-        Ok(WireguardConfig {
-            address: ip,
+        Ok(Self {
+            address,
             prefix,
-            private_key: self.private_key.as_deref().and_then(Secret::new),
-            listen_port: self.listen_port.unwrap_or(0),
-            peers: peers
-                .iter()
-                .enumerate()
-                .map(peer)
-                .collect::<Result<_, _>>()?,
+            private_key: private_key.and_then(|said| Secret::new(&said.value)),
+            listen_port: short(&tunnel, "listen_port").unwrap_or(0),
+            peers: peers.iter().map(peer).collect::<Result<_, _>>()?,
         })
     }
 }
 
-impl JsonPeer {
-    fn validate(&self, place: &Place) -> Result<WireguardPeer, ConfigError> {
-        let public = required(
-            self.public_key.as_ref(),
-            place,
-            "public_key",
-            "what wg pubkey prints",
-        )?;
-        let at = place.key("public_key");
-        let public_key =
-            *key(public).ok_or_else(|| at.refuse_value(public, "write what wg pubkey prints"))?;
-        let at = place.key("allowed_ips");
-        let networks = self.allowed_ips.as_deref().unwrap_or_default();
-        if networks.is_empty() {
-            return Err(at.missing("give the peer's address in the tunnel: [\"10.99.0.1\"]"));
-        }
-        let subnet = |text: &String| {
-            text.parse::<Subnet>()
-                .map_err(|why| at.refuse_value(text, why))
-        };
-        let endpoint = self.endpoint.as_ref();
-        Ok(WireguardPeer {
-            public_key,
-            endpoint: endpoint
-                .map(|text| remote(text, PORT, &place.key("endpoint")))
-                .transpose()?,
-            allowed_ips: networks.iter().map(subnet).collect::<Result<_, _>>()?,
-            keepalive: self.keepalive.unwrap_or(KEEPALIVE),
-        })
-    }
+fn peer(peer: &Section) -> Result<WireguardPeer, ConfigError> {
+    let remedy = "write what wg pubkey prints";
+    let said = peer.required("public_key", remedy)?;
+    let public_key = *key(&said.value).ok_or_else(|| said.refuse(remedy))?;
+    let Some(networks) = peer.texts("allowed_ips").filter(|it| !it.value.is_empty()) else {
+        let remedy = "give the peer's address in the tunnel: [\"10.99.0.1\"]";
+        return Err(peer.missing("allowed_ips", remedy));
+    };
+    let subnet = |text: &String| {
+        let subnet = text.parse::<Subnet>();
+        subnet.map_err(|why| networks.place.refuse_value(text, why))
+    };
+    let endpoint = peer.text("endpoint");
+    let endpoint = endpoint.map(|said| remote(&said.value, PORT, &said.place));
+    Ok(WireguardPeer {
+        public_key,
+        endpoint: endpoint.transpose()?,
+        allowed_ips: networks
+            .value
+            .iter()
+            .map(subnet)
+            .collect::<Result<_, _>>()?,
+        keepalive: short(peer, "keepalive").unwrap_or(KEEPALIVE),
+    })
 }
 
-fn required<'a>(
-    text: Option<&'a String>,
-    place: &Place,
-    key: &str,
-    example: &str,
-) -> Result<&'a str, ConfigError> {
-    text.map(String::as_str)
-        .ok_or_else(|| place.key(key).missing(format!("write {example}")))
+/// A number that `keys` holds to 16 bits.
+fn short(section: &Section, key: &str) -> Option<u16> {
+    section.whole(key)?.value.try_into().ok()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::{Place, json, keys};
 
     const KEY: &str = "YNqHbfBQKaGvzefSSbeVs0UZnSDh8eU4gJTJmZzVZ1A=";
 
     fn validated(text: &str) -> Result<WireguardConfig, String> {
-        let (json, _) = serde_json_core::from_str::<JsonWireguard>(text).unwrap();
-        json.validate(&Place::top("f").key("wireguard"))
-            .map_err(|error| error.to_string())
+        let tunnel = json::read(text, &Place::top("f").key("wireguard"), keys::WIREGUARD);
+        WireguardConfig::read(tunnel.unwrap()).map_err(|error| error.to_string())
     }
 
     #[test]

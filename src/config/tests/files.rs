@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::Folder;
-use crate::config::{ConfigError, ConfigSource, Env, Place, file, json, load, read_password};
+use crate::config::{ConfigError, ConfigSource, Env, Place, file, json, keys, load, read_password};
 use crate::limits;
 
 #[test]
@@ -116,8 +116,8 @@ fn pairs_of_surrogates_are_one_character() {
             "{{\"data_dir\": \"/d\", \"clusters\": [{{\"name\": \"a\", \"self_addr\": \"a:1\", \
              \"partner_addrs\": [\"b:1\"], \"password\": \"{password}\"}}]}}"
         );
-        let raw = json::read(&json, &Place::top("t"));
-        raw.map(|own| own.clusters[0].password.as_ref().unwrap().value.clone())
+        let top = json::read(&json, &Place::top("t"), keys::FILE);
+        top.map(|mut top| top.take("clusters").text("password").unwrap().value.clone())
     };
     for (written, meant) in [
         ("\\ud83d\\udd11", "\u{1f511}"),
@@ -127,7 +127,7 @@ fn pairs_of_surrogates_are_one_character() {
         ("\\\\\\ud83d\\udd11", "\\\u{1f511}"),
     ] {
         let password = read(written).unwrap();
-        assert_eq!(password.expose(), meant.as_bytes(), "{written}");
+        assert_eq!(password.as_bytes(), meant.as_bytes(), "{written}");
     }
     for lone in ["\\ud83d", "\\udd11\\ud83d", "\\ud83dx", "\\ud83d\\u0041"] {
         assert!(read(lone).is_err(), "{lone}");

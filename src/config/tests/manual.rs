@@ -1,10 +1,8 @@
 //! The manual names every key and variable that is accepted, and its examples work.
 
 use super::Folder;
-use crate::config::{
-    ConfigSource, Election, Env, appliance, etcd3, http, json, load, notify, patroni, probe,
-    variables,
-};
+use crate::config::setting::names;
+use crate::config::{ConfigSource, Election, Env, keys, load, variables};
 
 /// The words in backticks of the first column of the table of the manual whose head
 /// begins with `head`.
@@ -23,10 +21,10 @@ fn documented(head: &str) -> Vec<String> {
 #[test]
 fn the_manual_documents_what_is_accepted() {
     for (head, keys) in [
-        ("| key | environment |", &patroni::RAFT_KEYS[..]),
-        ("| key of a cluster |", &json::CLUSTER_KEYS),
-        ("| key of `\"probe\": {...}` |", &probe::KEYS),
-        ("| key of `http` in the JSON |", &http::KEYS),
+        ("| key | environment |", keys::of_raft()),
+        ("| key of a cluster |", names(keys::CLUSTER)),
+        ("| key of `\"probe\": {...}` |", names(keys::PROBE)),
+        ("| key of `http` in the JSON |", names(keys::HTTP)),
     ] {
         let mut accepted: Vec<String> = keys.iter().map(|key| (*key).to_owned()).collect();
         accepted.sort();
@@ -50,7 +48,7 @@ fn the_manual_documents_what_is_accepted() {
         "PG_WITNESS_TRIAL",
         "PG_WITNESS_WATCHDOG",
     ];
-    for name in variables::KNOWN.iter().filter(|n| !internal.contains(n)) {
+    for name in variables::known().iter().filter(|n| !internal.contains(n)) {
         assert!(manual.contains(&format!("`{name}")), "{name}");
     }
     for name in [
@@ -61,7 +59,7 @@ fn the_manual_documents_what_is_accepted() {
         assert!(manual.contains(&format!("`{name}`")), "{name}");
     }
     let card = include_str!("../../../image/card/pg-witness.example.txt");
-    for key in appliance::KEYS {
+    for key in names(keys::APPLIANCE) {
         assert!(card.contains(&format!("\"{key}\"")), "{key}");
     }
 }
@@ -98,7 +96,7 @@ fn the_examples_of_notifications_can_be_pasted() {
         "http://hc-ping.com:80/...",
     ];
     assert_eq!(targets, expected);
-    for name in notify::KEYS.iter().chain(&notify::HTTP_KEYS) {
+    for name in [names(keys::NOTIFY), names(keys::NOTIFY_HTTP)].concat() {
         let quoted = format!("\"{name}\"");
         assert!(page.contains(&quoted), "{name}");
     }
@@ -107,7 +105,7 @@ fn the_examples_of_notifications_can_be_pasted() {
 #[test]
 fn the_example_of_a_data_nodes_member_can_be_pasted() {
     let page = include_str!("../../manual/etcd3.md");
-    for key in etcd3::KEYS {
+    for key in names(keys::ETCD3) {
         assert!(page.contains(&format!("`{key}`")), "{key}");
     }
     let example = page.split("\n\n").find(|block| block.starts_with("    {"));

@@ -1,0 +1,197 @@
+//! The tokens of a JSON text, for a reader that knows what it expects. An error has the line and
+//! the column, and never a part of the text, which may be a password (S11).
+
+use zeroize::Zeroizing;
+
+use crate::config::error::{ConfigError, Place};
+
+/// Longest text with escapes in it, in bytes.
+const ESCAPED_BYTES_MAX: usize = 4096;
+
+const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
+
+const NO_VALUE: &str = "not JSON: the file ends where a value should stand";
+const OPEN_OBJECT: &str = "not JSON: the file ends inside an object; add }";
+const COMMA_TOO_MANY: &str = "not JSON: a comma too many";
+
+/// A text that is being read.
+pub struct JsonText<'a> {
+    whole: &'a str,
+    /// What is not read yet: an end of `whole`.
+    rest: &'a str,
+    file: &'a Place,
+}
+
+impl<'a> JsonText<'a> {
+    /// At the beginning of a file's text.
+    pub fn new(whole: &'a str, file: &'a Place) -> Self {
+        let rest = whole;
+        Self { whole, rest, file }
+    }
+
+    /// Reads this bracket, if the next value begins with it.
+    pub fn opens(&mut self, bracket: &str) -> Result<bool, ConfigError> {
+        self.skip_blanks(NO_VALUE)?;
+        Ok(self.eat(bracket))
+    }
+
+    /// The next key of an object; none at its end.
+    pub fn key(&mut self, is_first: bool) -> Result<Option<String>, ConfigError> {
+        self.skip_blanks(OPEN_OBJECT)?;
+        if self.eat("}") {
+            return Ok(None);
+        }
+        if !is_first && !self.eat(",") {
+            return Err(self.refuse("not JSON: a comma or } is missing"));
+        }
+        match self.string()? {
+            None if self.rest.starts_with('}') => Err(self.refuse(COMMA_TOO_MANY)),
+            None => Err(self.refuse("not JSON: a key must be a text in quotes")),
+            key => Ok(key),
+        }
+    }
+
+    /// Reads what stands between a key and its value.
+    pub fn colon(&mut self) -> Result<(), ConfigError> {
+        self.skip_blanks(OPEN_OBJECT)?;
+        match self.eat(":") {
+            true => self.skip_blanks(NO_VALUE),
+            false => Err(self.refuse("not JSON: a colon is missing after the key")),
+        }
+    }
+
+    /// Whether a list goes on. A comma before its first element passes.
+    pub fn has_element(&mut self, is_first: bool) -> Result<bool, ConfigError> {
+        self.skip_blanks("not JSON: the file ends inside a list; add ]")?;
+        if self.eat("]") {
+            return Ok(false);
+        }
+        if !self.eat(",") && !is_first {
+            return Err(self.refuse("not JSON: a comma or ] is missing"));
+        }
+        self.skip_blanks(NO_VALUE)?;
+        match self.rest.starts_with(']') {
+            true => Err(self.refuse(COMMA_TOO_MANY)),
+            false => Ok(true),
+        }
+    }
+
+    /// Reads `true`, `false` or `null`, if the value behind a colon begins like that word.
+    pub fn word(&mut self, word: &str) -> Result<bool, ConfigError> {
+        let begins = self.rest.bytes().next() == word.bytes().next();
+        if begins && !self.eat(word) {
+            return Err(self.refuse("not JSON: only true, false and null go without quotes"));
+        }
+        Ok(begins)
+    }
+
+    /// Reads the characters behind a colon of which a number may be made.
+    pub fn number(&mut self) -> &'a str {
+        let is_part = |byte: &u8| b"0123456789+-.eE".contains(byte);
+        let (number, rest) = self
+            .rest
+            .split_at(self.rest.bytes().take_while(is_part).count());
+        self.rest = rest;
+        number
+    }
+
+    /// Reads the next value, if it is a text.
+    pub fn string(&mut self) -> Result<Option<String>, ConfigError> {
+        self.skip_blanks(NO_VALUE)?;
+        let Some(inside) = self.rest.strip_prefix('"') else {
+            return Ok(None);
+        };
+        let mut is_escaped = false;
+        let length = inside.bytes().position(|byte| {
+            let ends = byte == b'"' && !is_escaped;
+            is_escaped = byte == b'\\' && !is_escaped;
+            ends
+        });
+        let open = || self.refuse("not JSON: the file ends inside a text; add \"");
+        let (written, rest) = inside.split_at(length.ok_or_else(open)?);
+        self.rest = rest;
+        let Some(mut text) = unescaped(written) else {
+            return Err(self.refuse("not JSON: a backslash sequence that means nothing"));
+        };
+        if text.len() > ESCAPED_BYTES_MAX && written.contains('\\') {
+            return Err(self.refuse("a text with backslashes is too long"));
+        }
+        self.eat("\"");
+        Ok(Some(std::mem::take(&mut text)))
+    }
+
+    /// Refuses anything but white space.
+    pub fn end(&mut self) -> Result<(), ConfigError> {
+        self.rest = self.rest.trim_start_matches(BLANKS);
+        match self.rest.is_empty() {
+            true => Ok(()),
+            false => Err(self.refuse("not JSON: something stands behind the end")),
+        }
+    }
+
+    /// An error at the next character; at the last visible one if the text has ended.
+    pub fn refuse(&self, what: &str) -> ConfigError {
+        let before = match self.rest.is_empty() {
+            true => self.whole.trim_end_matches(BLANKS).strip_suffix(|_| true),
+            false => self.whole.strip_suffix(self.rest),
+        };
+        let before = before.unwrap_or_default();
+        let row = before.rsplit('\n').next().unwrap_or_default();
+        ConfigError::Syntax {
+            place: self.file.clone(),
+            line: before.split('\n').count(),
+            column: row.chars().count() + 1,
+            what: what.into(),
+        }
+    }
+
+    /// Goes to the next token; `if_none` is the error if there is none.
+    fn skip_blanks(&mut self, if_none: &str) -> Result<(), ConfigError> {
+        self.rest = self.rest.trim_start_matches(BLANKS);
+        match self.rest.is_empty() {
+            true => Err(self.refuse(if_none)),
+            false => Ok(()),
+        }
+    }
+
+    fn eat(&mut self, token: &str) -> bool {
+        let behind = self.rest.strip_prefix(token);
+        self.rest = behind.unwrap_or(self.rest);
+        behind.is_some()
+    }
+}
+
+/// What stands between quotes, with its escapes resolved; none if one means nothing.
+fn unescaped(mut rest: &str) -> Option<Zeroizing<String>> {
+    // A text that grows leaves copies behind.
+    let mut text = Zeroizing::new(String::with_capacity(rest.len()));
+    while let Some((plain, escape)) = rest.split_once('\\') {
+        text.push_str(plain);
+        let mut chars = escape.chars();
+        let letter = chars.next()?;
+        rest = chars.as_str();
+        text.push(match letter {
+            '"' | '\\' | '/' => letter,
+            'b' => '\u{8}',
+            'f' => '\u{c}',
+            'n' => '\n',
+            'r' => '\r',
+            't' => '\t',
+            'u' => code_point(&mut rest)?,
+            _ => return None,
+        });
+    }
+    text.push_str(rest);
+    Some(text)
+}
+
+/// Reads what follows `\u`. Beyond U+FFFF that is a pair of escapes, as Python's json writes them.
+fn code_point(rest: &mut &str) -> Option<char> {
+    let mut unit = |prefix: &str| {
+        let (digits, behind) = rest.strip_prefix(prefix)?.split_at_checked(4)?;
+        *rest = behind;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let first = unit("")?;
+    char::from_u32(first.into()).or_else(|| char::decode_utf16([first, unit("\\u")?]).next()?.ok())
+}
