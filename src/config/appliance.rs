@@ -1,4 +1,4 @@
-//! The machine itself, where it is ours (`src/appliance`): the section
+//! The machine itself, where it is ours (`image/board`): the section
 //! `appliance` of our own file, which any laptop can edit on the card. On other
 //! machines the section may stand there and means nothing.
 

@@ -9,7 +9,7 @@
 //! * series of questions: `survey` for the peers' `status`, `joining` and `auto_vote` for the members;
 //! * [`self_addr`]: whether that is ours; `history`: the failovers on disk; `probing`: PostgreSQL;
 //! * for other rooms: `face`, [`client`] for the store, `turn` for updates;
-//! * [`offline`]: what an operator does while it is stopped; [`repair`]: the same by configuration.
+//! * [`offline`]: what an operator does while it is stopped; [`orders`]: the same by configuration.
 
 mod accept;
 mod auto_vote;
@@ -25,9 +25,9 @@ mod initial_state;
 mod joining;
 pub mod liveness;
 pub mod offline;
+pub mod orders;
 mod probing;
 mod rebuild;
-pub mod repair;
 pub mod run;
 pub mod self_addr;
 mod sockets;

@@ -48,7 +48,7 @@ impl OwnState {
     /// that our vote counts. A member that may not vote and has no leader learns from it whom
     /// others follow.
     pub fn keeps_asking(self, may_vote: bool, is_led: bool) -> bool {
-        let awaits_proof = self.is_recovering() || self.is_withdrawn();
+        let awaits_proof = self.is_recovering() || self.is_sidelined();
         awaits_proof || !(may_vote || is_led)
     }
 

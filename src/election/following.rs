@@ -9,12 +9,12 @@ use crate::reactor::Instant;
 use crate::reason::Evidence;
 use crate::wire::message::NextNodeIdx;
 
-/// The answer to an append, without its success unless we may acknowledge to this leader what we
+/// The reply to an append, without its success unless we may acknowledge to this leader what we
 /// hold (S7).
-pub fn permitted_answer(answer: NextNodeIdx, acknowledges: bool) -> NextNodeIdx {
+pub fn permitted_reply(reply: NextNodeIdx, acknowledges: bool) -> NextNodeIdx {
     NextNodeIdx {
-        success: answer.success && (acknowledges || planted(Bug::RecoveringSuccess)),
-        ..answer
+        success: reply.success && (acknowledges || planted(Bug::RecoveringSuccess)),
+        ..reply
     }
 }
 
@@ -70,13 +70,13 @@ mod tests {
             if is_verified {
                 peers.verified(&leader);
             }
-            let answer = |success| NextNodeIdx {
+            let reply = |success| NextNodeIdx {
                 next: 7,
                 reset: false,
                 success,
             };
-            let found = permitted_answer(answer(success), peers.is_acknowledged(&leader, &ours));
-            assert_eq!(found, answer(said), "{ours:?} {is_verified} {success}");
+            let found = permitted_reply(reply(success), peers.is_acknowledged(&leader, &ours));
+            assert_eq!(found, reply(said), "{ours:?} {is_verified} {success}");
         }
     }
 

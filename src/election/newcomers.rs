@@ -53,7 +53,7 @@ impl Newcomers {
         // A witness that has lost its state promises nothing, so it may follow anybody of its
         // group.
         let may_follow = acknowledges || own.is_recovering();
-        !taken && may_follow && !own.is_withdrawn() && leader.is_none()
+        !taken && may_follow && !own.is_sidelined() && leader.is_none()
     }
 
     /// From now on this node is treated as a member.

@@ -125,8 +125,8 @@ pub const UNSENT_BYTES_MAX: usize = 64 << 10;
 /// Longest that a message may take to arrive whole on a connection that is no member's.
 pub const MESSAGE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Answers to appends that may wait for the disk on one connection.
-pub const ANSWERS_WAITING_MAX: usize = 256;
+/// Replies to appends that may wait for the disk on one connection.
+pub const REPLIES_WAITING_MAX: usize = 256;
 
 /// How long a peer's machine may leave what we send unacknowledged. One that lost
 /// its power is then known to be gone, and dialled again; the kernel alone would retry

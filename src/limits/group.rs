@@ -42,7 +42,7 @@ pub const ENGINE_REQUESTS_MAX: u64 = 256;
 
 /// Appends, snapshots and votes of peers that the engine may have without having answered, also of
 /// connections that are gone.
-pub const ENGINE_CALLS_MAX: usize = 2 * super::ANSWERS_WAITING_MAX;
+pub const ENGINE_CALLS_MAX: usize = 2 * super::REPLIES_WAITING_MAX;
 
 /// How far a peer's term may be ahead of ours, or of what the other members have
 /// shown. A node that cannot win starts an election every 0.4 to 1.4 seconds:

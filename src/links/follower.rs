@@ -44,13 +44,13 @@ pub struct VoteView {
 /// What to do with an append.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AppendVerdict {
-    /// Send nothing: Python expects no answer.
+    /// Send nothing: Python expects no reply.
     Ignore(Ignored),
-    /// Answer at once; the engine has nothing to learn.
-    Answer(NextNodeIdx),
-    /// Hand this to the engine, then send the answer.
+    /// Reply at once; the engine has nothing to learn.
+    Reply(NextNodeIdx),
+    /// Hand this to the engine, then send the reply.
     Append(EngineAppend),
-    /// Hand the snapshot to the engine, then send the answer.
+    /// Hand the snapshot to the engine, then send the reply.
     Install(EngineInstall),
     /// The leader contradicts what is committed here (S2).
     Diverged(Divergence),
@@ -78,7 +78,7 @@ pub struct EngineAppend {
     /// What is committed now.
     pub commit: Option<EpochId>,
     /// What to say when the engine has accepted it and all is durable.
-    pub answer: NextNodeIdx,
+    pub reply: NextNodeIdx,
 }
 
 impl EngineAppend {
@@ -103,7 +103,7 @@ pub struct EngineInstall {
     /// The last entry that the snapshot covers.
     pub last: EpochId,
     /// What to say when it is installed and durable.
-    pub answer: NextNodeIdx,
+    pub reply: NextNodeIdx,
 }
 
 /// A leader's log and ours differ where ours is committed.
@@ -178,7 +178,7 @@ const fn reset(next: LogIndex) -> NextNodeIdx {
     }
 }
 
-/// The answer that keeps a leader's link alive and promises nothing: to a
+/// The reply that keeps a leader's link alive and promises nothing: to a
 /// fragment, and to everything while we are no voter (S7).
 pub const fn noncommittal(next: LogIndex) -> NextNodeIdx {
     NextNodeIdx {
@@ -213,7 +213,7 @@ fn follows(vote: &VoteView, from: &Address, term: Term) -> bool {
 /// Decides on a regular append, or on the entry that a `finish` fragment
 /// completed.
 ///
-/// `durable`: no write of ours is under way, so an answer that promises what is
+/// `durable`: no write of ours is under way, so a reply that promises what is
 /// in the log already may be given at once.
 pub fn append(
     log: &impl LocalLog,
@@ -245,10 +245,10 @@ pub fn append(
     // Never beyond what this message shows: a longer tail of ours may
     // still be truncated (spec 3.3).
     let commit_index = commit.min(last_index);
-    let answer = success(last_index.next());
+    let reply = success(last_index.next());
     let follows = follows(vote, from, term);
     if durable && follows && !merged.grows && commit_index <= log.commit() {
-        return AppendVerdict::Answer(answer);
+        return AppendVerdict::Reply(reply);
     }
 
     let top = if merged.grows {
@@ -270,11 +270,11 @@ pub fn append(
         prev: local,
         entries: merged.entries,
         commit,
-        answer,
+        reply,
     })
 }
 
-/// The local entry at `prev`, or the answer that makes the leader look further
+/// The local entry at `prev`, or the reply that makes the leader look further
 /// back: to what is committed, where the logs meet for certain.
 ///
 /// A step back for each append that does not fit, as Python answers, need never
@@ -285,13 +285,13 @@ fn locate(
     prev: Option<EntryId>,
     shared_prefix: Option<LogIndex>,
 ) -> Result<EpochId, AppendVerdict> {
-    let meeting = AppendVerdict::Answer(reset(log.commit().next()));
+    let meeting = AppendVerdict::Reply(reset(log.commit().next()));
     let Some(prev) = prev else {
-        // H21: an answer beyond the leader's log would repeat forever.
+        // H21: a reply beyond the leader's log would repeat forever.
         return Err(meeting);
     };
     if prev.index < log.first() {
-        return Err(AppendVerdict::Answer(reset(log.first().next())));
+        return Err(AppendVerdict::Reply(reset(log.first().next())));
     }
     let Some(ours) = log.term_at(prev.index) else {
         return Err(meeting);
@@ -408,9 +408,9 @@ pub fn snapshot(
                 },
                 theirs: last.id,
             }),
-            _ if durable => AppendVerdict::Answer(success(index.next())),
+            _ if durable => AppendVerdict::Reply(success(index.next())),
             // S1: others may have committed what is not on our disk yet.
-            _ => AppendVerdict::Answer(noncommittal(index.next())),
+            _ => AppendVerdict::Reply(noncommittal(index.next())),
         };
     }
     if let Some(ours) = matching {
@@ -421,7 +421,7 @@ pub fn snapshot(
             prev,
             entries: Vec::new(),
             commit: Some(prev),
-            answer: success(index.next()),
+            reply: success(index.next()),
         });
     }
     let mut top = log
@@ -440,7 +440,7 @@ pub fn snapshot(
     AppendVerdict::Install(EngineInstall {
         leader,
         last: EpochId { term: top, index },
-        answer: success(index.next()),
+        reply: success(index.next()),
     })
 }
 

@@ -59,7 +59,7 @@ const LENGTH_BYTES: usize = 4;
 impl LowWater {
     /// One answer of a follower lies unread, and nothing more. `bytes`: its size, less its length
     /// prefix.
-    pub fn above_answer(bytes: usize, patience: Duration) -> Self {
+    pub fn above_reply(bytes: usize, patience: Duration) -> Self {
         let bytes = bytes.saturating_add(LENGTH_BYTES + 1);
         Self { bytes, patience }
     }
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn one_answer_lies_unread_and_a_byte_more_does_not() {
-        let mark = LowWater::above_answer(78, Duration::ZERO);
+        let mark = LowWater::above_reply(78, Duration::ZERO);
         assert!((78 + LENGTH_BYTES < mark.bytes) && (78 + LENGTH_BYTES + 1 >= mark.bytes));
     }
 

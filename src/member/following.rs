@@ -18,8 +18,8 @@ use crate::wire::snapshot::Snapshot;
 
 impl Member {
     pub(crate) fn on_append(&mut self, peer: &Address, connection: &Connection, append: Append) {
-        if self.own_state().is_withdrawn() {
-            return self.on_append_withdrawn(peer, connection, append);
+        if self.own_state().is_sidelined() {
+            return self.on_append_sidelined(peer, connection, append);
         }
         let outdated = follower::outdated(&self.replica.borrow().vote, peer, append.term);
         if let Some(why) = outdated {
@@ -76,11 +76,11 @@ impl Member {
                     let name = &self.name;
                     log::warn!("{name}: unusable snapshot from {peer}: {error}{times}");
                 }
-                let answer = NextNodeIdx {
+                let reply = NextNodeIdx {
                     reset: true,
                     ..self.nothing_promised()
                 };
-                self.answer(peer, connection, answer);
+                self.reply(peer, connection, reply);
             }
             Assembled::Entries(prev, entries) => {
                 let shared_prefix = self.peers.shared_prefix(peer);
@@ -106,31 +106,31 @@ impl Member {
             ..
         } = incoming;
         if self.is_disk_out() || self.replica.borrow().is_installing {
-            return self.answer_without_disk(from, connection);
+            return self.reply_without_disk(from, connection);
         }
         let brings_entries = prev.filter(|_| !entries.is_empty());
         if let Some(overload) = brings_entries.and_then(|prev| self.overload(prev, entries)) {
-            let answer = self.refuse_for_size(overload);
-            return self.answer(from, connection, answer);
+            let reply = self.refuse_for_size(overload);
+            return self.reply(from, connection, reply);
         }
         let (held, verdict) = (self.replica.changes(), self.judge(incoming));
         self.peers.note_prev(from, prev.is_some(), self.now);
         let fits = matches!(
             verdict,
-            AppendVerdict::Answer(NextNodeIdx { success: true, .. }) | AppendVerdict::Append(_)
+            AppendVerdict::Reply(NextNodeIdx { success: true, .. }) | AppendVerdict::Append(_)
         );
         let end = prev.filter(|_| fits && entries.is_empty());
         self.note_append(from, term, end.map(|end| end.index));
         match verdict {
             AppendVerdict::Ignore(why) => self.on_ignored(from, term, why),
-            AppendVerdict::Answer(answer) => {
-                if let Some(last) = incoming.last().filter(|_| answer.success) {
+            AppendVerdict::Reply(reply) => {
+                if let Some(last) = incoming.last().filter(|_| reply.success) {
                     self.peers.extend_shared_prefix(from, term, last);
                 }
                 self.note_durable(from);
-                self.answer(from, connection, answer);
+                self.reply(from, connection, reply);
                 if entries.is_empty() {
-                    self.keep_answer(from, connection, term, answer, held);
+                    self.keep_reply(from, connection, term, reply, held);
                 }
             }
             AppendVerdict::Append(append) => self.take(from, connection, append, Some(term)),
@@ -150,8 +150,8 @@ impl Member {
         if self.truncates_first(connection, Some(&append)) {
             return;
         }
-        let (answer, end, has_entries) = (append.answer, append.end(), !append.entries.is_empty());
-        let ticket = self.store(peer, connection, EngineCall::Append(append), answer);
+        let (reply, end, has_entries) = (append.reply, append.end(), !append.entries.is_empty());
+        let ticket = self.store(peer, connection, EngineCall::Append(append), reply);
         match ticket.filter(|_| has_entries) {
             Some(ticket) => self.pause(
                 peer,
@@ -207,9 +207,9 @@ impl Member {
             (!replica.is_installing).then(judge)
         };
         match verdict {
-            None => self.answer_without_disk(peer, connection),
+            None => self.reply_without_disk(peer, connection),
             Some(AppendVerdict::Ignore(why)) => self.on_ignored(peer, term, why),
-            Some(AppendVerdict::Answer(answer)) => self.answer(peer, connection, answer),
+            Some(AppendVerdict::Reply(reply)) => self.reply(peer, connection, reply),
             Some(AppendVerdict::Append(append)) => self.take(peer, connection, append, None),
             Some(AppendVerdict::Diverged(divergence)) => self.diverge(peer, term, divergence),
             Some(AppendVerdict::Install(install)) => {
@@ -228,14 +228,11 @@ impl Member {
         if self.truncates_first(connection, None) {
             return;
         }
-        let (answer, last) = (install.answer, install.last);
+        let (reply, last) = (install.reply, install.last);
         let state = Box::new(CheckpointState::of_snapshot(snapshot, last.term.epoch));
-        if let Some(ticket) = self.store(
-            peer,
-            connection,
-            EngineCall::Install(install, state),
-            answer,
-        ) {
+        if let Some(ticket) =
+            self.store(peer, connection, EngineCall::Install(install, state), reply)
+        {
             self.pause(peer, connection, Awaited::Install(ticket));
             if let Some(times) = self.tallies.count_of_member("snapshot") {
                 let name = &self.name;

@@ -1,9 +1,9 @@
 //! A leader is heard from. A heartbeat that says the same as the one before, as nearly all do, gets
-//! the same answer. It is judged again only if something has changed here since. While the leader
+//! the same reply. It is judged again only if something has changed here since. While the leader
 //! sends nothing else, three heartbeats are read together, and few are answered (S21).
 
 use super::Member;
-use super::peer_link::SteadyAnswer;
+use super::peer_link::SteadyReply;
 use crate::address::Address;
 use crate::ids::{LogIndex, Term};
 use crate::links::connection::Connection;
@@ -49,17 +49,17 @@ impl Member {
         follower::append(&replica.log, &replica.vote, incoming, durable)
     }
 
-    /// Keeps the answer to a heartbeat, which is the connection's last message. `held`: the changes
+    /// Keeps the reply to a heartbeat, which is the connection's last message. `held`: the changes
     /// of our replica when it was judged.
-    pub(super) fn keep_answer(
+    pub(super) fn keep_reply(
         &mut self,
         peer: &Address,
         connection: &Connection,
         term: Term,
-        answer: NextNodeIdx,
+        reply: NextNodeIdx,
         held: u64,
     ) {
-        if !answer.success || !self.acknowledges(peer) {
+        if !reply.success || !self.acknowledges(peer) {
             return;
         }
         // Otherwise it is not sent yet.
@@ -67,11 +67,11 @@ impl Member {
             .live_link(peer, connection)
             .filter(|link| link.exchange.owed.is_empty());
         if let (Some(link), Some(sent)) = (link, connection.last_sent()) {
-            link.exchange.steady = Some(SteadyAnswer {
+            link.exchange.steady = Some(SteadyReply {
                 message: connection.repetition().message,
                 held,
                 term,
-                answer,
+                reply,
                 sent,
             });
         }
@@ -79,7 +79,7 @@ impl Member {
 
     /// Answers the connection's last message as the one before, if that was the same heartbeat and
     /// nothing has changed since. Whether it did.
-    pub(super) fn answer_again(
+    pub(super) fn reply_again(
         &mut self,
         peer: &Address,
         connection: &Connection,
@@ -89,18 +89,18 @@ impl Member {
             .live_link(peer, connection)
             .filter(|link| link.exchange.owed.is_empty());
         let steady = link.and_then(|link| link.exchange.steady);
-        let is_unchanged = |steady: &SteadyAnswer| {
+        let is_unchanged = |steady: &SteadyReply| {
             steady.message == connection.repetition().message
                 && connection.last_sent() == Some(steady.sent)
                 && steady.held == self.replica.changes()
                 && self.has_engine()
                 && !self.other_group
         };
-        let Some(SteadyAnswer { term, answer, .. }) = steady.filter(is_unchanged) else {
+        let Some(SteadyReply { term, reply, .. }) = steady.filter(is_unchanged) else {
             return false;
         };
-        debug_assert!(self.would_answer(peer, value, answer), "{peer}: {value:?}");
-        debug_assert!(connection.has_sent(&Message::NextNodeIdx(answer)));
+        debug_assert!(self.would_reply(peer, value, reply), "{peer}: {value:?}");
+        debug_assert!(connection.has_sent(&Message::NextNodeIdx(reply)));
         let came_at = connection.came_at();
         self.hear_leader(peer, term, came_at);
         self.accepted = came_at;
@@ -115,8 +115,8 @@ impl Member {
         true
     }
 
-    /// Whether the heartbeat, if it were judged, would get this answer.
-    fn would_answer(&self, peer: &Address, value: &Value, answer: NextNodeIdx) -> bool {
+    /// Whether the heartbeat, if it were judged, would get this reply.
+    fn would_reply(&self, peer: &Address, value: &Value, reply: NextNodeIdx) -> bool {
         let Ok(Message::AppendEntries(Append { term, commit, body })) = Message::decode(value)
         else {
             return false;
@@ -132,6 +132,6 @@ impl Member {
             commit,
             shared_prefix: self.peers.shared_prefix(peer),
         });
-        verdict == AppendVerdict::Answer(answer) && self.acknowledges(peer)
+        verdict == AppendVerdict::Reply(reply) && self.acknowledges(peer)
     }
 }

@@ -21,7 +21,7 @@ impl Member {
 
     /// Whether the group may have lost our `add`.
     pub(crate) fn misses_leader(&self) -> bool {
-        self.known_leader().is_none() && !self.own_state().is_withdrawn()
+        self.known_leader().is_none() && !self.own_state().is_sidelined()
     }
 
     /// Takes the first answer of a leader for the members with which we begin (S7 c). Whoever starts

@@ -9,16 +9,18 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::Member;
+use super::assembly::Assembled;
 use super::event::MemberEffect;
+use super::parts::keep;
 use super::peer_link::{Exchange, FailedHello};
 use crate::address::Address;
+use crate::ids::Term;
 use crate::limits;
 use crate::links::connection::{Closed, Connection};
 use crate::links::leader::Peer;
+use crate::wire::message::AppendBody;
 use crate::wire::message::Hello;
 use crate::wire::{Key, Keys, SessionError};
-
-use super::parts::keep;
 
 impl Member {
     /// A member's connection is up; it replaces an older one.
@@ -83,6 +85,14 @@ impl Member {
         } else if link.report.said {
             log::info!("{}: {peer} disconnected: {why}", self.name);
         }
+    }
+
+    /// What an append completes of what this leader sends in pieces.
+    pub(super) fn assemble(&mut self, peer: &Address, term: Term, body: AppendBody) -> Assembled {
+        let link = self.links.get_mut(peer);
+        link.map_or(Assembled::Nothing, |link| {
+            link.exchange.assembly.take(term, body)
+        })
     }
 
     pub(super) fn reader_connected(&mut self, reader: &Peer, connection: &Rc<Connection>) {

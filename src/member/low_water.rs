@@ -36,7 +36,7 @@ impl Member {
     /// Notes the size of a follower's reply, which was the connection's last message.
     pub(super) fn measure_reply(&mut self, follower: &Address, connection: &Connection) {
         if let Some(link) = self.live_link(follower, connection) {
-            link.exchange.answer_bytes = connection.repetition().bytes;
+            link.exchange.reply_bytes = connection.repetition().bytes;
         }
     }
 
@@ -49,10 +49,10 @@ impl Member {
         let bytes = self
             .links
             .get(address)
-            .map_or(0, |link| link.exchange.answer_bytes);
+            .map_or(0, |link| link.exchange.reply_bytes);
         if bytes > 0 {
             let patience = self.config.timing.min_timeout;
-            connection.renew_low_water(LowWater::above_answer(bytes, patience));
+            connection.renew_low_water(LowWater::above_reply(bytes, patience));
         }
     }
 

@@ -1,6 +1,6 @@
 //! Whether the others still hold what is committed here ([`crate::election::orphaned`]). If all have
 //! forgotten it, the witness takes no part. If one of them turns out to hold it after all, it takes
-//! part again (`withdrawn`).
+//! part again (`sidelined`).
 
 use super::{Member, RebuildReason};
 use crate::address::Address;

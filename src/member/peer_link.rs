@@ -54,17 +54,17 @@ pub struct Exchange {
     pub proven: bool,
     /// What it sends in pieces.
     pub assembly: Assembly,
-    /// A snapshot came while the disk could not be used. Its sender waits for the answer.
+    /// A snapshot came while the disk could not be used. Its sender waits for the reply.
     pub snapshot_missed: bool,
     /// What its last message waits for. The next one is not handled before.
     pub awaited: Option<Box<Awaited>>,
-    /// The answers that are not sent yet, in order.
-    pub owed: VecDeque<OwedAnswer>,
+    /// The replies that are not sent yet, in order.
+    pub owed: VecDeque<OwedReply>,
     /// How the last heartbeat was answered that brought nothing new.
-    pub steady: Option<SteadyAnswer>,
-    /// The size of its last answer to an append of ours, less the length prefix; 0 before the
+    pub steady: Option<SteadyReply>,
+    /// The size of its last reply to an append of ours, less the length prefix; 0 before the
     /// first.
-    pub answer_bytes: usize,
+    pub reply_bytes: usize,
 }
 
 impl Exchange {
@@ -118,18 +118,18 @@ pub enum Awaited {
     },
 }
 
-/// An answer to a leader that waits for the disk, or behind one that does (S1).
+/// A reply to a leader that waits for the disk, or behind one that does (S1).
 #[derive(Debug, Clone, Copy)]
-pub struct OwedAnswer {
+pub struct OwedReply {
     /// The call that makes durable what it acknowledges, as long as that is not answered.
     pub until: Option<Ticket>,
-    /// The answer.
-    pub answer: NextNodeIdx,
+    /// The reply.
+    pub reply: NextNodeIdx,
 }
 
 /// The success with which a heartbeat was answered, and when the same one gets the same.
 #[derive(Debug, Clone, Copy)]
-pub struct SteadyAnswer {
+pub struct SteadyReply {
     /// The message, by [`Connection::repetition`].
     pub message: u64,
     /// What we held, by the changes of our replica.
@@ -137,7 +137,7 @@ pub struct SteadyAnswer {
     /// The leader's term.
     pub term: Term,
     /// The success.
-    pub answer: NextNodeIdx,
+    pub reply: NextNodeIdx,
     /// The message with which it was sent, by [`Connection::last_sent`].
     pub sent: u64,
 }

@@ -211,7 +211,7 @@ impl Member {
         if defers {
             self.timer.defer(limits::FORGETFUL_PEER_TIME, self.now);
         }
-        if is_new_leader && !self.reads_only && !self.own_state().is_withdrawn() {
+        if is_new_leader && !self.reads_only && !self.own_state().is_sidelined() {
             // Its next heartbeat may take 0.1 s, and a write may wait for us.
             self.propose_noop(peer);
         }

@@ -65,7 +65,7 @@ impl Member {
         load.overload()
     }
 
-    /// The answer to a leader whose entries are not stored: no success, and now and then a reset to
+    /// The reply to a leader whose entries are not stored: no success, and now and then a reset to
     /// the end of our log, so that it sends a snapshot if it has compacted its own log since.
     pub(super) fn refuse_for_size(&mut self, overload: Overload) -> NextNodeIdx {
         // We are not stuck: to rebuild the engine would not help.

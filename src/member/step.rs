@@ -1,5 +1,5 @@
 //! The door: each event goes to the file that it belongs to. Nothing is awaited between a Raft message
-//! and its answer: a message that has to wait is kept with its link, and goes on in a later step.
+//! and its reply: a message that has to wait is kept with its link, and goes on in a later step.
 
 use std::mem;
 use std::rc::Rc;
@@ -114,7 +114,7 @@ impl Member {
     }
 
     fn on_link(&mut self, peer: &Address, connection: &Rc<Connection>, value: &Value) {
-        if self.answer_again(peer, connection, value) {
+        if self.reply_again(peer, connection, value) {
             return;
         }
         self.prove(peer, connection);
@@ -135,7 +135,7 @@ impl Member {
     }
 
     fn on_message(&mut self, peer: &Address, connection: &Rc<Connection>, message: Message) {
-        // After a reset a follower is sent nothing, not even a heartbeat, until all answers are in.
+        // After a reset a follower is sent nothing, not even a heartbeat, until all replies are in.
         let is_usual = matches!(
             message,
             Message::Keepalive | Message::NextNodeIdx(NextNodeIdx { reset: false, .. })

@@ -170,8 +170,8 @@ impl Subject {
         }
         Step::Done(match verdict {
             AppendVerdict::Ignore(_) => Outcome::Ignored,
-            AppendVerdict::Answer(answer) if answer.reset => Outcome::Reset,
-            AppendVerdict::Answer(_) => Outcome::Accepted,
+            AppendVerdict::Reply(answer) if answer.reset => Outcome::Reset,
+            AppendVerdict::Reply(_) => Outcome::Accepted,
             AppendVerdict::Diverged(_) => Outcome::Diverged,
             AppendVerdict::Append(append) => {
                 assert!(

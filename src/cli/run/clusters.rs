@@ -13,7 +13,7 @@ use crate::disk::Worker;
 use crate::driver::Driver;
 use crate::driver::error::StartError;
 use crate::driver::liveness::{ClusterProgress, ProgressWatch};
-use crate::driver::{derive_keys, repair};
+use crate::driver::{derive_keys, orders};
 use crate::etcd3;
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
@@ -253,7 +253,7 @@ impl RunningClusters {
 async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, StartError> {
     // Derived while the disk is opened.
     let keys = derive_keys(cluster.password.clone());
-    repair::carry_out(&mut cluster, &worker).await?;
+    orders::carry_out(&mut cluster, &worker).await?;
     Driver::start(cluster, keys, &worker).await
 }
 

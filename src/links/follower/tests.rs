@@ -60,7 +60,7 @@ fn tell(verdict: &AppendVerdict) -> String {
     match verdict {
         AppendVerdict::Ignore(Ignored::StaleTerm) => "ignored, its term is over".into(),
         AppendVerdict::Ignore(Ignored::SecondLeader) => "ignored, a second leader".into(),
-        AppendVerdict::Answer(say) => answer(say),
+        AppendVerdict::Reply(say) => answer(say),
         AppendVerdict::Append(append) => {
             let term = |(epoch, entry): &(u32, Entry)| EpochTerm {
                 epoch: *epoch,
@@ -73,14 +73,14 @@ fn tell(verdict: &AppendVerdict) -> String {
                 id(&append.prev),
                 terms.collect::<String>(),
                 append.commit.as_ref().map_or("none".into(), id),
-                answer(&append.answer)
+                answer(&append.reply)
             )
         }
         AppendVerdict::Install(install) => format!(
             "leader {} installs {}; {}",
             install.leader,
             id(&install.last),
-            answer(&install.answer)
+            answer(&install.reply)
         ),
         AppendVerdict::Diverged(Divergence { ours, theirs }) => format!(
             "diverged at {}: {} here, {} there",
@@ -121,7 +121,7 @@ fn check_for_engine(log: &Terms, vote: &VoteView, verdict: &AppendVerdict) {
                     .commit
                     .is_none_or(|commit| commit.index <= last.index)
             );
-            assert_eq!(append.answer.next, last.index.next().get().cast_signed());
+            assert_eq!(append.reply.next, last.index.next().get().cast_signed());
         }
         AppendVerdict::Install(install) => {
             assert!(install.last.index > log.commit(), "E4");
@@ -286,10 +286,10 @@ fn far_ahead(ours: &mut Terms, theirs: &Terms) {
             };
             next = until;
             let answer = match append(ours, &vote, message, true) {
-                AppendVerdict::Answer(answer) => answer,
+                AppendVerdict::Reply(answer) => answer,
                 AppendVerdict::Append(append) => {
                     carry_out(ours, &append);
-                    append.answer
+                    append.reply
                 }
                 other => panic!("{other:?}"),
             };

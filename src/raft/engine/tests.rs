@@ -95,7 +95,7 @@ fn snapshot() -> (EngineInstall, CheckpointState) {
     let install = EngineInstall {
         leader: epoch(id.term),
         last,
-        answer: NextNodeIdx {
+        reply: NextNodeIdx {
             next: 4,
             reset: false,
             success: true,

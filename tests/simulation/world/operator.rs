@@ -307,7 +307,7 @@ impl World {
         self.heal()?;
         let unnoticed_s = self.operator.rng.random_range(20..60);
         self.pass(Duration::from_secs(unnoticed_s))?;
-        self.reset_withdrawn(witness);
+        self.reset_sidelined(witness);
         self.settle()
     }
 
@@ -325,7 +325,7 @@ impl World {
 
     /// The operator resets a witness that says that it takes no part. One that recovers does not
     /// need that (S7).
-    fn reset_withdrawn(&mut self, witness: usize) {
+    fn reset_sidelined(&mut self, witness: usize) {
         let member = &self.members[witness];
         let view = member.view();
         if view.is_some_and(|view| !view.votes && !view.recovers) {

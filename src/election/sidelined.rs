@@ -24,7 +24,7 @@ pub enum Contradiction {
     /// Our log goes, and we begin anew.
     BeginAnew,
     /// We take no part, which is to be saved.
-    Withdraw {
+    Sideline {
         /// What is to be saved.
         diverged: Diverged,
         /// We took part until now.
@@ -48,7 +48,7 @@ pub fn shorter_log(ours: EntryId, term: Term, commit: Option<u64>) -> Divergence
 
 impl OwnState {
     /// Whether we take no part.
-    pub fn is_withdrawn(self) -> bool {
+    pub fn is_sidelined(self) -> bool {
         self.diverged.is_some() || self.standing == Standing::Orphaned
     }
 
@@ -74,7 +74,7 @@ impl OwnState {
             return Contradiction::Known;
         }
         let Divergence { ours, theirs } = contradicted;
-        Contradiction::Withdraw {
+        Contradiction::Sideline {
             diverged: Diverged {
                 ours,
                 theirs,
@@ -159,23 +159,23 @@ mod tests {
             theirs: id(50, 7),
         };
         for (standing, before, held, wanted) in [
-            (Voter, None, Some(id(50, 5)), "withdraws"),
+            (Voter, None, Some(id(50, 5)), "is sidelined"),
             (Voter, Some(6), Some(id(50, 5)), "notes the later leader"),
             (Voter, Some(7), Some(id(50, 5)), "knows"),
             (Voter, Some(8), Some(id(50, 5)), "knows"),
             (Recovering, None, Some(id(50, 5)), "begins anew"),
             // What was contradicted is gone already.
-            (Recovering, None, Some(id(50, 6)), "withdraws"),
-            (Recovering, None, None, "withdraws"),
+            (Recovering, None, Some(id(50, 6)), "is sidelined"),
+            (Recovering, None, None, "is sidelined"),
         ] {
             let own = own(standing, before);
             let follows = match own.on_contradiction(held, term(7), contradicted) {
                 Contradiction::BeginAnew => "begins anew",
                 Contradiction::Known => "knows",
-                Contradiction::Withdraw { diverged, is_news } => {
+                Contradiction::Sideline { diverged, is_news } => {
                     assert_eq!(diverged.leader_term, term(7));
                     match is_news {
-                        true => "withdraws",
+                        true => "is sidelined",
                         false => "notes the later leader",
                     }
                 }
@@ -302,7 +302,7 @@ mod tests {
     #[test]
     fn who_had_lost_its_state_has_no_vote_afterwards() {
         use Standing::{Orphaned, Recovering, Voter};
-        for (standing, before, withdrawn, again) in [
+        for (standing, before, sidelined, again) in [
             (Voter, None, false, Voter),
             (Voter, Some(6), true, Voter),
             (Orphaned, None, true, Voter),
@@ -310,9 +310,9 @@ mod tests {
             (Recovering, Some(6), true, Recovering),
         ] {
             let own = own(standing, before);
-            assert_eq!(own.is_withdrawn(), withdrawn, "{standing:?} {before:?}");
+            assert_eq!(own.is_sidelined(), sidelined, "{standing:?} {before:?}");
             // What others hold may end it.
-            let keeps_asking = withdrawn || standing == Recovering;
+            let keeps_asking = sidelined || standing == Recovering;
             assert_eq!(own.keeps_asking(false, true), keeps_asking);
             assert_eq!(own.standing_again(), again, "{standing:?} {before:?}");
         }

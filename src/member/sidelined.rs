@@ -1,4 +1,4 @@
-//! Carries out what `election::withdrawn` decides: takes no part in the group when what is
+//! Carries out what `election::sidelined` decides: takes no part in the group when what is
 //! committed here is contradicted, and takes part again when a leader holds it, or gives it up when
 //! the others have long gone on without it.
 
@@ -6,7 +6,7 @@ use super::assembly::Assembled;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::election::past::OtherLeader;
-use crate::election::withdrawn::{Contradiction, shorter_log};
+use crate::election::sidelined::{Contradiction, shorter_log};
 use crate::ids::{Entry, EntryId, LogIndex, Term};
 use crate::links::connection::Connection;
 use crate::links::epoch::EpochId;
@@ -14,7 +14,7 @@ use crate::links::follower::Divergence;
 use crate::links::reconcile::{Finding, Reconciliation};
 use crate::raft::replica::Replica;
 use crate::reason::Reason;
-use crate::wire::message::{Append, AppendBody, Message, NextNodeIdx};
+use crate::wire::message::{Append, Message, NextNodeIdx};
 
 impl Member {
     /// What we hold in the place of a committed entry that a leader contradicts.
@@ -38,7 +38,7 @@ impl Member {
                 leader: peer.clone(),
                 divergence,
             }),
-            Contradiction::Withdraw { diverged, is_news } => {
+            Contradiction::Sideline { diverged, is_news } => {
                 self.replica.borrow_mut().diverged = Some(diverged);
                 self.save_hard_state();
                 if is_news {
@@ -77,7 +77,7 @@ impl Member {
     }
 
     /// Looks, while we take no part, whether a leader holds what is committed here.
-    pub(super) fn on_append_withdrawn(
+    pub(super) fn on_append_sidelined(
         &mut self,
         peer: &Address,
         connection: &Connection,
@@ -120,14 +120,6 @@ impl Member {
                 );
             }
         }
-    }
-
-    /// What an append completes of what this leader sends in pieces.
-    pub(super) fn assemble(&mut self, peer: &Address, term: Term, body: AppendBody) -> Assembled {
-        let link = self.links.get_mut(peer);
-        link.map_or(Assembled::Nothing, |link| {
-            link.exchange.assembly.take(term, body)
-        })
     }
 
     /// Gives up our log if this leader, of whatever term, has long gone on without it (S13).
@@ -173,7 +165,7 @@ impl Member {
     }
 
     /// A candidate names the end of its log, which may be ours.
-    pub(super) fn on_candidate_withdrawn(&mut self, peer: &Address, last: EntryId) {
+    pub(super) fn on_candidate_sidelined(&mut self, peer: &Address, last: EntryId) {
         if self.own_state().ends_with(self.last_entry(), last) {
             self.take_part_again(peer);
             log::warn!(

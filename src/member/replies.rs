@@ -1,10 +1,10 @@
-//! The answers to what a leader sends: in order, each once what it acknowledges is durable, and
+//! The replies to what a leader sends: in order, each once what it acknowledges is durable, and
 //! as a success only if we may acknowledge anything.
 
 use std::collections::VecDeque;
 
 use super::event::{EngineCall, Ticket};
-use super::peer_link::OwedAnswer;
+use super::peer_link::OwedReply;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::election::following;
@@ -15,29 +15,22 @@ use crate::raft::engine::Stopped;
 use crate::wire::message::{Message, NextNodeIdx};
 
 impl Member {
-    /// Answers an append that promises nothing beyond what is durable: at once, unless an earlier answer
+    /// Answers an append that promises nothing beyond what is durable: at once, unless an earlier reply
     /// waits for the disk.
-    pub(super) fn answer(&mut self, peer: &Address, connection: &Connection, answer: NextNodeIdx) {
+    pub(super) fn reply(&mut self, peer: &Address, connection: &Connection, reply: NextNodeIdx) {
         match self
             .live_link(peer, connection)
             .map(|link| link.exchange.owed.is_empty())
         {
-            Some(true) => connection.send(&self.permitted_answer(peer, answer)),
-            Some(false) => self.owe(
-                peer,
-                connection,
-                OwedAnswer {
-                    until: None,
-                    answer,
-                },
-            ),
+            Some(true) => connection.send(&self.permitted_reply(peer, reply)),
+            Some(false) => self.owe(peer, connection, OwedReply { until: None, reply }),
             None => {}
         }
     }
 
     /// Answers with no success.
     pub(super) fn promise_nothing(&mut self, peer: &Address, connection: &Connection) {
-        self.answer(peer, connection, self.nothing_promised());
+        self.reply(peer, connection, self.nothing_promised());
     }
 
     pub(super) fn nothing_promised(&self) -> NextNodeIdx {
@@ -45,8 +38,8 @@ impl Member {
     }
 
     /// Answers an append that is not taken because the disk takes nothing now, so that the link stays
-    /// (S14). Behind answers that wait for the disk it gets none: those would only grow in number.
-    pub(super) fn answer_without_disk(&mut self, peer: &Address, connection: &Connection) {
+    /// (S14). Behind replies that wait for the disk it gets none: those would only grow in number.
+    pub(super) fn reply_without_disk(&mut self, peer: &Address, connection: &Connection) {
         if self
             .links
             .get(peer)
@@ -56,41 +49,41 @@ impl Member {
         }
     }
 
-    /// Gives the engine what a leader has sent, and owes the answer until that is durable. No election
+    /// Gives the engine what a leader has sent, and owes the reply until that is durable. No election
     /// starts meanwhile (E6).
     pub(super) fn store(
         &mut self,
         peer: &Address,
         connection: &Connection,
         call: EngineCall,
-        answer: NextNodeIdx,
+        reply: NextNodeIdx,
     ) -> Option<Ticket> {
         let ticket = self.call(peer, call)?;
         self.timer.hold();
         self.owe(
             peer,
             connection,
-            OwedAnswer {
+            OwedReply {
                 until: Some(ticket),
-                answer,
+                reply,
             },
         );
         Some(ticket)
     }
 
-    fn owe(&mut self, peer: &Address, connection: &Connection, answer: OwedAnswer) {
+    fn owe(&mut self, peer: &Address, connection: &Connection, reply: OwedReply) {
         let Some(link) = self.live_link(peer, connection) else {
             return;
         };
-        if link.exchange.owed.len() < limits::ANSWERS_WAITING_MAX {
-            link.exchange.owed.push_back(answer);
+        if link.exchange.owed.len() < limits::REPLIES_WAITING_MAX {
+            link.exchange.owed.push_back(reply);
         } else {
             // The disk has not kept up for long; the leader starts again.
             connection.close();
         }
     }
 
-    /// The engine has answered. What it has not accepted gets no answer.
+    /// The engine has answered. What it has not accepted gets no reply.
     pub(super) fn on_stored(
         &mut self,
         peer: &Address,
@@ -110,16 +103,16 @@ impl Member {
                 .owed
                 .retain_mut(|it| it.until.take_if(|it| *it == ticket).is_none() || is_durable);
         }
-        while let Some(answer) = self.next_due(peer) {
+        while let Some(reply) = self.next_due(peer) {
             self.note_durable(peer);
-            let answer = self.permitted_answer(peer, answer);
+            let reply = self.permitted_reply(peer, reply);
             if let Some(connection) = self.connection(peer) {
-                connection.send(&answer);
+                connection.send(&reply);
             }
         }
     }
 
-    /// The first answer that is owed, if it waits for nothing. The last one gives back the memory: nearly
+    /// The first reply that is owed, if it waits for nothing. The last one gives back the memory: nearly
     /// all links are idle.
     fn next_due(&mut self, peer: &Address) -> Option<NextNodeIdx> {
         let owed = &mut self.links.get_mut(peer)?.exchange.owed;
@@ -127,14 +120,14 @@ impl Member {
         if owed.is_empty() {
             *owed = VecDeque::new();
         }
-        first.map(|first| first.answer)
+        first.map(|first| first.reply)
     }
 
-    /// The answer as we may give it. Notes that the leader's append was accepted.
-    fn permitted_answer(&mut self, peer: &Address, answer: NextNodeIdx) -> Message {
-        if answer.success {
+    /// The reply as we may give it. Notes that the leader's append was accepted.
+    fn permitted_reply(&mut self, peer: &Address, reply: NextNodeIdx) -> Message {
+        if reply.success {
             self.accepted = self.now;
         }
-        Message::NextNodeIdx(following::permitted_answer(answer, self.acknowledges(peer)))
+        Message::NextNodeIdx(following::permitted_reply(reply, self.acknowledges(peer)))
     }
 }
