@@ -39,7 +39,7 @@ impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 | 1 => Ok(()),
-            count => write!(f, " ({count} times)"),
+            count => write!(f, " ({count} of this kind)"),
         }
     }
 }
@@ -83,8 +83,8 @@ mod tests {
             .map(|times| times.to_string())
             .collect();
         assert_eq!(said.len(), 20);
-        assert_eq!(said[..3], ["", " (2 times)", " (4 times)"]);
-        assert_eq!(said[19], " (524288 times)");
+        assert_eq!(said[..3], ["", " (2 of this kind)", " (4 of this kind)"]);
+        assert_eq!(said[19], " (524288 of this kind)");
     }
 
     #[test]
