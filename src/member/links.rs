@@ -60,6 +60,7 @@ impl Member {
             return;
         };
         link.exchange.proven = true;
+        link.links_made += 1;
         let report = &mut link.report;
         report.failed_hello = None;
         report.reported_down = false;

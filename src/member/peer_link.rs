@@ -29,6 +29,8 @@ pub struct PeerLink {
     pub exchange: Exchange,
     /// How long it took to answer a status request; only shown.
     pub answer_times: DurationHistogram,
+    /// How many connections it has had that were understood; only shown.
+    pub links_made: u64,
     /// What was logged of it.
     pub report: Reported,
 }

@@ -266,6 +266,10 @@ pub struct RaftMember {
     pub commit_index: Option<u64>,
     /// How long ago it reported, in milliseconds.
     pub told_ms: Option<u64>,
+    /// How often it has been connected since this witness started: a line that comes and goes shows
+    /// here. Not for this witness itself.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub links_made: Option<u64>,
     /// How long it took to answer.
     #[serde(skip)]
     pub answer_times: DurationHistogram,

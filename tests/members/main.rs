@@ -22,6 +22,7 @@ mod fake;
 mod forming;
 mod hostile;
 mod joining;
+mod links;
 mod liveness;
 mod low_water;
 mod memory;
