@@ -2,6 +2,7 @@
 two real nodes and the witness, formed."""
 
 import collections
+import os
 import zlib
 
 import pytest
@@ -37,6 +38,11 @@ def pytest_addoption(parser):
                      help="test every board's program as it is published; without it only that for x86_64 is, "
                           "and the others are built faster")
     parser.addoption("--seed", type=int, default=None, help="of the fault loop; default: by the clock")
+
+
+def pytest_configure():
+    # Servers run as other users, and read what the tests write.
+    os.umask(0o022)
 
 
 def pytest_generate_tests(metafunc):
