@@ -200,6 +200,7 @@ def plan(options):
                        3 * 3600), *seen]]
     default = ["-m", "not on_demand"]
     made = "tests/appliance/test_images.py"
+    upgrade = "tests/image/test_upgrade.py"
     cards = Stage("cards", [*PYTEST, made, *default], 1500, niceness=10)
     return [
         [rust, Stage("cluster", cluster, 2400), Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500),
@@ -210,7 +211,9 @@ def plan(options):
         [Stage("trial", ["tests/image/trial"], 2400, niceness=10, tests=False), cards,
          Stage("release", ["image/build", "x86_64"], 2400, niceness=10, tests=False),
          # One file of these needs Docker.
-         Stage("image", [*image, *default, "-n", "2", "--dist", "loadfile"], 1500)],
+         Stage("image", [*image, f"--ignore={upgrade}", *default, "-n", "2", "--dist", "loadfile"], 1500),
+         # It packs the program of `rust`, and builds the released ones from its dependencies.
+         Stage("upgrade", [*PYTEST, upgrade], 1500, after=rust)],
     ]
 
 

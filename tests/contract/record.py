@@ -12,7 +12,7 @@ from pathlib import Path
 from harness import LIMIT_S, Cluster
 from rig.process import await_that
 
-from . import answers, releases, scene, states
+from . import answers, built, releases, scene, states
 from .releases import Facts
 
 #: Paths are those in the witness's folder. Nobody listens at port 1.
@@ -94,7 +94,7 @@ def of_cluster(cluster: Cluster, tree: Path, program: Path) -> dict[str, dict[st
 
 
 def main(commit: str) -> None:
-    tree, program, to = releases.source(commit), releases.program(commit), releases.HERE / commit
+    tree, program, to = built.source(commit), built.program(commit), releases.HERE / commit
     os.environ["PG_WITNESS_BIN"] = str(program)
     to.mkdir(exist_ok=True)
     with tempfile.TemporaryDirectory() as name:

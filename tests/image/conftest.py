@@ -57,8 +57,9 @@ def made(tmp_path_factory):
 
 @pytest.fixture(scope="session")
 def today(tmp_path_factory):
-    """The package of these sources, with a program that is not optimized."""
-    subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=ROOT, check=True)
+    """The package of these sources, with `PG_WITNESS_BIN` or else a program that is not optimized."""
+    if "PG_WITNESS_BIN" not in os.environ:
+        subprocess.run(["cargo", "build", "--locked", "--quiet"], cwd=ROOT, check=True)
     return releases.package(ROOT, os.path.abspath(pg_witness()), "99", tmp_path_factory.mktemp("today"))
 
 

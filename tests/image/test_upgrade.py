@@ -3,12 +3,12 @@
 import re
 
 import pytest
-from contract import releases
+from contract import built, releases
 from debian import CONFIG, Debian, ServedWitness
 from harness import Cluster
 from rig.process import await_that
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
+pytestmark = pytest.mark.timeout(1500)
 
 ENVIRONMENT = "/etc/pg-witness/environment"
 #: From the end of `apt install`.
@@ -32,7 +32,7 @@ def change_to(package, debian, cluster):
 
 @pytest.mark.parametrize("release", releases.RELEASES)
 def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, release, tmp_path):
-    old = releases.package(releases.source(release), releases.program(release), f"0~{release}", tmp_path)
+    old = releases.package(built.source(release), built.program(release), f"0~{release}", tmp_path)
     with Debian(engine, "debian") as debian, Cluster(tmp_path, password="secret") as cluster:
         apt_install(debian, old)
         ServedWitness(cluster, debian)

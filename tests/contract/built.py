@@ -1,0 +1,82 @@
+"""The sources and programs of released commits, made once and kept in `kit.common.cache`."""
+
+import fcntl
+import filecmp
+import os
+import shutil
+import sys
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+from kit.common import ROOT, Fault, cache, output, run, target_dir
+
+
+def source(commit: str) -> Path:
+    """The files of a commit."""
+    return _once(f"{commit}-source", lambda to: _unpack(commit, to))
+
+
+def program(commit: str) -> Path:
+    """The program of a commit, without optimization."""
+    return _once(f"{commit}-program", lambda to: _compile(commit, to)) / "pg-witness"
+
+
+def card(commit: str) -> Path:
+    """The image for a Raspberry Pi, by the commit's own tools, with its program for tests."""
+    script = "from kit import build, common; print(build.trial(common.target('aarch64')))"
+
+    def make(to: Path) -> None:
+        with tempfile.TemporaryDirectory(dir=to) as target:
+            own = {"cwd": source(commit) / "image", "env": {**os.environ, "PYTHONPATH": "", "CARGO_TARGET_DIR": target}}
+            run("./cards", "pi", "--program", output(sys.executable, "-c", script, **own).strip(), "--to", to, **own)
+
+    return _once(f"{commit}-card", make) / "pg-witness-pi.img"
+
+
+def _once(name: str, make: Callable[[Path], None]) -> Path:
+    """A folder that `make` has filled. It is whole or absent, whoever else wants it."""
+    folder = cache() / "releases" / name
+    folder.parent.mkdir(exist_ok=True)
+    with open(f"{folder}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        if not folder.exists():
+            with tempfile.TemporaryDirectory(dir=folder.parent) as new:
+                make(Path(new))
+                os.rename(new, folder)
+    return folder
+
+
+def _unpack(commit: str, to: Path) -> None:
+    try:
+        archive = run("git", "archive", commit, cwd=ROOT, capture_output=True)
+    except Fault:
+        raise Fault(f"the released commit {commit} is not in {ROOT}: this test needs a git clone with its history; "
+                    "in a shallow one, run `git fetch --unshallow`") from None
+    run("tar", "-x", "-C", to, input=archive.stdout)
+
+
+def _compile(commit: str, to: Path) -> None:
+    """Builds in a copy of the checkout's compiled dependencies. In their own folder cargo would replace the
+    program under test."""
+    with tempfile.TemporaryDirectory(dir=to) as name:
+        tree = Path(name)
+        _unpack(commit, tree)
+        # cargo compares times: only what equals the checkout's file may count as compiled.
+        for file in filter(Path.is_file, tree.rglob("*")):
+            ours = ROOT / file.relative_to(tree)
+            if ours.is_file() and filecmp.cmp(file, ours, shallow=False):
+                shutil.copystat(ours, file)
+            else:
+                file.touch()
+        if (compiled := target_dir() / "debug").is_dir():
+            shutil.copytree(compiled, tree / "target/debug", ignore=_not_of_dependencies)
+        run("cargo", "build", "--locked", "--quiet", "--target-dir", "target", "--config", "profile.dev.debug=false",
+            cwd=tree)
+        (tree / "target/debug/pg-witness").rename(to / "pg-witness")
+
+
+def _not_of_dependencies(folder: str, names: list[str]) -> list[str]:
+    """Our own crate, and the programs of tests."""
+    return [name for name in names if name in ("incremental", "examples") or "witness" in name
+            or (folder.endswith("/deps") and "." not in name)]
