@@ -12,7 +12,7 @@ from pathlib import Path
 from harness import LIMIT_S, Cluster
 from rig.process import await_that
 
-from . import answers, built, releases, scene, states
+from . import answers, built, cards, releases, scene, states
 from .releases import Facts
 
 #: Paths are those in the witness's folder. Nobody listens at port 1.
@@ -106,6 +106,8 @@ def main(commit: str) -> None:
         surface["states"] = {file.name: states.opened(file, folder) for file in sorted(to.glob("*.tar.xz"))}
         surface["configurations"] = {case: answers.configuration(case, folder) for case in cases(tree)}
         surface["package"] = {"files": releases.installed(tree, folder)}
+        cards.record(built.card(commit), folder, to / "card")
+        surface["cards"] = {"card": cards.opened(to / "card", built.card(commit), folder)}
     # One line for each question.
     kinds = (f'"{kind}": {{\n' + ",\n".join(f" {json.dumps(question)}: {json.dumps(sorted(facts))}"
                                             for question, facts in asked.items()) + "\n}"

@@ -67,11 +67,16 @@ def opened(archive: Path, within: Path, expected: Facts = frozenset()) -> Facts:
 
 def _known(machine: Machine) -> Facts:
     status = machine.run(paths.pg_witness(), "status", "--json", check=False, capture_output=True, text=True)
-    (told,) = json.loads(status.stdout or "{}").get("status", {}).get("clusters") or [{}]
-    raft = told.get("raft")
+    return told(status.stdout)
+
+
+def told(status: str | None) -> Facts:
+    """What a status in JSON says of the stored state; nothing until the log is applied."""
+    (cluster,) = json.loads(status or "{}").get("status", {}).get("clusters") or [{}]
+    raft = cluster.get("raft")
     if not raft or not 0 < raft["applied-index"] == raft["commit-index"]:
         return set()
     return {*(f"{key} {raft[key]}" for key in ("votes", "term", "last-index", "applied-index")),
             *(f"{key} {raft['counters'][key]}" for key in ("keys", "rebuilds")),
             *(f"member {member['address']}" for member in raft["members"]),
-            *(f"server {server['name']}" for scope in told["postgresql"] for server in scope["members"])}
+            *(f"server {server['name']}" for scope in cluster["postgresql"] for server in scope["members"])}
