@@ -1,4 +1,4 @@
-"""A healthy cluster to ask: two real Raft nodes, the keys of two Patronis, and the witness with its
+"""A healthy cluster to ask: two real Raft nodes, the keys of their Patronis, and the witness with its
 defaults, on machines of their own."""
 
 import contextlib
@@ -32,7 +32,9 @@ def healthy(folder: Path, versions: tuple[str, str] = (NEWEST, NEWEST)) -> Itera
     with (Network("scene") as network, Cluster(folder, versions, network=network) as cluster,
           contextlib.ExitStack() as servers):
         cluster.start().lead(cluster.a)
-        keys = {"initialize": "1", "config": json.dumps({"ttl": 3600}), "status": json.dumps({"optime": 100})}
+        # Nobody refreshes the keys: with the usual loop_wait the answer would soon be "No".
+        config = {"ttl": 3600, "loop_wait": 1200}
+        keys = {"initialize": "1", "config": json.dumps(config), "status": json.dumps({"optime": 100})}
         for key, value in keys.items():
             cluster.must_write(cluster.a, f"/service/stereo/{key}", value)
         for node, role in ((cluster.a, "primary"), (cluster.b, "replica")):
@@ -47,6 +49,9 @@ def healthy(folder: Path, versions: tuple[str, str] = (NEWEST, NEWEST)) -> Itera
             cluster.settle()
             time.sleep(0.3)
             cluster.must_write(node, key, json.dumps(member), ttl=3600)
+        # Only of a replica that cannot take over is it said why.
+        spare = json.dumps({**member, "tags": {"nofailover": True}})
+        cluster.must_write(cluster.b, "/service/stereo/members/spare", spare, ttl=3600)
         cluster.must_write(cluster.a, "/service/stereo/leader", "a", ttl=3600)
         cluster.settle()
         yield cluster
