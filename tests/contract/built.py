@@ -59,7 +59,8 @@ def _unpack(commit: str, to: Path) -> None:
 def _compile(commit: str, to: Path) -> None:
     """Builds in a copy of the checkout's compiled dependencies. In their own folder cargo would replace the
     program under test."""
-    with tempfile.TemporaryDirectory(dir=to) as name:
+    # Not in the cache, which may be within the checkout, and so in its workspace.
+    with tempfile.TemporaryDirectory() as name:
         tree = Path(name)
         _unpack(commit, tree)
         # cargo compares times: only what equals the checkout's file may count as compiled.
@@ -73,7 +74,7 @@ def _compile(commit: str, to: Path) -> None:
             shutil.copytree(compiled, tree / "target/debug", ignore=_not_of_dependencies)
         run("cargo", "build", "--locked", "--quiet", "--target-dir", "target", "--config", "profile.dev.debug=false",
             cwd=tree)
-        (tree / "target/debug/pg-witness").rename(to / "pg-witness")
+        shutil.move(tree / "target/debug/pg-witness", to)
 
 
 def _not_of_dependencies(folder: str, names: list[str]) -> list[str]:
