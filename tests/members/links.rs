@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use pg_witness::limits::{ENGINE_CALLS_MAX, REPLIES_WAITING_MAX};
+use pg_witness::wire::command;
 
 use crate::fake::{id, noop};
 use crate::rig::{Rig, addresses, run, until};
@@ -39,10 +40,10 @@ fn a_leader_that_connects_again_and_again_piles_up_nothing_before_a_slow_disk() 
         a.append(1, id(2, 1), &[noop(3, 1)], 2);
         for _ in 0..4 {
             for _ in 0..REPLIES_WAITING_MAX - 2 {
-                a.append(1, id(3, 1), &[], 2);
+                a.append(1, id(2, 1), &[], 2);
             }
             // It is answered behind all of them.
-            a.apply(pg_witness::wire::command::noop()).await;
+            a.apply(command::noop()).await;
             a.hang_up();
             a.dial(&here[0]).await;
         }
@@ -50,7 +51,7 @@ fn a_leader_that_connects_again_and_again_piles_up_nothing_before_a_slow_disk() 
 
         until("the disk", async || unanswered() == 0).await;
         a.drain();
-        a.append(1, id(3, 1), &[], 2);
+        a.append(1, id(2, 1), &[noop(3, 1)], 2);
         assert_eq!(a.answer().await.next, 4);
     });
 }
