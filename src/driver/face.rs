@@ -77,7 +77,6 @@ impl Driver {
     }
 
     /// Stops the engine's tasks and nothing else.
-
     pub fn stop_engine_tasks(&self) {
         if let Some(engine) = self.engine() {
             engine.stand_still();
