@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use pg_witness::address::Address;
-use pg_witness::config::ClusterConfig;
 use pg_witness::ids::Entry;
 use pg_witness::wire::message::Message;
 use pg_witness::wire::utility::NodeState;
@@ -232,7 +231,7 @@ async fn back_from_term_17(
     commit: u64,
     leader: impl Into<Option<usize>>,
     t: u64,
-) -> (Rig, Running, [Rc<Fake>; 2], ClusterConfig) {
+) -> (Rig, Running, [Rc<Fake>; 2]) {
     let rig = Rig::new();
     let [w, a, b] = addresses();
     let all = [&w, &a, &b];
@@ -258,15 +257,8 @@ async fn back_from_term_17(
         }
         fake.drain();
     }
-    let witness = rig.start(config.clone()).await;
-    (rig, witness, fakes, config)
-}
-
-/// The folders in which a past was set aside.
-fn stale(config: &ClusterConfig) -> Vec<String> {
-    let folders = std::fs::read_dir(&config.data_dir).unwrap();
-    let names = folders.map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    names.filter(|name| name.starts_with("stale")).collect()
+    let witness = rig.start(config).await;
+    (rig, witness, fakes)
 }
 
 #[test]
@@ -274,14 +266,14 @@ fn a_stale_past_is_set_aside() {
     // S13, H7: the data nodes forgot their terms (0.3.15 and older), began
     // again at term 1 and have committed more than we hold.
     run(async {
-        let (_rig, witness, [fake_a, fake_b], config) = back_from_term_17(4, 0, 1).await;
+        let (_rig, witness, [fake_a, fake_b]) = back_from_term_17(4, 0, 1).await;
         let status = witness
             .shows("a log that begins anew", |s| {
                 s.commit_idx == 1 && s.log_len == 1
             })
             .await;
         assert_ne!(status.state, NodeState::Leader);
-        assert_eq!(stale(&config).len(), 1, "{:?}", stale(&config));
+        assert_eq!(witness.stale_pasts(), 1);
 
         // Recovering, although the configuration says `bootstrap: new`.
         fake_a.dial(&witness.address).await;
@@ -300,7 +292,7 @@ fn a_candidate_shows_a_stale_past() {
     // S13, H7: the same, and no leader is left. With our last term we would win over what
     // the data nodes have committed.
     run(async {
-        let (_rig, witness, [a, _b], config) = back_from_term_17(4, None, 20).await;
+        let (_rig, witness, [a, _b]) = back_from_term_17(4, None, 20).await;
         a.dial(&witness.address).await;
         a.ask_vote(21, id(40, 3));
         witness
@@ -308,7 +300,7 @@ fn a_candidate_shows_a_stale_past() {
                 s.commit_idx == 1 && s.log_len == 1
             })
             .await;
-        assert_eq!(stale(&config).len(), 1, "{:?}", stale(&config));
+        assert_eq!(witness.stale_pasts(), 1);
         let asked = |m: &Message| matches!(m, Message::RequestVote { .. });
         assert!(!a.drain().iter().any(asked));
     });
@@ -325,11 +317,12 @@ fn a_recovering_witness_follows_a_group_that_begins_again() {
         for fake in [&a, &b] {
             lived(fake, &a.address, 1, 9);
         }
-        witness
+        let status = witness
             .shows("a log that begins anew", |s| {
                 s.commit_idx == 1 && s.log_len == 1
             })
             .await;
+        assert!(!status.has_vote);
 
         // What this leader commits without it proves that its vote counts.
         a.append(1, id(1, 0), &history(), 6);
@@ -340,7 +333,7 @@ fn a_recovering_witness_follows_a_group_that_begins_again() {
             a.answer().await.success
         })
         .await;
-        assert_eq!(witness.logged("a voter now").len(), 1);
+        assert_eq!(witness.member.reason(), None);
     });
 }
 
@@ -371,9 +364,10 @@ fn a_recovering_witness_gives_up_what_a_leader_contradicts() {
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
-        witness
+        let status = witness
             .shows("the first history", |s| s.commit_idx == 6)
             .await;
+        assert!(!status.has_vote);
         let other = [noop(2, 3), noop(3, 3), noop(4, 4), noop(5, 4), noop(6, 4)];
         lived(&b, &b.address, 7, 6);
         until("a success", async || {
@@ -386,7 +380,8 @@ fn a_recovering_witness_gives_up_what_a_leader_contradicts() {
                 .any(|m| matches!(m, Message::NextNodeIdx(answer) if answer.success))
         })
         .await;
-        assert_eq!(witness.logged("a voter now").len(), 1);
+        assert_eq!(witness.member.reason(), None);
+        // Nor was there an alarm meanwhile.
         assert!(witness.logged("DIVERGED").is_empty());
     });
 }
@@ -397,13 +392,13 @@ fn a_second_leader_of_our_last_term_shows_another_past() {
     // was elected in it without us. What we hold of that term is not what they
     // have committed in its place.
     run(async {
-        let (_rig, witness, _fakes, config) = back_from_term_17(2, 1, 17).await;
+        let (_rig, witness, _fakes) = back_from_term_17(2, 1, 17).await;
         witness
             .shows("a log that begins anew", |s| {
                 s.commit_idx == 1 && s.log_len == 1
             })
             .await;
-        assert_eq!(stale(&config).len(), 1, "{:?}", stale(&config));
+        assert_eq!(witness.stale_pasts(), 1);
     });
 }
 
@@ -412,7 +407,7 @@ fn the_name_of_an_entry_proves_nothing() {
     // H7: index and term are those of our entries, and they are others all the
     // same. Until a leader has shown an entry it counts for nothing.
     run(async {
-        let (_rig, witness, [a, b], _config) = back_from_term_17(2, 0, 17).await;
+        let (_rig, witness, [a, b]) = back_from_term_17(2, 0, 17).await;
         a.dial(&witness.address).await;
         b.dial(&witness.address).await;
         a.append(17, id(4, 17), &[], 4);
@@ -427,7 +422,7 @@ fn the_name_of_an_entry_proves_nothing() {
         let answer = a.answer().await;
         assert!(answer.success && answer.next == 6, "{answer:?}");
         assert_eq!(witness.status().await.unwrap().log_len, 5);
-        assert!(witness.logged("stale").is_empty());
+        assert_eq!(witness.stale_pasts(), 0);
 
         // Another leader, or the same one on another connection, shows it anew.
         for node in [&a, &b] {
@@ -477,7 +472,7 @@ fn a_past_that_peers_leave_while_we_watch_is_set_aside() {
         fake_b.drain();
         fake_a.append(17, id(5, 17), &[], 3);
         assert!(fake_a.answer().await.success);
-        assert!(witness.logged("stale").is_empty());
+        assert_eq!(witness.stale_pasts(), 0);
 
         for fake in [&fake_a, &fake_b] {
             fake.hang_up();

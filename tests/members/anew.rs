@@ -88,7 +88,10 @@ fn a_log_begins_anew_wherever_the_disk_fails() {
         let (rig, witness, a, b) = recovering().await;
         let folder = rig.config(&witness.address, &[]).data_dir;
         let is_failing = || witness.member.reason() == Some(Reason::DiskUnusable);
-        let begun = || witness.logged("no state in").len();
+        let has_begun = || {
+            let raft = witness.raft();
+            raft.last_index == 1 && raft.state != "stopped"
+        };
         for writes in 0.. {
             for node in [&a, &b] {
                 lived(node, &a.address, 5, 6);
@@ -98,12 +101,11 @@ fn a_log_begins_anew_wherever_the_disk_fails() {
                 witness.status().await.is_some_and(|s| s.log_len == 6)
             })
             .await;
-            let before = begun();
             rig.faults.fill_after(writes, &folder);
             for node in [&a, &b] {
                 lived(node, &a.address, 1, 9);
             }
-            until("an attempt", async || is_failing() || begun() > before).await;
+            until("an attempt", async || is_failing() || has_begun()).await;
             let has_failed = is_failing();
             rig.faults.heal();
             until("the disk", async || !is_failing()).await;
@@ -160,14 +162,15 @@ fn it_votes_in_a_term_that_comes_again() {
             fake.drain();
         }
         let is_new = |s: &StatusReply| s.commit_idx == 1 && s.log_len == 1;
-        witness.shows("a log that begins anew", is_new).await;
+        let status = witness.shows("a log that begins anew", is_new).await;
+        assert!(!status.has_vote);
         let log: Vec<_> = (2..=9).map(|i| noop(i, 1)).collect();
         until("a vote that counts", async || {
             a.append(1, id(1, 0), &log, 9);
             a.append(1, id(9, 1), &[], 9);
             a.append(1, id(9, 1), &[noop(10, 1)], 9);
             a.append(1, id(10, 1), &[], 10);
-            !witness.logged("a voter now").is_empty()
+            witness.member.reason().is_none()
         })
         .await;
         votes(&b, 2, (10, 1)).await;

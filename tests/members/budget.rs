@@ -212,10 +212,7 @@ fn a_message_that_never_ends() {
         let rig = Rig::new();
         let [w, a, b] = &addresses();
         let witness = rig.start(rig.voter(w, &[a, b])).await;
-        until("it to listen", async || {
-            !witness.logged("listening on").is_empty()
-        })
-        .await;
+        witness.shows("itself", |_| true).await;
         let mut reader = reader(&witness).await;
         let begun = Instant::now();
         // A length, and then a byte from time to time.

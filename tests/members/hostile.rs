@@ -106,7 +106,7 @@ fn a_leader_that_contradicts_what_is_committed() {
         .await;
         witness.shows("the commit", |s| s.commit_idx == 3).await;
         b.append(6, id(1, 0), &[noop(2, 6), noop(3, 6), noop(4, 6)], 4);
-        until("the alarm", async || witness.logged("DIVERGED").len() == 1).await;
+        until("the divergence", async || witness.member.has_diverged()).await;
         during(Duration::from_secs(2), async || {
             b.append(6, id(1, 0), &[noop(2, 6)], 2);
             a.ask_vote(30, id(9, 9));

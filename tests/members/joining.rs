@@ -14,8 +14,6 @@ use crate::amnesia::lived;
 use crate::fake::{Fake, fresh_status, id, noop, set, term};
 use crate::rig::{Rig, Running, addresses, during, leader_of, run, until};
 
-const VOTER: &str = "this witness is a voter now";
-
 pub async fn pair(here: &[Address; 3]) -> [Rc<Fake>; 2] {
     let [w, a, b] = here;
     let all = [w, a, b];
@@ -68,7 +66,7 @@ fn an_answer_of_another_proves_nothing() {
         .await;
         a.dial(&here[0]).await;
         no_vote(&a, 3, (1, 0), Duration::from_secs(3)).await;
-        assert!(witness.logged(VOTER).is_empty());
+        assert_eq!(witness.member.reason(), Some(Reason::Recovering));
 
         *b.status.borrow_mut() = Some(fresh_status(&b.address));
         first_vote(&a, 500, (1, 0)).await;
@@ -105,8 +103,7 @@ fn a_good_log_outlives_the_answer_of_another_cluster() {
         a.dial(&here[0]).await;
         during(Duration::from_secs(5), async || {
             a.append(1, id(40, 1), &[], 40);
-            let replaced = witness.logged("history that the cluster has replaced");
-            assert!(replaced.is_empty());
+            assert_eq!(witness.stale_pasts(), 0);
         })
         .await;
         assert_eq!(witness.status().await.unwrap().log_len, 3);
@@ -128,25 +125,19 @@ fn a_first_node_and_the_witness_found_a_cluster() {
             ..rig.config(&w, &[&a, &b])
         };
         let witness = rig.start(config.clone()).await;
-        until("a voter", async || !witness.logged(VOTER).is_empty()).await;
+        witness.gets_its_vote().await;
         let said = format!("founded with {a}; {b} refused connections");
-        assert_eq!(
-            witness.logged(&said).len(),
-            1,
-            "{:?}",
-            witness.logged(VOTER)
-        );
+        assert_eq!(witness.logged(&said).len(), 1);
         // Its engine begins anew with that term.
-        until("the state", async || {
-            witness.logged("state found, term 5").len() == 1
-        })
-        .await;
+        let raft = witness.raft();
+        assert_eq!((raft.counters.rebuilds, raft.term), (1, 5));
         fake.dial(&w).await;
         assert_eq!(first_vote(&fake, 5, (1, 0)).await, 6);
         witness.stop().await;
 
         let witness = rig.start(config).await;
-        assert!(witness.logged(VOTER).len() == 1);
+        // It needs no second proof.
+        assert_eq!(witness.member.reason(), None);
         fake.dial(&w).await;
         assert_eq!(first_vote(&fake, 6, (1, 0)).await, 7);
     });
@@ -188,7 +179,7 @@ fn bootstrap_new_on_a_replaced_card_proves_nothing() {
         let witness = rig.start(config).await;
         b.dial(&here[0]).await;
         no_vote(&b, 6, (590, 5), Duration::from_secs(3)).await;
-        assert!(witness.logged(VOTER).is_empty());
+        assert!(!witness.status().await.unwrap().has_vote);
     });
 }
 
@@ -345,7 +336,7 @@ fn the_first_answer_of_a_leader_outlives_a_restart() {
         fake_b.append(4, id(1, 0), &[noop(2, 4), add], 3);
         assert!(!fake_b.answer().await.success);
         no_vote(&fake_b, 6, (9, 6), Duration::from_secs(2)).await;
-        assert!(witness.logged(VOTER).is_empty());
+        assert!(!witness.status().await.unwrap().has_vote);
     });
 }
 
@@ -383,11 +374,7 @@ fn a_frozen_leader_that_keeps_its_term_costs_no_log() {
         a.dial(&here[0]).await;
         until("a question", async || a.asked.get() > asked).await;
         during(Duration::from_secs(1), async || {
-            assert!(
-                witness
-                    .logged("history that the cluster has replaced")
-                    .is_empty()
-            );
+            assert_eq!(witness.stale_pasts(), 0);
         })
         .await;
         assert!(witness.status().await.unwrap().log_len >= 4);

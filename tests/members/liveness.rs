@@ -11,6 +11,7 @@ use std::time::Duration;
 use pg_witness::driver::liveness::ProgressWatch;
 use pg_witness::limits;
 use pg_witness::reactor::Instant;
+use pg_witness::reason::Reason;
 
 use crate::fake::{id, noop};
 use crate::rig::{Rig, addresses, run, until};
@@ -29,10 +30,7 @@ fn only_an_engine_that_stands_still_is_not_alive() {
         let (diskless, leader, _other) = following(&rig, &here, false).await;
         rig.faults.fill(&rig.config(&here[0], &[]).data_dir);
         leader.append(1, id(2, 1), &[noop(3, 1)], 2);
-        until("the failure in the log", async || {
-            !diskless.logged("no vote (disk-unusable)").is_empty()
-        })
-        .await;
+        diskless.loses_its_vote(Reason::DiskUnusable).await;
 
         let watch = ProgressWatch::default();
         for witness in [&stopped, &alone, &diskless] {

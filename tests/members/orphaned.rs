@@ -84,7 +84,7 @@ fn a_cluster_made_anew_is_left_alone() {
         fake_b.dial(&w).await;
         // It is alone once both have answered, in whatever order. Until then `a` may remember, and
         // a candidate whose log is as good as ours gets its vote.
-        until("the alarm", async || !witness.logged("ORPHANED").is_empty()).await;
+        until("the alarm", async || witness.logged("ORPHANED").len() == 1).await;
         keeps_to_itself(&witness, &fake_a, &fake_b).await;
         // Its term is not ours, though it has the same number.
         fake_a.append(3, id(1, 0), &[noop(2, 3)], 2);

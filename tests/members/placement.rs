@@ -69,15 +69,11 @@ fn one_whose_vote_is_not_wanted_reads_although_nobody_lists_it() {
         }
         let mut config = rig.config(&me, &members);
         config.placement.vote = VotePolicy::Auto;
-        let witness = rig.start(config).await;
+        let _witness = rig.start(config).await;
         // It has the leader write nothing first, for nobody waits for what a reader holds.
         let answers = |message: &Message| Some(matches!(message, Message::NextNodeIdx(_)));
         assert!(fakes[0].next("a word of the reader", answers).await);
-        assert!(
-            !witness
-                .logged("connecting as a read-only client")
-                .is_empty()
-        );
+        assert_eq!(fakes[0].links.get(), 0, "it spoke as a member");
         let asked = |fake: &Rc<Fake>| !fake.added.borrow().is_empty();
         assert!(!fakes.iter().any(asked), "it asked to be added");
     });

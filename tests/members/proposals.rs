@@ -72,12 +72,10 @@ fn an_expiry_that_the_engine_refused_is_proposed_again() {
         silence(&followers, &shown);
         // Until its first proposal was refused.
         pg_witness::reactor::Timer::at(written + ttl + Duration::from_secs(1)).await;
-        assert!(witness.logged("key expired: leader").is_empty());
+        let expired = || witness.raft().counters.keys_expired;
+        assert_eq!(expired(), 0);
         end_silence(&followers, &witness.address).await;
-        until("the expiry", async || {
-            !witness.logged("key expired: leader").is_empty()
-        })
-        .await;
+        until("the expiry", async || expired() == 1).await;
         let term = witness.status().await.unwrap().raft_term;
         assert_eq!(term, shown.raft_term);
     });

@@ -82,10 +82,8 @@ fn beyond_the_quota_no_vote_until_it_shrinks() {
             a.answer().await.success
         })
         .await;
-        until("its end", async || {
-            !witness.logged("back to its usual size").is_empty()
-        })
-        .await;
+        witness.gets_its_vote().await;
+        assert_eq!(witness.raft().counters.keys, 0);
         until("a vote", async || {
             votes(&b, 30).await || votes(&b, 31).await
         })

@@ -38,7 +38,7 @@ async fn committed(rig: &Rig, here: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fak
 /// `b` contradicts it as leader of term 6.
 async fn contradict(witness: &Running, b: &Fake) {
     b.append(6, id(1, 0), &[noop(2, 6), noop(3, 6), noop(4, 6)], 4);
-    until("the alarm", async || witness.logged("DIVERGED").len() == 1).await;
+    until("the divergence", async || witness.member.has_diverged()).await;
 }
 
 /// Both, and it is stopped.
@@ -121,12 +121,10 @@ fn a_divergence_outlives_a_restart_and_ends_with_its_evidence() {
             reply.reset && !reply.success && reply.next == 2
         })
         .await;
-        assert!(witness.logged("takes part again").is_empty());
+        assert!(witness.member.has_diverged());
         a.append(90, id(1, 0), &log, 4);
-        until("the end of it", async || {
-            witness.logged("takes part again").len() == 1
-        })
-        .await;
+        until("the end of it", async || !witness.member.has_diverged()).await;
+        assert_eq!(witness.stale_pasts(), 0);
         until("success", async || {
             a.append(90, id(1, 0), &log, 4);
             a.answer().await.success
@@ -154,7 +152,6 @@ fn a_divergence_ends_when_the_others_have_long_gone_on() {
                 fake.status.borrow_mut().as_mut().unwrap().raft_term = term(of);
             }
             let witness = start(&rig, &here, [&a, &b]).await;
-            let given_up = || witness.logged("the cluster has replaced").len();
             let long = limits::DIVERGED_PATIENCE.as_secs();
             // One entry more each second, of which the witness is sent all.
             for end in 4..2 * long {
@@ -165,9 +162,10 @@ fn a_divergence_ends_when_the_others_have_long_gone_on() {
                     b.status.borrow_mut().as_mut().unwrap().commit_idx = 3;
                 }
                 pg_witness::reactor::Timer::after(Duration::from_secs(1)).await;
-                assert!(end >= long || given_up() == 0, "after {end} s");
+                assert!(end >= long || witness.stale_pasts() == 0, "after {end} s");
             }
-            assert_eq!(given_up(), usize::from(is_b));
+            assert_eq!(witness.stale_pasts(), usize::from(is_b));
+            // Its vote took a new proof.
             assert_eq!(witness.logged("a voter now").len(), usize::from(is_b));
             // The leader key is gone with the old log, and not lost.
             assert!(witness.logged("there is no primary").is_empty());
@@ -193,8 +191,7 @@ fn an_outdated_report_costs_a_diverged_witness_no_log() {
         .await;
         rig.faults.fill(&rig.config(&here[0], &[]).data_dir);
         contradict(&witness, &b).await;
-        let is = |reason| witness.member.reason() == Some(reason);
-        until("the failure", async || is(Reason::DiskUnusable)).await;
+        witness.loses_its_vote(Reason::DiskUnusable).await;
         for version in ["0.3.15", "0.3.17"] {
             for fake in [&a, &b] {
                 lived(fake, &b.address, 1, 4);
@@ -207,9 +204,9 @@ fn an_outdated_report_costs_a_diverged_witness_no_log() {
             }
         }
         rig.faults.heal();
-        until("the disk", async || is(Reason::Diverged)).await;
+        witness.loses_its_vote(Reason::Diverged).await;
         during(Duration::from_secs(3), async || {
-            assert!(witness.logged("the cluster has replaced").is_empty());
+            assert_eq!(witness.stale_pasts(), 0);
         })
         .await;
     });
@@ -224,10 +221,7 @@ fn a_divergence_waits_for_the_disk() {
         let (witness, a, b) = committed(&rig, &here).await;
         rig.faults.fill(&rig.config(&here[0], &[]).data_dir);
         contradict(&witness, &b).await;
-        until("the failure in the log", async || {
-            !witness.logged("no vote (disk-unusable)").is_empty()
-        })
-        .await;
+        witness.loses_its_vote(Reason::DiskUnusable).await;
         // It is notified once: another reason does not make it news again.
         assert!(witness.member.has_diverged());
         rig.faults.heal();
@@ -259,7 +253,7 @@ fn reset_ends_a_divergence() {
             witness.status().await.is_some_and(|s| s.commit_idx == 4)
         })
         .await;
-        assert_eq!(witness.logged("DIVERGED").len(), 1);
+        assert!(!witness.member.has_diverged());
     });
 }
 
@@ -276,12 +270,14 @@ async fn orphaned(rig: &Rig, here: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fake
     }
     witness.shows("the commit", |s| s.commit_idx == 8).await;
     witness.stop().await;
+    // Its last answers may be on their way.
+    until("the end of the link", async || !a.is_linked()).await;
     for fake in [&a, &b] {
         *fake.status.borrow_mut() = Some(fresh_status(&fake.address));
         fake.drain();
     }
     let witness = start(rig, here, [&a, &b]).await;
-    until("the alarm", async || witness.logged("ORPHANED").len() == 1).await;
+    witness.loses_its_vote(Reason::Orphaned).await;
     (witness, a, b)
 }
 
@@ -368,7 +364,7 @@ fn nodes_that_show_it_otherwise_have_not_forgotten() {
         a.follow();
         b.follow();
         until("an election", async || a.plain.term.get() > 5).await;
-        assert!(witness.logged("ORPHANED").is_empty());
+        assert_eq!(witness.member.reason(), None);
     });
 }
 
@@ -395,11 +391,11 @@ fn a_leader_whose_log_ends_before_what_is_committed() {
         })
         .await;
         witness.shows("the commit", |s| s.commit_idx == 4).await;
-        assert!(witness.logged("DIVERGED").is_empty());
-        until("the alarm", async || {
+        assert!(!witness.member.has_diverged());
+        until("the divergence", async || {
             b.append_behind_its_end(6, 1);
             b.drain();
-            !witness.logged("DIVERGED").is_empty()
+            witness.member.has_diverged()
         })
         .await;
         let said = witness.logged("DIVERGED");

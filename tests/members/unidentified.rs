@@ -186,13 +186,14 @@ fn who_is_in_no_network_of_allow_from_is_not_even_heard() {
         let mut config = rig.voter(w, &[a]);
         config.allow_from = vec!["10.0.0.0/8".parse().unwrap()];
         let witness = rig.start(config).await;
+        let mut stream = None;
         until("it to listen", async || {
-            !witness.logged("listening on").is_empty()
+            stream = TcpStream::connect((w.host(), w.port())).await.ok();
+            stream.is_some()
         })
         .await;
-        let mut stream = raw(&witness).await;
         // Hung up on without a word, or reset.
-        let read = in_time("the end", stream.read(&mut [0])).await;
+        let read = in_time("the end", stream.unwrap().read(&mut [0])).await;
         assert!(!matches!(read, Ok(1..)), "{read:?}");
         assert!(witness.status().await.is_none());
         assert!(!witness.logged("is in no network of allow_from").is_empty());
@@ -203,7 +204,7 @@ fn who_is_in_no_network_of_allow_from_is_not_even_heard() {
             .to_vec();
         let open = rig.start(config).await;
         open.shows("itself", |_| true).await;
-        assert_eq!(open.logged("allow_from"), Vec::<String>::new());
+        assert_eq!(open.raft().counters.refused_connections, 0);
     });
 }
 

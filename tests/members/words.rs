@@ -113,7 +113,7 @@ fn what_is_replayed_at_the_start_is_no_news() {
         }
         client.write(set("/service/main/leader", 0.5)).await;
         until("the expiry", async || {
-            witness.logged("key expired").len() == 1
+            witness.raft().counters.keys_expired > 0
         })
         .await;
         let before = condition(&witness);
