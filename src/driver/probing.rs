@@ -37,8 +37,8 @@ impl Driver {
                 false
             };
             if future::or(is_due, has_changed).await && may_change {
-                // After a yes only those are asked that were missing. Boxed, because this task nearly always
-                // sleeps.
+                // After a yes only those are asked that were missing. Boxed, because this task
+                // nearly always sleeps.
                 Box::pin(self.await_refresh(!was_well)).await;
                 let cluster = self.condition(&prober.reports(&self.name), prober.fresh());
                 was_well = cluster.failover.answer == FailoverAnswer::Yes;

@@ -38,8 +38,8 @@ impl Driver {
         }
     }
 
-    /// Goes back to the term of a leader that has given the proof (S23). openraft never lowers its vote,
-    /// so another engine is started. Nothing was written since the state was read (E8).
+    /// Goes back to the term of a leader that has given the proof (S23). openraft never lowers its
+    /// vote, so another engine is started. Nothing was written since the state was read (E8).
     async fn take_back(self: &Rc<Self>, leader: &Address, term: Term) {
         if !self.replica.borrow().may_go_back_to(term) {
             return;

@@ -70,7 +70,8 @@ impl Member {
         self.peers.end_question(peer, self.now);
     }
 
-    /// What has come of a question that only serves to show the answer. `was_linked`: when it was asked.
+    /// What has come of a question that only serves to show the answer. `was_linked`: when it was
+    /// asked.
     pub(crate) fn on_refreshed(
         &mut self,
         peer: &Address,

@@ -112,8 +112,8 @@ impl Member {
         }
     }
 
-    /// The first reply that is owed, if it waits for nothing. The last one gives back the memory: nearly
-    /// all links are idle.
+    /// The first reply that is owed, if it waits for nothing. The last one gives back the memory:
+    /// nearly all links are idle.
     fn next_due(&mut self, peer: &Address) -> Option<NextNodeIdx> {
         let owed = &mut self.links.get_mut(peer)?.exchange.owed;
         let first = owed.pop_front_if(|first| first.until.is_none());

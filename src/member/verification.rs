@@ -33,8 +33,8 @@ impl Member {
         }
     }
 
-    /// Has those peers asked whose last answer is old, to show it: all, or only those that were missing.
-    /// Returns those that are worth waiting for, whoever asks them.
+    /// Has those peers asked whose last answer is old, to show it: all, or only those that were
+    /// missing. Returns those that are worth waiting for, whoever asks them.
     pub(crate) fn begin_refresh(&mut self, asks_all: bool) -> Vec<Address> {
         // Without a leader it may be our own line that is cut.
         let fresh = match self.known_leader() {
