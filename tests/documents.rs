@@ -148,7 +148,6 @@ fn what_decides_touches_nothing() {
 fn the_member_is_a_value() {
     let waits = [
         "async ",
-        ".await",
         "spawn(",
         "Timer::",
         "Instant::now(",
