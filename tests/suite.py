@@ -1,9 +1,9 @@
 """Runs the stages of the test suite and adds up their results. Called by `tests/run`,
 which has installed what they need.
 
-Every stage has a time limit and a process group of its own, which ends with it. Up to three
+Every stage has a time limit and a process group of its own, which ends with it. Up to four
 stages run at a time: clusters and emulated boards, other tests, and, with a lower priority, what
-mostly compiles."""
+mostly compiles and what is simulated."""
 
 import argparse
 import itertools
@@ -157,6 +157,10 @@ class Stage:
         self.skipped += skipped
 
 
+def skip(*names: str) -> list[str]:
+    return [word for name in names for word in ("--skip", name)]
+
+
 def plan(options):
     """The stages for the chosen size, in lanes that run at the same time. Each stage runs as many
     tests at a time as two cores bear: a case of `cluster` computes a fifth of its time, one of
@@ -173,9 +177,12 @@ def plan(options):
     # With the feature that `tests/bugs` needs, which then compiles nothing again; without
     # PG_WITNESS_BUG it changes nothing. Whole members wait for their timeouts: many more of
     # them at a time than there are cores.
-    left_out = [] if options.long else ["--", "--skip", "once_violated::", "--skip", "a_line_that_comes_and_goes"]
-    rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", "cargo", "test", "--locked", "--workspace", "--quiet",
-                          "--features", "deliberate-bugs", *left_out], 1800)
+    cargo_test = ["cargo", "test", "--locked", "--workspace", "--quiet", "--features", "deliberate-bugs", "--"]
+    left_out = [] if options.long else skip("once_violated::", "a_line_that_comes_and_goes")
+    # These only compute, for minutes: no cluster is to wait for them.
+    computing = [] if options.long or options.quick else [
+        "scripts::", "worlds_hold", "operators_do_no_harm", "is_withdrawn_and_offered_again", "key_has_one_holder"]
+    rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", *cargo_test, *left_out, *skip(*computing)], 1800)
     bugs = Stage("bugs", ["tests/bugs"], 900)
     probe = [*PYTEST, "-n", "4", "tests/probe"]
     image = [*PYTEST, "tests/image"]
@@ -214,6 +221,7 @@ def plan(options):
          Stage("image", [*image, f"--ignore={upgrade}", *default, "-n", "2", "--dist", "loadfile"], 1500),
          # It packs the program of `rust`, and builds the released ones from its dependencies.
          Stage("upgrade", [*PYTEST, upgrade], 1500, after=rust)],
+        [Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=10, after=cards)],
     ]
 
 
