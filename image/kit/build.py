@@ -4,6 +4,7 @@ import contextlib
 import fcntl
 import os
 import shutil
+from collections.abc import Iterator
 
 from . import elf, rust
 from .common import ROOT, Fault, registry_remapped, run, target_dir
@@ -49,10 +50,10 @@ def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
             run("cross", "build", "--release", "--locked", "--target", target.triple,
                 cwd=ROOT, env=environment)
     elif package == WITNESS and not features:
-        with alone():
+        with alone("release"):
             cargo(targets, "release", pinned=pinned)
     else:
-        with alone(), contextlib.ExitStack() as plain:
+        with alone("release"), contextlib.ExitStack() as plain:
             for target in targets:
                 plain.enter_context(kept(built(target, package)))
             cargo(targets, "release", package, features, pinned)
@@ -64,7 +65,7 @@ def trial(target):
     """A program for tests only, as static as the released one, with the assertions that deliberate
     bugs want. It is four times as large, and built in half the time: macros and build scripts are
     those of `cargo test`."""
-    with alone():
+    with alone("dev"):
         cargo([target], "dev", BOARD, TRIAL, settings=("panic='abort'",))
     return built(target, BOARD, "debug")
 
@@ -72,7 +73,7 @@ def trial(target):
 def soft(target):
     """The program of a board, for tests only: wherever it runs, it does without the instructions for AES
     and SHA-2 that a Raspberry Pi 3 or 4 lacks."""
-    with alone(), kept(built(target, BOARD)):
+    with alone("release"), kept(built(target, BOARD)):
         cargo([target], "release", BOARD, flags=SOFT)
         return set_apart(target, BOARD, ["soft"])
 
@@ -88,11 +89,11 @@ def cargo(targets, profile, package=WITNESS, features=(), pinned=False, settings
 
 
 @contextlib.contextmanager
-def alone():
+def alone(profile: str) -> Iterator[None]:
     """Holds a lock: cargo puts every program of a profile in the same place, so no other
-    may be built until it is taken from there."""
+    of that profile may be built until it is taken from there."""
     target_dir().mkdir(parents=True, exist_ok=True)
-    with open(target_dir() / "image.lock", "w") as lock:
+    with open(target_dir() / f"image-{profile}.lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         yield
 

@@ -46,6 +46,7 @@ def card(published, tmp_path_factory):
     return made
 
 
+@pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items):
     """The longest begins first: the others run beside it."""
     items.sort(key=lambda item: "test_power_cuts_lose_nothing" not in item.name)
