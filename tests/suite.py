@@ -221,7 +221,7 @@ def plan(options):
          Stage("image", [*image, f"--ignore={upgrade}", *default, "-n", "2", "--dist", "loadfile"], 1500),
          # It packs the program of `rust`, and builds the released ones from its dependencies.
          Stage("upgrade", [*PYTEST, upgrade], 1500, after=rust)],
-        [Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=10, after=cards)],
+        [Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=15, after=cards)],
     ]
 
 

@@ -24,8 +24,7 @@ def deployed(s, order):
     s.application.await_writes(50)
 
 
-@scenario(formed=False, order=("node first", "witness first", "together"),
-          ci=("deployed_in_steps[node first]",))
+@scenario(formed=False, order=("node first", "witness first", "together"))
 def deployed_in_steps(s, order):
     # The usual first deployment: the second data node comes when the first is primary.
     first, second = s.nodes.values()

@@ -51,8 +51,7 @@ def everything_off_and_on(s):
     s.application.await_writes(50)
 
 
-@scenario(raft=("primary", "witness"), who=("primary", "standby"),
-          ci=("witness_and_one_node_come_back[standby, witness leads Raft]",))
+@scenario(raft=("primary", "witness"), who=("primary", "standby"))
 def witness_and_one_node_come_back(s, who):
     # Both have every commit: `/sync` names the one or the other.
     back = s.primary() if who == "primary" else s.standby()

@@ -23,7 +23,7 @@ def primary_killed(s):
     old.start()
 
 
-@scenario(raft=("primary", "witness"), ci=("primary_stopped_in_order[witness leads Raft]",))
+@scenario(raft=("primary", "witness"))
 def primary_stopped_in_order(s):
     old = s.primary()
     old.stop()
