@@ -83,8 +83,11 @@ impl Raft {
         self.reachable = self.connected_others() + ours;
         let (votes, others) = (self.votes_there(), self.voting_others());
         self.quorum = self.leader.is_some() && votes >= self.needed;
+        // The kernel of a node that stands still accepts a connection too.
+        let is_unsure = |member: &&RaftMember| member.counts() && member.is_silent;
+        let needed = self.needed + self.members.iter().filter(is_unsure).count();
         // Any one: another member, or we ourselves.
-        let has_spare = self.quorum && votes > self.needed && others >= self.needed;
+        let has_spare = self.quorum && votes > needed && others >= needed;
         let has_spare = has_spare && !(self.leads_for_cut_line && self.cut_lines.is_empty());
         let mut losses = (0..self.members.len()).map(|lost| Failed::default().and(Some(lost)));
         self.survives_one_more_loss = has_spare

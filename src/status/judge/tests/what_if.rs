@@ -107,3 +107,11 @@ fn what_follows_depends_on_what_has_failed() {
     }
     assert!(!foreseen(servers_cut).raft.survives_one_more_loss);
 }
+
+#[test]
+fn a_member_that_has_never_answered_is_no_spare_vote() {
+    assert!(foreseen(|_| ()).raft.survives_one_more_loss);
+    let frozen = foreseen(|case| case.raft.members[1].is_silent = true);
+    assert!(frozen.raft.quorum && !frozen.raft.survives_one_more_loss);
+    assert_ne!(frozen.failover.answer, FailoverAnswer::Yes);
+}
