@@ -24,6 +24,17 @@ pub struct OtherLeader {
     pub commit: u64,
 }
 
+impl OtherLeader {
+    /// The leader that a member follows, or is, as its `status` shows it.
+    pub fn named_in(status: &StatusReply) -> Option<Self> {
+        Some(Self {
+            address: status.leader.clone()?,
+            term: status.raft_term,
+            commit: status.commit_idx,
+        })
+    }
+}
+
 /// What we hold, to be compared with what another has committed.
 #[derive(Debug, Clone)]
 pub struct HeldLog {
@@ -122,11 +133,7 @@ impl PeerTable {
         ours: &HeldLog,
         may_be_succeeded: bool,
     ) -> StatusVerdict {
-        let other = status.leader.clone().map(|address| OtherLeader {
-            address,
-            term: status.raft_term,
-            commit: status.commit_idx,
-        });
+        let other = OtherLeader::named_in(status);
         if let Some(other) = other.filter(|other| self.shows_stale(peer, other, ours)) {
             return StatusVerdict::Stale(other);
         }

@@ -11,6 +11,7 @@ use pg_witness::wire::utility::NodeState;
 
 use crate::fake::{Fake, fresh_status, id, noop, set, term};
 use crate::rig::{Rig, Running, addresses, during, run, until};
+use crate::storage::following;
 
 /// The status of a node that follows `leader`, or leads.
 pub fn lived(fake: &Fake, leader: &Address, t: u64, commit: u64) {
@@ -303,6 +304,27 @@ fn a_candidate_shows_a_stale_past() {
         assert_eq!(witness.stale_pasts(), 1);
         let asked = |m: &Message| matches!(m, Message::RequestVote { .. });
         assert!(!a.drain().iter().any(asked));
+    });
+}
+
+#[test]
+fn the_pre_vote_shows_a_stale_past() {
+    // S13, H7: the data nodes find their leader only after they were asked for their status, and
+    // it does not reach the witness.
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, b) = following(&rig, &addresses(), true).await;
+        a.append(5, id(2, 1), &[noop(3, 5)], 3);
+        witness.shows("the commit", |s| s.commit_idx == 3).await;
+        for fake in [&a, &b] {
+            lived(fake, &a.address, 2, 9);
+        }
+        until("a log that is set aside", async || {
+            let asked = |m: &Message| matches!(m, Message::RequestVote { .. });
+            assert!(!b.drain().iter().any(asked));
+            witness.stale_pasts() == 1
+        })
+        .await;
     });
 }
 
