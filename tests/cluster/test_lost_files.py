@@ -2,6 +2,8 @@
 of the three members hold everything the group comes back by itself, with all that was
 acknowledged (S18). Where only the witness does, it lives and says what is to be decided."""
 
+import pickle
+
 import pytest
 
 from harness import LIMIT_S, Cluster
@@ -26,6 +28,13 @@ def zero_journal(node):
 
 def remove_dump(node):
     file(node, ".dump").unlink()
+
+
+def has_saved_its_commit(node):
+    """PySyncObj does so once a second. A node with neither that nor a dump shows only the few entries
+    of its journal, as one of a new cluster does."""
+    meta = node.data / f"{node.address}.journal.meta"
+    return meta.exists() and pickle.loads(meta.read_bytes()).get("raftCommitIndex", 0) > WRITES * 2
 
 
 def file(node, suffix):
@@ -57,6 +66,8 @@ def test_files_that_were_lost(tmp_path, lost, nodes, version):
         for i in range(WRITES):
             cluster.must_write(cluster.nodes[i % 2], f"/new/{i}", str(i))
         cluster.settle()
+        if lost == "dump":
+            await_that(lambda: all(map(has_saved_its_commit, cluster.nodes)), LIMIT_S, "the commit index on disk")
         for node in cluster.nodes:
             node.kill()
         damaged = cluster.nodes if nodes == "both" else [cluster.b]
