@@ -1,0 +1,35 @@
+//! Why a connection has ended, and how the log says it.
+
+use std::fmt;
+
+use crate::wire::SessionError;
+
+/// Why a connection ended.
+#[derive(Debug)]
+pub enum Closed {
+    /// The peer closed it, or the network failed.
+    Lost(std::io::Error),
+    /// What came in was not PySyncObj's protocol, or was encrypted with another password.
+    Unreadable(SessionError),
+    /// The peer reads too slowly.
+    Backlog,
+    /// One of its messages did not arrive whole in time.
+    Incomplete,
+    /// It needs more memory than there is for connections of its class.
+    OverBudget,
+    /// We closed it.
+    Ours,
+}
+
+impl fmt::Display for Closed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Lost(error) => write!(f, "{error}"),
+            Self::Unreadable(error) => write!(f, "unreadable: {error}"),
+            Self::Backlog => f.write_str("the peer does not read what it is sent"),
+            Self::Incomplete => f.write_str("a message did not arrive whole in time"),
+            Self::OverBudget => f.write_str("the memory for such connections is used up"),
+            Self::Ours => f.write_str("closed by us"),
+        }
+    }
+}
