@@ -75,7 +75,7 @@ impl Driver {
         }
     }
 
-    /// Has it logged again now and then why our vote does not count, as long as that lasts.
+    /// Repeats the log line that says why our vote does not count, as long as that lasts.
     pub(super) async fn repeat_no_vote(self: Rc<Self>) {
         Timer::after(limits::NO_VOTE_PATIENCE).await;
         loop {

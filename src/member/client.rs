@@ -1,4 +1,4 @@
-//! The key-value store as clients on this machine use it, through the room `etcd3`.
+//! What clients on this machine see of the key-value store. They write through `driver::client`.
 
 use super::Member;
 use crate::ids::{LogIndex, Term};

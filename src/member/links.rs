@@ -1,5 +1,6 @@
 //! The links to the members: we dial those whose address is smaller than ours, the others dial us
-//! (spec 1.2). Each has one live connection. Read-only clients have one each too.
+//! (spec 1.2). Each has one live connection. Also here: read-only clients, the state of
+//! our port, and the keys that new connections use.
 
 use std::fmt;
 use std::io;
@@ -88,7 +89,7 @@ impl Member {
         }
     }
 
-    /// What an append completes of what this leader sends in pieces.
+    /// Adds an append to the pieces that this leader has sent. Returns what is complete now.
     pub(super) fn assemble(&mut self, peer: &Address, term: Term, body: AppendBody) -> Assembled {
         let link = self.links.get_mut(peer);
         link.map_or(Assembled::Nothing, |link| {
@@ -163,7 +164,7 @@ impl Member {
         is_wanted && !is_read && !self.peers.is_answered_by_another(peer)
     }
 
-    /// As whom we dial.
+    /// How we introduce ourselves when we dial.
     pub(crate) fn hello(&self) -> Hello {
         match self.reads_only {
             true => Hello::ReadOnly,

@@ -32,7 +32,7 @@ impl Member {
         }
     }
 
-    /// The end of a wait of this length.
+    /// Asks the driver for a step after `time`. Returns that instant.
     pub(super) fn wake_after(&mut self, time: Duration) -> Instant {
         let at = self.now + time;
         self.effects.push(MemberEffect::WakeAt(at));
