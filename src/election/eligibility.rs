@@ -26,6 +26,7 @@ mod proof;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::time::Duration;
 
 pub use self::answer::{ShownState, StatusAnswer};
 pub use self::proof::{AddressList, Conclusion, Proof};
@@ -35,6 +36,9 @@ use crate::disk::{MembersAnswer, PeerEvidence};
 use crate::ids::{LogIndex, Term, majority_of};
 use crate::links::follower::VoteView;
 use crate::reactor::Instant;
+
+/// From one request for a new entry to the next.
+const REQUEST_PAUSE: Duration = Duration::from_secs(2);
 
 /// What is durable here.
 #[derive(Debug, Clone, Copy)]
@@ -95,6 +99,8 @@ struct FollowedLeader {
     term: Term,
     /// The end of its log when we first held all of it; none before.
     whole: Option<LogIndex>,
+    /// When it was last asked for an entry beyond that.
+    asked: Option<Instant>,
 }
 
 impl Eligibility {
@@ -276,9 +282,16 @@ impl Eligibility {
     }
 
     /// A leader's append was stored (a). `end`: where its log ends, if the message
-    /// shows that: one without entries that fits. Returns whether its log is held
-    /// whole for the first time: then a new entry would prove something.
-    pub fn on_append(&mut self, leader: &Address, term: Term, end: Option<LogIndex>) -> bool {
+    /// shows that: one without entries that fits. Returns whether to ask it for a new
+    /// entry, which would prove something. A request can be lost, so it is repeated
+    /// until the log has grown.
+    pub fn on_append(
+        &mut self,
+        leader: &Address,
+        term: Term,
+        end: Option<LogIndex>,
+        now: Instant,
+    ) -> bool {
         if !self.recovering {
             return false;
         }
@@ -288,11 +301,16 @@ impl Eligibility {
                 leader: leader.clone(),
                 term,
                 whole: None,
+                asked: None,
             }),
         };
-        let first = followed.whole.is_none() && end.is_some();
         followed.whole = followed.whole.or(end);
-        first
+        let is_due = followed.asked.is_none_or(|at| now >= at + REQUEST_PAUSE);
+        let asks = is_due && end.is_some() && end == followed.whole;
+        if asks {
+            followed.asked = Some(now);
+        }
+        asks
     }
 
     /// The leader that we follow in `term` has committed the entry at `commit`,

@@ -49,7 +49,7 @@ impl Member {
     /// ends, if its message shows that: one without entries that fits.
     pub(super) fn note_append(&mut self, leader: &Address, term: Term, end: Option<LogIndex>) {
         // An idle cluster would commit nothing for a while.
-        if self.eligibility.on_append(leader, term, end) {
+        if self.eligibility.on_append(leader, term, end, self.now) {
             self.propose_noop(leader);
         }
     }

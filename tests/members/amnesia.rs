@@ -180,6 +180,12 @@ fn a_recovering_witness_asks_for_the_proof() {
         assert!(!a.answer().await.success);
         a.append(5, id(6, 5), &[], 6);
         a.next("another", proposal).await;
+        // That one was lost, as with a link that is made anew.
+        until("a third", async || {
+            a.append(5, id(6, 5), &[], 6);
+            a.drain().iter().any(|it| proposal(it).is_some())
+        })
+        .await;
     });
 }
 

@@ -3,8 +3,6 @@
 
 mod table;
 
-use std::time::Duration;
-
 use super::*;
 use crate::disk::Standing;
 use crate::links::epoch::EpochTerm;
@@ -334,6 +332,26 @@ fn caught_up_with_one_leader_and_not_with_two() {
         11 B commits 12 of 6 in 6 => B committed entry 12 without this witness
         ",
     );
+}
+
+#[test]
+fn an_idle_leader_is_asked_for_an_entry_until_it_makes_one() {
+    let mut table = Table::new(FIRST, "A B");
+    for (now, end, asks) in [
+        ("0", None, false),
+        ("1", Some("6"), true),
+        ("2", Some("6"), false),
+        ("3", Some("6"), true),
+        ("9", None, false),
+        // It is there, and needs the other node to be committed.
+        ("9", Some("7"), false),
+        ("60", Some("7"), false),
+    ] {
+        let (end, at) = (end.map(index), table.at(now));
+        let eligibility = &mut table.eligibility;
+        let asked = eligibility.on_append(&address("A"), term("5"), end, at);
+        assert_eq!(asked, asks, "{now}");
+    }
 }
 
 #[test]

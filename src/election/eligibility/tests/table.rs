@@ -52,7 +52,7 @@ impl Table {
         }
     }
 
-    fn at(&self, seconds: &str) -> Instant {
+    pub(super) fn at(&self, seconds: &str) -> Instant {
         self.began + Duration::from_secs_f64(seconds.parse().unwrap())
     }
 
@@ -95,8 +95,9 @@ impl Table {
     /// What a line decides: none if nothing.
     pub(super) fn decide(&mut self, line: &str) -> Option<Proof> {
         let words: Vec<&str> = line.split_whitespace().collect();
-        let e = &mut self.eligibility;
         let (now, event) = words.split_first().unwrap();
+        let at = self.at(now);
+        let e = &mut self.eligibility;
         match event {
             ["restart"] => {
                 self.restart();
@@ -113,11 +114,11 @@ impl Table {
                 None
             }
             [leader, "appends", t] => {
-                e.on_append(&address(leader), term(t), None);
+                e.on_append(&address(leader), term(t), None, at);
                 None
             }
             [leader, "appends", t, "whole", end] => {
-                e.on_append(&address(leader), term(t), Some(index(end)));
+                e.on_append(&address(leader), term(t), Some(index(end)), at);
                 None
             }
             [leader, "commits", at, "of", of, "in", t] => {
