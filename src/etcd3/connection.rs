@@ -1,6 +1,7 @@
 //! One client's connection: request after request, each answered before the next is read.
 
 use std::io;
+use std::net::Shutdown;
 
 use super::head::{Head, HeadRefusal};
 use super::request::Etcd3Request;
@@ -16,7 +17,7 @@ use crate::limits::{
 };
 use crate::links::budget::memory::Reservation;
 use crate::links::budget::{Class, Meter};
-use crate::reactor::{TcpStream, Timer, within};
+use crate::reactor::{self, TcpStream, Timer, within};
 
 /// Serves a client until it leaves, is silent for too long, or sends what is no request.
 pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
@@ -33,8 +34,8 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
             // It has left, or was too slow: nothing is owed.
             Ok(None) => return,
             Err(refusal) => {
-                let refused = send(connection.stream(), refusal.status(), String::new());
-                within(ETCD3_RESPONSE_TIME_MAX, refused).await;
+                let refused = meter.measure(refuse(connection.stream(), refusal));
+                within(ETCD3_REQUEST_TIME_MAX, refused).await;
                 return;
             }
         };
@@ -49,6 +50,13 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
             return;
         }
     }
+}
+
+/// A client sends all of its request before it reads, and would see nothing but a broken connection.
+async fn refuse(stream: &TcpStream, refusal: HeadRefusal) -> io::Result<()> {
+    send(stream, refusal.status(), refusal.error().body()).await?;
+    stream.shutdown(Shutdown::Write);
+    reactor::drain(stream).await
 }
 
 /// What becomes of a connection after a response.

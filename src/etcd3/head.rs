@@ -1,5 +1,6 @@
 //! The head of an etcd client's HTTP request. Pure.
 
+use super::response::Etcd3Error;
 use crate::limits::{ETCD3_BODY_BYTES_MAX, HTTP_HEADERS_MAX};
 
 /// What matters of a head.
@@ -42,6 +43,15 @@ impl HeadRefusal {
             Self::TooLong => "413 Content Too Large",
             Self::Browser => "403 Forbidden",
         }
+    }
+
+    /// What the client is told; etcd's words where it has any.
+    pub const fn error(self) -> Etcd3Error {
+        Etcd3Error::Invalid(match self {
+            Self::Malformed => "a request must be HTTP with one Content-Length",
+            Self::TooLong => "etcdserver: request is too large",
+            Self::Browser => "the store answers no browser",
+        })
     }
 }
 
