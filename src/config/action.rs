@@ -84,6 +84,13 @@ impl RemedyAction {
         edit_config(scope, "-s", "synchronous_mode_strict=false", [helps, costs])
     }
 
+    /// Lets a primary go on without its store.
+    pub fn begin_failsafe_mode(scope: &str) -> Self {
+        let helps = "The primary is to outlast a pg-witness that stops on its server.";
+        let costs = "Without a store the primary goes on only while it reaches the REST API of every server.";
+        edit_config(scope, "-s", "failsafe_mode=true", [helps, costs])
+    }
+
     /// Has the primary give up a standby soon that it does not hear.
     pub fn shorten_wal_sender_timeout(scope: &str) -> Self {
         let helps = "Commits wait for a standby whose line is cut.";

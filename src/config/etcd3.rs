@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use sha2::{Digest as _, Sha256};
+
 use super::env::Env;
 use super::error::ConfigError;
 use super::section::Section;
@@ -49,6 +51,24 @@ impl Etcd3Config {
             listen: bind,
             login,
         })
+    }
+
+    /// Whether it is reached wherever the member at `self_addr` is.
+    pub fn is_shared(&self, self_addr: &Address) -> bool {
+        !self.listen.is_loopback() || address::is_loopback(self_addr.host())
+    }
+
+    /// A number that is equal among the members of a group that accept the same user and password.
+    /// It is short and depends on the group's `password`, so that it betrays neither.
+    pub fn login_digest(&self, password: Option<&Secret>) -> u16 {
+        let mut digest = Sha256::new_with_prefix(password.map_or(&[][..], Secret::expose));
+        if let Some((user, password)) = &self.login {
+            for part in [b"\0", user.as_bytes(), b"\0", password.expose()] {
+                digest.update(part);
+            }
+        }
+        let [first, second, ..]: [u8; 32] = digest.finalize().into();
+        u16::from_be_bytes([first, second])
     }
 }
 

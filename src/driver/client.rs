@@ -46,6 +46,16 @@ impl Driver {
         change(self.member.borrow_mut().client_counts());
     }
 
+    /// Where else clients are served; none if that is not known and they are not served here.
+    pub fn other_client_urls(&self) -> Option<Vec<String>> {
+        self.member.borrow().other_client_urls()
+    }
+
+    /// Resolves when a leader is known.
+    pub async fn led(&self) {
+        self.until(|it| it.known_leader().is_some()).await;
+    }
+
     /// Resolves when the store may have changed after this call.
     pub fn store_changes(&self) -> EventListener {
         self.wakers.changed.listen()
@@ -80,7 +90,7 @@ impl Driver {
     ) -> Result<LogIndex, ExecuteError> {
         let work = async {
             // H20: a request that comes during an election waits for it.
-            self.until(|it| it.known_leader().is_some()).await;
+            self.led().await;
             let outcome = self
                 .tell(|it| it.submit(command))
                 .ok_or(ExecuteError::Unknown)?;

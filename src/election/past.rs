@@ -387,6 +387,7 @@ mod tests {
                 commit,
                 term: term(5),
                 has_vote: true,
+                etcd3: None,
                 at: Instant::now(),
             });
             peers.end_refresh(&peer, last_status);
@@ -434,6 +435,7 @@ mod tests {
                 commit,
                 term: shown.raft_term,
                 has_vote: true,
+                etcd3: None,
                 at: Instant::now(),
             };
             peers.answered(&peer, &shown, last_status, &address("W"));

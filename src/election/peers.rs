@@ -13,7 +13,7 @@ use crate::ids::Term;
 use crate::limits::{PEER_RECORDS_MAX, TOLD_FRESH};
 use crate::reactor::Instant;
 use crate::reason::VoteRefusal;
-use crate::wire::utility::{PG_WITNESS, StatusReply, is_of_witness, keeps_its_term};
+use crate::wire::utility::{ClientUrl, PG_WITNESS, StatusReply, is_of_witness, keeps_its_term};
 
 /// How often a peer is asked in vain before it counts as [mute](PeerTable::is_mute) or, if it has
 /// connected to us, is trusted without an answer: it may be reachable only from its side.
@@ -36,6 +36,8 @@ pub struct LastStatus {
     pub term: Term,
     /// False if it says that it has no vote.
     pub has_vote: bool,
+    /// Where it serves etcd clients of other machines.
+    pub etcd3: Option<Box<ClientUrl>>,
     /// The members to which it is not connected.
     pub misses: Box<[Address]>,
     /// When it said so.

@@ -234,9 +234,12 @@ pub fn renewal(header: Header, id: LeaseId, ttl: Option<u64>) -> String {
     }
 }
 
-/// The only member that clients are to use.
-pub fn members(header: Header, url: &str) -> String {
-    format!(r#"{{{header},"members":[{{"ID":"1","name":"pg-witness","clientURLs":["{url}"]}}]}}"#)
+/// The members that clients are to use, the answering one first.
+pub fn members<'a>(header: Header, urls: impl Iterator<Item = &'a str>) -> String {
+    let member =
+        |(id, url)| format!(r#"{{"ID":"{id}","name":"pg-witness","clientURLs":["{url}"]}}"#);
+    let members: Vec<String> = (1_u32..).zip(urls).map(member).collect();
+    format!(r#"{{{header},"members":[{}]}}"#, members.join(","))
 }
 
 /// Of an authentication.

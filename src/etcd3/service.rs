@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::iter;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
@@ -23,7 +24,7 @@ use crate::links::budget::Class;
 use crate::links::budget::cpu::Account;
 use crate::logging::tally::Tallies;
 use crate::member::client::StoreView;
-use crate::reactor::{self, Instant};
+use crate::reactor::{self, Instant, within};
 use crate::text;
 use crate::wire::Value;
 use crate::wire::value::Str;
@@ -174,9 +175,9 @@ impl Etcd3Service {
     /// It was not carried out, or it is not known whether it was.
     pub async fn answer(&self, request: &Etcd3Request) -> Result<String, Etcd3Error> {
         match request {
-            Etcd3Request::ListMembers => Ok(response::members(self.header_now()?, &self.url)),
+            Etcd3Request::ListMembers => self.members(),
             Etcd3Request::Authenticate { name, password } => self.authenticate(name, password),
-            Etcd3Request::GrantLease { ttl } => self.grant(*ttl),
+            Etcd3Request::GrantLease { ttl } => self.grant(*ttl).await,
             Etcd3Request::KeepAlive(id) => {
                 let ttl = self.keep_alive(*id).await?.map(|ttl| ttl.as_secs());
                 Ok(response::renewal(self.header_now()?, *id, ttl))
@@ -208,6 +209,19 @@ impl Etcd3Service {
         }
     }
 
+    /// Patroni uses these from now on, whatever its `hosts` are, and asks the next of those if we refuse.
+    fn members(&self) -> Result<String, Etcd3Error> {
+        let others = self
+            .member
+            .other_client_urls()
+            .ok_or(Etcd3Error::Unavailable)?;
+        let urls = iter::once(&self.url).chain(&others);
+        Ok(response::members(
+            self.header_now()?,
+            urls.map(String::as_str),
+        ))
+    }
+
     fn authenticate(&self, name: &str, password: &str) -> Result<String, Etcd3Error> {
         let login = self.login.as_ref().ok_or(Etcd3Error::AuthNotEnabled)?;
         // Both, so that the time tells nothing of the name.
@@ -218,7 +232,10 @@ impl Etcd3Service {
         }
     }
 
-    fn grant(&self, seconds: u32) -> Result<String, Etcd3Error> {
+    async fn grant(&self, seconds: u32) -> Result<String, Etcd3Error> {
+        // As etcd: a client that has come from another store is to go on to a third.
+        let led = within(ETCD3_WRITE_TIME_MAX, self.member.led()).await;
+        led.ok_or(Etcd3Error::Unavailable)?;
         // Patroni takes it as it is; a positive int64 for whoever reads numbers.
         let id = LeaseId(reactor::draw::<u64>() >> 2);
         let ttl = Duration::from_secs(seconds.into());

@@ -4,6 +4,7 @@ use super::Member;
 use crate::ids::{LogIndex, Term};
 use crate::kv::{RecentChanges, Store};
 use crate::status::Etcd3Overview;
+use crate::wire::utility::ClientUrl;
 
 /// The store at one moment.
 #[derive(Clone, Copy)]
@@ -35,6 +36,33 @@ impl Member {
                 reopened: self.counts.rebuilds,
             })
         })
+    }
+
+    /// Where we serve clients of other machines, if we do.
+    pub(super) fn client_url(&self) -> Option<ClientUrl> {
+        let etcd3 = self.config.etcd3.as_ref()?;
+        etcd3.is_shared(&self.me).then(|| ClientUrl {
+            url: etcd3.url.clone(),
+            login: etcd3.login_digest(self.config.password.as_ref()),
+        })
+    }
+
+    /// Where else our clients are served with their password, also if that member is down now. None
+    /// if they would stay with a store that cannot serve them, because it has started apart from
+    /// its group and knows of no other.
+    pub(crate) fn other_client_urls(&self) -> Option<Vec<String>> {
+        let Some(own) = self.client_url() else {
+            return Some(Vec::new());
+        };
+        let others = self.others();
+        let told = others.iter().map(|peer| self.peers.last_status(peer));
+        let stores = told.clone().filter_map(|last| last?.etcd3.as_deref());
+        let urls: Vec<_> = stores
+            .filter(|it| it.login == own.login)
+            .map(|it| it.url.clone())
+            .collect();
+        let is_apart = self.known_leader().is_none() && told.clone().any(|last| last.is_none());
+        (!is_apart || !urls.is_empty()).then_some(urls)
     }
 
     /// What the status says about clients.

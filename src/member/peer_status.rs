@@ -21,6 +21,7 @@ fn last_status(status: &StatusReply, at: Instant) -> LastStatus {
         commit: status.commit_idx,
         term: status.raft_term,
         has_vote: status.has_vote,
+        etcd3: status.etcd3.clone().map(Box::new),
         misses: missed.map(|partner| partner.address.clone()).collect(),
         at,
     }

@@ -45,6 +45,7 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     of_primary(scope, &mut notes);
     notes.extend(of_wal_sender_timeout(scope));
     notes.extend(of_strict_mode(scope));
+    notes.extend(of_failsafe_mode(raft, scope));
     if scope.members.len() > 1 && scope.members.iter().all(is_closed_to_us) {
         notes.push(Note::new(
             Level::Warning,
@@ -133,6 +134,23 @@ fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
     Some(Note {
         reason: Some("wal-sender-timeout"),
         ..Note::new(Level::Advice, text).with_remedy(remedy)
+    })
+}
+
+/// A Patroni with one store has none while that is down.
+fn of_failsafe_mode(raft: &Raft, scope: &Scope) -> Option<Note> {
+    let is_only_store = raft.etcd3.is_some() && !raft.has_other_store;
+    (is_only_store && !scope.failsafe_mode && scope.primary.is_some()).then(|| {
+        let text = "If pg-witness stops on the primary's server for longer than retry_timeout, the \
+                    primary is demoted: failsafe_mode is off.";
+        let remedy = Remedy::running(
+            "Run on a server",
+            RemedyAction::begin_failsafe_mode(&scope.scope),
+        );
+        Note {
+            reason: Some("no-failsafe-mode"),
+            ..Note::new(Level::Advice, text).with_remedy(remedy)
+        }
     })
 }
 

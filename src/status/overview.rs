@@ -167,6 +167,9 @@ pub struct Raft {
     /// What etcd clients do here, where they are served.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd3: Option<Etcd3Overview>,
+    /// Whether Patroni is told of another member that serves it.
+    #[serde(skip)]
+    pub has_other_store: bool,
 }
 
 /// The store as it is served to Patroni's `etcd3:`.

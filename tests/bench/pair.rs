@@ -318,6 +318,7 @@ fn status(group: &Group, held: &Held, me: &Address) -> StatusReply {
         leader: Some(leader.clone()),
         has_quorum: true,
         has_vote: true,
+        etcd3: None,
         partners: Vec::new(),
         readonly: Vec::new(),
         log_len: held.log.borrow().len() as u64,

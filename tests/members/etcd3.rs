@@ -27,10 +27,14 @@ use pg_witness::wire::utility::NodeState;
 use crate::fake::{Fake, id, noop};
 use crate::hostile::linked;
 use crate::quorum::leading;
-use crate::rig::{Rig, Running, addresses, in_time, run, until};
+use crate::rig::{Rig, Running, addresses, in_time, leader_of, run, until};
 
 fn config(witness: &Running) -> Etcd3Config {
-    let host = witness.address.host();
+    config_at(&witness.address)
+}
+
+fn config_at(address: &Address) -> Etcd3Config {
+    let host = address.host();
     Etcd3Config {
         listen: Bind {
             host: host.into(),
@@ -50,6 +54,15 @@ fn ask(
     leader.append(5, id(3, 5), &[], 3);
     let service = service.clone();
     reactor::spawn(async move { service.answer(&request).await })
+}
+
+/// A lease of 30 s, for which the witness must have heard a leader.
+async fn lease(service: &Etcd3Service, leader: &Fake) -> LeaseId {
+    leader.append(5, id(1, 0), &[], 1);
+    leader.answer().await;
+    let granted = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
+    let granted: serde_json::Value = serde_json::from_str(&granted.unwrap()).unwrap();
+    LeaseId(granted["ID"].as_str().unwrap().parse().unwrap())
 }
 
 /// Answers commands that the witness forwards, once all of them have come.
@@ -87,9 +100,7 @@ fn what_the_leader_refuses_for_a_moment_costs_no_lease() {
         let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
         let service = Rc::new(service);
         let ttl = Duration::from_secs(30);
-        let granted = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
-        let granted: serde_json::Value = serde_json::from_str(&granted.unwrap()).unwrap();
-        let lease = LeaseId(granted["ID"].as_str().unwrap().parse().unwrap());
+        let lease = lease(&service, &leader).await;
         let written = |i, key| Entry {
             command: command::put((key, "a"), None, Some((lease, ttl)), None, Stamp(1.5)),
             ..noop(i, 5)
@@ -138,9 +149,7 @@ fn who_finds_no_room_in_the_store_is_told_so() {
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
         let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
         let service = Rc::new(service);
-        let granted = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
-        let granted: serde_json::Value = serde_json::from_str(&granted.unwrap()).unwrap();
-        let lease = LeaseId(granted["ID"].as_str().unwrap().parse().unwrap());
+        let lease = lease(&service, &leader).await;
         until("success", async || {
             leader.append(5, id(1, 0), &[noop(2, 5)], 2);
             leader.answer().await.success
@@ -192,6 +201,60 @@ fn a_renewal_needs_no_token() {
         assert_eq!(service.admit(&renewal, old), Ok(()));
         let grant = Etcd3Request::GrantLease { ttl: 30 };
         assert_eq!(service.admit(&grant, old), Err(Etcd3Error::InvalidToken));
+    });
+}
+
+/// A store whose clients show this password.
+async fn store(
+    rig: &Rig,
+    own: &Address,
+    partners: &[&Address],
+    password: &str,
+) -> (Running, Etcd3Service) {
+    let etcd3 = Etcd3Config {
+        login: Some(("patroni".into(), Secret::verbatim(password))),
+        ..config_at(own)
+    };
+    let mut config = rig.config(own, partners);
+    config.etcd3 = Some(etcd3.clone());
+    let running = rig.start(config).await;
+    let service = Etcd3Service::new(running.member.clone(), &etcd3);
+    (running, service)
+}
+
+/// The URLs of `member/list`.
+async fn listed(service: &Etcd3Service) -> Result<Vec<String>, Etcd3Error> {
+    let body = service.answer(&Etcd3Request::ListMembers).await?;
+    let body: serde_json::Value = serde_json::from_str(&body).unwrap();
+    let members = body["members"].as_array().unwrap().iter();
+    Ok(members
+        .map(|it| it["clientURLs"][0].as_str().unwrap().to_owned())
+        .collect())
+}
+
+/// Patroni uses only the stores that the first of its `hosts` names, and stays with one that answers.
+#[test]
+fn a_store_without_a_leader_sends_its_clients_on() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b, c] = addresses();
+        let (at_a, service) = store(&rig, &a, &[&b, &c], "ours").await;
+        assert_eq!(listed(&service).await, Err(Etcd3Error::Unavailable));
+
+        let (at_b, _) = store(&rig, &b, &[&a, &c], "ours").await;
+        let (at_c, of_c) = store(&rig, &c, &[&a, &b], "another").await;
+        leader_of(&[&at_a, &at_b, &at_c]).await;
+        let both = Ok(vec![config_at(&a).url, config_at(&b).url]);
+        until("both", async || listed(&service).await == both).await;
+        assert_eq!(listed(&of_c).await, Ok(vec![config_at(&c).url]));
+
+        at_b.stop().await;
+        at_c.stop().await;
+        at_a.shows("no leader", |status| status.leader.is_none())
+            .await;
+        assert_eq!(listed(&service).await, both);
+        let grant = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
+        assert_eq!(grant, Err(Etcd3Error::Unavailable));
     });
 }
 

@@ -82,6 +82,7 @@ pub fn fresh_status(me: &Address) -> StatusReply {
         leader: None,
         has_quorum: true,
         has_vote: true,
+        etcd3: None,
         partners: Vec::new(),
         readonly: Vec::new(),
         log_len: 1,

@@ -12,6 +12,7 @@ fn last_status(at: Instant) -> LastStatus {
         commit: 9,
         term: Term::ZERO,
         has_vote: true,
+        etcd3: None,
         at,
     }
 }

@@ -31,6 +31,31 @@ pub struct PartnerStatus {
     pub matched: Option<u64>,
 }
 
+/// Where a pg-witness serves etcd clients of other machines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientUrl {
+    /// Of characters that need no escape in JSON.
+    pub url: String,
+    /// Equal among those that accept the same user and password.
+    pub login: u16,
+}
+
+impl ClientUrl {
+    fn decode(status: &Value) -> Option<Self> {
+        let url = status.get("etcd3_url")?.as_str()?;
+        let place = url.strip_prefix("http://")?;
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_[]".contains(c);
+        let login = status.get("etcd3_login")?.as_int()?.try_into().ok()?;
+        (place.len() <= PLACE_BYTES_MAX && place.chars().all(is_plain)).then(|| Self {
+            url: url.to_owned(),
+            login,
+        })
+    }
+}
+
+/// The longest name of a host, and a port.
+const PLACE_BYTES_MAX: usize = 253 + 6;
+
 /// Prefix of the version that pg-witness reports.
 pub const PG_WITNESS: &str = "pg-witness";
 
@@ -80,6 +105,8 @@ pub struct StatusReply {
     /// False if it says that it has no vote, because it has lost its state or all others have. Only
     /// pg-witness does.
     pub has_vote: bool,
+    /// Where it serves etcd clients of other machines. Only pg-witness does.
+    pub etcd3: Option<ClientUrl>,
     /// The other members.
     pub partners: Vec<PartnerStatus>,
     /// Read-only clients: id, and whether they are connected.
@@ -155,6 +182,7 @@ impl StatusReply {
             leader: address(value.get("leader")),
             has_quorum: value.get("has_quorum").is_some_and(Value::truthy),
             has_vote: value.get("has_vote").is_none_or(Value::truthy),
+            etcd3: ClientUrl::decode(value),
             partners,
             readonly,
             log_len: need("log_len")?,
@@ -200,6 +228,11 @@ impl Encode for StatusReply {
         if !self.has_vote {
             w.str("has_vote");
             w.bool(false);
+        }
+        if let Some(ClientUrl { url, login }) = &self.etcd3 {
+            w.str("etcd3_url");
+            w.str(url);
+            entry(w, "etcd3_login", u64::from(*login));
         }
         entry(w, "partner_nodes_count", len(self.partners.len()));
         for partner in &self.partners {

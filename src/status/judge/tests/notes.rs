@@ -148,6 +148,28 @@ fn synchronous_commits_need_a_short_wal_sender_timeout() {
     }
 }
 
+#[test]
+fn a_primary_with_one_store_needs_failsafe_mode() {
+    for (serves, has_other_store, is_on, is_advised) in [
+        (true, false, false, true),
+        (true, false, true, false),
+        (true, true, false, false),
+        (false, false, false, false),
+    ] {
+        let mut case = Case::healthy();
+        case.raft.etcd3 = serves.then(Default::default);
+        case.raft.has_other_store = has_other_store;
+        case.config(&format!(r#""failsafe_mode": {is_on}"#));
+        let notes = case.judged().notes;
+        let commands = notes
+            .iter()
+            .filter_map(|it| Some(&*it.remedy.as_ref()?.action.as_ref()?.command));
+        let advice =
+            is_advised.then_some("patronictl edit-config orders --force -s failsafe_mode=true");
+        assert_eq!(Vec::from_iter(commands), Vec::from_iter(advice));
+    }
+}
+
 /// What was true when the witness stopped following says nothing of now.
 #[test]
 fn an_old_store_gives_no_note_but_that_it_is_old() {
