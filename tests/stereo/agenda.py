@@ -10,7 +10,7 @@ from .scenario import Outcome, Variant
 
 @dataclass(frozen=True)
 class Run:
-    """One variant with one witness, `rust` or `python`."""
+    """One variant with one witness, `rust`, `python` or `etcd`."""
 
     round: int
     variant: Variant
@@ -23,7 +23,7 @@ class Agenda:
     def __init__(self, variants: Collection[Variant], kinds: list[str], rounds: int, done: Iterable[Outcome]) -> None:
         made = Counter((outcome.scenario, outcome.witness) for outcome in done)
         self._runs = [Run(round_, variant, kind) for round_ in range(rounds) for variant in variants for kind in kinds
-                      if round_ >= made[variant.name, kind] and (kind == "rust" or not variant.only_ours)]
+                      if round_ >= made[variant.name, kind] and kind in ("rust", variant.rival)]
         self._lock = threading.Lock()
 
     def take(self, is_preferred: Callable[[Run], bool]) -> Run | None:

@@ -15,6 +15,7 @@ import time
 import urllib.request
 from pathlib import Path
 
+from pysyncobj.tcp_connection import CONNECTION_STATE
 from rig import clock, paths, process, utility
 from rig.network import Network
 from rig.process import Process
@@ -49,8 +50,10 @@ RELAY_PORT, RELAY_MARK = 5999, 7
 class Stereo:
     """The cluster, removed without a trace at the end of the `with`. `kind`: the third member,
     `rust`, `python` or `none`. `store`: how the nodes' Patroni reaches the store, by `raft` or
-    by `etcd3`, with a pg-witness beside each. `frugal`: it is written to and observed a fifth as
-    often, so that many can run side by side."""
+    by `etcd3`, with a pg-witness beside each; with `two hosts` each may use both of those. `frugal`: it
+    is written to and observed a fifth as often, so that many can run side by side."""
+
+    NODE, THIRD = Node, WitnessMachine
 
     def __init__(self, kind="rust", timing=None, folder=None, pysyncobj=paths.NEWEST, synchronous=True,
                  password=PASSWORD, store="raft", frugal=False):
@@ -59,9 +62,10 @@ class Stereo:
         self.timing = timing or FAST
         self.pysyncobj = pysyncobj
         self.synchronous = synchronous
+        self.failsafe = False
         self.password = password
         self._slower = 5 if frugal else 1
-        self._stores = {"raft": {}, "etcd3": {"a": "etcd3", "b": "etcd3"}, "mixed": {"a": "etcd3"}}[store]
+        self._stores = {"a": "etcd3"} if store == "mixed" else dict.fromkeys("ab", store)
         self.folder = Path(folder or tempfile.mkdtemp(prefix=f"{FOLDER_PREFIX}{os.getpid()}-"))
         self.folder.chmod(0o755)
         self.network = Network("s")
@@ -96,17 +100,20 @@ class Stereo:
         self.application = Application("app", self.outside, self.folder, [], pause_s=0.04 * self._slower)
         for name, byte in (("a", 11), ("b", 12)):
             self._make_node(name, byte)
+        for name, node in self.nodes.items():
+            if self._stores.get(name) == "two hosts":
+                node.store_hosts = [node.machine.address, self.other(node).machine.address]
         if self.kind == "none":
             return
         # The witness has the greatest address: it dials both (spec 1.2).
-        self.witness = WitnessMachine(
+        self.witness = self.THIRD(
             "witness", self.network.machine("witness", 13), self.folder / "witness", self.step,
             self.kind, self._partners, self.password, self.pysyncobj)
 
     def _make_node(self, name, byte):
         dcs = {**self.timing, "maximum_lag_on_failover": 1048576, "synchronous_mode": self.synchronous,
                "postgresql": {"use_pg_rewind": True}}
-        self.nodes[name] = Node(
+        self.nodes[name] = self.NODE(
             name, self.network.machine(name, byte), self.folder / name, self.step,
             self._partners, self.password, dcs, self.pysyncobj, self._stores.get(name, "raft"),
             pause_s=0.25 * self._slower)
@@ -226,6 +233,12 @@ class Stereo:
             return False
 
         await_that(done, 60, self.describe)
+
+    def renew_store(self, node):
+        """The store beside a node's Patroni starts again, without its data."""
+        node.store.stop()
+        node.wipe_raft()
+        node.store.start()
 
     def patronictl(self, *argv, input=None, limit_s=60):
         """Runs patronictl on the application's machine; raises on a bad exit status."""
@@ -390,6 +403,19 @@ class Stereo:
         last = {name: self.observer.last("raft", subject=name) for name in self.members}
         leaders = [name for name, event in last.items() if event and event["leads"]]
         return leaders[0] if len(leaders) == 1 else None
+
+    def leadership(self):
+        """The leader's address and its term, if all members name the same and are connected to all."""
+        named = set()
+        for member in self.members.values():
+            status = self.ask(member, "status", limit_s=2)
+            if not isinstance(status, dict) or not status["leader"]:
+                return None
+            links = {state for key, state in status.items() if key.startswith("partner_node_status_server_")}
+            if links != {CONNECTION_STATE.CONNECTED}:
+                return None
+            named.add((status["leader"], status["raft_term"]))
+        return named.pop() if len(named) == 1 else None
 
     def await_raft(self, *among, limit_s=60):
         """One of these members leads the Raft group."""

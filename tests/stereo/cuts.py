@@ -4,8 +4,6 @@ One cluster serves for many cuts, so `prepare` must leave no trace of the last o
 import random
 from dataclasses import dataclass
 
-from pysyncobj.tcp_connection import CONNECTION_STATE
-
 from .cluster import UNNOTICED_S, Stereo, await_that
 from .node import Node
 from .scenario import Outcome, Variant
@@ -54,6 +52,13 @@ def prepare(stereo: Stereo, variant: Variant) -> None:
     await_that(lambda: _arrange(stereo, variant), 240, f"the {variant.raft} to lead a calm cluster")
 
 
+def prepare_store(stereo: Stereo, variant: Variant) -> None:
+    """The same behind `etcd3:`. With one store in its `hosts`, Patroni needs `failsafe_mode`."""
+    stereo.failsafe = variant.store == "etcd3" and stereo.witness.ours
+    stereo.configure({"failsafe_mode": stereo.failsafe})
+    prepare(stereo, variant)
+
+
 def expect(variant: Variant, outcome: Outcome) -> None:
     """What the controller costs is only told."""
     if outcome.witness != "rust":
@@ -68,21 +73,7 @@ def expect(variant: Variant, outcome: Outcome) -> None:
 
 def await_whole(stereo: Stereo) -> None:
     """The cluster is well, and all members are connected to each other and have one leader."""
-    await_that(lambda: stereo.well() and _leadership(stereo), 150, stereo.describe, every_s=1)
-
-
-def _leadership(stereo: Stereo) -> tuple[str, int] | None:
-    """The leader's address and its term, if all members name the same and are connected to all."""
-    named = set()
-    for member in stereo.members.values():
-        status = stereo.ask(member, "status", limit_s=2)
-        if not isinstance(status, dict) or not status["leader"]:
-            return None
-        links = {state for key, state in status.items() if key.startswith("partner_node_status_server_")}
-        if links != {CONNECTION_STATE.CONNECTED}:
-            return None
-        named.add((status["leader"], status["raft_term"]))
-    return named.pop() if len(named) == 1 else None
+    await_that(lambda: stereo.well() and stereo.leadership(), 150, stereo.describe, every_s=1)
 
 
 def _arrange(stereo: Stereo, variant: Variant) -> bool:
@@ -96,18 +87,18 @@ def _arrange(stereo: Stereo, variant: Variant) -> bool:
         stereo.give_raft_to(primary.name)
     stereo.give_raft_to(leader.name)
     await_whole(stereo)
-    before = _leadership(stereo)
+    before = stereo.leadership()
     # The cut comes at any moment of Patroni's loop.
     stereo.endure(PRIMARY_RETURN_S + random.uniform(0, stereo.timing["loop_wait"]))
     stereo.application.await_writes(1)
     return (stereo.well() is primary and before is not None and before[0] == leader.raft_address
-            and _leadership(stereo) == before)
+            and stereo.leadership() == before)
 
 
 def _await_old_links(stereo: Stereo, variant: Variant) -> None:
     """Where the standby may come to ask pg-witness for a vote, it has not just returned."""
-    cut, = variant.arguments
-    may_ask = cut.stops_replication and (cut.one_way or variant.raft != "standby")
+    cuts = [argument for argument in variant.arguments if isinstance(argument, Cut)]
+    may_ask = any(cut.stops_replication and (cut.one_way or variant.raft != "standby") for cut in cuts)
     wanted_s = RETURN_S if stereo.witness.ours and may_ask else 0
     standby = stereo.other(stereo.await_well())
     await_that(lambda: stereo.witness.link_age_s(standby) >= wanted_s,

@@ -16,8 +16,9 @@ def judge(stereo):
     stereo.await_well(WELL_S)
     writing(stereo)
     streaming(stereo)
-    agreeing(stereo)
-    equal_stores(stereo)
+    if stereo.kind != "etcd":
+        agreeing(stereo)
+        equal_stores(stereo)
     one_primary_at_a_time(stereo)
     lost = lost_writes(stereo)
     assert not lost or not stereo.synchronous, \

@@ -21,7 +21,7 @@ RAFT_PORT = 5010
 POSTGRES_PORT = 5432
 REST_PORT = 8008
 #: Where a pg-witness beside Patroni serves it.
-STORE_ADDRESS = "127.0.0.1:2379"
+STORE_PORT = 2379
 
 
 class Member:
@@ -74,6 +74,8 @@ class Node(Member):
     Raft group is a pg-witness beside Patroni, else Patroni itself. `pause_s`: between two writes of
     its application."""
 
+    STORE_DISK_BYTES = SmallDisk.SIZE_BYTES
+
     def __init__(self, name, machine, folder, step, partners, raft_password, dcs, pysyncobj, store, pause_s):
         super().__init__(name, machine, folder, step)
         self.pysyncobj = pysyncobj
@@ -83,6 +85,8 @@ class Node(Member):
         self._dcs = dcs
         #: Further keys of its file, by section.
         self.more = {}
+        #: Whose stores its Patroni may use. Its own listens on the first.
+        self.store_hosts = ["127.0.0.1"]
         self.log = folder / "patroni.log"
         self.config = folder / "patroni.yml"
         self.raft_data = folder / "raft"
@@ -178,7 +182,7 @@ class Node(Member):
         """The state of its pg-witness is on a small disk meanwhile, which is yielded."""
         self._step(f"{self}: a small disk for its store")
         self.store.stop()
-        with SmallDisk(self.raft_data) as disk:
+        with SmallDisk(self.raft_data, self.STORE_DISK_BYTES) as disk:
             self.store.start()
             yield disk
 
@@ -242,15 +246,15 @@ class Node(Member):
             "clusters": [{
                 "name": "stereo", "self_addr": self.raft_address, "partner_addrs": self._partners(self),
                 "password": self._raft_password,
-                "etcd3": {"listen": STORE_ADDRESS, "user": "patroni",
+                "etcd3": {"listen": f"{self.store_hosts[0]}:{STORE_PORT}", "user": "patroni",
                           "password_file": str(self.folder / "store.password")},
             }],
         }
 
     def _store_section(self):
         if self.store:
-            return {"etcd3": {"hosts": STORE_ADDRESS, "username": "patroni",
-                              "password": self._store_password}}
+            hosts = ",".join(f"{host}:{STORE_PORT}" for host in self.store_hosts)
+            return {"etcd3": {"hosts": hosts, "username": "patroni", "password": self._store_password}}
         return {"raft": {
             "self_addr": self.raft_address, "partner_addrs": self._partners(self),
             "password": self._raft_password, "data_dir": str(self.raft_data),

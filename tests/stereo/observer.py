@@ -166,7 +166,8 @@ def main():
                 for name, host in config["nodes"].items()]
     for thread in threads:
         thread.start()
-    watch_keys(notes, config["members"], config["password"])
+    if config["members"]:
+        watch_keys(notes, config["members"], config["password"])
 
 
 if __name__ == "__main__":

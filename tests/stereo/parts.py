@@ -26,6 +26,8 @@ class Program:
         self.process = None
         #: How far the wall clock that it sees is off; the monotonic clock is not.
         self.clock_ahead_s = 0
+        #: The file that says so instead, if the clock is to step while it runs.
+        self._clock_file = None
 
     @property
     def running(self):
@@ -39,7 +41,7 @@ class Program:
     def start(self):
         self._step(f"{self.name}: start")
         argv = [*map(str, self._argv())]
-        wrong = self._wrong_clock(argv) if self.clock_ahead_s else []
+        wrong = self._wrong_clock(argv) if self.clock_ahead_s or self._clock_file else []
         with open(self.log, "a") as log:
             log.write(f"-- started, clock {self.clock_ahead_s:+d} s\n")
         self.process = Process([*wrong, *argv], self.log, self._machine, **self._options)
@@ -48,8 +50,9 @@ class Program:
         """What goes before the command for a clock that is off. Python is told by itself:
         libfaketime makes its sleeps fail."""
         if not argv[0].endswith("python"):
-            return ["env", f"LD_PRELOAD={paths.FAKETIME}", "DONT_FAKE_MONOTONIC=1",
-                    f"FAKETIME={self.clock_ahead_s:+d}"]
+            how = ([f"FAKETIME_TIMESTAMP_FILE={self._clock_file}", "FAKETIME_CACHE_DURATION=1"] if self._clock_file
+                   else [f"FAKETIME={self.clock_ahead_s:+d}"])
+            return ["env", f"LD_PRELOAD={paths.FAKETIME}", "DONT_FAKE_MONOTONIC=1", *how]
         folder = self.log.parent / "wrong-clock"
         folder.mkdir(exist_ok=True)
         custom = folder / "sitecustomize.py"
@@ -58,6 +61,16 @@ class Program:
         folder.chmod(0o755)
         custom.chmod(0o644)
         return ["env", f"PYTHONPATH={folder}"]
+
+    def restart_with_settable_clock(self):
+        """For `step_clock`; not of Python."""
+        self._clock_file = self.log.with_suffix(".clock")
+        self.step_clock(0)
+        self.restart()
+
+    def step_clock(self, ahead_s):
+        self._step(f"{self.name}: its clock steps to {ahead_s:+d} s")
+        self._clock_file.write_text(f"{ahead_s:+d}\n")
 
     def stop(self):
         """As a service manager does."""
@@ -133,27 +146,38 @@ class Postgres:
 
 
 class SmallDisk:
-    """A file system of its own for a folder and what is in it."""
+    """A file system of its own for a folder and what is in it, which returns to the folder in the end."""
 
     SIZE_BYTES = 8 << 20
 
-    def __init__(self, folder):
+    def __init__(self, folder, size_bytes=SIZE_BYTES):
         self._folder = folder
+        self._size_bytes = size_bytes
         self._filler = folder / "filler"
 
     def __enter__(self):
-        aside = self._folder.with_name("aside")
-        shutil.copytree(self._folder, aside)
-        subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self.SIZE_BYTES}", "tmpfs", self._folder], check=True)
-        shutil.copytree(aside, self._folder, dirs_exist_ok=True)
+        with self._carried_over():
+            subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self._size_bytes}", "tmpfs", self._folder], check=True)
         return self
 
     def __exit__(self, *_):
-        subprocess.run(["umount", "--lazy", self._folder], check=True)
+        with self._carried_over():
+            subprocess.run(["umount", "--lazy", self._folder], check=True)
+            shutil.rmtree(self._folder)
+
+    @contextlib.contextmanager
+    def _carried_over(self):
+        aside = self._folder.with_name("aside")
+        try:
+            shutil.copytree(self._folder, aside, ignore=shutil.ignore_patterns(self._filler.name))
+        finally:
+            yield
+        shutil.copytree(aside, self._folder, dirs_exist_ok=True)
+        shutil.rmtree(aside)
 
     def fill(self):
         with contextlib.suppress(OSError):
-            self._filler.write_bytes(bytes(self.SIZE_BYTES))
+            self._filler.write_bytes(bytes(self._size_bytes))
 
     def free(self):
         self._filler.unlink()

@@ -15,6 +15,7 @@ from rig import clock, paths
 
 from . import judgement
 from .cluster import Stereo
+from .etcd import EtcdStereo
 from .timeline import merged
 
 #: The witness leads Raft, will be gone or not be heard, and nobody shall notice. The nodes
@@ -45,11 +46,11 @@ class Variant:
     formed: bool
     #: In the selection for CI.
     ci: bool
-    #: About pg-witness alone.
-    only_ours: bool
+    #: What else it runs with, to compare: `python`, `etcd`, or None.
+    rival: str | None
     #: What of it the reference is known to fail, and why; None: nothing.
     reference: str | None
-    #: How the nodes' Patroni reaches the store: `raft`, `etcd3` or `mixed`, one of each.
+    #: How the nodes' Patroni reaches the store: `raft`, `etcd3`, `mixed` (one of each) or `two hosts`.
     store: str
     arguments: tuple = ()
     #: PostgreSQL's setting; None: its default. Set by `prepare`.
@@ -109,7 +110,7 @@ class Outcome:
 
 def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchronous=(True,), formed=True,
              ci=False, only_ours=False, reference=None, store=("raft",), wal_sender_timeout=None,
-             prepare=None, expect=None, **arguments):
+             prepare=None, expect=None, rival="python", **arguments):
     """Registers the function, once for each combination. `ci`: True, or the names of the
     variants that CI runs. `arguments`: further parameters of the function and their values."""
     def register(steps):
@@ -117,7 +118,8 @@ def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchr
                 raft, timing, pysyncobj, synchronous, store, *arguments.values()):
             bound = functools.partial(steps, **dict(zip(arguments, values)))
             functools.update_wrapper(bound, steps)
-            variant = Variant(bound, leader, timers, version, sync, formed, False, only_ours, reference,
+            compared = None if only_ours or kind == "two hosts" else rival
+            variant = Variant(bound, leader, timers, version, sync, formed, False, compared, reference,
                               kind, tuple(values), wal_sender_timeout, prepare, expect)
             chosen = ci is True or (ci is not False and variant.name in ci)
             variant = Variant(**{**vars(variant), "ci": chosen})
@@ -143,8 +145,9 @@ def run(variants, kind):
     began = time.monotonic()
     first = next(variants)
     timing = dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, first.timing.split("/"))))
-    with Stereo(kind, timing, pysyncobj=first.pysyncobj, synchronous=first.synchronous, store=first.store,
-                frugal=bool(first.prepare)) as stereo:
+    cluster = EtcdStereo if kind == "etcd" else Stereo
+    with cluster(kind, timing, pysyncobj=first.pysyncobj, synchronous=first.synchronous, store=first.store,
+                 frugal=bool(first.prepare)) as stereo:
         for variant in itertools.chain([first], variants):
             outcome = Outcome(variant.name, kind)
             try:
@@ -212,9 +215,13 @@ def _measure(stereo, began, ended, outcome):
 
 
 def _lost_the_key(stereo, began):
-    """Whether the leader key was deleted or went to another node since then."""
+    """Whether the leader key was deleted or went to another node since then. With `failsafe_mode` a
+    primary outlasts its key, and writes it again."""
     changes = stereo.observer.events("key", subject="leader")
-    return any(before["value"] and after["time"] >= began for before, after in itertools.pairwise(changes))
+    if stereo.failsafe:
+        changes = [change for change in changes if change["value"]]
+    return any(before["value"] not in (None, after["value"]) and after["time"] >= began
+               for before, after in itertools.pairwise(changes))
 
 
 def _promotion_s(stereo, began):

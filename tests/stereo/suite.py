@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
 from rig.network import sweep  # noqa: E402
-from stereo import cut_table, trouble_table, worker  # noqa: E402
+from stereo import cut_table, store_table, trouble_table, worker  # noqa: E402
 from stereo.agenda import Agenda  # noqa: E402
 from stereo.scenario import Outcome, all_scenarios  # noqa: E402
 from stereo.table import table  # noqa: E402
@@ -43,7 +43,7 @@ def main():
         for name in chosen:
             print(name)
         return 0
-    kinds = ["rust", "python"] if given.witness == "both" else [given.witness]
+    kinds = ["rust", "python", "etcd"] if given.witness == "both" else [given.witness]
     # A run that did not get as far as its first step is made again.
     outcomes = [outcome for outcome in (read(given.outcomes) if given.outcomes and given.outcomes.exists() else [])
                 if outcome.begun and outcome.scenario in chosen and outcome.witness in kinds]
@@ -64,10 +64,12 @@ def main():
 def arguments():
     parser = argparse.ArgumentParser(prog="tests/stereo/suite", description=__doc__, epilog=EXAMPLE,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--witness", choices=["rust", "python", "both"], default="rust",
-                        help="pg-witness, Patroni's patroni_raft_controller, or side by side "
+    parser.add_argument("--witness", choices=["rust", "python", "etcd", "both"], default="rust",
+                        help="pg-witness, Patroni's patroni_raft_controller, three etcd servers, or "
+                             "pg-witness beside the one that a scenario compares it with "
                              "(default: %(default)s)")
     parser.add_argument("--ci", action="store_true", help="only the selection that CI runs")
+    parser.add_argument("--stores", action="store_true", help="only the faults that are compared with etcd")
     parser.add_argument("-k", metavar="WORD", action="append", default=[],
                         help="only scenarios whose name contains it; several: any of them")
     parser.add_argument("--list", action="store_true", help="print the names and run nothing")
@@ -85,7 +87,8 @@ def arguments():
 
 
 def is_chosen(variant, given):
-    return (variant.ci or not given.ci) and (not given.k or any(word in variant.name for word in given.k))
+    return ((variant.ci or not given.ci) and (store_table.is_row(variant) or not given.stores)
+            and (not given.k or any(word in variant.name for word in given.k)))
 
 
 def is_failure(outcome, scenarios):
@@ -99,9 +102,9 @@ def read(file):
 
 
 def tables(outcomes, scenarios):
-    """Cut lines and troubles have tables of their own."""
+    """Cut lines, faults behind `etcd3:` and troubles have tables of their own."""
     others, own = dict(scenarios), []
-    for kind in (cut_table, trouble_table):
+    for kind in (cut_table, store_table, trouble_table):
         rows = {name: others.pop(name) for name, variant in scenarios.items() if kind.is_row(variant)}
         own.append(kind.table(outcomes, rows))
     return "\n".join(filter(None, [table(outcomes, others), *own]))

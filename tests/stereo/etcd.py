@@ -1,0 +1,108 @@
+"""The same cluster with three of Debian's etcd servers as its store, to compare with: each Patroni
+has all three in `hosts`, and etcd its default timers. `tests/setup etcd3` fetches it."""
+
+import json
+import shutil
+import urllib.request
+from pathlib import Path
+
+from rig import paths
+
+from .cluster import Stereo, await_that
+from .node import STORE_PORT, Member, Node
+from .parts import Program
+from .witness_machine import WitnessMachine
+
+ETCD = paths.VENVS.parent / "tools/etcd3/usr/bin/etcd"
+
+
+def _command(member: Member, partners: list[str], data: Path, state: str = "new") -> list[str | Path]:
+    """Each server has its address as its name, and its peers on the port of Raft."""
+    host, peers = member.machine.address, [member.raft_address, *partners]
+    clients, own = f"http://{host}:{STORE_PORT}", f"http://{member.raft_address}"
+    return [ETCD, "--name", host, "--data-dir", data, "--listen-client-urls", clients, "--advertise-client-urls", clients,
+            "--listen-peer-urls", own, "--initial-advertise-peer-urls", own, "--initial-cluster-state", state,
+            "--initial-cluster", ",".join(f"{peer.partition(':')[0]}=http://{peer}" for peer in peers)]
+
+
+class EtcdNode(Node):
+    """A data node with an etcd server beside its Patroni."""
+
+    #: Its write-ahead log takes 128 MB from the start.
+    STORE_DISK_BYTES = 160 << 20
+    #: How its server begins without data.
+    cluster_state = "new"
+
+    def _store_of(self, kind: str) -> Program:
+        return Program(f"{self}'s store", lambda: _command(self, self._partners(self), self.raft_data, self.cluster_state),
+                       self.folder / "store.log", self.machine, self._step)
+
+    def _store_section(self) -> dict:
+        hosts = [self.machine.address, *(partner.partition(":")[0] for partner in self._partners(self))]
+        return {"etcd3": {"hosts": [f"{host}:{STORE_PORT}" for host in hosts]}}
+
+
+class EtcdMachine(WitnessMachine):
+    """The third machine, with an etcd server."""
+
+    def _command(self) -> list[str | Path]:
+        return _command(self, self._partners(self), self.data)
+
+
+class EtcdStereo(Stereo):
+    """What `Stereo` asks by PySyncObj's protocol is asked of etcd's gateway."""
+
+    NODE, THIRD = EtcdNode, EtcdMachine
+
+    def watch(self) -> None:
+        hosts = {name: node.machine.address for name, node in self.nodes.items()}
+        self.application.tell(list(hosts.values()))
+        self.observer.watch({}, hosts)
+
+    def leadership(self) -> tuple[str, int] | None:
+        statuses = {member: self._post(member, "maintenance/status") for member in self.members.values()}
+        if not all(statuses.values()):
+            return None
+        named = {(status.get("leader"), status["raftTerm"]) for status in statuses.values()}
+        leaders = [(member.raft_address, int(status["raftTerm"])) for member, status in statuses.items()
+                   if status.get("leader") == status["header"]["member_id"]]
+        return leaders[0] if len(named) == 1 and leaders else None
+
+    def raft_leader(self) -> str | None:
+        address, _ = self.leadership() or (None, 0)
+        return next((name for name, member in self.members.items() if member.raft_address == address), None)
+
+    def give_raft_to(self, name: str) -> None:
+        def done() -> bool:
+            leader = self.raft_leader()
+            if leader not in (name, None):
+                self._post(self.members[leader], "maintenance/transfer-leadership",
+                           targetID=self._id_of(self.members[name]))
+            return leader == name
+
+        await_that(done, 60, self.describe, every_s=1)
+
+    def renew_store(self, node: EtcdNode) -> None:
+        """A server without its data must be removed and added, which etcd allows some seconds after the last."""
+        old = self._id_of(node)
+        node.store.stop()
+        shutil.rmtree(node.raft_data)
+        for request, body in (("remove", {"ID": old}), ("add", {"peerURLs": [f"http://{node.raft_address}"]})):
+            await_that(lambda: self._post(self.witness, f"cluster/member/{request}", **body), 60,
+                       f"etcd to {request} the member", every_s=1)
+        node.cluster_state = "existing"
+        node.store.start()
+
+    def _id_of(self, member: Member) -> str:
+        return await_that(lambda: self._post(member, "maintenance/status"), 30, self.describe)["header"]["member_id"]
+
+    def _post(self, member: Member, path: str, **body: object) -> dict | None:
+        def ask() -> dict | None:
+            url = f"http://{member.machine.address}:{STORE_PORT}/v3/{path}"
+            try:
+                with urllib.request.urlopen(url, json.dumps(body).encode(), timeout=3) as response:
+                    return json.load(response)
+            except OSError:
+                return None
+
+        return self.outside.do(ask)

@@ -1,0 +1,44 @@
+"""The table of faults behind `etcd3:`: what each costs with pg-witness and with etcd."""
+
+from dataclasses import replace
+
+from .cut_table import Cost
+from .scenario import Outcome, Variant
+from .table import markdown
+
+KINDS = {"rust": "pg-witness", "etcd": "etcd"}
+
+#: So much longer than etcd is a fault.
+GRAIN_S = 3
+
+
+def is_row(variant: Variant) -> bool:
+    return variant.steps.__module__.endswith(".stores")
+
+
+def table(outcomes: list[Outcome], scenarios: dict[str, Variant]) -> str:
+    """Markdown, with the runs that failed below it. Rows in which pg-witness was worse are bold."""
+    head = ["fault", "leads Raft", "`hosts`"]
+    for name in KINDS.values():
+        head += [f"{name}: runs", "s without writes", "demoted", "lost"]
+    rows = [row for variant in scenarios.values() if (row := _row(variant, outcomes))]
+    failed = [f"* {KINDS[outcome.witness]}, `{outcome.scenario}`: {outcome.verdict}\n"
+              for outcome in outcomes if outcome.scenario in scenarios and outcome.verdict != "passed"]
+    return "\n".join(filter(None, [markdown(head, rows), "".join(failed)]))
+
+
+def _row(variant: Variant, outcomes: list[Outcome]) -> list[str] | None:
+    # etcd has one set-up, and so one row for both of ours.
+    names = {"rust": variant.name, "etcd": variant.name.replace("two hosts", "etcd3")}
+    if not variant.expect:
+        # The primary has lost its power: no demotion is needless.
+        outcomes = [replace(outcome, demoted=False) for outcome in outcomes]
+    ours, theirs = (Cost.of([it for it in outcomes if (it.witness, it.scenario) == (kind, name) and it.outage_s is not None])
+                    for kind, name in names.items())
+    if not ours:
+        return None
+    fault = " ".join([variant.steps.__name__.replace("_", " ").replace("primarys", "primary's"), *variant.arguments])
+    cells = [fault, variant.raft, "2" if variant.store == "two hosts" else "1"]
+    for cost in (ours, theirs):
+        cells += cost.cells() if cost else ["0", "-", "-", "-"]
+    return [f"**{cell}**" for cell in cells] if theirs and ours.is_worse(theirs, GRAIN_S) else cells
