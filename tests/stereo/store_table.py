@@ -38,6 +38,8 @@ def _row(variant: Variant, outcomes: list[Outcome]) -> list[str] | None:
     if not ours:
         return None
     fault = " ".join([variant.steps.__name__.replace("_", " ").replace("primarys", "primary's"), *variant.arguments])
+    if variant.pysyncobj == "0.3.11":
+        fault += ", Patroni 3.0.2"
     cells = [fault, variant.raft, "2" if variant.store == "two hosts" else "1"]
     for cost in (ours, theirs):
         cells += cost.cells() if cost else ["0", "-", "-", "-"]

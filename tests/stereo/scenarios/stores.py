@@ -24,6 +24,8 @@ BESIDE_ETCD = {"timing": ("30/10/10",), "store": ("etcd3",), "raft": ("primary",
 HARMLESS = {**BESIDE_ETCD, "synchronous": (False,), "expect": unnoticed}
 #: Also with both stores in each Patroni's `hosts`, and then without `failsafe_mode`.
 EITHER_WAY = {**HARMLESS, "store": ("etcd3", "two hosts")}
+#: Patroni 3.0.2, as in Debian 12.
+DEBIANS = {"pysyncobj": ("0.3.11",), "only_ours": True}
 
 
 def _recover(s):
@@ -95,6 +97,7 @@ def primarys_store_frozen(s):
     _recover(s)
 
 
+@scenario(**HARMLESS, **DEBIANS)
 @scenario(**EITHER_WAY)
 def primarys_store_stopped(s):
     store = s.primary().store
@@ -105,6 +108,7 @@ def primarys_store_stopped(s):
     _recover(s)
 
 
+@scenario(**HARMLESS, **DEBIANS)
 @scenario(**EITHER_WAY)
 def primarys_store_cut_off(s):
     # Patroni still reaches it, and all else.
