@@ -4,8 +4,11 @@ mirror and the keys are those that apt has been given here.
 
 What is pinned in `versions.toml` is fetched once and kept."""
 
+import functools
 import re
+from email import message_from_string
 from pathlib import Path
+from typing import NamedTuple
 
 from .common import Fault, cache, output, run, say, sha256, versions
 
@@ -76,6 +79,32 @@ class Archive:
         wanted = f"{package}={version}" if version else package
         run("apt-get", *self.options(), "-qq", "download", wanted, cwd=folder,
             capture_output=True, text=True)
+
+
+class Offer(NamedTuple):
+    """A package as the signed index of its suite has it."""
+
+    version: str
+    sha256: str
+    depends: str
+
+
+@functools.cache
+def _updated(suite: str, arch: str) -> Archive:
+    archive = Archive(suite, arch)
+    # Else an index that cannot be fetched is a warning, and the old one is used.
+    run("apt-get", *archive.options(), "-qq", "--error-on=any", "update", capture_output=True, text=True)
+    return archive
+
+
+def newest(package: str, suite: str, arch: str) -> Offer:
+    """Raises Fault if the suite has no such package."""
+    told = run("apt-cache", *_updated(suite, arch).options(), "--no-all-versions", "show", package,
+               capture_output=True, text=True).stdout
+    fields = message_from_string(told)
+    if "SHA256" not in fields:
+        raise Fault(f"Debian {suite} has no package {package} for {arch}")
+    return Offer(fields["Version"], fields["SHA256"], fields.get("Depends", ""))
 
 
 def pinned(package, arch):

@@ -1,0 +1,87 @@
+"""Renews what `versions.toml` pins for the cards: kernels, firmware and boot loaders, each within its
+suite. What the programs are built from stays."""
+
+import re
+import tomllib
+from collections.abc import Callable, Iterator
+
+from .common import IMAGE, Fault, say, versions
+from .debian import Offer, newest
+
+#: What starts the kernels.
+LOADERS = ("raspi-firmware", "shim-signed", "grub-efi-amd64-signed", "grub-efi-arm64-signed", "grub-pc-bin")
+
+#: Of a package, in a suite, for an architecture.
+Lookup = Callable[[str, str, str], Offer]
+
+
+def renew() -> list[str]:
+    """Writes `versions.toml`, and returns what has changed."""
+    file = IMAGE / "versions.toml"
+    text, changes = renewed(file.read_text(), newest)
+    file.write_text(text)
+    return changes
+
+
+def warn_if_old(arch: str) -> None:
+    """An archive that cannot be asked hinders no build."""
+    pins = versions()
+    try:
+        release = _newest_kernel(pins, arch, newest)
+    except Fault as fault:
+        say(f"warning: it is not known whether Debian has a newer kernel: {fault}")
+        return
+    if _numbers(release) > _numbers(pins["kernel"][arch]):
+        say(f"warning: the pinned kernel is {pins['kernel'][arch]}, and Debian has {release}: "
+            "run image/cards --newest")
+
+
+def renewed(text: str, lookup: Lookup) -> tuple[str, list[str]]:
+    """The text of `versions.toml` with its comments, and a line for each change. A mirror that lags
+    takes no kernel back."""
+    old = tomllib.loads(text)
+    changes = []
+    packages = {name: name for name in LOADERS}
+    for arch, pinned in old["kernel"].items():
+        release = _newest_kernel(old, arch, lookup)
+        if _numbers(release) >= _numbers(pinned):
+            text = text.replace(pinned, release)
+            packages |= {name: name.replace(pinned, release) for name in _kernel_packages(old, arch)}
+    for before, name in packages.items():
+        pin = old["deb"][before]
+        offers = {arch: lookup(name, pin["suite"], "amd64" if arch == "all" else arch) for arch in pin["sha256"]}
+        version, *others = {offer.version for offer in offers.values()}
+        if others:
+            raise Fault(f"Debian {pin['suite']} has {name} in several versions, {version} and {others[0]}: "
+                        "try again when it is built for all architectures")
+        text = _with_values(text, name, {"version": version,
+                                         **{f"sha256.{arch}": offer.sha256 for arch, offer in offers.items()}})
+        if version != pin["version"]:
+            changes.append(f"{name}: {version}, was {pin['version']}")
+    return text, changes
+
+
+def _kernel_packages(pins: dict, arch: str) -> Iterator[str]:
+    return (name for name in pins["deb"] if name.endswith(pins["kernel"][arch]))
+
+
+def _newest_kernel(pins: dict, arch: str, lookup: Lookup) -> str:
+    """The release on which the suite's `linux-image-ARCH` depends."""
+    suite = pins["deb"][next(_kernel_packages(pins, arch))]["suite"]
+    found = re.search(r"linux-image-([0-9]\S+)", lookup(f"linux-image-{arch}", suite, arch).depends)
+    if not found:
+        raise Fault(f"linux-image-{arch} of Debian {suite} depends on no kernel")
+    return found[1]
+
+
+def _numbers(release: str) -> list[int]:
+    return [int(number) for number in re.findall(r"[0-9]+", release)]
+
+
+def _with_values(text: str, package: str, values: dict[str, str]) -> str:
+    """Sets keys of a package's table."""
+    table = re.search(rf'^\[deb\."?{re.escape(package)}"?\]\n(?:.+\n)*', text, re.M)
+    lines = table[0]
+    for key, value in values.items():
+        lines = re.sub(rf'^{re.escape(key)} = ".*"$', f'{key} = "{value}"', lines, flags=re.M)
+    return text.replace(table[0], lines)
