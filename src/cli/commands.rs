@@ -395,8 +395,11 @@ pub const COMMANDS: &[CliCommand] = &[
              at any time: it looks at what is there.",
             "Of the steps, --write is the only one that the command carries out. It creates \
              /etc/pg-witness/config from the section raft, and adds the section etcd3 to FILE. With \
-             --back it removes that section. The old state of the member that starts next is set \
-             aside.",
+             --back it removes that section, or makes a comment of one that you wrote. The old \
+             state of the member that starts next is set aside.",
+            "Before the first step it refuses a FILE that names another store or other etcd \
+             servers, and one that it could not change: with an end marker (...), or with braces \
+             around all of it.",
         ],
         options: &[BACK, WRITE, MIGRATE_CONFIG],
         exit_codes: &[],

@@ -292,3 +292,6 @@ fn patroni(file: &PatroniFile, checks: &mut Vec<CheckResult>) -> (bool, Option<b
     checks.push(CheckResult::good(format!("Patroni: running, {state}")));
     (true, is_paused)
 }
+
+#[cfg(test)]
+mod tests;

@@ -8,12 +8,26 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
-use super::error::{ConfigError, Place};
+use super::error::{ConfigError, Place, shown};
 use super::node::{YamlKey, YamlNode};
-use super::{file, patroni, yaml};
+use super::{Bind, file, patroni, yaml};
 
-/// The stores that Patroni prefers to `etcd3`.
-const PREFERRED: [&str; 2] = ["consul", "etcd"];
+/// The stores, besides `etcd3`, that Patroni prefers to `raft`.
+const PREFERRED: [&str; 4] = ["consul", "etcd", "exhibitor", "kubernetes"];
+
+/// The keys by which a section `etcd3` names its servers.
+const SERVER_KEYS: [&str; 7] = [
+    "host",
+    "hosts",
+    "url",
+    "proxy",
+    "srv",
+    "srv_domain",
+    "discovery_srv",
+];
+
+/// The port of a server that is named without one.
+const ETCD_PORT: u16 = 2379;
 
 /// Patroni's file.
 pub struct PatroniFile {
@@ -27,7 +41,7 @@ impl PatroniFile {
     /// Reads the file.
     ///
     /// # Errors
-    /// It is no file of Patroni's, or names a store that counts before `raft` and `etcd3`.
+    /// It is no file of Patroni's, or names a store that counts before `raft`.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let file = file::read(path)?;
         let sections = sections(&file.text, &file.place)?;
@@ -60,11 +74,37 @@ impl PatroniFile {
         address("connect_address").or_else(|| address("listen"))
     }
 
-    /// Adds the section `etcd3`.
+    /// Refuses a section `etcd3` that does not lead to pg-witness, which listens at `listen`.
     ///
     /// # Errors
-    /// The file is written in a way to which nothing can be added, or cannot be written.
-    pub fn add_etcd3(&mut self, address: &str) -> Result<(), ConfigError> {
+    /// It names no server, or one of which `is_ours` does not hold.
+    pub fn check_etcd3(
+        &self,
+        listen: &Bind,
+        is_ours: impl Fn(&Bind) -> bool,
+    ) -> Result<(), ConfigError> {
+        let Some(section) = self.sections.get(&YamlKey::Text("etcd3".into())) else {
+            return Ok(());
+        };
+        let servers = servers(section);
+        let others = servers.iter().filter(|server| !is_ours(server));
+        let others: Vec<String> = others.map(|other| shown(&other.to_string())).collect();
+        let named = match (servers.is_empty(), others.is_empty()) {
+            (true, _) => "no server".into(),
+            (false, true) => return Ok(()),
+            (false, false) => others.join(", "),
+        };
+        Err(self.place.key("etcd3").refuse(format!(
+            "names {named}, and pg-witness on this server has the address {listen}. Patroni uses \
+             this section and not raft; correct it, or remove it if it is left over"
+        )))
+    }
+
+    /// The file with a section `etcd3`. Nothing is written.
+    ///
+    /// # Errors
+    /// The file is written in a way to which nothing can be added.
+    pub fn with_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
         let mut text = self.text.clone();
         if !text.ends_with('\n') {
             text.push('\n');
@@ -76,41 +116,105 @@ impl PatroniFile {
             YamlKey::Text("etcd3".into()),
             YamlNode::Map(hosts.into_iter().collect()),
         );
-        let remedy = format!("add a section etcd3 with hosts: {address}");
-        self.change(text, expected, &remedy)
+        self.changed(text, &expected)
     }
 
-    /// Removes the section `etcd3` that [`Self::add_etcd3`] has added.
+    /// The file without its section `etcd3`: that of [`Self::with_etcd3`] is removed, one of the
+    /// operator's becomes a comment. Nothing is written.
     ///
     /// # Errors
-    /// The section was changed since, or the file cannot be written.
-    pub fn remove_etcd3(&mut self, address: &str) -> Result<(), ConfigError> {
-        let text = self.text.replacen(&section(address), "", 1);
+    /// The section does not have its lines to itself.
+    pub fn without_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
         let mut expected = self.sections.clone();
         expected.remove(&YamlKey::Text("etcd3".into()));
-        self.change(text, expected, "remove the section etcd3")
+        self.changed(self.text.replacen(&section(address), "", 1), &expected)
+            .or_else(|_| self.changed(etcd3_as_comment(&self.text), &expected))
     }
 
-    /// Writes the text if it means what is expected; `remedy` is what is left to do by hand if
-    /// it does not.
-    fn change(
-        &mut self,
+    /// The file with another text, if that means what is expected.
+    fn changed(
+        &self,
         text: String,
-        expected: BTreeMap<YamlKey, YamlNode>,
-        remedy: &str,
-    ) -> Result<(), ConfigError> {
-        if !sections(&text, &self.place).is_ok_and(|found| found == expected) {
-            let why = format!("this file cannot be changed automatically; {remedy}");
-            return Err(self.place.key("etcd3").refuse(why));
+        expected: &BTreeMap<YamlKey, YamlNode>,
+    ) -> Result<Self, ConfigError> {
+        match sections(&text, &self.place) {
+            Ok(sections) if sections == *expected => Ok(Self {
+                path: self.path.clone(),
+                place: self.place.clone(),
+                text,
+                sections,
+            }),
+            _ => Err(self.place.refuse(
+                "this file cannot be changed automatically; begin each section at the start of a \
+                 line, without braces around them all and without an end marker (...)",
+            )),
         }
-        replace(&self.path, &text).map_err(|error| ConfigError::Unreadable {
+    }
+
+    /// Writes the file.
+    ///
+    /// # Errors
+    /// It cannot be written.
+    pub fn write(&self) -> Result<(), ConfigError> {
+        replace(&self.path, &self.text).map_err(|error| ConfigError::Unreadable {
             place: self.place.clone(),
             why: format!("nor written: {error}"),
-        })?;
-        self.text = text;
-        self.sections = expected;
-        Ok(())
+        })
     }
+}
+
+/// The servers that a section `etcd3` names.
+fn servers(section: &YamlNode) -> Vec<Bind> {
+    let YamlNode::Map(section) = section else {
+        return Vec::new();
+    };
+    let value = |key: &str| section.get(&YamlKey::Text(key.into()));
+    let port = match value("port") {
+        Some(YamlNode::Int(Some(port))) => u16::try_from(*port).unwrap_or(ETCD_PORT),
+        _ => ETCD_PORT,
+    };
+    let mut servers = Vec::new();
+    for named in SERVER_KEYS.into_iter().filter_map(value) {
+        let list = match named {
+            YamlNode::List(list) => list.as_slice(),
+            one => std::slice::from_ref(one),
+        };
+        for item in list {
+            if let YamlNode::Text(text) = item {
+                // A URL may hold a password, which must not be shown.
+                let text = text.rsplit('@').next().unwrap_or_default();
+                servers.extend(text.split(',').map(|one| server(one.trim(), port)));
+            }
+        }
+    }
+    servers
+}
+
+/// Host and port of `host`, `host:port` or a URL.
+fn server(text: &str, default_port: u16) -> Bind {
+    let text = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let text = text.split_once('/').map_or(text, |(server, _)| server);
+    let (host, port) = text
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+        .unwrap_or((text, default_port));
+    let host = host.trim_matches(['[', ']']).into();
+    Bind { host, port }
+}
+
+/// The text with `#` before each line of the section `etcd3`.
+fn etcd3_as_comment(text: &str) -> String {
+    let (mut changed, mut is_inside) = (String::new(), false);
+    for line in text.split_inclusive('\n') {
+        if !line.starts_with([' ', '#', '\r', '\n']) {
+            is_inside = line.starts_with("etcd3:");
+        }
+        if is_inside && !line.starts_with(['#', '\r', '\n']) {
+            changed += "# ";
+        }
+        changed += line;
+    }
+    changed
 }
 
 fn has(sections: &BTreeMap<YamlKey, YamlNode>, name: &str) -> bool {
@@ -146,6 +250,7 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
 mod tests {
     use super::*;
 
+    const ADDRESS: &str = "127.0.0.1:2379";
     const TEXT: &str = "scope: orders # \u{e9}\nrestapi: {listen: '0.0.0.0:8008'}\nraft:\n  \
                         self_addr: 10.0.0.1:2222\n  password: 'a: b'\n";
 
@@ -162,37 +267,39 @@ mod tests {
     fn a_section_comes_and_goes_and_the_rest_stays() {
         for text in [TEXT, TEXT.trim_end()] {
             let (folder, read) = file(text);
-            let mut patroni = read.unwrap();
+            let patroni = read.unwrap();
             let path = folder.path().join("patroni.yml");
             assert_eq!(patroni.rest_api(), Some("0.0.0.0:8008"));
             assert!(!patroni.has_etcd3());
-            patroni.add_etcd3("127.0.0.1:2379").unwrap();
+            patroni.with_etcd3(ADDRESS).unwrap().write().unwrap();
             let written = fs::read_to_string(&path).unwrap();
             assert!(written.starts_with(TEXT) && written.ends_with("hosts: 127.0.0.1:2379\n"));
             assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
 
-            let mut patroni = PatroniFile::read(&path).unwrap();
+            let patroni = PatroniFile::read(&path).unwrap();
             assert!(patroni.has_etcd3());
-            patroni.remove_etcd3("127.0.0.1:2379").unwrap();
+            patroni.without_etcd3(ADDRESS).unwrap().write().unwrap();
             assert_eq!(fs::read_to_string(&path).unwrap(), TEXT);
         }
     }
 
     #[test]
+    fn a_section_of_the_operator_becomes_a_comment() {
+        let text = format!("etcd3:\n  hosts: {ADDRESS}\n\n  protocol: http\n# Ours\n{TEXT}");
+        let changed = file(&text).1.unwrap().without_etcd3(ADDRESS).unwrap();
+        assert_eq!(
+            changed.text,
+            format!("# etcd3:\n#   hosts: {ADDRESS}\n\n#   protocol: http\n# Ours\n{TEXT}")
+        );
+    }
+
+    #[test]
     fn what_cannot_be_changed_is_left_with_the_remedy() {
         let (folder, read) = file("{raft: {self_addr: '10.0.0.1:2222'}}\n");
-        let error = read.unwrap().add_etcd3("127.0.0.1:2379").unwrap_err();
-        assert!(
-            error.to_string().ends_with("hosts: 127.0.0.1:2379"),
-            "{error}"
-        );
+        let error = read.unwrap().with_etcd3(ADDRESS).err().unwrap();
+        assert!(error.to_string().contains("without braces"), "{error}");
         let path = folder.path().join("patroni.yml");
         assert!(!fs::read_to_string(path).unwrap().contains("etcd3"));
-
-        let changed = format!("{TEXT}etcd3: {{hosts: '127.0.0.1:2379', protocol: http}}\n");
-        let error = file(&changed).1.unwrap().remove_etcd3("127.0.0.1:2379");
-        let error = error.unwrap_err().to_string();
-        assert!(error.ends_with("remove the section etcd3"), "{error}");
 
         let error = file(&format!("{TEXT}etcd:\n  host: a\n")).1.err().unwrap();
         assert!(

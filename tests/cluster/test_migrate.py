@@ -1,9 +1,9 @@
 """`pg-witness migrate` on a server whose Patroni has just been stopped."""
 
-import json
 import subprocess
 
 import pytest
+import yaml
 from harness import LIMIT_S
 from rig import paths
 from rig.ports import free_port
@@ -22,8 +22,8 @@ def test_waits_for_an_election(cluster):
     raft = {"self_addr": stopped.address, "partner_addrs": [other.address, witness.address],
             "data_dir": str(stopped.data), "password": cluster.password}
     rest_api = f"127.0.0.1:{free_port()}"
-    patroni.write_text(json.dumps({"scope": "stereo", "name": "a", "raft": raft,
-                                   "restapi": {"listen": rest_api, "connect_address": rest_api}}))
+    patroni.write_text(yaml.safe_dump({"scope": "stereo", "name": "a", "raft": raft,
+                                       "restapi": {"listen": rest_api, "connect_address": rest_api}}))
     patroni.chmod(0o600)
     command = [paths.pg_witness(), "migrate", "--config", str(cluster.folder / "none.json"), str(patroni)]
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as migrate:

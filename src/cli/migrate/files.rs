@@ -26,16 +26,39 @@ pub(super) struct Files {
 }
 
 impl Files {
+    /// Reads them, and refuses what would fail at [`Self::write`]: by then Patroni is stopped.
     pub(super) fn read(order: &MigrationOrder, env: &Env) -> Result<Self, Failure> {
         let patroni = PatroniFile::read(&order.patroni)?;
         let raft = config::load(&ConfigSource::named(Some(order.patroni.clone())), env)?;
         let source = ConfigSource::named(Some(order.config.clone()));
         let own = order.config.exists().then(|| config::load(&source, env));
         let raft = raft.clusters.into_iter().next();
-        Ok(Self {
+        let files = Self {
             patroni,
             raft: raft.ok_or_else(|| Failure::Failed("there is no cluster".into()))?,
             own: own.transpose()?,
+        };
+        let listen = files.listen();
+        let is_ours = |server: &Bind| is_our_store(server, &listen, &files.raft);
+        files.patroni.check_etcd3(&listen, is_ours)?;
+        files.changed_patroni(order.target)?;
+        Ok(files)
+    }
+
+    /// Patroni's file as it is to be; none if it is so already.
+    fn changed_patroni(&self, target: PatroniStore) -> Result<Option<PatroniFile>, Failure> {
+        let address = self.listen().to_string();
+        Ok(match (target, self.patroni.has_etcd3()) {
+            (PatroniStore::Etcd3, true) | (PatroniStore::Raft, false) => None,
+            (PatroniStore::Etcd3, false) => Some(self.patroni.with_etcd3(&address)?),
+            // Relative to the folder in which Patroni was started.
+            (PatroniStore::Raft, true) if self.raft.data_dir.is_relative() => {
+                return Err(Failure::Failed(format!(
+                    "raft.data_dir is no absolute path, so the old state of {} is not found; write it as one",
+                    self.raft.self_addr
+                )));
+            }
+            (PatroniStore::Raft, true) => Some(self.patroni.without_etcd3(&address)?),
         })
     }
 
@@ -67,11 +90,17 @@ impl Files {
 
     /// Writes the files of this server, whose member is stopped.
     pub(super) fn write(&mut self, order: &MigrationOrder, env: &Env) -> Result<(), Failure> {
-        let address = self.listen().to_string();
-        if order.target == PatroniStore::Raft {
-            set_pysyncobj_aside(&self.raft)?;
-            return Ok(self.patroni.remove_etcd3(&address)?);
+        let patroni = self.changed_patroni(order.target)?;
+        match order.target {
+            PatroniStore::Raft => set_pysyncobj_aside(&self.raft)?,
+            PatroniStore::Etcd3 => self.prepare_member(order, env)?,
         }
+        Ok(patroni.as_ref().map_or(Ok(()), PatroniFile::write)?)
+    }
+
+    /// Gives pg-witness on this server its configuration and an empty state.
+    fn prepare_member(&mut self, order: &MigrationOrder, env: &Env) -> Result<(), Failure> {
+        let address = self.listen().to_string();
         if self.own.is_none() {
             let source = ConfigSource::named(Some(order.config.clone()));
             create(&order.config, &member_config(&self.raft, &address))
@@ -84,32 +113,35 @@ impl Files {
         if let Some(member) = self.member().filter(|member| member.data_dir.exists()) {
             offline::reset(member).map_err(|error| Failure::Failed(error.to_string()))?;
         }
-        if !self.patroni.has_etcd3() {
-            let etcd3 = self.member().and_then(|member| member.etcd3.as_ref());
-            if etcd3.is_some_and(|etcd3| etcd3.login.is_some()) {
-                return Err(Failure::Failed(format!(
-                    "{}: add a section etcd3 with hosts: {address}, and the username and password \
-                     that pg-witness asks for",
-                    order.patroni.display()
-                )));
-            }
-            self.patroni.add_etcd3(&address)?;
+        let etcd3 = self.member().and_then(|member| member.etcd3.as_ref());
+        if !self.patroni.has_etcd3() && etcd3.is_some_and(|etcd3| etcd3.login.is_some()) {
+            return Err(Failure::Failed(format!(
+                "{}: add a section etcd3 with hosts: {address}, and the username and password \
+                 that pg-witness asks for",
+                order.patroni.display()
+            )));
         }
         Ok(())
     }
+}
+
+/// Whether a server in Patroni's section `etcd3` is the pg-witness that listens at `listen`. If
+/// that is open to the network, so may be those of the other members.
+fn is_our_store(server: &Bind, listen: &Bind, raft: &ClusterConfig) -> bool {
+    let is_here = match listen.is_loopback() {
+        true => server.host == "localhost" || (listen.host == "localhost" && server.is_loopback()),
+        false => server.is_loopback(),
+    };
+    let mut members = raft.partner_addrs.iter().chain([&raft.self_addr]);
+    let is_member = members.any(|member| member.host() == server.host);
+    (server.port == listen.port && (is_here || server.host == listen.host))
+        || (is_member && !listen.is_loopback())
 }
 
 /// Renames the files of Patroni's own member: like any state of a member, they are wrong once
 /// another one had its address.
 fn set_pysyncobj_aside(raft: &ClusterConfig) -> Result<(), Failure> {
     let folder = &raft.data_dir;
-    if folder.is_relative() {
-        // Of the folder in which Patroni was started.
-        return Err(Failure::Failed(format!(
-            "raft.data_dir is no absolute path, so the old state of {} is not found; write it as one",
-            raft.self_addr
-        )));
-    }
     let failed = |error| Failure::Failed(format!("{}: {error}", folder.display()));
     for end in ["journal", "journal.meta", "dump"] {
         let file = folder.join(format!("{}.{end}", raft.self_addr));

@@ -1,0 +1,108 @@
+//! Which files `migrate` refuses, before it asks anybody or writes anything.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::*;
+
+const RAFT: &str = "raft:\n  self_addr: 10.0.0.1:2222\n  partner_addrs: [10.0.0.2:2222, \
+                    10.0.0.9:2222]\n  data_dir: /raft\n";
+const FLOW: &str = "raft: {self_addr: '10.0.0.1:2222', partner_addrs: ['10.0.0.2:2222'], \
+                    data_dir: /raft}";
+
+/// Why Patroni's file is refused; empty if it is not. `listen`: of a pg-witness that is configured.
+fn refusal(target: PatroniStore, text: &str, listen: Option<&str>) -> String {
+    let folder = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| {
+        let file = folder.path().join(name);
+        fs::write(&file, text).unwrap();
+        fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
+        file
+    };
+    if let Some(listen) = listen {
+        let password = write("password", "secret-4711");
+        let own = format!(
+            r#"{{"data_dir": "/state", "clusters": [{{"name": "a", "self_addr": "10.0.0.1:2222",
+            "partner_addrs": ["10.0.0.2:2222"],
+            "etcd3": {{"listen": "{listen}", "user": "u", "password_file": {password:?}}}}}]}}"#
+        );
+        write("config", &own);
+    }
+    let order = MigrationOrder {
+        target,
+        writes: false,
+        patroni: write("patroni.yml", text),
+        config: folder.path().join("config"),
+    };
+    let read = Files::read(&order, &Env::default());
+    read.err().map(|it| it.to_string()).unwrap_or_default()
+}
+
+fn assert_says(said: &str, wanted: &str, case: &str) {
+    let is_right = said.contains(wanted) && said.is_empty() == wanted.is_empty();
+    assert!(is_right, "{case}: {said}");
+}
+
+#[test]
+fn a_section_etcd3_must_name_the_store_of_this_server() {
+    let open = Some("0.0.0.0:2379");
+    for (section, listen, wanted) in [
+        ("{hosts: '127.0.0.1:2379'}", None, ""),
+        ("{host: localhost}", None, ""),
+        ("{url: 'http://127.0.0.1:2379/'}", None, ""),
+        ("{hosts: [127.0.0.1], port: 80}", Some("127.0.0.1:80"), ""),
+        ("{hosts: '[::1]:2379'}", Some("::1:2379"), ""),
+        ("{hosts: '10.0.0.1:2379, 10.0.0.2:2379'}", open, ""),
+        ("{hosts: '127.0.0.1:2379,10.0.0.2:2379'}", open, ""),
+        (
+            "{hosts: '127.0.0.55:2379,127.0.0.56:2379'}",
+            None,
+            "names 127.0.0.55:2379, 127.0.0.56:2379, and",
+        ),
+        ("{hosts: [127.0.0.1, 10.0.0.2]}", None, "10.0.0.2:2379, and"),
+        ("{hosts: [10.0.0.1, 10.0.0.7]}", open, "names 10.0.0.7:2379"),
+        ("{host: '127.0.0.1:4001'}", None, "names 127.0.0.1:4001"),
+        ("{proxy: 'http://u:p@etcd'}", None, "names etcd:2379, and"),
+        ("{srv: example.org}", None, "names example.org"),
+        ("{protocol: http}", None, "names no server"),
+        ("", None, "names no server"),
+    ] {
+        for target in [PatroniStore::Etcd3, PatroniStore::Raft] {
+            let said = refusal(target, &format!("{RAFT}etcd3: {section}\n"), listen);
+            assert_says(&said, wanted, section);
+        }
+    }
+}
+
+#[test]
+fn a_store_that_patroni_prefers_to_raft_is_refused_even_if_it_is_empty() {
+    for store in ["consul", "etcd", "exhibitor", "kubernetes"] {
+        let said = refusal(PatroniStore::Etcd3, &format!("{RAFT}{store}:\n"), None);
+        assert_says(&said, &format!("{store}: Patroni uses this"), store);
+    }
+    let unused = format!("{RAFT}zookeeper:\n");
+    assert_eq!(refusal(PatroniStore::Etcd3, &unused, None), "");
+}
+
+#[test]
+fn what_could_not_be_written_is_refused_at_the_first_look() {
+    use PatroniStore::{Etcd3, Raft};
+    let moved = format!("{RAFT}etcd3: {{host: localhost}}\n");
+    let moved_in_a_line = format!("{{{FLOW}, etcd3: {{host: localhost}}}}\n");
+    let cannot = "cannot be changed automatically";
+    for (target, text, wanted) in [
+        (Etcd3, format!("---\n{RAFT}"), ""),
+        (Etcd3, format!("{FLOW}\n"), ""),
+        (Etcd3, format!("{RAFT}...\n"), cannot),
+        (Etcd3, format!("{{{FLOW}}}\n"), cannot),
+        (Etcd3, format!("  {FLOW}\n"), cannot),
+        // There is nothing to change.
+        (Etcd3, moved_in_a_line.clone(), ""),
+        (Raft, format!("{RAFT}...\n"), ""),
+        (Raft, moved_in_a_line, cannot),
+        (Raft, moved.replace("/raft", "raft"), "no absolute path"),
+        (Raft, moved, ""),
+    ] {
+        assert_says(&refusal(target, &text, None), wanted, &text);
+    }
+}
