@@ -400,6 +400,9 @@ pub const COMMANDS: &[CliCommand] = &[
             "Before the first step it refuses a FILE that names another store or other etcd \
              servers, and one that it could not change: with an end marker (...), or with braces \
              around all of it.",
+            "It proposes Patroni's failsafe_mode if the cluster has no such setting, and the \
+             package python3-etcd unless the Python of the patroni in PATH has it. Neither is a \
+             step.",
         ],
         options: &[BACK, WRITE, MIGRATE_CONFIG],
         exit_codes: &[],

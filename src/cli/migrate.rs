@@ -2,7 +2,6 @@
 //! looks at the server and its Raft group, prints the steps with the next one, and writes the
 //! configuration files when it is told to. It starts and stops nothing.
 
-use std::io::ErrorKind;
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -16,8 +15,7 @@ use super::commands;
 use super::failure::Failure;
 use super::output::print;
 use crate::address::Address;
-use crate::config::{DEFAULT_FILE, Env, PatroniFile, shown};
-use crate::field::Object;
+use crate::config::{DEFAULT_FILE, Env};
 use crate::http::client;
 use crate::links::utility_client::ask_or_why;
 use crate::reactor::{self, Instant, Timer};
@@ -27,6 +25,7 @@ use crate::wire::utility::{PG_WITNESS, SERVES_ETCD3, StatusReply, UtilityRequest
 
 mod files;
 pub mod order;
+mod patroni;
 pub mod plan;
 
 /// Longest that the group may take to elect a leader, and the pause between two looks.
@@ -37,12 +36,19 @@ const ELECTION_PAUSE: Duration = Duration::from_millis(500);
 const ETCD_PACKAGE: &str = "Patroni needs the Python package python-etcd for etcd3:\n\
                             apt install python3-etcd, or pip install 'patroni[etcd3]'.";
 
+/// Why `failsafe_mode` is proposed.
+const FAILSAFE_MODE: &str = "Advice: with etcd3 a primary is demoted when the pg-witness beside it is down.\n\
+                             With failsafe_mode (Patroni 3.0 and later) it stays, as long as it reaches\n\
+                             every other Patroni. Once for the cluster:";
+
 /// What was found on this server and in its group.
 struct Findings {
     checks: Vec<CheckResult>,
     situation: Situation,
     /// The other servers whose Patroni has not moved.
     left: Vec<String>,
+    /// Whether the cluster's dynamic configuration is known to say nothing of `failsafe_mode`.
+    lacks_failsafe_mode: bool,
 }
 
 /// Looks, writes the files if it is told to, and prints the steps.
@@ -53,6 +59,9 @@ pub(super) fn main(order: &MigrationOrder, env: &Env) -> Result<ExitCode, Failur
         print(&check.line());
     }
     let mut next = findings.situation.next();
+    if order.target == PatroniStore::Etcd3 {
+        print(&advice(order, &findings, env));
+    }
     // Once the files are written, the server is without a member until the steps are done.
     if next.is_some_and(|step| step <= MigrationStep::Write) {
         if findings.checks.iter().any(|check| !check.is_good) {
@@ -77,6 +86,21 @@ pub(super) fn main(order: &MigrationOrder, env: &Env) -> Result<ExitCode, Failur
     Ok(ExitCode::SUCCESS)
 }
 
+/// What Patroni lacks for `etcd3`, in paragraphs. None of it is a step: scripts carry those out.
+fn advice(order: &MigrationOrder, findings: &Findings, env: &Env) -> String {
+    let mut text = String::new();
+    if findings.situation.next().is_some() && !patroni::has_python_etcd(env) {
+        text += &format!("\n{ETCD_PACKAGE}\n");
+    }
+    if findings.lacks_failsafe_mode {
+        let file = shell_word(&order.patroni.to_string_lossy());
+        text += &format!(
+            "\n{FAILSAFE_MODE}\n\n    patronictl -c {file} edit-config --force -s failsafe_mode=true\n"
+        );
+    }
+    text
+}
+
 /// The steps, those that are done and the next one marked.
 fn steps(order: &MigrationOrder, next: Option<MigrationStep>) -> String {
     let store = match order.target {
@@ -84,9 +108,6 @@ fn steps(order: &MigrationOrder, next: Option<MigrationStep>) -> String {
         PatroniStore::Etcd3 => "etcd3",
     };
     let mut text = format!("Steps that move the Patroni of this server to {store}:\n\n");
-    if order.target == PatroniStore::Etcd3 && next.is_some() {
-        text = format!("{ETCD_PACKAGE}\n\n{text}");
-    }
     let mut mark = "done";
     for step in order.target.steps() {
         mark = match (next == Some(step), mark) {
@@ -166,7 +187,8 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
         let is_ours = member == LocalMember::PgWitness;
         checks.push(online::port("etcd3", &files.listen(), is_ours).await);
     }
-    let (patroni_runs, is_paused) = patroni(&files.patroni, &mut checks);
+    let (patroni_runs, is_paused) = patroni::state(&files.patroni, &mut checks);
+    let can_be_asked = target == PatroniStore::Etcd3 && is_paused.is_some();
     let has_to_move = |other: &&StatusReply| match target {
         PatroniStore::Etcd3 => !other.version.starts_with(PG_WITNESS),
         PatroniStore::Raft => other.version.ends_with(SERVES_ETCD3),
@@ -176,6 +198,7 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
         left: left
             .filter_map(|other| Some(other.this.as_ref()?.host().to_owned()))
             .collect(),
+        lacks_failsafe_mode: can_be_asked && patroni::lacks_failsafe_mode(&files.patroni),
         checks,
         situation: Situation {
             target,
@@ -254,43 +277,6 @@ fn votes(files: &Files) -> bool {
         let answer = client::ask(&online::place(http), "GET", "/readyz");
         answer.is_ok_and(|answer| answer.code == 200)
     })
-}
-
-/// Whether Patroni runs, and whether its cluster is paused.
-fn patroni(file: &PatroniFile, checks: &mut Vec<CheckResult>) -> (bool, Option<bool>) {
-    let Some(address) = file.rest_api() else {
-        checks.push(CheckResult::bad(
-            "Patroni: its file has no restapi, so it cannot be asked".into(),
-        ));
-        return (false, None);
-    };
-    if let Err(error) = client::connect(address) {
-        checks.push(match error.kind() {
-            ErrorKind::ConnectionRefused => CheckResult::good("Patroni: stopped".into()),
-            _ => CheckResult::bad(format!(
-                "Patroni: its REST API at {} cannot be reached: {error}; correct connect_address",
-                shown(address)
-            )),
-        });
-        return (false, None);
-    }
-    let request = format!("GET /patroni HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    let answer = client::exchange(address, request.as_bytes()).unwrap_or_default();
-    let answer = String::from_utf8_lossy(&answer);
-    let body = answer.split_once("\r\n\r\n").map(|(_, body)| body);
-    let body = body.and_then(|body| Object::parse(body.trim()));
-    let is_paused = body.map(|body| body.get(&["pause"]).unwrap_or(false));
-    let state = match is_paused {
-        Some(true) => "paused",
-        Some(false) => "not paused",
-        // Its REST API may need TLS.
-        None => {
-            "it does not tell whether it is paused; stop it only if patronictl list says \
-             Maintenance mode: on"
-        }
-    };
-    checks.push(CheckResult::good(format!("Patroni: running, {state}")));
-    (true, is_paused)
 }
 
 #[cfg(test)]

@@ -1,15 +1,31 @@
-"""`pg-witness migrate` on a server whose Patroni has just been stopped."""
+"""`pg-witness migrate` on a server whose Patroni has just been stopped, and what it advises."""
 
+import json
 import subprocess
+import threading
+import venv
+from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 
 import pytest
 import yaml
-from harness import LIMIT_S
+from harness import LIMIT_S, Cluster
 from rig import paths
 from rig.ports import free_port
 from rig.process import await_that
 
 pytestmark = pytest.mark.ours
+
+
+def migrate_a(cluster: Cluster, rest_api: str) -> list[str]:
+    """The command on the server of the node `a`."""
+    patroni = cluster.folder / "patroni.yml"
+    raft = {"self_addr": cluster.a.address, "partner_addrs": [cluster.b.address, cluster.witness.address],
+            "data_dir": str(cluster.a.data), "password": cluster.password}
+    patroni.write_text(yaml.safe_dump({"scope": "stereo", "name": "a", "raft": raft,
+                                       "restapi": {"listen": rest_api, "connect_address": rest_api}}))
+    patroni.chmod(0o600)
+    return [paths.pg_witness(), "migrate", "--config", str(cluster.folder / "none.json"), str(patroni)]
 
 
 def test_waits_for_an_election(cluster):
@@ -18,16 +34,41 @@ def test_waits_for_an_election(cluster):
     stopped.kill()
     other.kill()
     await_that(lambda: witness.utility("status")["leader"] is None, LIMIT_S, cluster.describe)
-    patroni = cluster.folder / "patroni.yml"
-    raft = {"self_addr": stopped.address, "partner_addrs": [other.address, witness.address],
-            "data_dir": str(stopped.data), "password": cluster.password}
-    rest_api = f"127.0.0.1:{free_port()}"
-    patroni.write_text(yaml.safe_dump({"scope": "stereo", "name": "a", "raft": raft,
-                                       "restapi": {"listen": rest_api, "connect_address": rest_api}}))
-    patroni.chmod(0o600)
-    command = [paths.pg_witness(), "migrate", "--config", str(cluster.folder / "none.json"), str(patroni)]
+    command = migrate_a(cluster, f"127.0.0.1:{free_port()}")
     with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as migrate:
         other.start()
         told = migrate.communicate(timeout=60)[0]
     assert migrate.returncode == 0, told
     assert "\nnext  pg-witness migrate --write" in told
+
+
+@pytest.mark.sets("0.3.17")
+def test_advises_only_what_is_missing(cluster, tmp_path):
+    answers = {"/patroni": {"state": "running"}, "/config": {"ttl": 30}}
+
+    class RestApi(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n\r\n" + json.dumps(answers[self.path]).encode())
+
+    python = tmp_path / "venv"
+    venv.create(python, symlinks=True)
+    (python / "bin/patroni").write_text(f"#!{python}/bin/python\n")
+    packages: Path = next(python.glob("lib/*/site-packages"))
+
+    with HTTPServer(("127.0.0.1", 0), RestApi) as server:
+        threading.Thread(target=server.serve_forever, args=(0.05,), daemon=True).start()
+        command = migrate_a(cluster, f"127.0.0.1:{server.server_port}")
+
+        def advice(*options: str) -> list[bool]:
+            told = subprocess.run([*command, *options], env={"PATH": f"{python}/bin"}, capture_output=True, text=True).stdout
+            assert "Patroni: running, not paused" in told
+            assert all(line.endswith(" pause --wait") for line in told.splitlines() if line.startswith("next")), told
+            return ["apt install python3-etcd" in told, "-s failsafe_mode=true" in told]
+
+        assert advice() == [True, True]
+        assert advice("--back") == [False, False]
+        (packages / "etcd.py").touch()
+        assert advice() == [False, True]
+        answers["/config"]["failsafe_mode"] = False
+        assert advice() == [False, False]
+        server.shutdown()
