@@ -82,9 +82,11 @@ const WORLD: [&str; 11] = [
 ];
 
 /// The pure rooms, and the pure files of others.
-const PURE: [&str; 27] = [
+const PURE: [&str; 29] = [
     "image/board/src/arp/claim.rs",
     "image/board/src/arp/packet.rs",
+    "src/cli/new_cluster/order.rs",
+    "src/cli/new_cluster/texts.rs",
     "src/disk/pace.rs",
     "src/election",
     "src/kv",

@@ -386,6 +386,20 @@ pub const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "new-cluster",
+        summary: "Write the files of two new servers and their witness.",
+        forms: &[("CLUSTER SERVER=IP SERVER=IP WITNESS=IP", "")],
+        details: &[
+            "    pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
+            "Creates the folder CLUSTER with a folder for each machine, and prints the lines to \
+             type on each, for Debian 12. The files of pg-witness and Patroni hold one random \
+             password, which is not printed. Nothing is overwritten. pg-witness help from-scratch \
+             explains the settings.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "migrate",
         summary: "Move the Patroni of this server from raft to etcd3, or back.",
         forms: &[("FILE", "")],

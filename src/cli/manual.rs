@@ -43,6 +43,7 @@ pub const PAGES: &[ManualPage] = pages![
     "faq",
     "from-controller",
     "from-etcd",
+    "from-scratch",
     "installing",
     "limits",
     "monitoring",

@@ -32,6 +32,7 @@ pub mod help;
 pub mod look;
 pub mod manual;
 pub mod migrate;
+pub mod new_cluster;
 pub mod notify;
 mod output;
 mod password;
@@ -74,6 +75,8 @@ pub enum Invocation {
     Update(update::PushOrder),
     /// Move the Patroni of this server to another store.
     Migrate(migrate::order::MigrationOrder),
+    /// Write the files of a new cluster.
+    NewCluster(new_cluster::order::NewCluster),
     /// Print what the running witness knows.
     Look(View, LookArguments),
     /// Write a bundle for a support case.
@@ -160,6 +163,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         }
         Invocation::Adopt { cluster, config } => adopt::main(&configured(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&configured(&config, env)?, &cluster),
+        Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
         Invocation::Raft(order) => raft::main(&order, env),
         Invocation::Update(order) => update::main(&order, env),
         Invocation::Version { as_controller } => {
@@ -278,6 +282,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "raft" => Invocation::Raft(raft::order(arguments)?),
         "update" => Invocation::Update(update::order(arguments)?),
         "migrate" => Invocation::Migrate(migrate::order::order(arguments)?),
+        "new-cluster" => Invocation::NewCluster(new_cluster::order::order(arguments)?),
         "adopt" => {
             let cluster = arguments.cluster()?;
             if !arguments.has(commands::ACCEPT_LOSS) {
