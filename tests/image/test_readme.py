@@ -1,20 +1,23 @@
-"""The README's "Set it up", to the letter: three fresh Debian machines with its addresses, its files and
-its commands, from `apt install` to a failover. It fetches from Debian's archive and from PyPI."""
+"""The README's "Set it up" and "A new cluster", to the letter: three fresh Debian machines with its
+addresses, its files and its commands, from `apt install` to a failover. It fetches from Debian's archive
+and from PyPI."""
 
 import contextlib
+import json
 import os
 import re
 import ssl
 import subprocess
 import textwrap
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 import yaml
 from debian import Debian
 from rig.network import Network
-from rig.paths import ROOT
+from rig.paths import ROOT, pg_witness
 from rig.process import await_that
 
 pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
@@ -46,9 +49,10 @@ class Machine(Debian):
 
     def __init__(self, engine, name: str) -> None:
         super().__init__(engine, name, "--hostname", name, network="none")
-        self.pid = engine("inspect", "--format", "{{.State.Pid}}", name).stdout.strip()
 
     def connect(self, network: Network, address: str) -> None:
+        self.network, self.address = network, address
+        self.pid = self.engine("inspect", "--format", "{{.State.Pid}}", self.name).stdout.strip()
         subprocess.run(["sh", "-ec", f"""
             ip -n {network.switch} link add to-{self.name} type veth peer name eth0 netns {self.pid}
             ip -n {network.switch} link set to-{self.name} master switch up
@@ -59,6 +63,10 @@ class Machine(Debian):
         self.write("/etc/hosts", Path("/etc/hosts").read_text() + f"\n{address} {self.name}\n")
         self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), "/root/authorities.crt")
         self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
+
+    def power_on(self) -> None:
+        self.engine("start", self.name)
+        self.connect(self.network, self.address)
 
     def write(self, file: str, text: str) -> None:
         self("sh", "-c", 'printf %s "$1" > "$0"', file, text)
@@ -75,7 +83,7 @@ class Machine(Debian):
         return done.stdout
 
     def type(self, line: str) -> str:
-        """Runs a line of the README."""
+        """Runs a line of the instructions."""
         return self.fetch(line) if line.startswith(("apt ", "pip ")) else self("sh", "-c", f"cd /root && {line}").stdout
 
     def sql(self, statement: str) -> str:
@@ -83,57 +91,110 @@ class Machine(Debian):
         return self("runuser", "-u", "postgres", "--", "psql", "-Atc", statement, check=False).stdout.strip()
 
 
-def readme() -> tuple[list[str], list[list[str]]]:
-    """The files of the section, with a password chosen, and its blocks of commands, for a PC."""
-    section = (ROOT / "README.md").read_text().split("\n## Set it up\n")[1].split("\n## ")[0]
-    section = section.replace("choose-one", "secret-4711").replace("_arm64.deb", "_amd64.deb")
-    blocks = re.findall(r"\n\n((?:    \S.*\n)+)", section)
-    return re.findall(r"(?s)```yaml\n(.*?)```", section), [textwrap.dedent(block).splitlines() for block in blocks]
-
-
-def test_from_apt_install_to_a_failover(engine, today):
-    (of_pg1, of_witness), (on_servers, (*on_third, ask)) = readme()
-    of_pg2 = re.sub(f"{PG1}|{PG2}", lambda found: PG2 if found[0] == PG1 else PG1, of_pg1).replace("pg1", "pg2")
-    assert yaml.safe_load(of_pg2)["raft"]["self_addr"] == f"{PG2}:2222"
+@pytest.fixture
+def machines(engine) -> Iterator[list[Machine]]:
+    """Two servers and the third machine."""
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(Network())
-        pg1, pg2, third = (stack.enter_context(Machine(engine, name)) for name in ("pg1", "pg2", "third"))
-        for machine, address in ((pg1, PG1), (pg2, PG2), (third, THIRD)):
+        made = [stack.enter_context(Machine(engine, name)) for name in ("pg1", "pg2", "third")]
+        for machine, address in zip(made, (PG1, PG2, THIRD)):
             machine.connect(network, address)
+        yield made
 
-        def status():
-            return third("sh", "-c", ask, check=False).stdout
 
-        def story():
-            return "\n".join([status(), third.journal(), *(
-                server("journalctl", "--unit", "patroni", "--lines", "40", check=False).stdout for server in (pg1, pg2))])
+def story(machines: list[Machine]) -> str:
+    return "\n".join(machine("sh", "-c", "pg-witness status; journalctl -u patroni -u pg-witness --lines 40",
+                             check=False).stdout for machine in machines)
 
-        began = time.monotonic()
-        for server, address, file in ((pg1, PG1, of_pg1), (pg2, PG2, of_pg2)):
-            server.fetch("apt update && apt install --no-install-recommends patroni postgresql")
-            server("pg_dropcluster", "--stop", "15", "main")
-            server.write("/etc/patroni/config.yml", file + REST_OF_PATRONI.replace("HOST", address))
-            for line in on_servers:
-                server.type(line)
-        for server in (pg1, pg2):
-            server("systemctl", "restart", "patroni")
 
-        third.write("/root/witness.yml", of_witness)
-        third.put(today, "/root/")
-        installed = time.monotonic()
-        said = "".join(map(third.type, on_third))
+def await_yes(machines: list[Machine], ask: str) -> None:
+    await_that(lambda: "orders: Yes" in machines[-1]("sh", "-c", ask, check=False).stdout,
+               LIMIT_S, lambda: story(machines), every_s=1)
+
+
+def fail_over(machines: list[Machine]) -> Machine:
+    """Cuts the primary's power, and waits until the standby takes writes. Returns the old primary."""
+    pg1, pg2, third = machines
+    primary, standby = (pg1, pg2) if pg1.sql("SELECT pg_is_in_recovery()") == "f" else (pg2, pg1)
+    assert primary.sql("CREATE TABLE orders AS SELECT 1 AS id") == "SELECT 1"
+    await_that(lambda: standby.sql("TABLE orders") == "1", LIMIT_S, lambda: story(machines), every_s=1)
+    primary.engine("kill", primary.name)
+    cut = time.monotonic()
+    await_that(lambda: standby.sql("INSERT INTO orders VALUES (2)") == "INSERT 0 1",
+               LIMIT_S, lambda: story([standby, third]), every_s=1)
+    print(f"{standby.name} takes writes {time.monotonic() - cut:.0f} s after {primary.name} lost power")
+    return primary
+
+
+def section(heading: str) -> str:
+    """Of the README."""
+    return (ROOT / "README.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+
+
+def commands(text: str) -> list[list[str]]:
+    """The lines of each indented block."""
+    return [textwrap.dedent(block).splitlines() for block in re.findall(r"\n\n((?:    \S.*\n)+)", text)]
+
+
+def test_from_apt_install_to_a_failover(machines, today):
+    # With a password chosen, for a PC.
+    text = section("Set it up").replace("choose-one", "secret-4711").replace("_arm64.deb", "_amd64.deb")
+    of_pg1, of_witness = re.findall(r"(?s)```yaml\n(.*?)```", text)
+    on_servers, (*on_third, ask) = commands(text)
+    of_pg2 = re.sub(f"{PG1}|{PG2}", lambda found: PG2 if found[0] == PG1 else PG1, of_pg1).replace("pg1", "pg2")
+    assert yaml.safe_load(of_pg2)["raft"]["self_addr"] == f"{PG2}:2222"
+    pg1, pg2, third = machines
+
+    began = time.monotonic()
+    for server, address, file in ((pg1, PG1, of_pg1), (pg2, PG2, of_pg2)):
+        server.fetch("apt update && apt install --no-install-recommends patroni postgresql")
+        server("pg_dropcluster", "--stop", "15", "main")
+        server.write("/etc/patroni/config.yml", file + REST_OF_PATRONI.replace("HOST", address))
+        for line in on_servers:
+            server.type(line)
+    for server in (pg1, pg2):
+        server("systemctl", "restart", "patroni")
+
+    third.write("/root/witness.yml", of_witness)
+    third.put(today, "/root/")
+    installed = time.monotonic()
+    said = "".join(map(third.type, on_third))
+    assert "\nok\n" in said and "\nwarning: " not in said, said
+    await_yes(machines, ask)
+    now = time.monotonic()
+    print(f'\n"Yes" {now - installed:.0f} s after apt install of pg-witness, {now - began:.0f} s after that of Patroni')
+    said = third.type(ask)
+    print(said)
+    assert "0.3.17" in said and "PySyncObj" not in said, said
+    fail_over(machines)
+
+
+def test_a_new_cluster_from_apt_install_to_a_failover(machines, today, tmp_path):
+    ((line,),) = commands(section("A new cluster"))
+    told = subprocess.run([os.path.abspath(pg_witness()), *line.split()[1:]], cwd=tmp_path,
+                          check=True, capture_output=True, text=True).stdout
+    *on_each, (ask,) = commands(told)
+    folders = [tmp_path / "orders" / name for name in re.findall(r"(?m)^On (\S+) ", told)]
+    password = json.loads((folders[0] / "pg-witness.json").read_text())["clusters"][0]["password"]
+
+    # One after the other, as one person types.
+    began = time.monotonic()
+    for machine, folder, lines in zip(machines, folders, on_each, strict=True):
+        machine.put(folder, "/root/")
+        machine.put(today, "/root/")
+        told += "".join(map(machine.type, lines))
+        print(f"\n{folder.name} is set up {time.monotonic() - began:.0f} s after the first line")
+    await_yes(machines, ask)
+    print(f'"Yes" {time.monotonic() - began:.0f} s after the first line')
+    print(machines[-1].type(ask))
+    for machine in machines:
+        said = machine.type("pg-witness check-config")
         assert "\nok\n" in said and "\nwarning: " not in said, said
-        await_that(lambda: "orders: Yes" in status(), LIMIT_S, story, every_s=1)
-        now = time.monotonic()
-        print(f'\n"Yes" {now - installed:.0f} s after apt install of pg-witness, {now - began:.0f} s after that of Patroni')
-        said = third.type(ask)
-        print(said)
-        assert "0.3.17" in said and "PySyncObj" not in said, said
+        assert password not in told + said + machine("journalctl").stdout
+    old = fail_over(machines)
+    print(f"the first failover is over {time.monotonic() - began:.0f} s after the first line")
 
-        primary, standby = (pg1, pg2) if pg1.sql("SELECT pg_is_in_recovery()") == "f" else (pg2, pg1)
-        assert primary.sql("CREATE TABLE orders AS SELECT 1 AS id") == "SELECT 1"
-        await_that(lambda: standby.sql("TABLE orders") == "1", LIMIT_S, story, every_s=1)
-        engine("kill", primary.name)
-        cut = time.monotonic()
-        await_that(lambda: standby.sql("INSERT INTO orders VALUES (2)") == "INSERT 0 1", LIMIT_S, story, every_s=1)
-        print(f"{standby.name} takes writes {time.monotonic() - cut:.0f} s after {primary.name} lost power")
+    # The lines hold after a reboot, too.
+    old.power_on()
+    await_that(lambda: old.sql("SELECT count(*) FROM orders") == "2", LIMIT_S, lambda: story(machines), every_s=1)
+    await_yes(machines, ask)
