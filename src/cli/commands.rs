@@ -392,8 +392,8 @@ pub const COMMANDS: &[CliCommand] = &[
         details: &[
             "    pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
             "Creates the folder CLUSTER with a folder for each machine, and prints the lines to \
-             type on each, for Debian 12. The files of pg-witness and Patroni hold one random \
-             password, which is not printed. Nothing is overwritten. pg-witness help from-scratch \
+             type on each, for Debian 12. The files of pg-witness and Patroni hold random \
+             passwords, which are not printed. Nothing is overwritten. pg-witness help from-scratch \
              explains the settings.",
         ],
         options: &[],

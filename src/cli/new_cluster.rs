@@ -23,7 +23,7 @@ pub(super) fn main(cluster: &NewCluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates `folder` with all files and a fresh password, or nothing.
+/// Creates `folder` with all files and fresh passwords, or nothing.
 fn write(cluster: &NewCluster, folder: &Path) -> Result<(), Failure> {
     let failed = |error: io::Error| {
         let folder = folder.display();
@@ -38,8 +38,8 @@ fn write(cluster: &NewCluster, folder: &Path) -> Result<(), Failure> {
         .mode(0o700)
         .create(folder)
         .map_err(failed)?;
-    let password = Zeroizing::new(format!("{:032x}", reactor::draw::<u128>()));
-    for (name, text) in texts::files(cluster, &password) {
+    let password = || Zeroizing::new(format!("{:032x}", reactor::draw::<u128>()));
+    for (name, text) in texts::files(cluster, &password(), &password()) {
         if let Err(error) = create(&folder.join(name), &text) {
             let _ = fs::remove_dir_all(folder);
             return Err(failed(error));

@@ -67,7 +67,7 @@ fn the_files_are_private_and_make_one_group() {
         write(&cluster, &folder).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&folder), 0o700);
-        for (file, _) in texts::files(&cluster, "") {
+        for (file, _) in texts::files(&cluster, "", "") {
             assert_eq!(mode(&folder.join(&file)), 0o600, "{file}");
             assert!(texts::instructions(&cluster).contains(&format!(" {file} ")));
         }
@@ -97,6 +97,13 @@ fn the_files_are_private_and_make_one_group() {
                 assert_eq!(patroni.rest_api() == Some(rest_api), is_first);
             }
         }
+        let patronis =
+            fs::read_to_string(folder.join(&cluster.servers[0].name).join("patroni.yml"));
+        assert!(
+            !patronis
+                .unwrap()
+                .contains(str::from_utf8(password.expose()).unwrap())
+        );
         assert!(password.expose().len() == 32 && !passwords.contains(&password));
         passwords.push(password);
     }

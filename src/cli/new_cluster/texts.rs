@@ -17,16 +17,21 @@ const STORE: &str = "127.0.0.1:2379";
 const OWN_FILE: &str = "pg-witness.json";
 const PATRONI_FILE: &str = "patroni.yml";
 
-/// Every file, with its path in the cluster's folder. `password` needs no escapes.
-pub(super) fn files(cluster: &NewCluster, password: &str) -> Vec<(String, Zeroizing<String>)> {
+/// Every file, with its path in the cluster's folder. The passwords, `of_group` and `of_roles`, need
+/// no escapes. They are two, so that whoever takes the witness cannot log in to PostgreSQL.
+pub(super) fn files(
+    cluster: &NewCluster,
+    of_group: &str,
+    of_roles: &str,
+) -> Vec<(String, Zeroizing<String>)> {
     let mut files = Vec::new();
     for machine in cluster.machines() {
         let mut add = |file: &str, text: String| {
             files.push((format!("{}/{file}", machine.name), text.into()));
         };
-        add(OWN_FILE, own_file(cluster, machine, password));
+        add(OWN_FILE, own_file(cluster, machine, of_group));
         if *machine != cluster.witness {
-            add(PATRONI_FILE, patroni_file(cluster, machine, password));
+            add(PATRONI_FILE, patroni_file(cluster, machine, of_roles));
         }
     }
     files
@@ -78,7 +83,7 @@ fn patroni_file(cluster: &NewCluster, server: &NewMachine, password: &str) -> St
 /// What is printed: what to type on each machine.
 pub(super) fn instructions(cluster: &NewCluster) -> String {
     let mut text = format!(
-        "The folder {} has a folder for each machine. The files hold the cluster's password.\n\
+        "The folder {} has a folder for each machine. The files hold the cluster's passwords.\n\
          Copy each folder, and the Debian package of pg-witness, to its machine, a fresh Debian 12.\n\
          Type these lines there as root, beside the two. The machines may come in any order.\n",
         cluster.name
