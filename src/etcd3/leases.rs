@@ -8,7 +8,9 @@
 //! only if it still holds it, or nobody does.
 //!
 //! Leases are in memory only, for the same reason. After a restart of this witness Patroni
-//! asks for new ones.
+//! asks for new ones. It may have moved to another store between asking for a lease and writing
+//! under it, and would give up its leader key if that write were refused. So a lease's number
+//! tells its time to live, and any other store writes under it.
 
 use std::time::Duration;
 
@@ -21,6 +23,27 @@ use crate::wire::value::Str;
 /// The number by which a client knows its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseId(pub u64);
+
+impl LeaseId {
+    /// The top byte of a number that tells its time. Those of earlier releases are smaller.
+    const MARK: u64 = 0x70;
+    /// Of the time in seconds, and of the grantor: twelve bits each.
+    const FIELD: u64 = 0xfff;
+
+    /// A positive int64. `grantor`: drawn at each start of a store.
+    pub fn new(grantor: u64, ttl: Duration, random: u64) -> Self {
+        let seconds = Some(ttl.as_secs()).filter(|seconds| *seconds <= Self::FIELD);
+        let (grantor, random) = (grantor & Self::FIELD, random >> 32);
+        Self(Self::MARK << 56 | seconds.unwrap_or(0) << 44 | grantor << 32 | random)
+    }
+
+    /// Its time to live, if another than `grantor` has granted it.
+    pub fn foreign_ttl(self, grantor: u64) -> Option<Duration> {
+        let is_foreign = self.0 >> 56 == Self::MARK && (self.0 >> 32 ^ grantor) & Self::FIELD != 0;
+        let seconds = self.0 >> 44 & Self::FIELD;
+        (is_foreign && seconds > 0).then(|| Duration::from_secs(seconds))
+    }
+}
 
 impl std::fmt::Display for LeaseId {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -121,6 +144,22 @@ mod tests {
 
     fn keys(names: &[&str]) -> Vec<Str> {
         names.iter().map(|name| (*name).into()).collect()
+    }
+
+    #[test]
+    fn another_store_reads_the_time_from_the_number() {
+        let day = Duration::from_secs(86_400);
+        for (id, ttl) in [
+            (LeaseId::new(2, TTL, u64::MAX), Some(TTL)),
+            // It knows of its own whether they live.
+            (LeaseId::new(1, TTL, u64::MAX), None),
+            (LeaseId::new(2, day, 0), None),
+            (LeaseId(u64::MAX >> 2), None),
+            (ID, None),
+        ] {
+            assert_eq!(id.foreign_ttl(1), ttl, "{id}");
+            assert!(i64::try_from(id.0).is_ok());
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ pub const VERSION: &str = r#"{"etcdserver":"3.5.0","etcdcluster":"3.5.0"}"#;
 /// Why a request is not carried out. Patroni reacts to the text, else to the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Etcd3Error {
-    /// The lease lives no longer, or was granted by another witness.
+    /// The lease lives no longer.
     LeaseNotFound,
     /// There is no leader, or it is not known in time what became of the write.
     Unavailable,

@@ -236,14 +236,18 @@ impl Etcd3Service {
         // As etcd: a client that has come from another store is to go on to a third.
         let led = within(ETCD3_WRITE_TIME_MAX, self.member.led()).await;
         led.ok_or(Etcd3Error::Unavailable)?;
-        // Patroni takes it as it is; a positive int64 for whoever reads numbers.
-        let id = LeaseId(reactor::draw::<u64>() >> 2);
         let ttl = Duration::from_secs(seconds.into());
+        let id = LeaseId::new(self.grantor(), ttl, reactor::draw());
         let mut leases = self.leases.borrow_mut();
         match leases.grant(id, ttl, Instant::now()) {
             true => Ok(response::lease(self.header_now()?, id, seconds)),
             false => Err(Etcd3Error::Unavailable),
         }
+    }
+
+    /// What tells our leases from those of other stores, and of our earlier starts.
+    fn grantor(&self) -> u64 {
+        self.cluster >> 16
     }
 
     /// Writes every key of a lease again. How long the lease lives from now on; none if it
@@ -258,7 +262,7 @@ impl Etcd3Service {
             return Ok(Some(ttl));
         }
         let mut renewed: Vec<Str> = Vec::new();
-        for _ in 0..RENEWALS_MAX {
+        for round in 0..RENEWALS_MAX {
             let due = self.view(|view| {
                 let bearing = bearing(&view, id);
                 let names: Vec<Str> = bearing.iter().map(|(key, _)| key.clone()).collect();
@@ -277,7 +281,10 @@ impl Etcd3Service {
                 log::info!("{name}: etcd3: lease ended, one of its keys is gone: {id}");
                 return Ok(None);
             };
-            if due.is_empty() {
+            if due.is_empty() && round == 0 {
+                // Another store may have written under it.
+                self.barrier().await.map_err(|_| Etcd3Error::Unavailable)?;
+            } else if due.is_empty() {
                 self.leases.borrow_mut().renew(id, began);
                 return Ok(Some(ttl));
             }
@@ -308,6 +315,7 @@ impl Etcd3Service {
             None => None,
             Some(id) => {
                 let ttl = self.leases.borrow().ttl(id, Instant::now());
+                let ttl = ttl.or(id.foreign_ttl(self.grantor()));
                 Some((id, ttl.ok_or(Etcd3Error::LeaseNotFound)?))
             }
         };

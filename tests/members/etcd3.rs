@@ -10,7 +10,7 @@ use pg_witness::config::{Bind, Etcd3Config};
 use pg_witness::etcd3;
 use pg_witness::etcd3::command::{self, Stamp};
 use pg_witness::etcd3::leases::LeaseId;
-use pg_witness::etcd3::request::{Etcd3Request, Put};
+use pg_witness::etcd3::request::{Etcd3Request, KeyRange, Put};
 use pg_witness::etcd3::response::Etcd3Error;
 use pg_witness::etcd3::response_memory::hold_response;
 use pg_witness::etcd3::service::Etcd3Service;
@@ -60,6 +60,10 @@ fn ask(
 async fn lease(service: &Etcd3Service, leader: &Fake) -> LeaseId {
     leader.append(5, id(1, 0), &[], 1);
     leader.answer().await;
+    grant(service).await
+}
+
+async fn grant(service: &Etcd3Service) -> LeaseId {
     let granted = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
     let granted: serde_json::Value = serde_json::from_str(&granted.unwrap()).unwrap();
     LeaseId(granted["ID"].as_str().unwrap().parse().unwrap())
@@ -255,6 +259,41 @@ fn a_store_without_a_leader_sends_its_clients_on() {
         assert_eq!(listed(&service).await, both);
         let grant = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
         assert_eq!(grant, Err(Etcd3Error::Unavailable));
+    });
+}
+
+/// S19: Patroni may turn to another store at any moment, and gives up its leader key if a write
+/// under its new lease is refused.
+#[test]
+fn a_lease_holds_what_another_store_writes_under_it() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b] = addresses();
+        let (at_a, first) = store(&rig, &a, &[&b], "ours").await;
+        let (at_b, second) = store(&rig, &b, &[&a], "ours").await;
+        leader_of(&[&at_a, &at_b]).await;
+        let lease = grant(&first).await;
+        let (key, value) = (String::from("/leader"), "a".into());
+        let put = Put {
+            key: key.clone(),
+            value,
+            lease: Some(lease),
+        };
+        second.answer(&Etcd3Request::Put(put)).await.unwrap();
+
+        let lives = async || {
+            first
+                .answer(&Etcd3Request::KeepAlive(lease))
+                .await
+                .unwrap()
+                .contains("TTL")
+        };
+        assert!(lives().await);
+        second
+            .answer(&Etcd3Request::Delete(KeyRange::One(key)))
+            .await
+            .unwrap();
+        assert!(!lives().await);
     });
 }
 
