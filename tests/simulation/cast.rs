@@ -38,7 +38,7 @@ const SHARED: f64 = 0.25;
 pub enum Kind {
     /// Three witnesses.
     Witnesses,
-    /// Three pg-witness, each of which serves its store to a Patroni beside it (S19).
+    /// Three pg-witness, each of which serves its store to a Patroni and to contenders beside it (S19).
     Stores,
     /// A PySyncObj node and two witnesses.
     OneDataNode,

@@ -4,18 +4,14 @@
 
 use std::cell::RefCell;
 use std::net::IpAddr;
-use std::rc::Rc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use pg_witness::config::Etcd3Config;
-use pg_witness::driver::Driver;
-use pg_witness::etcd3::request::Etcd3Request;
-use pg_witness::etcd3::service::Etcd3Service;
 use pg_witness::reactor::{Timer, simulated};
 use serde_json::{Value, json};
 
+use crate::gateway::Gateway;
 use crate::incidents::Incidents;
 use crate::journal;
 
@@ -47,19 +43,8 @@ impl Leaders {
 }
 
 /// One Patroni, as long as its pg-witness runs.
-pub async fn run(
-    member: Rc<Driver>,
-    host: IpAddr,
-    config: Etcd3Config,
-    leaders: Rc<Leaders>,
-    incidents: Rc<Incidents>,
-) {
-    let service = Etcd3Service::new(member, &config);
-    let ask = async |path: &str, body: Value| -> Option<Value> {
-        let request = Etcd3Request::parse(path, body.to_string().as_bytes()).unwrap();
-        let answer = service.answer(&request).await.ok()?;
-        Some(serde_json::from_str(&answer).unwrap())
-    };
+pub async fn run(gateway: &Gateway, host: IpAddr, leaders: &Leaders, incidents: &Incidents) {
+    let ask = async |path: &str, body: Value| gateway.ask(path, body).await.ok();
     let key = STANDARD.encode("/service/lessees/leader");
     let me = STANDARD.encode(host.to_string());
     let mut lease: Option<Value> = None;
@@ -96,7 +81,7 @@ pub async fn run(
                 has_key
             };
             if leads {
-                leaders.leads_until(host, began + TTL, &incidents);
+                leaders.leads_until(host, began + TTL, incidents);
             }
         }
         Timer::after(LOOP).await;

@@ -25,6 +25,9 @@
 //! | `pysyncobj` | the model of a PySyncObj node, which `data_node` runs |
 //! | `client` | writes, and records what was acknowledged |
 //! | `lessee` | a Patroni that uses the store of a pg-witness through `etcd3` |
+//! | `contender` | clients of those stores that share keys, and record what they are told |
+//! | `gateway` | how both ask a store |
+//! | `linearizability` | whether the history of such a key is linearizable |
 //! | `patroni` | the primary and the standby of a world with a script, and how long they wait |
 //! | `ha` | Patronis that decide who is the primary, where the witness's answer is tried |
 //! | `oracle` | the rules that must hold |
@@ -61,12 +64,15 @@
 
 mod cast;
 mod client;
+mod contender;
 mod data_node;
 mod faults;
+mod gateway;
 mod ha;
 mod incidents;
 mod journal;
 mod lessee;
+mod linearizability;
 mod node;
 mod oracle;
 mod patroni;
@@ -102,6 +108,7 @@ fn plan(seed: u64) -> Plan {
         only: None,
         operators: true,
         asks: true,
+        contenders: true,
         kind: None,
         script: None,
         bug: None,
@@ -166,6 +173,7 @@ mod once_violated {
         Plan {
             operators: false,
             asks: false,
+            contenders: false,
             ..super::plan(seed)
         }
     }
@@ -307,7 +315,8 @@ fn a_vote_is_withdrawn_and_offered_again() {
     println!("{:?}", run(&plan));
 }
 
-/// S19: two Patronis never take themselves for the leader at the same time.
+/// S19: two Patronis never take themselves for the leader at the same time, and the history of each key
+/// that contenders share is linearizable.
 #[test]
 fn the_leader_key_has_one_holder() {
     let plan = Plan {
@@ -315,5 +324,7 @@ fn the_leader_key_has_one_holder() {
         kind: Some(Kind::Stores),
         ..plan(1)
     };
-    println!("{:?}", run(&plan));
+    let report = run(&plan);
+    println!("{report:?}");
+    assert!(report.linearized > 500);
 }

@@ -11,6 +11,7 @@ use pg_witness::driver::Driver;
 use pg_witness::ids::LogIndex;
 use pg_witness::wire::Key;
 
+use crate::contender::Record;
 use crate::data_node::Life;
 use crate::ha::Ha;
 use crate::lessee::Leaders;
@@ -23,7 +24,9 @@ pub struct Registry {
     members: RefCell<Vec<(IpAddr, Registered)>>,
     pub promises: Promises,
     /// Who takes himself for the leader, where Patronis use the witnesses' stores.
-    pub leaders: Rc<Leaders>,
+    pub leaders: Leaders,
+    /// What the other clients of these stores were told.
+    pub record: Record,
     /// Who is the primary and who the standby, in a world with a script.
     pub patronis: Rc<Patronis>,
     /// The same where the Patronis decide that.

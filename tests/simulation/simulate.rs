@@ -10,12 +10,15 @@
 
 mod cast;
 mod client;
+mod contender;
 mod data_node;
 mod faults;
+mod gateway;
 mod ha;
 mod incidents;
 mod journal;
 mod lessee;
+mod linearizability;
 mod node;
 mod oracle;
 mod patroni;
@@ -61,6 +64,8 @@ equal logs.
                and controller, which has a PySyncObj node in the witness's place
 --no-operators nobody changes members or makes mistakes, as in the worlds of once_violated
 --no-answers   nobody asks the witness whether a failover would work, as in those too
+--no-contenders
+               in the kind stores, no clients whose histories must be linearizable, as in those too
 --bug NAME     plants a bug of src/bugs.rs; with --hours, ends when it is found
 --jobs N       so many worlds at a time (default 1)
 
@@ -97,6 +102,7 @@ impl Options {
                 only: None,
                 operators: true,
                 asks: true,
+                contenders: true,
                 kind: None,
                 script: None,
                 bug: None,
@@ -128,6 +134,7 @@ impl Options {
                 }
                 Arg::Long("no-operators") => options.plan.operators = false,
                 Arg::Long("no-answers") => options.plan.asks = false,
+                Arg::Long("no-contenders") => options.plan.contenders = false,
                 Arg::Long("kind") => {
                     options.plan.kind = Some(named(&parser.value()?.string()?, &Kind::ALL)?);
                 }
@@ -317,6 +324,7 @@ struct Total {
     passed: Duration,
     faults: u64,
     acknowledged: u64,
+    linearized: u64,
     slowest: Duration,
     lost_by_pysyncobj: u64,
     failures: Vec<Failure>,
@@ -339,6 +347,7 @@ impl Total {
         self.passed += report.time;
         self.faults += report.faults;
         self.acknowledged += report.acknowledged;
+        self.linearized += report.linearized;
         self.slowest = self.slowest.max(report.slowest_recovery);
         for measured in report.measured {
             self.rows
@@ -361,6 +370,9 @@ impl Total {
              PySyncObj's own",
             self.worlds, self.faults, self.acknowledged, self.slowest, self.lost_by_pysyncobj
         );
+        if self.linearized > 0 {
+            println!("{} operations in linearizable histories", self.linearized);
+        }
         for (row, worlds) in &self.rows {
             println!("{row}: {}", summary(worlds));
         }

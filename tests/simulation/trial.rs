@@ -29,6 +29,8 @@ pub struct Plan {
     /// Whether its data nodes have Patronis, and the witness is asked whether a failover would work. Not
     /// in the worlds of `once_violated` either.
     pub asks: bool,
+    /// Whether clients contend for keys where its members serve their stores. Not in those worlds either.
+    pub contenders: bool,
     /// Who its members are; none: it is drawn.
     pub kind: Option<Kind>,
     /// What happens in it; none: faults are drawn.
@@ -94,6 +96,9 @@ impl Plan {
         }
         if !self.asks {
             command.push_str(" --no-answers");
+        }
+        if !self.contenders {
+            command.push_str(" --no-contenders");
         }
         if let Some(kind) = &self.kind {
             let _ = write!(command, " --kind {}", name_of(kind));

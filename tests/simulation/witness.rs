@@ -17,6 +17,8 @@ use pg_witness::reactor::simulated::nodes::Processes;
 use pg_witness::reactor::{self, Timer, simulated};
 use pg_witness::wire::Value;
 
+use crate::contender::Contender;
+use crate::gateway::Gateway;
 use crate::incidents::Incidents;
 use crate::node::{self, Backup, Node, View};
 use crate::registry::Registry;
@@ -220,11 +222,7 @@ impl Cluster {
                             smol::future::or(runs, patroni).await;
                         }
                         Some(etcd3) => {
-                            let (leaders, incidents) =
-                                (self.registry.leaders.clone(), self.incidents.clone());
-                            let patroni =
-                                lessee::run(member.clone(), host, etcd3, leaders, incidents);
-                            smol::future::or(runs, patroni).await;
+                            smol::future::or(runs, self.run_clients(member.clone(), &etcd3)).await;
                         }
                     }
                     self.registry.promises.sees(host, &member, None);
@@ -233,6 +231,19 @@ impl Cluster {
             }
             Timer::after(RESTART_PAUSE).await;
         }
+    }
+
+    /// Runs the clients of its store: a Patroni, and two contenders if the world has them.
+    async fn run_clients(&self, member: Rc<Driver>, config: &Etcd3Config) {
+        let gateway = Gateway::new(member, config);
+        let patroni = lessee::run(&gateway, self.host, &self.registry.leaders, &self.incidents);
+        let record = &self.registry.record;
+        if !record.is_on.get() {
+            return patroni.await;
+        }
+        let names = ['a', 'b'].map(|letter| format!("{}{letter}", self.config.name));
+        let [first, second] = names.map(|name| Contender::new(name, &gateway, record).run());
+        smol::future::or(patroni, smol::future::or(first, second)).await;
     }
 }
 

@@ -73,6 +73,8 @@ pub struct Report {
     /// The digest of its log.
     pub digest: String,
     pub acknowledged: u64,
+    /// Operations of contenders that were found linearizable.
+    pub linearized: u64,
     pub faults: u64,
     /// The longest time from healing to a commit.
     pub slowest_recovery: Duration,
@@ -124,6 +126,7 @@ impl World {
         if world.plan.script.is_none() {
             world.start_client();
             world.start_patronis();
+            world.registry.record.is_on.set(world.plan.contenders);
         }
         let second = cast.second;
         world.second = second.map(|cast| Second::begin(*cast, &mut world.nodes));
@@ -165,6 +168,7 @@ impl World {
         Ok(Report {
             digest: journal::digest(),
             acknowledged: world.history.acknowledged.get(),
+            linearized: world.registry.record.checked.get(),
             faults: world.faults.counted(),
             slowest_recovery: slowest,
             time: simulated::passed(),
@@ -196,6 +200,7 @@ impl World {
             *slowest = self.heal()?.max(*slowest);
             self.finish_changes()?;
             self.settle()?;
+            self.registry.record.check()?;
             self.change_members()?;
             self.renew_witness()?;
             self.replace_cluster()?;

@@ -271,6 +271,7 @@ impl World {
     fn set_writing(&self, writing: bool) {
         self.history.writing.set(writing);
         self.registry.ha.is_silent.set(!writing);
+        self.registry.record.is_silent.set(!writing);
         if let Some(second) = &self.second {
             second.set_writing(writing);
         }
