@@ -41,6 +41,8 @@ pub enum Bug {
     ProbesBelow,
     /// `lease-without-keys`: a lease is renewed, and its keys are not (S19).
     LeaseWithoutKeys,
+    /// `read-without-barrier`: a linearizable read is answered from what this store has applied (S19).
+    ReadWithoutBarrier,
     /// `votes-behind-a-sync`: each vote waits for a sync of its own (S23).
     VotesBehindASync,
     /// `hands-over-blindly`: leadership goes to a data node whether or not that hears the others (S22).
@@ -68,7 +70,7 @@ enum FoundIn {
 #[cfg(feature = "deliberate-bugs")]
 impl Bug {
     /// All bugs with their names in `PG_WITNESS_BUG`.
-    const ALL: [(&str, Self, FoundIn); 15] = {
+    const ALL: [(&str, Self, FoundIn); 16] = {
         use FoundIn::{Any, Kind, Nowhere, Script};
         [
             (
@@ -92,6 +94,11 @@ impl Bug {
             ("joins-without-all", Self::JoinsWithoutAll, Any),
             ("probes-below", Self::ProbesBelow, Any),
             ("lease-without-keys", Self::LeaseWithoutKeys, Kind("stores")),
+            (
+                "read-without-barrier",
+                Self::ReadWithoutBarrier,
+                Kind("stores"),
+            ),
             (
                 "votes-behind-a-sync",
                 Self::VotesBehindASync,

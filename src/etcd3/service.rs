@@ -183,7 +183,7 @@ impl Etcd3Service {
                 Ok(response::renewal(self.header_now()?, *id, ttl))
             }
             Etcd3Request::Range { keys, linearizable } => {
-                if *linearizable {
+                if *linearizable && !planted(Bug::ReadWithoutBarrier) {
                     self.barrier().await?;
                 }
                 self.catch_up().await?;
