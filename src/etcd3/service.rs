@@ -345,6 +345,13 @@ impl Etcd3Service {
             return Ok(response::transaction(header, done));
         };
         let (header, done) = self.attempt(second).await?;
+        // They are two entries. A write between them, such as Patroni's own that had timed out, may
+        // have failed the second by making the first hold.
+        if done.is_none()
+            && let (header, done @ Some(_)) = self.attempt(first).await?
+        {
+            return Ok(response::transaction(header, done));
+        }
         let second = response::transaction(header, done);
         Ok(response::second_transaction(header, &second))
     }

@@ -145,6 +145,42 @@ fn what_the_leader_refuses_for_a_moment_costs_no_lease() {
     });
 }
 
+/// S19: Patroni writes its leader key if that has its name, else if it is absent, and gives it up if
+/// neither holds.
+#[test]
+fn a_late_write_between_two_conditions_costs_no_leader_key() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, leader, _other) = linked(&rig, &addresses()).await;
+        let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+        until("success", async || {
+            leader.append(5, id(1, 0), &[noop(2, 5), noop(3, 5)], 3);
+            leader.answer().await.success
+        })
+        .await;
+        // The key is `k`, the name `a`.
+        let put = r#""success":[{"request_put":{"key":"aw==","value":"YQ=="}}]"#;
+        let absent = r#""compare":[{"key":"aw==","target":"CREATE","create_revision":"0"}]"#;
+        let own = r#""compare":[{"key":"aw==","target":"VALUE","value":"YQ=="}]"#;
+        let body = format!(r#"{{{own},{put},"failure":[{{"request_txn":{{{absent},{put}}}}}]}}"#);
+        let request = Etcd3Request::parse("/v3/kv/txn", body.as_bytes()).unwrap();
+        let answered = ask(&service, &leader, request);
+
+        let late = command::put(("k", "a"), None, None, None, Stamp(1.5));
+        for (prev, before, at) in [(3, None, 4), (4, Some(late), 6), (6, None, 7)] {
+            let asked = answer(&leader, &[ApplyOutcome::Appended(id(at, 5))]).await;
+            let commands = before.into_iter().chain(asked).zip(prev + 1..);
+            let entries = commands.map(|(command, i)| Entry {
+                command,
+                ..noop(i, 5)
+            });
+            leader.append(5, id(prev, 5), &entries.collect::<Vec<_>>(), at);
+        }
+        let body = in_time("an answer", answered).await.unwrap();
+        assert!(body.contains(r#""succeeded":true"#), "{body}");
+    });
+}
+
 /// S15: the leader's answer is that of a full queue. Under a lease it is to be tried again (S19).
 #[test]
 fn who_finds_no_room_in_the_store_is_told_so() {
