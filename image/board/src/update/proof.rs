@@ -263,6 +263,7 @@ mod tests {
             leader: None,
             has_quorum: true,
             has_vote: true,
+            etcd3: None,
             partners: vec![partner("b"), partner("c")],
             readonly: Vec::new(),
             log_len: 9,
