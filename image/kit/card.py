@@ -123,9 +123,8 @@ PI_MODULES = [
                      "mdio-bcm-unimac genet reset-raspberrypi"),
     # Its USB ports have another controller than those of a Raspberry Pi 4.
     ("raspberrypi,4-compute-module", "phy-generic dwc2"),
-    ("brcm,bcm2712", "bcm2835_wdt:heartbeat=15 irq-bcm2712-mip pinctrl-brcmstb-bcm2712 "
-                     "gpio-brcmstb sdhci-brcmstb clk-rp1 pinctrl-rp1 rp1_pci "
-                     "bcm-phy-lib broadcom macb"),
+    *((chip, "bcm2835_wdt:heartbeat=15 irq-bcm2712-mip pinctrl-brcmstb-bcm2712 gpio-brcmstb sdhci-brcmstb "
+             "clk-rp1 pinctrl-rp1 rp1_pci bcm-phy-lib broadcom macb") for chip in ("brcm,bcm2712", "brcm,bcm2712-d0")),
     # qemu's, for the tests.
     ("linux,dummy-virt", "virtio_mmio i6300esb:heartbeat=15"),
     TUNNEL,

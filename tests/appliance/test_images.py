@@ -112,6 +112,15 @@ def device_tree(card, name):
 
 
 @pytest.mark.timeout(1800)
+def test_each_raspberry_pi_gets_the_modules_of_its_chip(card):
+    """PID 1 compares whole words, and a new kernel may call a chip by another."""
+    for name in PI_TREES:
+        board = re.search(r'^\tcompatible = "(.*)";', device_tree(card, name), re.M)[1]
+        words = re.split(r'\\0|", "', board)
+        assert any("sdhci" in modules for word, modules in PI_MODULES if word in words), (name, words)
+
+
+@pytest.mark.timeout(1800)
 def test_each_raspberry_pi_gets_the_driver_of_its_usb_ports(card):
     """Those of a Compute Module 4, which qemu does not have, have the controller of a Raspberry Pi 3."""
     found = set()
