@@ -98,6 +98,11 @@ pub struct Commands {
 }
 
 impl Commands {
+    /// Shows the status on a machine with the package's program and file.
+    pub fn status_of_the_package() -> String {
+        format!("{NAME} status")
+    }
+
     /// Those for `cluster`, which `source` configured together with `env`.
     pub fn new(cluster: &ClusterConfig, source: &Source, env: &Env, process: &Process) -> Self {
         let on_a_board = env.path(ON_A_BOARD).is_some();

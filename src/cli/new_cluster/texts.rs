@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
 use super::order::{NewCluster, NewMachine};
-use crate::config::DEFAULT_FILE;
+use crate::config::{Commands, DEFAULT_FILE};
 
 /// The release of PostgreSQL that Debian 12 has.
 const POSTGRESQL: &str = "15";
@@ -110,6 +110,9 @@ pub(super) fn instructions(cluster: &NewCluster) -> String {
             ),
         };
     }
-    text + "\nThen on any of them, until it says Yes:\n\n    pg-witness status\n\n\
+    let status = Commands::status_of_the_package();
+    text + &format!(
+        "\nThen on any of them, until it says Yes:\n\n    {status}\n\n\
             To let applications in, see pg-witness help from-scratch.\n"
+    )
 }
