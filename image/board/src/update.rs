@@ -101,6 +101,11 @@ impl Updates {
     /// Does the next step, if it is due; called about once a second while the witness is
     /// supervised. Returns whether the machine is to be restarted.
     pub fn advance(&mut self, now: Instant, witness: &mut WitnessProcess, notes: &Notes) -> bool {
+        self.step(now, witness, notes);
+        self.is_restart_due
+    }
+
+    fn step(&mut self, now: Instant, witness: &mut WitnessProcess, notes: &Notes) {
         let progresses = witness.progresses(now);
         self.down_since = match progresses {
             true => None,
@@ -120,30 +125,33 @@ impl Updates {
             UpdateStage::Waiting(waiting) if self.offers.has_new() => self.compare(waiting, notes),
             UpdateStage::Waiting(program) => self.ask_for_moment(program, now, witness, notes),
             UpdateStage::OnTrial(program, mut trial, proof) => {
+                let version = program.release.version;
                 // A newer program may have other words for it.
                 let state = witness.state().unwrap_or(VoteState::Voting);
                 match trial.judge(now, progresses.then_some(state), proof.missing()) {
-                    None => self.stage = UpdateStage::OnTrial(program, trial, proof),
+                    None => {}
                     Some(TrialResult::Prolonged(state)) => {
-                        self.prolong(program.release.version, state, notes);
-                        self.stage = UpdateStage::OnTrial(program, trial, proof);
+                        self.prolong(version, &format!(" while this witness is {state}"), notes);
                     }
-                    Some(TrialResult::Kept) => self.store(program),
+                    Some(TrialResult::Unproven(why)) => {
+                        self.prolong(version, &format!(": {}", shown(&why)), notes);
+                    }
+                    Some(TrialResult::Kept) => return self.store(program),
                     Some(TrialResult::Refused(why)) => {
-                        self.go_back(&program, &why, witness, notes, now);
+                        return self.go_back(&program, &why, witness, notes, now);
                     }
                     Some(TrialResult::PutOff(why)) => {
                         witness.replace(self.kept_file(), now);
                         let _ = files::remove(&self.folder, &["trying"]);
                         let why = format!("its trial had no result: {}", shown(&why));
-                        self.wait_for_moment(program, &why, notes);
+                        return self.wait_for_moment(program, &why, notes);
                     }
                 }
+                self.stage = UpdateStage::OnTrial(program, trial, proof);
             }
             // Its thread has not finished.
             stage => self.stage = stage,
         }
-        self.is_restart_due
     }
 
     /// The witness has ended by itself. Returns whether that was a program on trial.
@@ -314,8 +322,8 @@ impl Updates {
 
     /// The version is kept once the witness votes. A restart says nothing against it any more: it is
     /// tried again then.
-    fn prolong(&self, version: Version, state: VoteState, notes: &Notes) {
-        let sentence = format!("Version {version} stays on trial while this witness is {state}.");
+    fn prolong(&self, version: Version, why: &str, notes: &Notes) {
+        let sentence = format!("Version {version} stays on trial{why}.");
         notes.say(Topic::Update, sentence);
         if self.folder.join("trying").exists() {
             let _ = files::remove(&self.folder, &["trying"]);

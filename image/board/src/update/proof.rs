@@ -23,22 +23,26 @@ const ASK_PAUSE: Duration = Duration::from_secs(1);
 pub struct MissingProof {
     /// The reason.
     pub why: String,
-    /// Whether all members that could confirm it have answered: then it is the program's fault.
-    pub blames_program: bool,
+    /// Whose fault that is.
+    pub blame: Blame,
 }
 
-impl MissingProof {
-    fn blaming(why: String) -> Self {
-        Self {
-            why,
-            blames_program: true,
-        }
-    }
+/// Why a proof is missing, from the least to the most against the program.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Blame {
+    /// The leader is connected to this member, and nobody writes.
+    Idleness,
+    /// A member that could confirm it has not answered.
+    Silence,
+    /// All have answered.
+    Program,
+}
 
-    fn blaming_nobody(why: String) -> Self {
-        Self {
-            why,
-            blames_program: false,
+impl Blame {
+    fn because(self, why: impl Into<String>) -> MissingProof {
+        MissingProof {
+            why: why.into(),
+            blame: self,
         }
     }
 }
@@ -51,7 +55,7 @@ pub struct VoteProof(SharedMissingProof);
 impl VoteProof {
     /// Begins to ask.
     pub fn begin(clusters: Vec<ClusterConfig>) -> Self {
-        let missing = MissingProof::blaming_nobody("no leader was asked yet".into());
+        let missing = Blame::Silence.because("no leader was asked yet");
         let missing = Arc::new(Mutex::new(Some(missing)));
         let shared = missing.clone();
         background::spawn("proof", move || {
@@ -86,8 +90,8 @@ async fn ask_all(clusters: Vec<ClusterConfig>, missing: &SharedMissingProof) {
 }
 
 /// Asks about all clusters at the same time, because each proof takes as long as Patroni takes
-/// until its next write. Leaves those that have not confirmed. Returns what is missing: one for
-/// which the program is to blame, if there is one.
+/// until its next write. Leaves those that have not confirmed. Returns what is missing: what
+/// speaks most against the program.
 async fn ask_each(open: &mut Vec<UnprovenCluster>) -> Option<MissingProof> {
     let asked: Vec<_> = open
         .drain(..)
@@ -100,7 +104,7 @@ async fn ask_each(open: &mut Vec<UnprovenCluster>) -> Option<MissingProof> {
             missing.push(proof);
         }
     }
-    missing.into_iter().max_by_key(|proof| proof.blames_program)
+    missing.into_iter().max_by_key(|proof| proof.blame)
 }
 
 /// A cluster whose leader has not confirmed yet.
@@ -140,11 +144,11 @@ async fn confirmed(
     if cluster.partner_addrs.is_empty() {
         return Ok(());
     }
-    let (mut blamed, mut silent) = (None, None);
+    let (mut of_leader, mut silent) = (None, None);
     for partner in &cluster.partner_addrs {
         let Ok(status) = ask_status(partner, keys, STATUS_TIME_MAX).await else {
             let why = format!("{partner}, which may lead, does not answer");
-            silent = Some(MissingProof::blaming_nobody(why));
+            silent = Some(Blame::Silence.because(why));
             continue;
         };
         let held_before = match status.state {
@@ -154,17 +158,17 @@ async fn confirmed(
         match judge(&status, &cluster.self_addr, held_before) {
             PartnerAnswer::Confirms => return Ok(()),
             PartnerAnswer::Denies(why) => {
-                blamed = Some(MissingProof::blaming(format!("{partner} {why}")));
+                of_leader = Some(Blame::Program.because(format!("{partner} {why}")));
             }
             PartnerAnswer::LacksWrites => {
-                let why = "nothing was written since it started".into();
-                silent = Some(MissingProof::blaming_nobody(why));
+                of_leader
+                    .get_or_insert(Blame::Idleness.because("nothing was written since it started"));
             }
             PartnerAnswer::DoesNotLead => {}
         }
     }
-    let missing = blamed.or(silent);
-    Err(missing.unwrap_or_else(|| MissingProof::blaming("no member leads".into())))
+    let missing = of_leader.or(silent);
+    Err(missing.unwrap_or_else(|| Blame::Program.because("no member leads")))
 }
 
 /// What a partner's `status` says of this member's vote.
@@ -237,7 +241,7 @@ mod tests {
             cluster("c", &silent),
         ];
         let missing = reactor::block_on(ask_each(&mut open)).unwrap();
-        assert!(missing.why.ends_with("does not answer") && !missing.blames_program);
+        assert!(missing.why.ends_with("does not answer") && missing.blame == Blame::Silence);
         let left: Vec<_> = open.iter().map(|it| it.config.name.as_str()).collect();
         assert_eq!(left, ["a", "c"]);
         open.clear();

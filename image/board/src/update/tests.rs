@@ -390,7 +390,7 @@ fn a_version_that_has_passed_is_tried_again_after_a_restart() {
     let updates = updates(folder.path(), &[KEY]);
     let (notes, version) = (Notes::default(), "99.0.0".parse().unwrap());
     updates.write("trying", b"99.0.0").unwrap();
-    updates.prolong(version, VoteState::Searching, &notes);
+    updates.prolong(version, " while it searches", &notes);
     updates.end_trial(&notes);
     assert_eq!(updates.read("refused"), "");
 }

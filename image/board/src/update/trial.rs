@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use pg_witness::reason::{Reason, VoteState};
 use pg_witness::update::patience;
 
-use super::proof::MissingProof;
+use super::proof::{Blame, MissingProof};
 
 /// How long the program may take until its vote is proven.
 const PROOF_TIME_MAX: Duration = Duration::from_secs(60);
@@ -31,6 +31,9 @@ pub enum TrialResult {
     PutOff(String),
     /// It goes on, although its time is over: its vote was proven, but now the witness does this.
     Prolonged(VoteState),
+    /// It goes on, although its time is over: the system reaches its leaders, but its vote is not
+    /// proven, for this reason. To put it off would take a restart.
+    Unproven(String),
 }
 
 /// A program on trial.
@@ -38,6 +41,8 @@ pub enum TrialResult {
 pub struct Trial {
     since: Instant,
     is_of_system: bool,
+    /// Whether every leader has said that it is connected, at one time.
+    was_reached: bool,
     proven_at: Option<Instant>,
     /// Since when it has made no progress.
     silent_since: Option<Instant>,
@@ -58,6 +63,7 @@ impl Trial {
         Self {
             since: now,
             is_of_system,
+            was_reached: false,
             proven_at: None,
             silent_since: None,
         }
@@ -89,16 +95,19 @@ impl Trial {
         if let Some(since) = self.proven_at {
             return self.judge_proven(state, passed(since, patience(QUIET_TIME)));
         }
+        self.was_reached |= missing
+            .as_ref()
+            .is_some_and(|it| it.blame == Blame::Idleness);
         if !passed(self.since, proof_time_max) {
             return None;
         }
         Some(match missing.filter(|_| state.is_some()) {
             None => TrialResult::Refused("it made no progress".into()),
+            Some(missing) if missing.blame == Blame::Program => TrialResult::Refused(missing.why),
+            Some(missing) if !self.is_of_system => TrialResult::PutOff(missing.why),
+            Some(missing) if self.was_reached => TrialResult::Unproven(missing.why),
             // A system brings its own network.
-            Some(missing) if missing.blames_program || self.is_of_system => {
-                TrialResult::Refused(missing.why)
-            }
-            Some(missing) => TrialResult::PutOff(missing.why),
+            Some(missing) => TrialResult::Refused(missing.why),
         })
     }
 
@@ -131,7 +140,7 @@ mod tests {
     /// Seconds after the start, what it does, and what is not proven yet.
     type Moment = (u64, Option<VoteState>, Option<&'static str>);
 
-    /// The result at the last of these moments. `?`: it is not the program's fault.
+    /// The result at the last of these moments. `?`: a member is silent. `idle`: nobody writes.
     fn result(trial: fn(Instant) -> Trial, moments: &[Moment]) -> Option<TrialResult> {
         let start = Instant::now();
         let mut trial = trial(start);
@@ -139,7 +148,11 @@ mod tests {
             let now = start + Duration::from_secs(*seconds);
             let missing = missing.map(|why| MissingProof {
                 why: why.into(),
-                blames_program: why != "?",
+                blame: match why {
+                    "?" => Blame::Silence,
+                    "idle" => Blame::Idleness,
+                    _ => Blame::Program,
+                },
             });
             trial.judge(now, *state, missing)
         });
@@ -201,6 +214,27 @@ mod tests {
         for (moments, expected) in cases {
             assert_eq!(result(Trial::of_program, moments), expected, "{moments:?}");
         }
+    }
+
+    #[test]
+    fn a_system_that_reaches_its_leader_waits_for_a_write() {
+        let idle = (300, VOTES, Some("idle"));
+        let unproven = |why: &str| Some(TrialResult::Unproven(why.into()));
+        let cases: [(&[Moment], _); 5] = [
+            (&[idle], unproven("idle")),
+            (&[idle, (400, VOTES, Some("?"))], unproven("?")),
+            (&[idle, (400, VOTES, Some("m"))], refused("m")),
+            (
+                &[idle, (400, VOTES, None), (1000, VOTES, None)],
+                Some(TrialResult::Kept),
+            ),
+            (&[(300, VOTES, Some("?"))], refused("?")),
+        ];
+        for (moments, expected) in cases {
+            assert_eq!(result(Trial::of_system, moments), expected, "{moments:?}");
+        }
+        let put_off = Some(TrialResult::PutOff("idle".into()));
+        assert_eq!(result(Trial::of_program, &[idle]), put_off);
     }
 
     #[test]
