@@ -18,8 +18,12 @@ use crate::limits::{HOST_BYTES_MAX, SERVERS_MAX};
 /// says another.
 pub const DATA: &str = "/data";
 
-/// Asked for the time when neither the file nor the network names a server.
-const NTP_DEFAULT: &str = "pool.ntp.org";
+/// Asked for the time when neither the file nor the network names a server. Who sells images
+/// builds them with a name of their own, as the pool asks.
+const NTP_DEFAULT: &str = match option_env!("PG_WITNESS_DEFAULT_NTP") {
+    Some(server) if !server.is_empty() => server,
+    _ => "pool.ntp.org",
+};
 
 /// Longest text of `factory_reset`.
 const OCCASION_BYTES_MAX: usize = 64;

@@ -41,7 +41,8 @@ const CHECKED: [&str; 2] = [NOTIFY_PREFIX, PROBE_PREFIX];
 
 /// Names under which the tests' own tools are told something, and those that
 /// Kubernetes and Docker set for a service that is called pg-witness.
-const OF_OTHERS: [&str; 9] = [
+const OF_OTHERS: [&str; 10] = [
+    "PG_WITNESS_DEFAULT_NTP",
     "PG_WITNESS_MAINTAINER",
     "PG_WITNESS_POSTGRES",
     "PG_WITNESS_SCREENSHOTS",

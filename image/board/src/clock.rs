@@ -25,6 +25,9 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 const AGAIN_MIN: Duration = Duration::from_secs(2);
 const AGAIN_MAX: Duration = Duration::from_secs(64);
 
+/// No server is asked again sooner (RFC 4330). A round that finds no network has asked nobody.
+const POLL_MIN: Duration = Duration::from_secs(15);
+
 /// Pause after a response; public servers ask for no less.
 const KEEP: Duration = Duration::from_secs(1800);
 
@@ -43,8 +46,12 @@ pub fn run(config: &Ntp, notes: &Notes, known: &Arc<KnownNetwork>) {
     notes.say(Topic::Clock, notes::NO_TIME);
     let mut again = AGAIN_MIN;
     let mut answered = Instant::now();
+    let mut polls = RecentPolls::default();
     loop {
-        if let Some(server) = servers(config, known).iter().find(|server| set(server)) {
+        if let Some(server) = servers(config, known)
+            .iter()
+            .find(|server| set(server, &mut polls))
+        {
             notes.clear(Topic::Clock, &format!("the clock is set, by {server}"));
             answered = Instant::now();
             again = AGAIN_MIN;
@@ -56,6 +63,21 @@ pub fn run(config: &Ntp, notes: &Notes, known: &Arc<KnownNetwork>) {
         }
         std::thread::sleep(again);
         again = (again * 2).min(AGAIN_MAX);
+    }
+}
+
+/// Who was asked within the last [`POLL_MIN`].
+#[derive(Debug, Default)]
+struct RecentPolls(Vec<(SocketAddr, Instant)>);
+
+impl RecentPolls {
+    /// Notes that a server is asked now; false if it must not be.
+    fn begin(&mut self, server: SocketAddr, now: Instant) -> bool {
+        self.0
+            .retain(|(_, at)| now.saturating_duration_since(*at) < POLL_MIN);
+        let is_due = self.0.iter().all(|(asked, _)| *asked != server);
+        self.0.extend(is_due.then_some((server, now)));
+        is_due
     }
 }
 
@@ -73,12 +95,12 @@ fn servers(config: &Ntp, known: &KnownNetwork) -> Vec<String> {
 }
 
 /// Sets the clock from a server. True on success.
-fn set(server: &str) -> bool {
-    let attempt = || -> io::Result<()> {
+fn set(server: &str, polls: &mut RecentPolls) -> bool {
+    let mut attempt = || -> io::Result<()> {
         let addresses = (server, PORT).to_socket_addrs()?;
         let mut last = io::Error::from(io::ErrorKind::NotFound);
         for address in addresses.take(SERVERS_MAX) {
-            match ask(address) {
+            match ask(address, polls) {
                 Ok((time, at)) => return adjust(time, at),
                 Err(error) => last = error,
             }
@@ -95,7 +117,7 @@ fn set(server: &str) -> bool {
 }
 
 /// Returns the server's time and the instant to which it applies.
-fn ask(server: SocketAddr) -> io::Result<(Duration, Instant)> {
+fn ask(server: SocketAddr, polls: &mut RecentPolls) -> io::Result<(Duration, Instant)> {
     let any: IpAddr = match server {
         SocketAddr::V4(_) => [0; 4].into(),
         SocketAddr::V6(_) => [0_u16; 8].into(),
@@ -106,6 +128,9 @@ fn ask(server: SocketAddr) -> io::Result<(Duration, Instant)> {
     socket.set_read_timeout(Some(ANSWER_TIME_MAX))?;
     let nonce = rand::random::<u64>();
     let sent = Instant::now();
+    if !polls.begin(server, sent) {
+        return Err(io::Error::other("it has just been asked"));
+    }
     socket.send(&sntp::question(nonce))?;
     let mut bytes = [0; 128];
     let count = socket.recv(&mut bytes)?;
@@ -145,4 +170,27 @@ fn adjust(time: Duration, at: Instant) -> io::Result<()> {
         time.as_secs()
     );
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_server_is_asked_twice_within_fifteen_seconds() {
+        let (start, mut polls) = (Instant::now(), RecentPolls::default());
+        for (seconds, host, is_asked) in [
+            (0, 1, true),
+            (2, 2, true),
+            (14, 1, false),
+            (15, 1, true),
+            (16, 2, false),
+        ] {
+            let (server, now) = (
+                ([10, 0, 0, host], PORT).into(),
+                start + Duration::from_secs(seconds),
+            );
+            assert_eq!(polls.begin(server, now), is_asked, "{seconds} s");
+        }
+    }
 }
