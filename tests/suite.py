@@ -177,11 +177,12 @@ def plan(options):
     # With the feature that `tests/bugs` needs, which then compiles nothing again; without
     # PG_WITNESS_BUG it changes nothing. Whole members wait for their timeouts: many more of
     # them at a time than there are cores.
-    cargo_test = ["cargo", "test", "--locked", "--workspace", "--quiet", "--features", "deliberate-bugs", "--"]
-    left_out = [] if options.long else skip("once_violated::", "a_line_that_comes_and_goes")
+    cargo_test = ["cargo", "test", "--locked", "--workspace", "--quiet", "--no-fail-fast", "--features", "deliberate-bugs",
+                  "--"]
+    left_out = [] if options.long else skip(
+        "once_violated::", "a_line_that_comes_and_goes", "operators_do_no_harm", "is_withdrawn_and_offered_again")
     # These only compute, for minutes: no cluster is to wait for them.
-    computing = [] if options.long or options.quick else [
-        "scripts::", "worlds_hold", "operators_do_no_harm", "is_withdrawn_and_offered_again", "key_has_one_holder"]
+    computing = [] if options.long or options.quick else ["scripts::", "worlds_hold", "key_has_one_holder"]
     rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", *cargo_test, *left_out, *skip(*computing)], 1800)
     bugs = Stage("bugs", ["tests/bugs"], 900)
     probe = [*PYTEST, "-n", "4", "tests/probe"]

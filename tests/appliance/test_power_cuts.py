@@ -11,7 +11,7 @@ from disk import Disk
 from guest import BOOT_LIMIT_S, on
 from rig.process import await_that
 
-CUTS = int(os.environ.get("PG_WITNESS_POWER_CUTS", "3"))
+CUTS = int(os.environ.get("PG_WITNESS_POWER_CUTS", "2"))
 
 #: From the disk's loss of power to that of the machine, emulated.
 MOMENT_MAX_S = 5

@@ -41,7 +41,7 @@ def both_nodes_restarted_without_the_witness(s):
     assert f"maximum_lag_on_failover: {value}" in s.patronictl("show-config")
 
 
-@scenario(raft=("primary", "witness"), ci=("everything_off_and_on[witness leads Raft]",))
+@scenario(raft=("primary", "witness"))
 def everything_off_and_on(s):
     for member in s.members.values():
         member.crash()

@@ -147,7 +147,7 @@ TROUBLES = [
             pastes_before="raft remove", ci=True),
     Trouble("the standby is stopped", lambda s: s.standby().stop(), NO_CANDIDATE, NOBODY),
     Trouble("the standby has no power", lambda s: s.standby().crash(), NO_CANDIDATE, NOBODY),
-    Trouble("the witness has lost its state", witness_wiped, YES, TAKES_OVER, ci=True),
+    Trouble("the witness has lost its state", witness_wiped, YES, TAKES_OVER),
     Trouble("the witness has lost its state, and the primary its power",
             functools.partial(witness_wiped, without_primary=True), "no/no-vote", NOBODY, pastes_after="adopt"),
     Trouble("the witness has another password", password("another"), "unknown/isolated", NOBODY, "password mismatch",

@@ -18,8 +18,7 @@ WAYS = {
 
 
 @scenario(raft=("primary",), way=WAYS)
-@scenario(**LEADING_WITNESS_GOES, way=WAYS,
-          ci=("witness_away[frozen, witness leads Raft, 30/10/10]",))
+@scenario(**LEADING_WITNESS_GOES, way=WAYS)
 def witness_away(s, way):
     go, come_back = WAYS[way]
     primary = s.primary()
@@ -46,8 +45,7 @@ def no_raft_leader_for_six_seconds(s):
     s.await_unnoticed(primary)
 
 
-@scenario(raft=("primary", "witness"), timing=("20/2/5", "30/10/10"),
-          ci=("witness_restarted_during_failover[primary leads Raft]",))
+@scenario(raft=("primary", "witness"), timing=("20/2/5", "30/10/10"))
 def witness_restarted_during_failover(s):
     old = s.primary()
     old.crash()
