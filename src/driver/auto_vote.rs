@@ -54,7 +54,7 @@ impl Driver {
 
     /// Does what follows from the members that `leader` lists.
     async fn look_at_members(&self, leader: &Address, reply: &MembersReply) {
-        self.read_members(leader, reply).await;
+        self.read_members_beside_engine(leader, reply).await;
         let members = listed(reply);
         if !members.contains(&self.me) {
             if let Some(asked) = self.ask_group(leader, reply).await

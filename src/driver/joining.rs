@@ -74,7 +74,7 @@ impl Driver {
             if !self.ask(Member::is_of_other_group)
                 && let Some((leader, reply)) = self.find_leader(limits::STATUS_TIME_MAX).await
             {
-                self.read_members(&leader, &reply).await;
+                self.read_members_beside_engine(&leader, &reply).await;
                 match self.tell(|it| it.join_step(listed(&reply).contains(&self.me))) {
                     JoinStep::End => return,
                     JoinStep::Wait => {}
@@ -123,7 +123,7 @@ impl Driver {
         if !self.has_yet_to_begin() {
             return;
         }
-        let members = listed(reply);
+        let (members, had_engine) = (listed(reply), self.ask(Member::has_engine));
         let end = match members.contains(&self.me) {
             true => Ok(LogIndex::FIRST),
             false => {
@@ -134,8 +134,18 @@ impl Driver {
                     .map(|(_, end)| end)
             }
         };
-        if let Ok(end) = end {
+        if let Ok(end) = end
+            && self.ask(Member::has_engine) == had_engine
+        {
             self.tell(|it| it.on_first_members(members, end));
+        }
+    }
+
+    /// The same for a task that outlives engines. Between two of them its answer may be older than the
+    /// log, and of the history that was just set aside (S13): the rebuild asks by itself.
+    pub(super) async fn read_members_beside_engine(&self, leader: &Address, reply: &MembersReply) {
+        if self.ask(Member::has_engine) {
+            self.read_members(leader, reply).await;
         }
     }
 

@@ -30,7 +30,7 @@ impl Member {
         self.keys.clone()
     }
 
-    pub(super) fn has_engine(&self) -> bool {
+    pub(crate) fn has_engine(&self) -> bool {
         self.machinery.engine.is_some()
     }
 
