@@ -47,13 +47,16 @@ def is_row(variant: Variant) -> bool:
 
 
 def table(outcomes: list[Outcome], scenarios: dict[str, Variant]) -> str:
-    """Markdown, with the runs that failed below it. Rows in which pg-witness was worse are bold."""
-    head = ["cut", "leads Raft", "replication"]
-    for name in KINDS.values():
-        head += [f"{name}: runs", "s without writes", "demoted", "lost"]
+    """Rows in which pg-witness was worse are bold."""
     rows = [row for variant in scenarios.values() if (row := _row(variant, outcomes))]
-    failed = [f"* {KINDS[outcome.witness]}, `{outcome.scenario}`: {outcome.verdict}\n"
-              for outcome in outcomes if outcome.scenario in scenarios and outcome.verdict != "passed"]
+    return costs(["cut", "leads Raft", "replication"], KINDS, rows, [it for it in outcomes if it.scenario in scenarios])
+
+
+def costs(head: list[str], kinds: dict[str, str], rows: list[list[str]], outcomes: list[Outcome]) -> str:
+    """Markdown, with the columns of `Cost` for each kind, and the runs that failed below it."""
+    for name in kinds.values():
+        head = [*head, f"{name}: runs", "s without writes", "demoted", "lost"]
+    failed = [f"* {kinds[it.witness]}, `{it.scenario}`: {it.verdict}\n" for it in outcomes if it.verdict != "passed"]
     return "\n".join(filter(None, [markdown(head, rows), "".join(failed)]))
 
 

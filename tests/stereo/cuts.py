@@ -1,5 +1,6 @@
 """A single line is cut: the ways to do it, the state of the cluster before, and what it may cost.
-One cluster serves for many cuts, so `prepare` must leave no trace of the last one."""
+One cluster serves for many cuts, so `prepare` must leave no trace of the last one. The faults behind
+`etcd3:` begin from the same state."""
 
 import random
 from dataclasses import dataclass

@@ -2,9 +2,8 @@
 
 from dataclasses import replace
 
-from .cut_table import Cost
+from .cut_table import Cost, costs
 from .scenario import Outcome, Variant
-from .table import markdown
 
 KINDS = {"rust": "pg-witness", "etcd": "etcd"}
 
@@ -17,14 +16,9 @@ def is_row(variant: Variant) -> bool:
 
 
 def table(outcomes: list[Outcome], scenarios: dict[str, Variant]) -> str:
-    """Markdown, with the runs that failed below it. Rows in which pg-witness was worse are bold."""
-    head = ["fault", "leads Raft", "`hosts`"]
-    for name in KINDS.values():
-        head += [f"{name}: runs", "s without writes", "demoted", "lost"]
+    """Rows in which pg-witness was worse are bold."""
     rows = [row for variant in scenarios.values() if (row := _row(variant, outcomes))]
-    failed = [f"* {KINDS[outcome.witness]}, `{outcome.scenario}`: {outcome.verdict}\n"
-              for outcome in outcomes if outcome.scenario in scenarios and outcome.verdict != "passed"]
-    return "\n".join(filter(None, [markdown(head, rows), "".join(failed)]))
+    return costs(["fault", "leads Raft", "`hosts`"], KINDS, rows, [it for it in outcomes if it.scenario in scenarios])
 
 
 def _row(variant: Variant, outcomes: list[Outcome]) -> list[str] | None:
