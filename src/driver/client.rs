@@ -46,7 +46,7 @@ impl Driver {
         change(self.member.borrow_mut().client_counts());
     }
 
-    /// Where else clients are served; none if that is not known and they are not served here.
+    /// The URLs of the other stores. None if this one has no leader and has not heard of them yet.
     pub fn other_client_urls(&self) -> Option<Vec<String>> {
         self.member.borrow().other_client_urls()
     }

@@ -25,9 +25,9 @@ use crate::wire::value::Str;
 pub struct LeaseId(pub u64);
 
 impl LeaseId {
-    /// The top byte of a number that tells its time. Those of earlier releases are smaller.
+    /// The top byte of an id that carries its TTL. Ids of earlier releases are smaller.
     const MARK: u64 = 0x70;
-    /// Of the time in seconds, and of the grantor: twelve bits each.
+    /// Mask of the two fields below that byte: the TTL in seconds, and the grantor.
     const FIELD: u64 = 0xfff;
 
     /// A positive int64. `grantor`: drawn at each start of a store.

@@ -233,7 +233,7 @@ impl Etcd3Service {
     }
 
     async fn grant(&self, seconds: u32) -> Result<String, Etcd3Error> {
-        // As etcd: a client that has come from another store is to go on to a third.
+        // Like etcd, fail without a leader, so that the client tries another store.
         let led = within(ETCD3_WRITE_TIME_MAX, self.member.led()).await;
         led.ok_or(Etcd3Error::Unavailable)?;
         let ttl = Duration::from_secs(seconds.into());
@@ -345,8 +345,8 @@ impl Etcd3Service {
             return Ok(response::transaction(header, done));
         };
         let (header, done) = self.attempt(second).await?;
-        // They are two entries. A write between them, such as Patroni's own that had timed out, may
-        // have failed the second by making the first hold.
+        // The attempts are separate entries. A write between them, such as an earlier one of Patroni
+        // that timed out, can make the second condition false and the first one true.
         if done.is_none()
             && let (header, done @ Some(_)) = self.attempt(first).await?
         {

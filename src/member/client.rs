@@ -1,4 +1,5 @@
-//! What clients on this machine see of the key-value store. They write through `driver::client`.
+//! What etcd clients see of the key-value store, and which other members serve it to them. They
+//! write through `driver::client`.
 
 use super::Member;
 use crate::ids::{LogIndex, Term};
