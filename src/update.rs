@@ -7,10 +7,11 @@
 //! | arrives | `/data/update/arriving` | the witness: somebody sends it, or `cli::run` fetches it |
 //! | is offered | `/data/update/offered` | the witness, once it is whole ([`Inbox`]) |
 //! | waits | [`WANTED`], with its number | PID 1; the witness answers [`PERMITTED`] or [`WAITS`] |
-//! | is on trial | `/data/update/trying`, with its number | PID 1; the next start refuses what it finds there |
+//! | is on trial | `/data/update/trying`, with its [`build`] | PID 1; the next start refuses what it finds there |
 //! | is kept | `/data/update/kept` | PID 1, which verifies it again at each start and runs it |
 //! | was refused | `/data/update/refused` ([`refused`]) | PID 1; the witness fetches none of these |
-//! | is old, on the card | `/data/update/left`, with its number | PID 1, which refuses it once |
+//! | is old, on the card | `/data/update/left`, with its [`build`] | PID 1, which refuses it once |
+//! | is a system that runs, is past or was tried | `/data/update/judged`, with its signature's fingerprint | PID 1; the witness fetches none of these as a namesake |
 //!
 //! PID 1 removes `offered` and `trying` when it has decided, and tells each step through a file of
 //! [`events`]. A whole system is kept on the boot partition instead.
@@ -18,6 +19,7 @@
 //! A program travels behind its signature, as one bundle: the four lines that minisign writes,
 //! then the program. The third line says what the program is, and is signed too ([`Release`]).
 //!
+//! * [`build`]: what tells namesakes apart, that is systems of one version;
 //! * [`events`]: what becomes of it, for the witness to report;
 //! * [`refused`]: the versions that have failed.
 
@@ -28,8 +30,10 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
+use self::build::Fingerprint;
 use crate::limits::PROGRAM_BYTES_MAX;
 
+pub mod build;
 pub mod events;
 pub mod refused;
 
@@ -41,6 +45,9 @@ pub const WANTED: &str = "/run/appliance/update";
 
 /// The version of the system that runs. The file exists only where another one can take its place.
 pub const SYSTEM: &str = "/run/appliance/system";
+
+/// Is there if PID 1 tells systems of one version apart. That of 0.2.0 does not.
+pub const NAMESAKES: &str = "/run/appliance/namesakes";
 
 /// How the witness tells PID 1 which version it may install now (`sd_notify(3)`).
 pub const PERMITTED: &str = "X_UPDATE_PERMITTED";
@@ -218,6 +225,12 @@ impl<'a> SignedProgram<'a> {
     pub fn release(&self) -> Option<Release> {
         let comment = self.signature.lines().nth(2)?;
         Release::parse(comment.strip_prefix(TRUSTED_COMMENT)?)
+    }
+
+    /// That of the signature's last line, which signs both the program and what it says that it is.
+    pub fn fingerprint(&self) -> Fingerprint {
+        let last = self.signature.lines().nth(SIGNATURE_LINES - 1);
+        Fingerprint::of(last.unwrap_or_default().as_bytes())
     }
 }
 

@@ -23,10 +23,12 @@ def data_is_clean(image):
 
 def press_until_heard(witness):
     """Buttons are looked for some seconds after the start."""
+    before = witness.output().count("power button")
+
     def heard():
-        if "power button" not in witness.output():
+        if witness.output().count("power button") == before:
             witness.monitor("system_powerdown")
-        return "power button" in witness.output()
+        return witness.output().count("power button") > before
 
     await_that(heard, BOOT_LIMIT_S, witness.output, every_s=1)
 

@@ -18,6 +18,7 @@ from test_figures import when
 from updates import ENDS, HANGS, HURRY, Key, made, program, push, told_by, wired_board, writing
 
 from kit import build, cpio
+from kit.card import system_version
 from kit.common import target, version
 
 pytestmark = pytest.mark.timeout(1800)
@@ -241,6 +242,37 @@ def test_a_system_that_votes_is_kept_and_another_is_undone(booted, key, tmp_path
     assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
     witness.start()
     booted.settle()
+
+
+@pytest.mark.on_demand
+@pytest.mark.timeout(2400)
+@on("x86")
+def test_a_system_of_the_same_version_is_told_by_its_content(booted, key, tmp_path):
+    witness, name = booted.witness, system_version("x86")
+    witness.configure(appliance={"update_keys": [key.public]})
+    linux, first = (extract(witness.image, f"a/{file}") for file in ("vmlinuz", "initramfs"))
+    more = cpio.Archive()
+    more.file("mended", b"yes", 0o644)
+    mended, broken = first + gzip.compress(more.close()), b"no file system"
+    for node in booted.nodes:
+        node.start()
+    booted.await_leader(booted.nodes)
+    with writing(booted):
+        for initramfs, line in [
+            (first, " runs already"),
+            (broken, f"Version {name} was refused: the machine was restarted while it was on trial"),
+            (mended, f"version {name} is kept"),
+            (broken, f"A new version was refused: {name} has failed here"),
+            (first, f"A new version was refused: {name} has run here before"),
+        ]:
+            offer(booted, signed_system(key, name, f"{len(linux)}\n".encode() + linux + initramfs, tmp_path))
+            witness.start(HURRY)
+            witness.await_line(line, limit_s=2 * BOOT_LIMIT_S)
+            # In order: what the journal of the partition holds would be written over the next offer.
+            press_until_heard(witness)
+            await_that(lambda: not witness.running, BOOT_LIMIT_S, witness.output)
+    assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
+    assert extract(witness.image, "b/initramfs") == mended
 
 
 @pytest.mark.on_demand

@@ -6,7 +6,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pg_witness::config::Env;
@@ -51,6 +51,12 @@ impl BootedSystem {
     /// Whether it is on trial and has failed, if it has not started the witness for so long.
     pub fn has_failed(&self, waited: Duration) -> bool {
         self.is_on_trial && waited >= START_TIME_MAX
+    }
+
+    /// Its kernel and its initial file system, as [`Self::install`] has written them.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let folder = Path::new(mounts::BOOT).join(self.place);
+        vec![folder.join("vmlinuz"), folder.join("initramfs")]
     }
 
     fn other(&self) -> &'static str {

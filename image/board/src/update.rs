@@ -14,27 +14,29 @@
 //! [`pg_witness::update`] lists the files of each step, and who writes them.
 //!
 //! A machine that GRUB starts takes a whole new system in the same way, kernel and PID 1 included
-//! ([`BootedSystem`]): it is tried by a restart, and another restart undoes it.
+//! ([`BootedSystem`]): it is tried by a restart, and another restart undoes it. Namesakes, that is
+//! systems of one version, have no order: each content is tried once, and none that was replaced returns.
 //!
 //! The data partition belongs to the witness, so nothing there is believed without its signature.
 //! State is never restored: a program whose state an older one could not read is refused (S7).
 
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use minisign_verify::PublicKey;
 use pg_witness::config::{ClusterConfig, shown};
 use pg_witness::reason::VoteState;
+use pg_witness::update::build::Build;
 use pg_witness::update::events::{UpdateEvent, UpdateStep};
-use pg_witness::update::refused::RefusedVersions;
+use pg_witness::update::refused::{REPLACED, RefusedVersions};
 use pg_witness::update::{self, SignedProgram, Version};
 
 use self::offers::Offers;
 use self::proof::VoteProof;
 use self::trial::{Trial, TrialResult};
-use self::verified::{Verification, VerifiedProgram};
+use self::verified::{Judgement, Verification, VerifiedProgram};
 use super::files;
 use super::notes::{Notes, Topic};
 use super::system::BootedSystem;
@@ -65,11 +67,11 @@ enum UpdateStage {
     /// Nothing is offered.
     Idle,
     /// A program is offered, and is being verified.
-    Offered(Verification<Option<VerifiedProgram>>),
+    Offered(Verification<Judgement>),
     /// A program waits for its moment.
     Waiting(VerifiedProgram),
     /// The same, while another one is being verified that may take its place.
-    Compared(VerifiedProgram, Verification<()>),
+    Compared(VerifiedProgram, Verification<Judgement>),
     /// It runs.
     OnTrial(VerifiedProgram, Trial, VoteProof),
     /// It has passed, and is being stored.
@@ -203,13 +205,17 @@ impl Updates {
 
     /// The other program was verified: it takes the place of the one that waits, unless it is older
     /// or may not run here.
-    fn replace(&mut self, waiting: VerifiedProgram, result: Result<(), String>, notes: &Notes) {
-        let Err(why) = result else {
+    fn replace(
+        &mut self,
+        waiting: VerifiedProgram,
+        result: Result<Judgement, String>,
+        notes: &Notes,
+    ) {
+        if let Ok(Judgement::New(_)) = result {
             // The next look takes it, or waits for the clock.
             return waiting.forget();
-        };
-        self.forget_offer();
-        refused(format!("A new version was refused: {why}."), notes);
+        }
+        self.take(result, notes);
         self.stage = UpdateStage::Waiting(waiting);
     }
 
@@ -223,7 +229,7 @@ impl Updates {
         let release = SignedProgram::split(&bundle).and_then(|signed| signed.release());
         if let Some(past) = release.as_ref().filter(|it| verifier.is_past(it)) {
             // Old versions may stay on the card: to refuse them once is enough.
-            if self.offers.was_left_there(past.version) {
+            if self.offers.was_left_there(past.version.into()) {
                 return;
             }
         } else if now.is_none() && release.is_some_and(|release| release.expires.is_some()) {
@@ -238,15 +244,25 @@ impl Updates {
     }
 
     /// An offered program was verified.
-    fn take(&mut self, result: Result<Option<VerifiedProgram>, String>, notes: &Notes) {
+    fn take(&mut self, result: Result<Judgement, String>, notes: &Notes) {
+        if let Ok(Judgement::Runs(build) | Judgement::Past(build, _)) = result
+            && build.content.is_some()
+            && let Some(signature) = self.offers.signature()
+            && let Err(error) = self.offers.add_judged(signature)
+        {
+            log::warn!("update: a judged version is not remembered: {error}");
+        }
         match result {
-            Ok(Some(program)) => {
+            Ok(Judgement::New(program)) => {
                 let why = "it is ready to be installed";
                 report(UpdateStep::Offered, &waits(program.release.version, why));
                 return self.wait_for_moment(program, why, notes);
             }
-            Ok(None) => log::info!("update: that version runs already"),
-            Err(why) => refused(format!("A new version was refused: {why}."), notes),
+            Ok(Judgement::Runs(build)) => log::info!("update: version {build} runs already"),
+            Ok(Judgement::Past(build, _)) if self.offers.was_left_there(build) => {}
+            Ok(Judgement::Past(_, why)) | Err(why) => {
+                refused(format!("A new version was refused: {why}."), notes);
+            }
         }
         self.forget_offer();
     }
@@ -299,7 +315,7 @@ impl Updates {
         let version = program.release.version;
         let _ = fs::remove_file(update::WANTED);
         let system = self.system.filter(|_| program.release.is_system);
-        let noted = self.write("trying", version.to_string().as_bytes());
+        let noted = self.note_trial(&program);
         let prepared = noted.and_then(|()| system.map_or(Ok(()), |system| system.try_other()));
         if let Err(error) = prepared {
             let _ = files::remove(&self.folder, &["trying"]);
@@ -318,6 +334,24 @@ impl Updates {
         witness.replace(program.file.clone(), now);
         let proof = VoteProof::begin(self.clusters.clone());
         self.stage = UpdateStage::OnTrial(program, Trial::of_program(now), proof);
+    }
+
+    /// Writes what the next start must know of a trial.
+    fn note_trial(&self, program: &VerifiedProgram) -> io::Result<()> {
+        let build = program.build();
+        if program.namesake.is_some() {
+            // Ahead of the result: while it is what runs, nobody asks whether it was replaced.
+            let content = program.namesake;
+            self.add_refused(Build { content, ..build }, REPLACED)?;
+        }
+        if program.release.is_system {
+            let signed = SignedProgram {
+                signature: &program.signature,
+                program: &[],
+            };
+            self.offers.add_judged(signed.fingerprint())?;
+        }
+        self.write("trying", build.to_string().as_bytes())
     }
 
     /// The version is kept once the witness votes. A restart says nothing against it any more: it is
@@ -390,31 +424,39 @@ impl Updates {
             }
             None => self.is_restart_due = true,
         }
-        self.refuse(program.release.version, why, notes);
+        self.refuse(program.build(), why, notes);
     }
 
-    /// Remembers that a version has failed.
-    fn refuse(&self, version: Version, why: &str, notes: &Notes) {
-        let why = shown(why);
+    /// Remembers that a build has failed.
+    fn refuse(&self, build: Build, why: &str, notes: &Notes) {
+        let (version, why) = (build.version, shown(why));
         refused(format!("Version {version} was refused: {why}."), notes);
-        let mut all = RefusedVersions::parse(&self.read("refused"));
-        all.add(version, &why);
-        if let Err(error) = self.write("refused", all.to_string().as_bytes()) {
+        if let Err(error) = self.add_refused(build, &why) {
             log::warn!("update: a refused version is not remembered: {error}");
         }
         self.forget_offer();
     }
 
-    /// A file of ours as text; empty if there is none.
+    fn add_refused(&self, build: Build, why: &str) -> io::Result<()> {
+        let mut all = RefusedVersions::parse(&self.read("refused"));
+        all.add(build, why);
+        self.write("refused", all.to_string().as_bytes())
+    }
+
     fn read(&self, name: &str) -> String {
-        let bytes = files::read(&self.folder.join(name)).unwrap_or_default();
-        let text = bytes.get(..TEXT_BYTES_MAX).unwrap_or(&bytes);
-        String::from_utf8_lossy(text).into_owned()
+        read_text(&self.folder, name)
     }
 
     fn write(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         files::write(&self.folder, name, bytes)
     }
+}
+
+/// A file of ours as text; empty if there is none.
+fn read_text(folder: &Path, name: &str) -> String {
+    let bytes = files::read(&folder.join(name)).unwrap_or_default();
+    let text = bytes.get(..TEXT_BYTES_MAX).unwrap_or(&bytes);
+    String::from_utf8_lossy(text).into_owned()
 }
 
 /// Says why a version is not tried yet.

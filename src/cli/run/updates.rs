@@ -15,6 +15,7 @@ use crate::limits::{PROGRAM_BYTES_MAX, STATUS_TIME_MAX};
 use crate::notify::download::download;
 use crate::reactor::{self, Timer};
 use crate::status::quiet::why_not_now;
+use crate::update::build::Fingerprint;
 use crate::update::refused::RefusedVersions;
 use crate::update::{self, Inbox, Release, SignedProgram, Version, patience};
 
@@ -102,22 +103,33 @@ fn is_wanted(signature: &str) -> bool {
         signature,
         program: &[],
     };
-    let refused = fs::read_to_string(Path::new(update::FOLDER).join("refused"));
-    let refused = RefusedVersions::parse(&refused.unwrap_or_default());
+    let read = |name| fs::read_to_string(Path::new(update::FOLDER).join(name)).unwrap_or_default();
+    let refused = RefusedVersions::parse(&read("refused"));
+    let is_unjudged = Path::new(update::NAMESAKES).exists()
+        && !Fingerprint::all_in(&read("judged")).contains(&signed.fingerprint());
     let release = signed.release();
-    release.is_some_and(|release| is_news(&release, update::system(), &refused))
+    release.is_some_and(|release| is_news(&release, update::system(), &refused, is_unjudged))
 }
 
-/// Whether a release is newer than what runs here, and was not refused before. `system`: the
-/// version of this board's system, whose program may be older than this one; none if the board
-/// takes no other.
-fn is_news(release: &Release, system: Option<Version>, refused: &RefusedVersions) -> bool {
+/// Whether a release is newer than what runs here and was not refused before, or is a system that
+/// only PID 1 can tell from a namesake. `system`: the version of this board's system, whose program
+/// may be older than this one; none if the board takes no other. `is_unjudged`: PID 1 tells namesakes
+/// apart, and has not judged this signature.
+fn is_news(
+    release: &Release,
+    system: Option<Version>,
+    refused: &RefusedVersions,
+    is_unjudged: bool,
+) -> bool {
     let current = match release.is_system {
         true => system,
         false => Some(Version::own()),
     };
     let version = release.version;
-    current.is_some_and(|current| version > current) && refused.why(version).is_none()
+    let has_namesake = current == Some(version) || refused.names(version);
+    current.is_some_and(|current| version >= current)
+        && refused.why(version.into()).is_none()
+        && (!has_namesake || (release.is_system && is_unjudged))
 }
 
 async fn leave(signature: &str, program: &[u8]) {
@@ -161,8 +173,8 @@ mod tests {
             text.parse::<Version>().unwrap()
         };
         let mut refused = RefusedVersions::default();
-        refused.add(version("98.0.0"), "it ended");
-        refused.add(version("97.0.0+6.12.5"), "it ended");
+        refused.add(version("98.0.0").into(), "it ended");
+        refused.add(version("97.0.0+6.12.5").into(), "it ended");
         for (is_system, offered, system, expected) in [
             (false, "99.0.0", None, true),
             (false, "98.0.0", None, false),
@@ -183,8 +195,33 @@ mod tests {
                 version: version(offered),
                 ..Release::of_this_system()
             };
-            let is_news = is_news(&release, system.map(version), &refused);
+            let is_news = is_news(&release, system.map(version), &refused, false);
             assert_eq!(is_news, expected, "{offered} where {system:?} runs");
+        }
+    }
+
+    #[test]
+    fn a_namesake_is_news_until_pid_1_has_judged_it() {
+        let refused = "97.0.0+6.1.2 #0123456789abcdef it ended\n98.0.0+6.1.2 it ended\n";
+        let refused = RefusedVersions::parse(refused);
+        let system = "96.0.0+6.1.2".parse().ok();
+        for (is_system, offered, expected) in [
+            (true, "96.0.0+6.1.2", [true, false]),
+            (true, "97.0.0+6.1.2", [true, false]),
+            // Nobody knows which content has failed.
+            (true, "98.0.0+6.1.2", [false, false]),
+            (true, "96.0.0+6.1.1", [false, false]),
+            // Also once more, if it was kept and cannot be started any more.
+            (true, "96.0.0+6.1.3", [true, true]),
+            (false, env!("CARGO_PKG_VERSION"), [false, false]),
+        ] {
+            let release = Release {
+                is_system,
+                version: offered.parse().unwrap(),
+                ..Release::of_this_system()
+            };
+            let is_news = |is_unjudged| is_news(&release, system, &refused, is_unjudged);
+            assert_eq!([true, false].map(is_news), expected, "{offered}");
         }
     }
 }

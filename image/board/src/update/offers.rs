@@ -3,14 +3,19 @@
 //! whether the clock can be trusted, by which an offer expires.
 
 use std::fs;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use pg_witness::update::{Inbox, SignedProgram, Version};
+use pg_witness::update::build::{Build, Fingerprint};
+use pg_witness::update::{Inbox, SignedProgram};
 
 use crate::notes::{Notes, Topic};
 use crate::{files, mounts};
+
+/// Most signatures that are remembered as judged. One that is forgotten costs one more download.
+const JUDGED_MAX: usize = 16;
 
 /// The offered programs, and which of them were looked at.
 pub struct Offers {
@@ -19,6 +24,8 @@ pub struct Offers {
     pub(super) boot: PathBuf,
     /// The program in the inbox that was looked at last, as number and time of its file.
     looked_at: Option<(u64, SystemTime)>,
+    /// The signature of what was looked at last, here or there.
+    signature: Option<Fingerprint>,
     /// Whether the boot partition was looked at; it does not change while the board runs.
     knows_boot_partition: bool,
     /// Whether time servers are configured: then what expires waits for one.
@@ -34,6 +41,7 @@ impl Offers {
             folder: folder.into(),
             boot: mounts::BOOT.into(),
             looked_at: None,
+            signature: None,
             knows_boot_partition: false,
             has_time_servers,
             awaits_clock: false,
@@ -65,18 +73,40 @@ impl Offers {
     /// The program in the inbox, which counts as looked at from now on.
     pub fn newest(&mut self) -> Option<Vec<u8>> {
         self.looked_at = self.found();
-        files::read(&self.inbox())
+        let bundle = files::read(&self.inbox())?;
+        self.signature = signature_of(&bundle);
+        Some(bundle)
     }
 
-    /// Whether this old version, which was looked at last, lies on the boot partition, and did
+    /// The signature of what was looked at last.
+    pub fn signature(&self) -> Option<Fingerprint> {
+        self.signature
+    }
+
+    /// Remembers that the system with this signature need not be fetched again.
+    pub fn add_judged(&self, signature: Fingerprint) -> io::Result<()> {
+        let judged = self.judged();
+        if judged.contains(&signature) {
+            return Ok(());
+        }
+        let latest = [signature].into_iter().chain(judged).take(JUDGED_MAX);
+        let lines: Vec<String> = latest.map(|it| it.to_string()).collect();
+        files::write(&self.folder, "judged", lines.join("\n").as_bytes())
+    }
+
+    fn judged(&self) -> Vec<Fingerprint> {
+        Fingerprint::all_in(&super::read_text(&self.folder, "judged"))
+    }
+
+    /// Whether this old build, which was looked at last, lies on the boot partition, and did
     /// so at an earlier start.
-    pub fn was_left_there(&self, version: Version) -> bool {
+    pub fn was_left_there(&self, build: Build) -> bool {
         if self.looked_at.is_some() {
             return false;
         }
-        let version = version.to_string().into_bytes();
-        let was_there = files::read(&self.folder.join("left")).as_ref() == Some(&version);
-        if !was_there && let Err(error) = files::write(&self.folder, "left", &version) {
+        let build = build.to_string().into_bytes();
+        let was_there = files::read(&self.folder.join("left")).as_ref() == Some(&build);
+        if !was_there && let Err(error) = files::write(&self.folder, "left", &build) {
             log::debug!("update: an old version on the card is refused again: {error}");
         }
         was_there
@@ -89,13 +119,15 @@ impl Offers {
     }
 
     /// The program in the inbox was looked at before the machine was started, if it is this
-    /// version: another may have arrived since.
-    pub fn skip(&mut self, tried: Version) {
-        let found = self.found();
-        let bundle = files::read(&self.inbox()).unwrap_or_default();
+    /// build: another may have arrived since, also a namesake.
+    pub fn skip(&mut self, tried: Build) {
+        let bundle = self.newest().unwrap_or_default();
         let release = SignedProgram::split(&bundle).and_then(|signed| signed.release());
-        if release.is_some_and(|release| release.version == tried) {
-            self.looked_at = found;
+        let is_judged = |signature| self.judged().contains(&signature);
+        let is_tried = release.is_some_and(|release| release.version == tried.version)
+            && (tried.content.is_none() || self.signature.is_some_and(is_judged));
+        if !is_tried {
+            (self.looked_at, self.signature) = (None, None);
         }
     }
 
@@ -121,13 +153,24 @@ impl Offers {
         if std::mem::replace(&mut self.knows_boot_partition, true) {
             return None;
         }
-        newest_in(&self.boot, std::env::consts::ARCH)
+        let bundle = newest_in(&self.boot, std::env::consts::ARCH, &self.judged())?;
+        self.signature = signature_of(&bundle);
+        Some(bundle)
     }
+}
+
+fn signature_of(bundle: &[u8]) -> Option<Fingerprint> {
+    SignedProgram::split(bundle).map(|signed| signed.fingerprint())
 }
 
 /// The newest program in a folder, whose signature is in a `.minisig` beside it. One for another
 /// processor is taken only if there is none for this one: then the board says why it refuses it.
-pub(super) fn newest_in(folder: &Path, architecture: &str) -> Option<Vec<u8>> {
+/// Of namesakes, one is taken that is not `judged`.
+pub(super) fn newest_in(
+    folder: &Path,
+    architecture: &str,
+    judged: &[Fingerprint],
+) -> Option<Vec<u8>> {
     let entries = fs::read_dir(folder).ok()?.flatten();
     let signatures = entries.map(|entry| entry.path()).filter(|path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -139,9 +182,10 @@ pub(super) fn newest_in(folder: &Path, architecture: &str) -> Option<Vec<u8>> {
             signature: &signature,
             program: &[],
         };
+        let is_new = !judged.contains(&signed.fingerprint());
         let rank = signed
             .release()
-            .map(|it| (it.architecture == architecture, it.version));
+            .map(|it| (it.architecture == architecture, it.version, is_new));
         Some((rank, signature, path))
     });
     let (_, signature, path) = offers.max_by_key(|(rank, ..)| *rank)?;

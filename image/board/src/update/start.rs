@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use minisign_verify::PublicKey;
 use pg_witness::config::{Config, Env, Ntp, UpdateConfig};
+use pg_witness::update::build::Build;
 use pg_witness::update::events::UpdateStep;
 use pg_witness::update::{self, Release, Version};
 
 use super::offers::Offers;
 use super::proof::VoteProof;
 use super::trial::Trial;
-use super::verified::{Verification, VerifiedProgram};
+use super::verified::{Verification, VerifiedProgram, Verifier};
 use super::{UpdateStage, Updates, report};
 use crate::files;
 use crate::notes::{Notes, Topic};
@@ -30,7 +31,7 @@ impl Updates {
         env: &Env,
         witness: &mut WitnessProcess,
         notes: &Notes,
-        meanwhile: impl FnMut(),
+        mut meanwhile: impl FnMut(),
     ) -> Self {
         let appliance = config.appliance.unwrap_or_default();
         let has_time_servers = appliance.ntp != Ntp::Servers(Vec::new());
@@ -55,17 +56,18 @@ impl Updates {
         };
         if updates.system.is_some()
             && let Err(error) = fs::write(update::SYSTEM, Version::of_system().to_string())
+                .and_then(|()| fs::write(update::NAMESAKES, ""))
         {
             log::warn!("update: the witness is not told of the system: {error}");
         }
-        if let Ok(tried) = updates.read("trying").parse::<Version>() {
+        let tried = updates.tried();
+        if let Some(tried) = tried {
             updates.offers.skip(tried);
         }
         if updates.system.is_some_and(|system| system.is_on_trial) {
             let system = VerifiedProgram {
-                release: Release::of_this_system(),
-                signature: String::new(),
-                file: None,
+                content: tried.and_then(|tried| tried.content),
+                ..VerifiedProgram::new(Release::of_this_system(), "")
             };
             let version = system.release.version;
             let sentence = format!("System {version} is on trial.");
@@ -77,9 +79,14 @@ impl Updates {
             return updates;
         }
         let _ = files::remove_unfinished(&updates.folder);
-        updates.run_kept(witness, meanwhile);
-        updates.end_trial(notes);
+        updates.run_kept(witness, &mut meanwhile);
+        updates.end_trial(updates.verifier(), notes, meanwhile);
         updates
+    }
+
+    /// What was on trial when the machine was restarted, or is now.
+    fn tried(&self) -> Option<Build> {
+        Build::split(&self.read("trying")).map(|(build, _)| build)
     }
 
     /// Has the kept program run, if there is one.
@@ -107,12 +114,16 @@ impl Updates {
 
     /// Refuses the program whose trial was interrupted when the machine was restarted, unless its
     /// result was stored already.
-    pub(super) fn end_trial(&self, notes: &Notes) {
-        let Ok(tried) = self.read("trying").parse::<Version>() else {
+    pub(super) fn end_trial(&self, verifier: Verifier, notes: &Notes, meanwhile: impl FnMut()) {
+        let Some(tried) = self.tried() else {
             return;
         };
-        let is_kept_program = tried == self.program();
-        let is_this_system = tried == Version::of_system();
+        let is_kept_program = tried == self.program().into();
+        let is_this_system = tried.version == verifier.system_version
+            && tried.content.is_none_or(|content| {
+                let running = Verification::begin(move || verifier.system_content());
+                running.wait(meanwhile) == Ok(content)
+            });
         if is_kept_program || is_this_system {
             self.forget_offer();
         } else {

@@ -6,6 +6,8 @@ use pg_witness::update::Release;
 
 use super::*;
 
+mod namesakes;
+
 const KEY: &str = "RWRyyf6zMd1uI+86/hSkvqS+FftYESiT6fQK8qvK06nUQnDEWRvazvTa";
 const OTHER_KEY: &str = "RWSJMts+AYmLfYNcdwRd5JKhuO2RW36NrRTyxHJIlS7lYS6hBoR8rrmo";
 
@@ -113,10 +115,8 @@ fn an_old_offer_is_refused_and_a_kept_version_runs_on() {
     let refused = verifier.take(&bundle(GOOD), Some(in_2100)).unwrap_err();
     assert_eq!(refused, "99.0.0 was to be installed by 2099-12-31");
     let on_the_last_day = in_2100 - Duration::from_secs(1);
-    assert_eq!(
-        verifier.objection(&bundle(GOOD), Some(on_the_last_day)),
-        None
-    );
+    let in_time = verifier.judge(&bundle(GOOD), "aarch64", Some(on_the_last_day));
+    assert!(matches!(in_time, Ok(Judgement::New(_))));
     // What is kept was installed in time.
     assert!(verifier.check(&bundle(GOOD), "aarch64").is_ok());
 }
@@ -152,7 +152,7 @@ fn a_clock_that_may_be_wrong_refuses_nothing() {
             .verifier()
             .replaces(waiting, &bundle(GOOD), "aarch64", now);
         match refused {
-            None => assert_eq!(replaced, Ok(())),
+            None => assert!(matches!(replaced, Ok(Judgement::New(_)))),
             Some(why) => assert!(replaced.unwrap_err().starts_with(why), "{waiting}"),
         }
     }
@@ -190,7 +190,7 @@ fn of_several_programs_on_the_card_the_newest_is_taken() {
             let beside = folder.path().join(format!("{name}.minisig"));
             std::fs::write(beside, signature).unwrap();
         }
-        let bundle = offers::newest_in(folder.path(), "aarch64").unwrap();
+        let bundle = offers::newest_in(folder.path(), "aarch64", &[]).unwrap();
         let taken = SignedProgram::split(&bundle).unwrap().program;
         assert_eq!(taken, newest.as_bytes(), "{copied:?}");
     }
@@ -265,7 +265,7 @@ fn the_machine_ends_once_a_system_is_stored() {
     let (disk, written) = mpsc::channel::<()>();
     updates.stage = UpdateStage::Offered(Verification::begin(move || {
         let _ = written.recv();
-        Ok(None)
+        Ok(Judgement::Runs(Version::own().into()))
     }));
     // The disk goes on once the watchdog is fed.
     let mut disk = Some(disk);
@@ -283,9 +283,8 @@ fn pid_1_goes_on_while_a_program_is_stored() {
     fs::write(&file, PROGRAM).unwrap();
     let signed = SignedProgram::split(&bundle).unwrap();
     updates.store(VerifiedProgram {
-        release: signed.release().unwrap(),
-        signature: signed.signature.into(),
         file: Some(file),
+        ..VerifiedProgram::new(signed.release().unwrap(), signed.signature)
     });
     assert!(updates.kept.is_none());
     while updates.kept.is_none() {
@@ -301,7 +300,7 @@ fn a_version_that_has_failed_is_refused_for_good() {
     let updates = updates(&folder.path().join("update"), &[KEY]);
     let notes = Notes::default();
     updates.refuse(
-        "99.0.0".parse().unwrap(),
+        "99.0.0".parse::<Version>().unwrap().into(),
         "it ended: signal 6\nand more",
         &notes,
     );
@@ -309,8 +308,8 @@ fn a_version_that_has_failed_is_refused_for_good() {
     let why = "99.0.0 has failed here: it ended: signal 6";
     assert!(why_not().starts_with(why), "{}", why_not());
     for later in 0..20 {
-        let version = format!("99.1.{later}").parse().unwrap();
-        updates.refuse(version, "it ended", &notes);
+        let version: Version = format!("99.1.{later}").parse().unwrap();
+        updates.refuse(version.into(), "it ended", &notes);
     }
     assert!(why_not().contains("is older than"), "{}", why_not());
     // The one that is kept runs on, however many fail after it.
@@ -324,9 +323,8 @@ fn when_a_program_on_trial_ends_the_one_before_starts_in_the_same_tick() {
     let tick = Instant::now();
     let mut witness = WitnessProcess::new(tick);
     let program = VerifiedProgram {
-        release: Release::of_this_system(),
-        signature: String::new(),
         file: Some(folder.path().join("program")),
+        ..VerifiedProgram::new(Release::of_this_system(), "")
     };
     let proof = VoteProof::begin(Vec::new());
     updates.stage = UpdateStage::OnTrial(program, Trial::of_program(tick), proof);
@@ -343,11 +341,7 @@ fn a_program_whose_trial_cannot_be_noted_waits_for_ten_minutes() {
     let mut updates = updates(&file, &[KEY]);
     let now = Instant::now();
     let mut witness = WitnessProcess::new(now);
-    let program = VerifiedProgram {
-        release: Release::of_this_system(),
-        signature: String::new(),
-        file: None,
-    };
+    let program = VerifiedProgram::new(Release::of_this_system(), "");
     updates.down_since = Some(now);
     let notes = Notes::default();
     updates.begin(program, now, &mut witness, &notes);
@@ -378,7 +372,7 @@ fn a_trial_ends_with_the_machine_unless_it_had_a_result() {
         ("99.0.0".into(), true),
     ] {
         updates.write("trying", tried.as_bytes()).unwrap();
-        updates.end_trial(&notes);
+        updates.end_trial(updates.verifier(), &notes, || ());
         assert!(!folder.path().join("trying").exists());
         assert_eq!(!updates.read("refused").is_empty(), is_refused, "{tried}");
     }
@@ -391,7 +385,7 @@ fn a_version_that_has_passed_is_tried_again_after_a_restart() {
     let (notes, version) = (Notes::default(), "99.0.0".parse().unwrap());
     updates.write("trying", b"99.0.0").unwrap();
     updates.prolong(version, " while it searches", &notes);
-    updates.end_trial(&notes);
+    updates.end_trial(updates.verifier(), &notes, || ());
     assert_eq!(updates.read("refused"), "");
 }
 

@@ -1,6 +1,7 @@
 //! Whether an offered program may run here: it is signed with a known key, newer than the one that
-//! runs, for this processor, and has not failed before. A slow processor or disk takes longer to
-//! find out than the watchdog waits, so that is done on a thread, and PID 1 goes on.
+//! runs, for this processor, and has not failed before. A system of the same version is new too if its
+//! content is. A slow processor or disk takes longer to find out than the watchdog waits, so that is
+//! done on a thread, and PID 1 goes on.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -11,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use minisign_verify::{PublicKey, Signature};
 use pg_witness::disk::STATE_FORMAT;
 use pg_witness::logging::utc;
+use pg_witness::update::build::{Build, Fingerprint};
 use pg_witness::update::refused::RefusedVersions;
 use pg_witness::update::{self, Release, SignedProgram, Version};
 
@@ -32,9 +34,40 @@ pub(super) struct VerifiedProgram {
     pub(super) signature: String,
     /// The program; none of a system.
     pub(super) file: Option<PathBuf>,
+    /// The content of a system.
+    pub(super) content: Option<Fingerprint>,
+    /// That of the system that runs, if it has the same version.
+    pub(super) namesake: Option<Fingerprint>,
+}
+
+/// What an offer is, unless it is refused for a reason that may end, such as an unknown key.
+#[derive(Debug)]
+pub(super) enum Judgement {
+    /// It may be tried.
+    New(VerifiedProgram),
+    /// It is what runs. Of a program only the version was compared.
+    Runs(Build),
+    /// It is a system that is never tried, for this reason.
+    Past(Build, String),
 }
 
 impl VerifiedProgram {
+    /// One that is not stored anywhere yet.
+    pub(super) fn new(release: Release, signature: &str) -> Self {
+        Self {
+            release,
+            signature: signature.into(),
+            file: None,
+            content: None,
+            namesake: None,
+        }
+    }
+
+    pub(super) fn build(&self) -> Build {
+        let (version, content) = (self.release.version, self.content);
+        Build { version, content }
+    }
+
     /// Stores it for the next starts: a program in this folder, a system by the word of the one that
     /// runs.
     pub(super) fn store(&self, folder: PathBuf, system: Option<BootedSystem>) -> Verification<()> {
@@ -104,6 +137,10 @@ pub(super) struct Verifier {
     program: Version,
     /// The system that runs, where there can be two.
     system: Option<BootedSystem>,
+    /// Its version.
+    pub(super) system_version: Version,
+    /// Its files.
+    pub(super) system_files: Vec<PathBuf>,
     refused: RefusedVersions,
 }
 
@@ -113,6 +150,8 @@ impl Updates {
             keys: self.keys.clone(),
             program: self.program(),
             system: self.system,
+            system_version: Version::of_system(),
+            system_files: self.system.map(|it| it.files()).unwrap_or_default(),
             refused: RefusedVersions::parse(&self.read("refused")),
         }
     }
@@ -129,50 +168,35 @@ impl Updates {
 }
 
 impl Verifier {
-    /// The version that another one must surpass.
+    /// The version of what runs.
     fn current(&self, is_system: bool) -> Version {
         match is_system {
-            true => Version::of_system(),
+            true => self.system_version,
             false => self.program,
         }
     }
 
-    /// Whether a release is refused whenever it is offered: it is old, or has failed here.
+    /// The content of the system that runs.
+    pub(super) fn system_content(&self) -> Result<Fingerprint, String> {
+        let content = Fingerprint::of_files(&self.system_files);
+        content.map_err(|error| format!("the system that runs cannot be read: {error}"))
+    }
+
+    /// Whether a release is refused whatever its content: it is old, or has failed here.
     pub(super) fn is_past(&self, release: &Release) -> bool {
         release.version < self.current(release.is_system)
-            || self.refused.why(release.version).is_some()
+            || self.refused.why(release.version.into()).is_some()
     }
 
-    /// Verifies an offered program; none if it runs already.
-    pub(super) fn take(
-        &self,
-        bundle: &[u8],
-        now: Option<SystemTime>,
-    ) -> Result<Option<VerifiedProgram>, String> {
-        let release = SignedProgram::split(bundle).and_then(|signed| signed.release());
-        if release.is_some_and(|it| it.version == self.current(it.is_system)) {
-            return Ok(None);
-        }
-        match self.objection(bundle, now) {
-            Some(why) => Err(why),
-            None => self.verify(bundle).map(Some),
+    /// Judges an offered program, and stores it if it is new.
+    pub(super) fn take(&self, bundle: &[u8], now: Option<SystemTime>) -> Result<Judgement, String> {
+        match self.judge(bundle, std::env::consts::ARCH, now)? {
+            Judgement::New(program) => self.place(program, bundle).map(Judgement::New),
+            other => Ok(other),
         }
     }
 
-    /// Why an offered program is not to be tried, by its signed comment. This is not asked of the
-    /// one that is kept. `now`: none if the time is not known.
-    pub(super) fn objection(&self, bundle: &[u8], now: Option<SystemTime>) -> Option<String> {
-        let release = SignedProgram::split(bundle)?.release()?;
-        let version = release.version;
-        let has_passed = |day: &String| now.is_some_and(|now| is_over(day, now));
-        if let Some(day) = release.expires.filter(has_passed) {
-            return Some(format!("{version} was to be installed by {day}"));
-        }
-        let why = self.refused.why(version)?;
-        Some(format!("{version} {why}"))
-    }
-
-    /// Whether an offered program takes the place of one that waits.
+    /// Judges a program that is offered while another waits. A new one takes its place.
     ///
     /// # Errors
     /// It may not run here, or is older.
@@ -182,30 +206,83 @@ impl Verifier {
         bundle: &[u8],
         architecture: &str,
         now: Option<SystemTime>,
-    ) -> Result<(), String> {
-        if let Some(why) = self.objection(bundle, now) {
-            return Err(why);
-        }
-        let version = self.check(bundle, architecture)?.version;
-        match version >= waiting {
-            true => Ok(()),
-            false => Err(format!("{version} is older than the one that waits")),
+    ) -> Result<Judgement, String> {
+        match self.judge(bundle, architecture, now)? {
+            Judgement::New(program) if program.release.version < waiting => {
+                let version = program.release.version;
+                Err(format!("{version} is older than the one that waits"))
+            }
+            other => Ok(other),
         }
     }
 
-    /// Verifies a program and puts it into RAM.
+    /// What an offered program is. `now`: none if the time is not known.
+    pub(super) fn judge(
+        &self,
+        bundle: &[u8],
+        architecture: &str,
+        now: Option<SystemTime>,
+    ) -> Result<Judgement, String> {
+        let signed = SignedProgram::split(bundle).ok_or("it has no signature")?;
+        // A program is told by its version alone.
+        if let Some(release) = signed.release().filter(|it| !it.is_system) {
+            if release.version == self.program {
+                return Ok(Judgement::Runs(release.version.into()));
+            }
+            if let Some(why) = self.objection(&release, None, now) {
+                return Err(why);
+            }
+        }
+        let mut new = VerifiedProgram::new(self.check(bundle, architecture)?, signed.signature);
+        if !new.release.is_system {
+            return Ok(Judgement::New(new));
+        }
+        // The first line is in none of its files.
+        let files = signed.program.splitn(2, |byte| *byte == b'\n').last();
+        new.content = files.map(Fingerprint::of);
+        if new.release.version == self.system_version {
+            new.namesake = Some(self.system_content()?);
+        }
+        Ok(match self.objection(&new.release, new.content, now) {
+            _ if new.content == new.namesake => Judgement::Runs(new.build()),
+            Some(why) => Judgement::Past(new.build(), why),
+            None => Judgement::New(new),
+        })
+    }
+
+    /// Why an offered program is not to be tried. This is not asked of the one that is kept.
+    fn objection(
+        &self,
+        release: &Release,
+        content: Option<Fingerprint>,
+        now: Option<SystemTime>,
+    ) -> Option<String> {
+        let version = release.version;
+        let has_passed = |day: &&String| now.is_some_and(|now| is_over(day, now));
+        if let Some(day) = release.expires.as_ref().filter(has_passed) {
+            return Some(format!("{version} was to be installed by {day}"));
+        }
+        let why = self.refused.why(Build { version, content })?;
+        Some(format!("{version} {why}"))
+    }
+
+    /// Verifies the kept program and puts it into RAM.
     pub(super) fn verify(&self, bundle: &[u8]) -> Result<VerifiedProgram, String> {
         let release = self.check(bundle, std::env::consts::ARCH)?;
+        let signed = SignedProgram::split(bundle).filter(|_| !release.is_system);
+        let signature = signed.ok_or("it is a whole system")?.signature;
+        self.place(VerifiedProgram::new(release, signature), bundle)
+    }
+
+    /// Puts a verified program into RAM, or a system into the other place.
+    fn place(&self, program: VerifiedProgram, bundle: &[u8]) -> Result<VerifiedProgram, String> {
         let signed = SignedProgram::split(bundle).ok_or("it is damaged")?;
-        let file = match self.system.filter(|_| release.is_system) {
+        let file = match self.system.filter(|_| program.release.is_system) {
             Some(system) => system.install(signed.program).map(|()| None),
-            None => into_ram(release.version, signed.program).map(Some),
+            None => into_ram(program.release.version, signed.program).map(Some),
         };
-        Ok(VerifiedProgram {
-            release,
-            signature: signed.signature.into(),
-            file: file.map_err(|error| format!("it cannot be stored: {error}"))?,
-        })
+        let file = file.map_err(|error| format!("it cannot be stored: {error}"))?;
+        Ok(VerifiedProgram { file, ..program })
     }
 
     /// What the program is, if it may run here.
@@ -232,7 +309,7 @@ impl Verifier {
             return Err("this board takes no system; write a new card".into());
         }
         let current = self.current(release.is_system);
-        if version <= current {
+        if version < current || (version == current && !release.is_system) {
             return Err(format!("{version} is not newer than {current}"));
         }
         if release.state_format > STATE_FORMAT {
