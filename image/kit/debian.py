@@ -5,6 +5,7 @@ mirror and the keys are those that apt has been given here.
 What is pinned in `versions.toml` is fetched once and kept."""
 
 import functools
+import os
 import re
 from email import message_from_string
 from pathlib import Path
@@ -15,16 +16,16 @@ from .common import Fault, cache, output, run, say, sha256, versions
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 
 
-def mirror():
-    """The mirror of Debian's archive that apt uses here, and its `Signed-By`."""
+@functools.cache
+def mirror(archive="debian"):
+    """The mirror of one of Debian's archives that apt uses here, and its `Signed-By`. None if it has none."""
     listed = output("apt-get", "indextargets", "--format", "$(SITE)\t$(SOURCESENTRY)",
                     "Created-By: Packages", "Component: main").splitlines()
     for line in listed:
         site, _, entry = line.partition("\t")
-        if site.rstrip("/").endswith("/debian"):
+        if site.rstrip("/").endswith(f"/{archive}"):
             return site, signed_by(entry) or KEYRING
-    raise Fault("apt knows no mirror of Debian's archive (a source whose URI ends in /debian); "
-                "run `apt-get update`, or use a machine with Debian or with rustup's targets")
+    return None
 
 
 def signed_by(entry):
@@ -52,15 +53,26 @@ class Archive:
         self.suite, self.arch = suite, arch
         self.root = cache() / "apt" / f"{suite}-{arch}"
 
+    def sources(self):
+        """The mirror of each suite. A stable release has its security updates in an archive of their own."""
+        if not mirror():
+            raise Fault("apt knows no mirror of Debian's archive (a source whose URI ends in /debian); "
+                        "run `apt-get update`, or use a machine with Debian or with rustup's targets")
+        if self.suite == "sid" or self.suite.endswith("-backports"):
+            return {self.suite: mirror()}
+        if not mirror("debian-security"):
+            say("warning: apt has no source for Debian's security updates (its URI ends in /debian-security)")
+            return {self.suite: mirror()}
+        return {self.suite: mirror(), f"{self.suite}-security": mirror("debian-security")}
+
     def options(self):
         root = self.root
         for folder in ("state/lists/partial", "cache/archives/partial", "etc"):
             (root / folder).mkdir(parents=True, exist_ok=True)
         (root / "state/status").touch()
-        site, key = mirror()
-        (root / "etc/sources.list").write_text(
-            f"deb [signed-by={key} arch={self.arch}] {site} {self.suite} "
-            "main non-free-firmware\n")
+        (root / "etc/sources.list").write_text("".join(
+            f"deb [signed-by={key} arch={self.arch}] {site} {suite} main non-free-firmware\n"
+            for suite, (site, key) in self.sources().items()))
         settings = {
             "APT::Architecture": self.arch, "APT::Architectures": self.arch,
             "Dir::State": root / "state", "Dir::State::status": root / "state/status",
@@ -136,3 +148,16 @@ def pinned(package, arch):
 
 def unpack(deb, folder):
     run("dpkg-deb", "-x", deb, folder)
+
+
+def fetched(arch, *packages):
+    """Pinned packages, unpacked into one folder that is kept."""
+    debs = [pinned(package, arch) for package in packages]
+    folder = cache() / "unpacked" / debs[0].stem
+    if not folder.exists():
+        stage = folder.with_name(f"{folder.name}.{os.getpid()}")
+        stage.mkdir(parents=True)
+        for deb in debs:
+            unpack(deb, stage)
+        stage.rename(folder)
+    return folder

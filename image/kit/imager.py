@@ -5,10 +5,12 @@ from datetime import date
 
 from .common import epoch, sha256, version
 
+BEFORE_PI5 = {"pi4-64bit": "Raspberry Pi 4", "pi3-64bit": "Raspberry Pi 3 or Zero 2 W"}
+
 #: Which machines Imager offers each image for: its tag for them, and their name.
 DEVICES = {
-    "pi": {"pi5-64bit": "Raspberry Pi 5", "pi4-64bit": "Raspberry Pi 4",
-           "pi3-64bit": "Raspberry Pi 3 or Zero 2 W"},
+    "pi": {"pi5-64bit": "Raspberry Pi 5", **BEFORE_PI5},
+    "pi-lts": BEFORE_PI5,
     "x86": {"x86-64bit": "PC"},
     "arm64": {"arm-uefi": "ARM machine with UEFI"},
 }
@@ -18,8 +20,8 @@ def repository(images, url):
     """The list as JSON, of images (files by their names) that will be at `url`. Imager's own
     customisation is for another system, so it is switched off. Imager 2 goes on only when one
     of the repository's own devices is chosen."""
-    devices = [{"name": device, "description": image.name, "tags": [tag], "matching_type": "exclusive"}
-               for name, image in images.items() for tag, device in DEVICES[name].items()]
+    devices = {tag: {"name": device, "description": image.name, "tags": [tag], "matching_type": "exclusive"}
+               for name, image in images.items() for tag, device in DEVICES[name].items()}
     entries = [{
         "name": f"pg-witness {version()} ({name})",
         "description": "The third vote of a two-node PostgreSQL cluster run by Patroni",
@@ -32,4 +34,4 @@ def repository(images, url):
         "init_format": "none",
         "devices": list(DEVICES[name]),
     } for name, image in images.items()]
-    return json.dumps({"imager": {"devices": devices}, "os_list": entries}, indent=1) + "\n"
+    return json.dumps({"imager": {"devices": list(devices.values())}, "os_list": entries}, indent=1) + "\n"

@@ -1,18 +1,46 @@
 """Renews what `versions.toml` pins for the cards: kernels, firmware and boot loaders, each within its
-suite. What the programs are built from stays."""
+suite and that suite's security updates. What the programs are built from stays."""
 
 import re
 import tomllib
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
+from dataclasses import dataclass
 
 from .common import IMAGE, Fault, say, versions
 from .debian import Offer, newest
 
 #: What starts the kernels.
-LOADERS = ("raspi-firmware", "shim-signed", "grub-efi-amd64-signed", "grub-efi-arm64-signed", "grub-pc-bin")
+LOADERS = ("raspi-firmware", "u-boot-rpi", "shim-signed", "grub-efi-amd64-signed", "grub-efi-arm64-signed", "grub-pc-bin")
 
 #: Of a package, in a suite, for an architecture.
 Lookup = Callable[[str, str, str], Offer]
+
+
+@dataclass(frozen=True)
+class Pinned:
+    """A kernel of `versions.toml`."""
+
+    arch: str
+    release: str
+    suite: str
+    packages: list[str]
+
+    @classmethod
+    def of(cls, pins: dict, name: str) -> "Pinned":
+        release = pins["kernel"][name]
+        packages = [package for package in pins["deb"] if package.endswith(release)]
+        return cls(name.partition("-")[0], release, pins["deb"][packages[0]]["suite"], packages)
+
+    @property
+    def is_long_term(self) -> bool:
+        return not self.suite.endswith("-backports")
+
+    def newest(self, lookup: Lookup) -> str:
+        """The release on which its suite's `linux-image-ARCH` depends."""
+        found = re.search(r"linux-image-([0-9]\S+)", lookup(f"linux-image-{self.arch}", self.suite, self.arch).depends)
+        if not found:
+            raise Fault(f"linux-image-{self.arch} of Debian {self.suite} depends on no kernel")
+        return found[1]
 
 
 def renew() -> list[str]:
@@ -23,17 +51,16 @@ def renew() -> list[str]:
     return changes
 
 
-def warn_if_old(arch: str) -> None:
-    """An archive that cannot be asked hinders no build."""
-    pins = versions()
+def warn_if_old(name: str) -> None:
+    """Of this kernel. An archive that cannot be asked hinders no build."""
+    pinned = Pinned.of(versions(), name)
     try:
-        release = _newest_kernel(pins, arch, newest)
+        release = pinned.newest(newest)
     except Fault as fault:
         say(f"warning: it is not known whether Debian has a newer kernel: {fault}")
         return
-    if _numbers(release) > _numbers(pins["kernel"][arch]):
-        say(f"warning: the pinned kernel is {pins['kernel'][arch]}, and Debian has {release}: "
-            "run image/cards --newest")
+    if _numbers(release) > _numbers(pinned.release):
+        say(f"warning: the pinned kernel is {pinned.release}, and Debian has {release}: run image/cards --newest")
 
 
 def renewed(text: str, lookup: Lookup) -> tuple[str, list[str]]:
@@ -42,11 +69,11 @@ def renewed(text: str, lookup: Lookup) -> tuple[str, list[str]]:
     old = tomllib.loads(text)
     changes = []
     packages = {name: name for name in LOADERS}
-    for arch, pinned in old["kernel"].items():
-        release = _newest_kernel(old, arch, lookup)
-        if _numbers(release) >= _numbers(pinned):
-            text = text.replace(pinned, release)
-            packages |= {name: name.replace(pinned, release) for name in _kernel_packages(old, arch)}
+    for pinned in (Pinned.of(old, name) for name in old["kernel"]):
+        release = pinned.newest(lookup)
+        if _numbers(release) >= _numbers(pinned.release):
+            text = text.replace(pinned.release, release)
+            packages |= {name: name.replace(pinned.release, release) for name in pinned.packages}
     for before, name in packages.items():
         pin = old["deb"][before]
         offers = {arch: lookup(name, pin["suite"], "amd64" if arch == "all" else arch) for arch in pin["sha256"]}
@@ -59,19 +86,6 @@ def renewed(text: str, lookup: Lookup) -> tuple[str, list[str]]:
         if version != pin["version"]:
             changes.append(f"{name}: {version}, was {pin['version']}")
     return text, changes
-
-
-def _kernel_packages(pins: dict, arch: str) -> Iterator[str]:
-    return (name for name in pins["deb"] if name.endswith(pins["kernel"][arch]))
-
-
-def _newest_kernel(pins: dict, arch: str, lookup: Lookup) -> str:
-    """The release on which the suite's `linux-image-ARCH` depends."""
-    suite = pins["deb"][next(_kernel_packages(pins, arch))]["suite"]
-    found = re.search(r"linux-image-([0-9]\S+)", lookup(f"linux-image-{arch}", suite, arch).depends)
-    if not found:
-        raise Fault(f"linux-image-{arch} of Debian {suite} depends on no kernel")
-    return found[1]
 
 
 def _numbers(release: str) -> list[int]:

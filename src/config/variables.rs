@@ -24,10 +24,11 @@ pub const ON_A_BOARD: &str = "PG_WITNESS_APPLIANCE";
 pub const PREFIX: &str = "PG_WITNESS_";
 
 /// Those that this program reads and that set no key.
-const WITHOUT_KEY: [&str; 9] = [
+const WITHOUT_KEY: [&str; 10] = [
     ON_A_BOARD,
     "PG_WITNESS_BUG",
     "PG_WITNESS_DEMO",
+    "PG_WITNESS_DISK",
     "PG_WITNESS_HURRY",
     "PG_WITNESS_SEEDS",
     "PG_WITNESS_STOP_ENGINES_AFTER_MS",

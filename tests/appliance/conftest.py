@@ -15,10 +15,8 @@ from rig.process import Process
 from updates import WEB_PORT, Key, made
 
 from kit import build
+from kit.card import CARDS
 from kit.common import target
-
-#: The program in each image.
-TARGETS = {"pi": "aarch64", "x86": "x86_64", "arm64": "aarch64"}
 
 
 @pytest.fixture(scope="session")
@@ -38,7 +36,7 @@ def card(published, tmp_path_factory):
         with open(folder / "lock", "w") as lock:
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not image.exists():
-                words = ["--program", build.trial(target(TARGETS[name]))] if trial else []
+                words = ["--program", build.trial(target(CARDS[name].target))] if trial else []
                 subprocess.run([ROOT / "image/cards", name, "--drivers", driver, *words, "--to", image.parent],
                                check=True)
         return image

@@ -15,7 +15,7 @@ import pytest
 from harness import Cluster, Witness
 from rig.process import Process, await_that
 
-from kit.card import COMMAND_LINE
+from kit.loaders import COMMAND_LINE
 
 #: The host as the guest sees it, and as everybody here calls all three members.
 HOST = "10.0.2.2"
@@ -203,15 +203,15 @@ PIS = {f"pi, {disk}": ("pi", functools.partial(virt, disk=DISKS[disk][2:])) for 
 
 
 def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb"):
-    """A Raspberry Pi 3 with the image as its card. Its firmware is not emulated, and
+    """A Raspberry Pi 3 with the image as its card, from U-Boot on. Its firmware is not emulated, and
     its watchdog resets qemu as soon as it is armed."""
-    # As large as a real card: qemu takes no other sizes.
-    os.truncate(image, 128 << 20)
-    for name in ("kernel8.img", "initramfs", tree):
+    # Like a real card it has room for the second system. qemu takes only powers of two.
+    os.truncate(image, 256 << 20)
+    for name in ("u-boot.bin", tree):
         (folder / name).write_bytes(extract(image, name))
-    (folder / "kernel").write_bytes(gzip.decompress((folder / "kernel8.img").read_bytes()))
-    return ["qemu-system-aarch64", "-M", "raspi3b", "-kernel", folder / "kernel",
-            "-initrd", folder / "initramfs", "-dtb", folder / tree,
+    # One thread: three of its cores spin until Linux wakes them.
+    return ["qemu-system-aarch64", "-M", "raspi3b", "-accel", "tcg,thread=single",
+            "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
             "-append", command_line(image, "console=ttyS1,115200", "PG_WITNESS_WATCHDOG=off", words),
             "-drive", f"file={drive},format=raw,if=sd",
             "-device", "usb-net,netdev=net",
@@ -224,7 +224,7 @@ def zero2w(*given):
 
 
 BOARDS = {"x86": ("x86", x86), "intel": ("x86", intel), "virt": ("pi", virt), "raspi3b": ("pi", raspi3b),
-          "zero2w": ("pi", zero2w),
+          "zero2w": ("pi", zero2w), "raspi3b, lts": ("pi-lts", raspi3b),
           # Its network card is one that the image does not know by itself.
           "added driver": ("x86+ne2k-pci", pc("sata", "ne2k_pci")),
           "secure": ("x86", secure), "arm64": ("arm64", arm64), "vmware": ("x86", vmware),

@@ -17,13 +17,16 @@ from rig.paths import ROOT
 from test_release import copy_of_the_source
 
 from kit import imager, sign
-from kit.card import PI_DRIVERS, PI_MODULES, PI_TREES, kernel_version, pi_kernel
-from kit.common import cache, sha256
+from kit.card import CARDS
+from kit.common import cache, sha256, versions
+from kit.loaders import PI5_TREES, PI_TREES
+from kit.pins import Pinned
+from kit.system import ARM_DRIVERS, ARM_MODULES, PI5_MODULES, Kernel, kernel_version
 
 MIB = 1 << 20
 
 #: How large each image may be when it is packed, in MB.
-PACKED_MB = {"pi": 25, "x86": 20, "arm64": 25}
+PACKED_MB = {"pi": 25, "pi-lts": 25, "x86": 20, "arm64": 25}
 #: So much more takes a trial program, which is four times as large as the published one.
 TRIAL_MB = 1.5
 
@@ -51,21 +54,19 @@ def packed_mb(image, limit):
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("name", ["pi", *(pytest.param(name, marks=pytest.mark.on_demand) for name in ("x86", "arm64"))])
+@pytest.mark.parametrize("name", ["pi", *(pytest.param(name, marks=pytest.mark.on_demand) for name in CARDS if name != "pi")])
 def test_the_layout_has_room_for_a_second_system(card, published, name):
     made = card(name)
     boot, data, *reserve = partitions(made)
     size = made.stat().st_size
     end = data[0] + data[1]
     assert boot[0] == MIB and data[0] == boot[0] + boot[1]
-    if name == "pi":
+    if name.startswith("pi"):
         # The image has the beginning of the partition for it.
-        assert (end, size) == (64 * MIB, 65 * MIB) and reserve == [(end, *boot[1:])]
+        assert (end, size) == (105 * MIB, 106 * MIB) and reserve == [(end, *boot[1:])]
         assert fat_label(made, end) == "PGW-RESERVE"
-        # Prepared, and not what the firmware reads yet.
-        assert b"[tryboot]\nboot_partition=3\n" in extract(made, "autoboot.off")
-        files = subprocess.run(["mdir", "-b", "-i", f"{made}@@1M", "::/"], check=True, capture_output=True).stdout
-        assert b"config.txt" in files and b"autoboot.txt" not in files
+        # It arrives on the data partition, beside a program that was kept.
+        assert len(extract(made, "kernel8.img") + extract(made, "initramfs")) < data[1] / 2
     else:
         system = extract(made, "a/vmlinuz") + extract(made, "a/initramfs")
         assert 2 * len(system) < boot[1] - 8 * MIB and (end, reserve) == (size, [])
@@ -101,7 +102,7 @@ def test_the_later_chip_of_a_raspberry_pi_5_gets_its_own_device_tree(card, tmp_p
         # What the pins are called is for people alone.
         return [line for line in told.stdout.decode().splitlines() if "gpio-line-names" not in line]
 
-    assert lines(made) == lines(whole)
+    assert lines(made) == [re.sub(r'(-d0\\0brcm,bcm2712-d0)"', r'\1\\0brcm,bcm2712"', line) for line in lines(whole)]
     assert lines(made) != lines(first)
 
 
@@ -114,22 +115,36 @@ def device_tree(card, name):
 @pytest.mark.timeout(1800)
 def test_each_raspberry_pi_gets_the_modules_of_its_chip(card):
     """PID 1 compares whole words, and a new kernel may call a chip by another."""
-    for name in PI_TREES:
+    for name in PI_TREES + PI5_TREES:
         board = re.search(r'^\tcompatible = "(.*)";', device_tree(card, name), re.M)[1]
         words = re.split(r'\\0|", "', board)
-        assert any("sdhci" in modules for word, modules in PI_MODULES if word in words), (name, words)
+        assert any("sdhci" in modules for word, modules in ARM_MODULES + PI5_MODULES if word in words), (name, words)
+
+
+@pytest.mark.timeout(1800)
+def test_u_boot_knows_the_chip_and_the_card_slot_of_each_raspberry_pi(card):
+    """qemu has the Raspberry Pi 3 alone. The later chip of a Pi 5 has the first one's word by its overlay."""
+    known = {word.decode() for word in re.findall(rb"brcm,[\w-]+", extract(card("pi"), "u-boot.bin"))}
+    for name in [*PI_TREES, PI5_TREES[0]]:
+        tree = device_tree(card, name)
+        chip = re.search(r'^\tcompatible = "(.*)";', tree, re.M)[1]
+        # The controller for WLAN has its chip as a node inside.
+        slots = [node for node in re.findall(r"\smmc@\w+ {([^{}]*)}", tree) if "disabled" not in node]
+        assert slots, name
+        for words in (chip, *slots):
+            assert known & set(re.findall(r"brcm,[\w-]+", words.replace(r"\0", " "))), (name, words)
 
 
 @pytest.mark.timeout(1800)
 def test_each_raspberry_pi_gets_the_driver_of_its_usb_ports(card):
     """Those of a Compute Module 4, which qemu does not have, have the controller of a Raspberry Pi 3."""
     found = set()
-    for name in PI_TREES:
+    for name in PI_TREES + PI5_TREES:
         tree = device_tree(card, name)
         controller = re.search(r'{[^{}]*"brcm,bcm2835-usb"[^{}]*', tree)
         if controller and 'dr_mode = "host"' in controller[0]:
             board = re.search(r"^\tcompatible = .*", tree, re.M)[0]
-            modules = " ".join(words for word, words in PI_MODULES if word in board).split()
+            modules = " ".join(words for word, words in ARM_MODULES + PI5_MODULES if word in board).split()
             assert {"phy-generic", "dwc2"} <= set(modules), name
             found.add(name)
     assert found >= {"bcm2837-rpi-3-b", "bcm2711-rpi-cm4-io"}
@@ -139,12 +154,13 @@ def test_each_raspberry_pi_gets_the_driver_of_its_usb_ports(card):
 def test_a_raspberry_pi_can_switch_the_voltage_of_its_card(card):
     """Without the drivers of the regulators, and of the pins that switch them, its kernel never looks
     for the card. qemu's Raspberry Pi 3 does not switch it."""
-    trees = "".join(device_tree(card, name) for name in PI_TREES)
+    trees = "".join(device_tree(card, name) for name in PI_TREES + PI5_TREES)
     regulators = set(re.findall(r'compatible = "(regulator-\w+)"', trees))
     assert regulators >= {"regulator-fixed", "regulator-gpio"}
-    aliases = re.findall(r"^alias of:N\*T\*C(\S+) (\w+)$", (pi_kernel().modules / "modules.alias").read_text(), re.M)
+    kernel = Kernel.of(Pinned.of(versions(), CARDS["pi"].kernel))
+    aliases = re.findall(r"^alias of:N\*T\*C(\S+) (\w+)$", (kernel.modules / "modules.alias").read_text(), re.M)
     wanted = {driver for device, driver in aliases if device in regulators | {"raspberrypi,firmware-gpio"}}
-    assert wanted <= {name.replace("-", "_") for name in PI_DRIVERS.split()}
+    assert wanted <= {name.replace("-", "_") for name in ARM_DRIVERS.split()}
 
 
 def test_a_key_that_no_board_could_read_is_refused_before_the_build(key, monkeypatch, tmp_path):

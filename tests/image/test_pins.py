@@ -13,12 +13,13 @@ PINNED = versions()
 
 
 def archive(kernels=None, **others):
-    """It has what is pinned, but for these kernels by architecture, and versions by package and architecture."""
+    """It has what is pinned, but for these kernels by their names, and versions by package and architecture."""
     releases = {**PINNED["kernel"], **(kernels or {})}
 
-    def lookup(name, _suite, arch):
+    def lookup(name, suite, arch):
         if name == f"linux-image-{arch}":
-            return Offer("1", "", f"linux-base-{arch} (= 1), linux-image-{releases[arch]} (= 1)")
+            release = releases[arch + suite.removeprefix("trixie")]
+            return Offer("1", "", f"linux-base-{arch} (= 1), linux-image-{release} (= 1)")
         pin = PINNED["deb"].get(name)
         version = others.get(name.replace("-", "_"), {}).get(arch)
         if version or pin is None:
@@ -34,9 +35,10 @@ def test_nothing_changes_without_something_newer(kernels):
 
 
 def test_a_kernel_is_renewed_with_its_packages_and_the_comments_stay():
-    text, changes = pins.renewed(TEXT, archive({"arm64": "99.0.1+deb13-arm64"}, shim_signed={"amd64": "9", "arm64": "9"}))
+    kernels = {"arm64-backports": "99.0.1+deb13-arm64"}
+    text, changes = pins.renewed(TEXT, archive(kernels, shim_signed={"amd64": "9", "arm64": "9"}))
     new = tomllib.loads(text)
-    assert new["kernel"] == {**PINNED["kernel"], "arm64": "99.0.1+deb13-arm64"}
+    assert new["kernel"] == {**PINNED["kernel"], **kernels}
     assert new["deb"]["linux-modules-99.0.1+deb13-arm64"] == {
         "suite": "trixie-backports", "version": "99-1", "sha256": {"arm64": "of-arm64"}}
     assert new["deb"]["shim-signed"]["sha256"] == {"amd64": "of-amd64", "arm64": "of-arm64"}

@@ -37,17 +37,12 @@ impl Machine {
         // The network may already run, for an invalid or missing configuration.
         let before = self.services.are_started;
         let file = Path::new(mounts::BOOT).join(FILE);
-        match mounts::attach_boot() {
-            None => return self.report_missing(Topic::Card, notes::NO_CARD),
-            Some(Err(error)) => {
-                return self.report_missing(Topic::Card, &format!("{} ({error})", notes::NO_CARD));
+        match self.disk.attach(before) {
+            Ok(disk) => {
+                let news = format!("the boot partition is {}", disk.boot.display());
+                self.notes.clear(Topic::Card, &news);
             }
-            Some(Ok(device)) => {
-                self.notes.clear(
-                    Topic::Card,
-                    &format!("the boot partition is {}", device.display()),
-                );
-            }
+            Err(note) => return self.report_missing(Topic::Card, &note),
         }
         match self.configuration(&file) {
             // Reboot: that is simpler than undoing the setup for the invalid

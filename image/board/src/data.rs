@@ -21,11 +21,12 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use self::sectors::{SectorOne, SectorZero};
-use super::mounts::{self, Partition};
+use super::disks::{self, Disk};
+use super::mounts;
 
 pub mod sectors;
 
-/// The empty file system; `image/kit/card.py` creates it.
+/// The empty file system; `image/kit/disk.py` creates it.
 const EMPTY: &str = "/lib/pgw-data.gz";
 
 /// Offset of ext4's superblock in bytes. The space before it is ours.
@@ -64,7 +65,7 @@ pub struct Mounted {
 impl Mounted {
     fn new(device: PathBuf, record: &SectorZero) -> Self {
         Self {
-            disk: mounts::disk_number(&device),
+            disk: disks::sequence_number(&device),
             device,
             recreated: record.count,
             was_reset: record.reset.is_some(),
@@ -74,7 +75,7 @@ impl Mounted {
     /// True if its disk is away, or was for a moment. The kernel does not mount it again, nor does
     /// it count that as damage.
     pub fn was_unplugged(&self) -> bool {
-        mounts::disk_number(&self.device) != self.disk
+        disks::sequence_number(&self.device) != self.disk
     }
 
     /// True if state may have been lost on this card.
@@ -101,7 +102,7 @@ impl Data {
     /// # Errors
     /// The partition can be neither mounted nor, for now, recreated.
     pub fn attach(&mut self, mut meanwhile: impl FnMut()) -> Option<io::Result<Mounted>> {
-        let device = mounts::find(Partition::Data)?;
+        let device = Disk::in_use().ok()?.data()?;
         Some(self.attach_device(device, &mut meanwhile))
     }
 

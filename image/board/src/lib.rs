@@ -4,6 +4,7 @@
 //!
 //! * `boot`: the way to a running witness;
 //! * [`mounts`], [`modules`], [`console`], [`power`]: the machine;
+//! * `disks`, `boot_disk`: the disks of ours, and the one that the board was started from;
 //! * [`data`]: the data partition, recreated when it is damaged, and erased on demand;
 //! * [`network`], [`ports`], `addresses`, [`netlink`], [`dhcp`], `arp`: the network address;
 //! * [`wireguard`]: an encrypted line to the data nodes;
@@ -11,7 +12,7 @@
 //! * [`services`]: the threads of the network, the clock and mDNS;
 //! * `background`: how threads are started and waited for;
 //! * [`witness`]: the process that votes;
-//! * [`update`], [`system`]: new versions of its program, and of the whole system;
+//! * [`update`], [`system`], `loader`: new versions of its program, and of the whole system;
 //! * [`watchdog`]: the hardware watchdog, fed while the witness makes progress;
 //! * `oops`: an error in the kernel restarts the machine;
 //! * [`last_end`]: why the machine is starting;
@@ -42,15 +43,18 @@ mod addresses;
 mod arp;
 mod background;
 mod boot;
+mod boot_disk;
 pub mod clock;
 pub mod console;
 pub mod data;
 pub mod dhcp;
+mod disks;
 pub mod display;
 pub mod events;
 mod files;
 pub mod last_end;
 mod limits;
+mod loader;
 pub mod mdns;
 pub mod modules;
 pub mod mounts;
@@ -71,12 +75,12 @@ pub mod wireguard;
 pub mod witness;
 
 use boot::Stage;
+use boot_disk::BootDisk;
 use data::{Data, Mounted};
 use display::{BoardState, Display};
 use events::PublishedEvents;
 use last_end::LastEnd;
 use modules::Drivers;
-use mounts::Partition;
 use notes::{Notes, Topic};
 use oops::OopsRestart;
 use page::Page;
@@ -147,6 +151,7 @@ struct Machine {
     watchdog: Watchdog,
     oops: OopsRestart,
     last_end: LastEnd,
+    disk: BootDisk,
     data: Data,
     mounted: Option<Mounted>,
     wear: HourlyWear,
@@ -174,6 +179,7 @@ impl Machine {
             services: Services::new(notes.clone()),
             notes,
             system: BootedSystem::of(&env),
+            disk: BootDisk::of(&env),
             env,
             page: None,
             display: Display::default(),
@@ -319,6 +325,7 @@ impl Machine {
         {
             return self.shut_down(EndRequest::Restart, StartCause::Update);
         }
+        self.disk.report_others(&self.notes);
         self.wear.look();
         if !self.witness.is_due(now) {
             return;
@@ -340,11 +347,13 @@ impl Machine {
     /// Restarts the machine as soon as its disk is back: that is simpler than mounting both
     /// partitions anew.
     fn await_disk(&mut self) {
-        if mounts::find(Partition::Boot).is_some() {
-            log::error!("the disk was away for a moment: restarting");
-            return self.shut_down(EndRequest::Restart, StartCause::Reboot);
+        match self.disk.find(true) {
+            Ok(_) => {
+                log::error!("the disk was away for a moment: restarting");
+                self.shut_down(EndRequest::Restart, StartCause::Reboot);
+            }
+            Err(note) => self.notes.say(Topic::Card, note),
         }
-        self.notes.say(Topic::Card, notes::NO_CARD);
     }
 
     /// Stops the witness and unmounts its data, once nothing is written any more.

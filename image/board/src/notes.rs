@@ -12,6 +12,7 @@ use pg_witness::limits::NOTES_MAX;
 use pg_witness::machine;
 
 use super::dhcp::packet::Mac;
+use super::disks::Disk;
 
 /// The subject of a note. Each has at most one note; they are shown in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -28,6 +29,8 @@ pub enum Topic {
     Data,
     /// The witness's process.
     Witness,
+    /// Further disks of ours.
+    Disks,
     /// The cable.
     Link,
     /// The address.
@@ -47,6 +50,9 @@ pub enum Topic {
 /// No partition has the boot label.
 pub const NO_CARD: &str =
     "No boot partition: is the card in its slot? The board keeps looking for it.";
+
+/// More than one disk has an image of ours; their names follow.
+const SEVERAL_DISKS: &str = "Several disks have pg-witness";
 
 /// No partition has the data label, or it cannot be mounted.
 pub const NO_DATA: &str = "The data partition cannot be used, so the witness is not started: it could not store its votes. Flash the card anew; the witness then joins as one that lost its state";
@@ -108,6 +114,35 @@ pub fn rival(address: Ipv4Addr, other: Mac) -> String {
 /// `02:00:00:00:00:09`
 fn hardware_address(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
+}
+
+/// The note for disks of ours, none of which the board was started from.
+pub fn other_disks_alone(disks: &[Disk]) -> String {
+    let disks = listed(disks);
+    format!(
+        "No boot partition: the board was not started from {disks}, so it uses nothing there. Put back the disk that it was started from, or switch it off and on."
+    )
+}
+
+/// The note for disks of ours, any of which the board may have been started from.
+pub fn unknown_disk(disks: &[Disk]) -> String {
+    let disks = listed(disks);
+    format!(
+        "{SEVERAL_DISKS}: {disks}. The board cannot tell which one it was started from, so the witness is not running. Switch it off, and take out all but the one that was in use last."
+    )
+}
+
+/// The note for disks of ours beside the one in use.
+pub fn other_disks(used: &Disk, others: &[Disk]) -> String {
+    let others = listed(others);
+    format!(
+        "{SEVERAL_DISKS}: the board uses {used}. Take out or erase {others}: if it is ever started from there, it has other settings, and may vote twice."
+    )
+}
+
+fn listed(disks: &[Disk]) -> String {
+    let disks: Vec<_> = disks.iter().map(Disk::to_string).collect();
+    disks.join(" and ")
 }
 
 /// The note for a recreated data partition.
@@ -227,6 +262,7 @@ mod tests {
         let manual = include_str!("../../../src/manual/card.md").replace("\n", " ");
         for sentence in [
             NO_CARD,
+            SEVERAL_DISKS,
             NO_DATA,
             RECREATED,
             NO_INTERFACE,

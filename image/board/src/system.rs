@@ -1,16 +1,17 @@
-//! The two places for a system, that is kernel and initial file system with PID 1, on the boot
-//! partition of a PC, or of another machine with UEFI. GRUB (`image/kit/card.py`) starts the one
-//! that its environment block names; the other, if it cannot read that. Another one is tried once:
-//! GRUB forgets the order before it starts it, so that whatever resets the machine brings the old
-//! system back.
+//! The two places for a system, that is kernel and initial file system with PID 1. The boot loader
+//! starts the one that its block names (`loader`); the other, if it cannot read that. Another one is
+//! tried once: the loader forgets the order before it follows it, so that whatever resets the machine
+//! brings the old system back.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pg_witness::config::Env;
 
+use super::disks::Disk;
+use super::loader::{Block, Loader};
 use super::mounts;
 
 /// Tells PID 1 in which place it was started.
@@ -19,9 +20,8 @@ const PLACE: &str = "PG_WITNESS_SYSTEM";
 /// Is there if the system is tried.
 const ON_TRIAL: &str = "PG_WITNESS_TRIAL";
 
-/// GRUB's environment block, which has always the same size.
-const BLOCK: &str = "boot/grub/grubenv";
-const BLOCK_BYTES: usize = 1024;
+/// The number of the partition for a Raspberry Pi's second system.
+const RESERVE: u64 = 3;
 
 /// So much of a system is written at a time. The witness, which has its state on the same disk, must
 /// not wait for all of it.
@@ -39,7 +39,7 @@ pub struct BootedSystem {
 }
 
 impl BootedSystem {
-    /// As GRUB says; none on a machine that has one system, such as a Raspberry Pi.
+    /// As the boot loader says; none on a Raspberry Pi that starts without U-Boot.
     pub fn of(env: &Env) -> Option<Self> {
         let place = env.text(PLACE).ok()??;
         Some(Self {
@@ -55,8 +55,10 @@ impl BootedSystem {
 
     /// Its kernel and its initial file system, as [`Self::install`] has written them.
     pub fn files(&self) -> Vec<PathBuf> {
-        let folder = Path::new(mounts::BOOT).join(self.place);
-        vec![folder.join("vmlinuz"), folder.join("initramfs")]
+        let place = Place::named(self.place);
+        // If that fails, so does reading them.
+        let _ = place.mount();
+        place.files.into()
     }
 
     fn other(&self) -> &'static str {
@@ -70,22 +72,9 @@ impl BootedSystem {
     /// It is damaged, or the partition cannot be written.
     pub fn install(&self, system: &[u8]) -> io::Result<()> {
         let (kernel, initramfs) = split(system).ok_or(io::ErrorKind::InvalidData)?;
-        // The other place may still be the one that GRUB starts, if this one could not be kept.
+        // The other place may still be the one that is started, if this one could not be kept.
         self.keep()?;
-        let folder = Path::new(mounts::BOOT).join(self.other());
-        mounts::write_boot(|| {
-            // There is room for two.
-            let _ = fs::remove_dir_all(&folder);
-            fs::create_dir(&folder)?;
-            for (name, bytes) in [("vmlinuz", kernel), ("initramfs", initramfs)] {
-                let mut file = File::create(folder.join(name))?;
-                for part in bytes.chunks(PART_BYTES) {
-                    file.write_all(part)?;
-                    file.sync_all()?;
-                }
-            }
-            Ok(())
-        })
+        Place::named(self.other()).write([kernel, initramfs])
     }
 
     /// Has the next start try the other place.
@@ -93,7 +82,7 @@ impl BootedSystem {
     /// # Errors
     /// The partition cannot be written.
     pub fn try_other(&self) -> io::Result<()> {
-        write_block(&[("system", self.place), ("try", self.other())])
+        Block::set(&[("system", self.place), ("try", self.other())])
     }
 
     /// Has all further starts take this place.
@@ -101,7 +90,61 @@ impl BootedSystem {
     /// # Errors
     /// The partition cannot be written.
     pub fn keep(&self) -> io::Result<()> {
-        write_block(&[("system", self.place)])
+        Block::set(&[("system", self.place), ("try", "")])
+    }
+}
+
+/// Where the boot loader looks for a system.
+struct Place {
+    /// Where its partition is mounted.
+    partition: &'static str,
+    /// The kernel and the initial file system.
+    files: [PathBuf; 2],
+}
+
+impl Place {
+    fn named(name: &str) -> Self {
+        let loader = Loader::of(Path::new(mounts::BOOT));
+        let (partition, folder, kernel) = match (loader, name) {
+            (Loader::Grub, _) => (mounts::BOOT, name, "vmlinuz"),
+            // Where the firmware too can start it.
+            (Loader::UBoot, "a") => (mounts::BOOT, "", "kernel8.img"),
+            (Loader::UBoot, _) => (mounts::RESERVE, "", "kernel8.img"),
+        };
+        let files = [kernel, "initramfs"].map(|file| Path::new(partition).join(folder).join(file));
+        Self { partition, files }
+    }
+
+    /// Mounts its partition, unless that is mounted.
+    fn mount(&self) -> io::Result<()> {
+        if self.partition == mounts::BOOT {
+            return Ok(());
+        }
+        let missing = || io::Error::other("the card has no partition for a second system");
+        let device = Disk::in_use()?.partition(RESERVE).ok_or_else(missing)?;
+        match mounts::mount_fat(&device, self.partition) {
+            Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
+            result => result,
+        }
+    }
+
+    fn write(&self, contents: [&[u8]; 2]) -> io::Result<()> {
+        self.mount()?;
+        mounts::write_fat(self.partition, || {
+            // There is no room for a third system.
+            for file in &self.files {
+                let _ = fs::remove_file(file);
+            }
+            for (file, bytes) in self.files.iter().zip(contents) {
+                file.parent().map_or(Ok(()), fs::create_dir_all)?;
+                let mut file = File::create(file)?;
+                for part in bytes.chunks(PART_BYTES) {
+                    file.write_all(part)?;
+                    file.sync_all()?;
+                }
+            }
+            Ok(())
+        })
     }
 }
 
@@ -112,32 +155,12 @@ fn split(system: &[u8]) -> Option<(&[u8], &[u8])> {
     rest.get(1..)?.split_at_checked(length)
 }
 
-/// GRUB finds the block by its place on the disk, so the file is written over and not replaced.
-fn write_block(variables: &[(&str, &str)]) -> io::Result<()> {
-    mounts::write_boot(|| {
-        let file = Path::new(mounts::BOOT).join(BLOCK);
-        let mut file = OpenOptions::new().write(true).open(file)?;
-        file.write_all(&block(variables))?;
-        file.sync_all()
-    })
-}
-
-fn block(variables: &[(&str, &str)]) -> Vec<u8> {
-    let mut text = String::from("# GRUB Environment Block\n");
-    for (name, value) in variables {
-        text += &format!("{name}={value}\n");
-    }
-    let mut bytes = text.into_bytes();
-    bytes.resize(BLOCK_BYTES, b'#');
-    bytes
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
-    fn a_system_is_known_by_the_words_of_grub() {
+    fn a_system_is_known_by_the_words_of_its_loader() {
         let of = |words: &[(&str, &str)]| BootedSystem::of(&words.iter().copied().collect());
         assert_eq!(of(&[]), None);
         assert_eq!(of(&[(PLACE, "c")]), None);
@@ -165,13 +188,10 @@ mod tests {
     }
 
     #[test]
-    fn a_system_is_taken_apart_and_a_block_has_its_size() {
+    fn a_system_is_taken_apart() {
         assert_eq!(split(b"3\nabcde"), Some((&b"abc"[..], &b"de"[..])));
         for damaged in [&b"9\nabc"[..], b"x\nabc", b"abc", b""] {
             assert_eq!(split(damaged), None);
         }
-        let block = block(&[("system", "a"), ("try", "b")]);
-        assert_eq!(block.len(), BLOCK_BYTES);
-        assert!(block.starts_with(b"# GRUB Environment Block\nsystem=a\ntry=b\n###"));
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 /// The device.
 const DEVICE: &str = "/dev/watchdog";
 
-/// The shortest time after which a watchdog acts, as `image/kit/card.py` sets them. One that does not
+/// The shortest time after which a watchdog acts, as `image/kit/system.py` sets them. One that does not
 /// tell its own is taken to have this.
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 

@@ -39,6 +39,7 @@ fn the_manual_documents_what_is_accepted() {
         "PG_WITNESS_BOOTSTRAP",
         "PG_WITNESS_BUG",
         "PG_WITNESS_DEMO",
+        "PG_WITNESS_DISK",
         "PG_WITNESS_HURRY",
         "PG_WITNESS_NOTIFY_",
         "PG_WITNESS_PROBE_",

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use zeroize::Zeroizing;
 
-use crate::mounts;
+use crate::disks;
 
 const SECTOR_BYTES: usize = 512;
 
@@ -39,7 +39,7 @@ impl SectorZero {
     const RESET: &str = "factory reset ";
 
     fn parse(sector: &[u8]) -> Option<Self> {
-        let rest = sector.strip_prefix(mounts::RECORD)?;
+        let rest = sector.strip_prefix(disks::RECORD)?;
         let text = rest.split(|byte| *byte == 0).next()?;
         let mut lines = std::str::from_utf8(text).ok()?.lines();
         let (count, state) = lines.next()?.split_once(' ')?;
@@ -70,7 +70,7 @@ impl SectorZero {
     /// one with its text.
     fn sector(&self) -> Vec<u8> {
         let state = if self.finished { "whole" } else { "begun" };
-        let mut sector = mounts::RECORD.to_vec();
+        let mut sector = disks::RECORD.to_vec();
         sector.extend(format!("{} {state}\n", self.count).into_bytes());
         if let Some(reset) = &self.reset {
             sector.extend(format!("{}{reset}\n", Self::RESET).into_bytes());
