@@ -36,6 +36,7 @@ pub const PAGES: &[ManualPage] = pages![
     "card",
     "card-machines",
     "card-updates",
+    "card-publishing",
     "commands",
     "configuration",
     "containers",
