@@ -6,6 +6,7 @@
 //! |---|---|---|
 //! | arrives | `/data/update/arriving` | the witness: somebody sends it, or `cli::run` fetches it |
 //! | is offered | `/data/update/offered` | the witness, once it is whole ([`Inbox`]) |
+//! | is answered | [`receipt::FILE`] | PID 1; the witness hands it to `update push` |
 //! | waits | [`WANTED`], with its number | PID 1; the witness answers [`PERMITTED`] or [`WAITS`] |
 //! | is on trial | `/data/update/trying`, with its [`build`] | PID 1; the next start refuses what it finds there |
 //! | is kept | `/data/update/kept` | PID 1, which verifies it again at each start and runs it |
@@ -21,6 +22,7 @@
 //!
 //! * [`build`]: what tells namesakes apart, that is systems of one version;
 //! * [`events`]: what becomes of it, for the witness to report;
+//! * [`receipt`]: the first of that, for whoever has sent it;
 //! * [`refused`]: the versions that have failed.
 
 use std::fmt;
@@ -35,6 +37,7 @@ use crate::limits::PROGRAM_BYTES_MAX;
 
 pub mod build;
 pub mod events;
+pub mod receipt;
 pub mod refused;
 
 /// Where programs are on a board.

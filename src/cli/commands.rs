@@ -380,6 +380,11 @@ pub const COMMANDS: &[CliCommand] = &[
             "HOST:PORT is the Raft address of the board, FILE a signed program from a release for \
              its processor. FILE.minisig must be beside it. The board installs only what is signed \
              with a key that it knows, and goes back by itself if the new program does not vote.",
+            "The command waits up to four minutes for the board's answer, and not for the trial. It \
+             succeeds if the board will try the program or runs it already, and fails if the board \
+             refuses it or stays silent. A board that is trying another version verifies this one \
+             afterwards, and a card of 0.2.0 cannot answer: the command says so and succeeds, and \
+             the board's page tells the rest.",
             PASSWORD,
         ],
         options: &[PASSWORD_FILE, RAFT_CONFIG],

@@ -1,5 +1,5 @@
 //! `pg-witness update push`: sends a new version of the program to a board, through its Raft
-//! port. The board verifies it and decides when to try it.
+//! port. The board verifies it, says whether it takes it, and decides when to try it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,8 +15,12 @@ use crate::address::Address;
 use crate::config::{Env, shown};
 use crate::limits::{PROGRAM_BYTES_MAX, PROGRAM_PART_BYTES};
 use crate::links::utility_client::{NoReply, ask_or_why};
-use crate::reactor::{self, Timer};
-use crate::update::{Release, SignedProgram};
+use crate::reactor::{self, Timer, within};
+use crate::text::escaped;
+use crate::update::build::Fingerprint;
+use crate::update::events::UpdateStep;
+use crate::update::receipt::UpdateReceipt;
+use crate::update::{SignedProgram, patience};
 use crate::wire::utility::{PG_WITNESS, ProgramPart, StatusReply, UtilityRequest};
 use crate::wire::{Key, Value};
 
@@ -25,6 +29,12 @@ const PART_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// How often a part is sent that was not answered.
 const TRIES: u32 = 5;
+
+/// How long a board may take to answer: a slow one needs 180 s to store a system.
+const RECEIPT_TIME_MAX: Duration = Duration::from_secs(240);
+
+/// How often it is asked.
+const RECEIPT_PAUSE: Duration = Duration::from_millis(500);
 
 /// Which program goes to which board.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,21 +60,17 @@ pub(super) fn order(arguments: &mut Arguments) -> Result<PushOrder, UsageError> 
     })
 }
 
-/// Sends the program with its signature.
+/// Sends the program with its signature, and says what has become of it.
 pub(super) fn main(order: &PushOrder, env: &Env) -> Result<(), Failure> {
-    let (bytes, release) = read(&order.program).map_err(Failure::Failed)?;
+    let (bytes, signature) = read(&order.program).map_err(Failure::Failed)?;
     let keys = order.password.keys(&order.board, env)?;
-    reactor::block_on(push(&order.board, &keys, &bytes)).map_err(Failure::Failed)?;
-    print(&format!(
-        "{} has pg-witness {}. It installs it as soon as its clusters are well, and goes back if \
-         its vote does not count within a minute. Its page tells what became of it.\n",
-        order.board, release.version
-    ));
+    let told = reactor::block_on(push(&order.board, &keys, &bytes, signature));
+    print(&(told.map_err(Failure::Failed)? + "\n"));
     Ok(())
 }
 
-/// The program behind its signature, which is in the file beside it.
-fn read(program: &Path) -> Result<(Vec<u8>, Release), String> {
+/// The program behind its signature, which is in the file beside it, and that signature's fingerprint.
+fn read(program: &Path) -> Result<(Vec<u8>, Fingerprint), String> {
     let signature = program.with_added_extension("minisig");
     let text = |file: &Path, error| format!("{}: {error}", file.display());
     let bytes = fs::read(program).map_err(|error| text(program, error))?;
@@ -75,15 +81,14 @@ fn read(program: &Path) -> Result<(Vec<u8>, Release), String> {
         signature: &signed,
         program: &bytes,
     };
-    let release = signed.release();
-    let release = release.ok_or_else(|| {
+    if signed.release().is_none() {
         let file = signature.display();
-        format!(
+        return Err(format!(
             "{file}: it signs no program of pg-witness; image/release --sign makes one that does"
-        )
-    })?;
+        ));
+    }
     match signed.join() {
-        Some(bundle) if bundle.len() <= PROGRAM_BYTES_MAX => Ok((bundle, release)),
+        Some(bundle) if bundle.len() <= PROGRAM_BYTES_MAX => Ok((bundle, signed.fingerprint())),
         _ => Err(format!(
             "{}: more than {PROGRAM_BYTES_MAX} bytes; a board takes the static program",
             program.display()
@@ -91,7 +96,13 @@ fn read(program: &Path) -> Result<(Vec<u8>, Release), String> {
     }
 }
 
-async fn push(board: &Address, keys: &[Arc<Key>], bytes: &[u8]) -> Result<(), String> {
+/// Returns what has become of the program.
+async fn push(
+    board: &Address,
+    keys: &[Arc<Key>],
+    bytes: &[u8],
+    signature: Fingerprint,
+) -> Result<String, String> {
     let ask = async |request: UtilityRequest| {
         let mut tries = 1;
         loop {
@@ -113,6 +124,7 @@ async fn push(board: &Address, keys: &[Arc<Key>], bytes: &[u8]) -> Result<(), St
             shown(&version)
         ));
     }
+    let before = ask(UtilityRequest::UpdateReceipt).await?;
     let total = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
     let mut offset = 0_u64;
     for part in bytes.chunks(PROGRAM_PART_BYTES) {
@@ -128,7 +140,49 @@ async fn push(board: &Address, keys: &[Arc<Key>], bytes: &[u8]) -> Result<(), St
         }
         offset = offset.saturating_add(u64::try_from(part.len()).unwrap_or(u64::MAX));
     }
-    Ok(())
+    let Some(before) = receipt(&before) else {
+        return Ok(format!(
+            "{board} has received it, and cannot say here whether it takes it. Its page tells what \
+             became of it."
+        ));
+    };
+    let answer = async {
+        loop {
+            // The witness or the whole board may be restarting.
+            if let Ok(reply) = ask(UtilityRequest::UpdateReceipt).await
+                && let Some(told) = receipt(&reply).and_then(|now| told(before, now, signature))
+            {
+                return told;
+            }
+            Timer::after(RECEIPT_PAUSE).await;
+        }
+    };
+    match within(patience(RECEIPT_TIME_MAX), answer).await {
+        Some(Ok(sentence)) => Ok(format!("{board}: {sentence}")),
+        Some(Err(sentence)) => Err(format!("{board}: {sentence}")),
+        None => Err(format!(
+            "{board} has received it, and has not said within {} s whether it takes it; see its page",
+            RECEIPT_TIME_MAX.as_secs()
+        )),
+    }
+}
+
+/// The text of the receipt in a reply; none if the board gives no receipts.
+fn receipt(reply: &Value) -> Option<&str> {
+    let success = UtilityRequest::UpdateReceipt.outcome(true);
+    reply.as_str()?.strip_prefix(&success)
+}
+
+/// What the board says of the program with this signature, as an error if it refuses it. None until
+/// its receipt is of that program, and is not the one from `before` the push.
+fn told(before: &str, now: &str, signature: Fingerprint) -> Option<Result<String, String>> {
+    let receipt: UpdateReceipt = now.parse().ok()?;
+    let sentence = escaped(&receipt.event.sentence);
+    (now != before && receipt.signature == signature).then(|| match receipt.event.step {
+        UpdateStep::Refused => Err(sentence),
+        UpdateStep::Installed => Ok(sentence),
+        UpdateStep::Offered | UpdateStep::OnTrial => Ok(sentence + " Its page shows what follows."),
+    })
 }
 
 fn why(reply: &Value) -> String {
@@ -137,5 +191,42 @@ fn why(reply: &Value) -> String {
         // Before version 0.3.
         None | Some("") => format!("it takes no updates ({})", shown(text)),
         Some(why) => shown(why),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_receipt_of_its_own_program_is_an_answer() {
+        let (own, other) = (Fingerprint::of(b"own"), Fingerprint::of(b"other"));
+        let before = format!("{own} 1 refused No key.");
+        let waits = "It waits. Its page shows what follows.";
+        for (now, expected) in [
+            (String::new(), None),
+            (before.clone(), None),
+            (format!("{other} 2 refused No key."), None),
+            (format!("{own} 2 lost It is gone."), None),
+            (format!("{own} 2 refused No key."), Some(Err("No key."))),
+            (format!("{own} 2 refused a\nb"), Some(Err("a\\nb"))),
+            (format!("{own} 2 installed It runs."), Some(Ok("It runs."))),
+            (format!("{own} 2 offered It waits."), Some(Ok(waits))),
+            (format!("{own} 2 on-trial It waits."), Some(Ok(waits))),
+        ] {
+            let expected = expected.map(|it| it.map(String::from).map_err(String::from));
+            assert_eq!(told(&before, &now, own), expected, "{now}");
+        }
+    }
+
+    #[test]
+    fn a_released_board_gives_no_receipt() {
+        for (reply, expected) in [
+            ("FAIL UNKNOWN", None),
+            ("FAIL UPDATE_RECEIPT ", None),
+            ("SUCCESS UPDATE_RECEIPT ", Some("")),
+        ] {
+            assert_eq!(receipt(&Value::str(reply)), expected);
+        }
     }
 }

@@ -1,6 +1,8 @@
 //! Requests of operators and of other nodes (spec 3.8): `members`, `status`, `add`, `remove` and
-//! `transfer`, answered as PySyncObj answers them, and `update`, which only a pg-witness knows.
+//! `transfer`, answered as PySyncObj answers them, and `update` and `update_receipt`, which only a
+//! pg-witness knows.
 
+use std::fs;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -11,7 +13,7 @@ use crate::limits;
 use crate::machine;
 use crate::member::Member;
 use crate::reactor::within;
-use crate::update::{self, Inbox};
+use crate::update::{self, Inbox, receipt};
 use crate::wire::pickle::Encode;
 use crate::wire::utility::{MemberTarget, ProgramPart, UtilityRequest, set_version_reply};
 use crate::wire::{Value, command};
@@ -37,6 +39,12 @@ async fn receive(part: ProgramPart) -> String {
     }
 }
 
+/// What PID 1 has made of the last program, if it tells that.
+async fn last_receipt() -> String {
+    let receipt = smol::unblock(|| fs::read_to_string(receipt::FILE)).await;
+    UtilityRequest::UpdateReceipt.outcome(receipt.is_ok()) + &receipt.unwrap_or_default()
+}
+
 impl Driver {
     /// Serves one request. Returns the reply.
     pub(super) async fn on_utility(
@@ -58,6 +66,7 @@ impl Driver {
             }
             UtilityRequest::Transfer(target) => self.ask(|it| it.hand_over_to(target.as_ref())),
             UtilityRequest::Update(part) => return text(&receive(part.clone()).await),
+            UtilityRequest::UpdateReceipt => return text(&last_receipt().await),
             UtilityRequest::Remove(_) | UtilityRequest::Unknown => false,
         };
         text(&request.outcome(done))

@@ -35,6 +35,8 @@ pub enum UtilityRequest {
     Transfer(Option<Address>),
     /// Sends a part of a new program to a board; for pg-witness alone.
     Update(ProgramPart),
+    /// Asks a board what it has made of the last program; for pg-witness alone.
+    UpdateReceipt,
     /// Anything else.
     Unknown,
 }
@@ -147,6 +149,7 @@ impl UtilityRequest {
                 }
                 _ => Self::Unknown,
             },
+            Some("update_receipt") => Self::UpdateReceipt,
             _ => Self::Unknown,
         }
     }
@@ -165,6 +168,7 @@ impl UtilityRequest {
             Self::Transfer(Some(address)) => write!(text, " TRANSFER {address}"),
             Self::Transfer(None) => write!(text, " TRANSFER "),
             Self::Update(part) => write!(text, " UPDATE {}", part.offset),
+            Self::UpdateReceipt => write!(text, " UPDATE_RECEIPT "),
             Self::Unknown => write!(text, " UNKNOWN"),
         };
         text
@@ -201,6 +205,7 @@ impl Encode for UtilityRequest {
                 w.uint(part.total);
                 w.bytes(&part.bytes);
             }
+            Self::UpdateReceipt => w.str("update_receipt"),
             // Never constructed for sending: it would crash a Python node (H2). Every
             // node answers `status`.
             Self::Unknown => w.str("status"),

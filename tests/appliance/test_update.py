@@ -69,7 +69,7 @@ def test_a_version_that_votes_is_kept_and_another_is_undone(wired, key, web, tmp
         wired.b.start()
         wired.settle()
         with writing(wired):
-            push(wired, made(tmp_path, key, "90.0.0", program(ENDS)))
+            assert "Version 90.0.0 waits" in push(wired, made(tmp_path, key, "90.0.0", program(ENDS)))
             refused = "Version 90.0.0 was refused: it ended: exit status 7"
             witness.await_line(refused)
             await_that(lambda: refused in notified.read_text(), 60, notified.read_text)
@@ -117,7 +117,7 @@ def test_what_is_refused_and_what_a_power_cut_leaves(wired, key, tmp_path):
             ("92.0.2", made(tmp_path, key, "92.0.2", program(ENDS), expires="2020-01-01"),
              "92.0.2 was to be installed by 2020-01-01"),
         ]:
-            push(wired, file)
+            push(wired, file, refused=why)
             witness.await_line(f"A new version was refused: {why}")
         # It hangs, and for a minute says nothing of itself. It arrives in many parts, as real ones do.
         push(wired, made(tmp_path, key, "93.0.0", program(HANGS) + bytes(1 << 18)))

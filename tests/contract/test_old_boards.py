@@ -131,7 +131,9 @@ def test_it_shows_what_pid_1_tells_and_leaves_a_program_where_that_looks(board, 
     signature = f"untrusted comment: x\nRUQf\ntrusted comment: {sign.comment('91.0.0', 'aarch64')}\nabcd\n"
     (tmp_path / "next").write_text("program")
     (tmp_path / "next.minisig").write_text(signature)
-    board.witness.machine.run(paths.pg_witness(), "update", "push", board.witness.address, tmp_path / "next")
+    pushed = board.witness.machine.run(paths.pg_witness(), "update", "push", board.witness.address, tmp_path / "next",
+                                       capture_output=True, text=True, timeout=LIMIT_S)
+    assert "cannot say here" in pushed.stdout and "Its page" in pushed.stdout
     assert (board.root / "data/update/offered").read_text() == signature + "program"
 
 

@@ -62,6 +62,10 @@ const DOWN_TIME: Duration = Duration::from_secs(300);
 /// How long a program waits after its trial could not begin: each attempt writes to the card.
 const AGAIN: Duration = Duration::from_secs(600);
 
+/// How long a new program waits at least: its sender must get the answer from the witness that a trial
+/// replaces.
+const ANSWER_TIME: Duration = Duration::from_secs(3);
+
 /// How far an update has come.
 enum UpdateStage {
     /// Nothing is offered.
@@ -128,6 +132,7 @@ impl Updates {
             UpdateStage::Waiting(program) => self.ask_for_moment(program, now, witness, notes),
             UpdateStage::OnTrial(program, mut trial, proof) => {
                 let version = program.release.version;
+                self.offers.defer(version);
                 // A newer program may have other words for it.
                 let state = witness.state().unwrap_or(VoteState::Voting);
                 match trial.judge(now, progresses.then_some(state), proof.missing()) {
@@ -237,7 +242,9 @@ impl Updates {
             // answers.
             self.offers.await_clock();
             let why = "it expires, and no time server has answered yet";
-            return notes.say(Topic::Update, format!("The new version waits: {why}."));
+            let sentence = format!("The new version waits: {why}.");
+            self.offers.answer(UpdateStep::Offered, &sentence);
+            return notes.say(Topic::Update, sentence);
         }
         let verification = Verification::begin(move || verifier.take(&bundle, now));
         self.stage = UpdateStage::Offered(verification);
@@ -255,13 +262,22 @@ impl Updates {
         match result {
             Ok(Judgement::New(program)) => {
                 let why = "it is ready to be installed";
-                report(UpdateStep::Offered, &waits(program.release.version, why));
+                let sentence = waits(program.release.version, why);
+                report(UpdateStep::Offered, &sentence);
+                self.offers.answer(UpdateStep::Offered, &sentence);
+                self.next_trial = self.next_trial.max(Some(Instant::now() + ANSWER_TIME));
                 return self.wait_for_moment(program, why, notes);
             }
-            Ok(Judgement::Runs(build)) => log::info!("update: version {build} runs already"),
+            Ok(Judgement::Runs(build)) => {
+                let sentence = format!("Version {} runs already.", build.version);
+                log::info!("update: {sentence}");
+                self.offers.answer(UpdateStep::Installed, &sentence);
+            }
             Ok(Judgement::Past(build, _)) if self.offers.was_left_there(build) => {}
             Ok(Judgement::Past(_, why)) | Err(why) => {
-                refused(format!("A new version was refused: {why}."), notes);
+                let sentence = format!("A new version was refused: {why}.");
+                self.offers.answer(UpdateStep::Refused, &sentence);
+                refused(sentence, notes);
             }
         }
         self.forget_offer();

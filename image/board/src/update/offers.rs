@@ -1,6 +1,6 @@
 //! Finds the programs that are offered to a board: one that the witness has received into its
 //! inbox, or one that somebody has copied onto the boot partition. Judges neither, but knows
-//! whether the clock can be trusted, by which an offer expires.
+//! whether the clock can be trusted, by which an offer expires. Answers whoever has sent one.
 
 use std::fs;
 use std::io;
@@ -8,8 +8,11 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use pg_witness::machine;
 use pg_witness::update::build::{Build, Fingerprint};
-use pg_witness::update::{Inbox, SignedProgram};
+use pg_witness::update::events::{UpdateEvent, UpdateStep};
+use pg_witness::update::receipt::{self, UpdateReceipt};
+use pg_witness::update::{Inbox, SignedProgram, Version};
 
 use crate::notes::{Notes, Topic};
 use crate::{files, mounts};
@@ -17,13 +20,20 @@ use crate::{files, mounts};
 /// Most signatures that are remembered as judged. One that is forgotten costs one more download.
 const JUDGED_MAX: usize = 16;
 
+/// Longest sentence of a receipt, in characters: it may quote a comment that nobody has signed.
+const SENTENCE_CHARS_MAX: usize = 400;
+
 /// The offered programs, and which of them were looked at.
 pub struct Offers {
     folder: PathBuf,
     /// Where the boot partition is mounted.
     pub(super) boot: PathBuf,
+    /// The file of the last receipt.
+    pub(super) receipt: PathBuf,
     /// The program in the inbox that was looked at last, as number and time of its file.
     looked_at: Option<(u64, SystemTime)>,
+    /// The same of the one that was last told to wait for the end of a trial.
+    deferred: Option<(u64, SystemTime)>,
     /// The signature of what was looked at last, here or there.
     signature: Option<Fingerprint>,
     /// Whether the boot partition was looked at; it does not change while the board runs.
@@ -40,7 +50,9 @@ impl Offers {
         Self {
             folder: folder.into(),
             boot: mounts::BOOT.into(),
+            receipt: receipt::FILE.into(),
             looked_at: None,
+            deferred: None,
             signature: None,
             knows_boot_partition: false,
             has_time_servers,
@@ -81,6 +93,36 @@ impl Offers {
     /// The signature of what was looked at last.
     pub fn signature(&self) -> Option<Fingerprint> {
         self.signature
+    }
+
+    /// Tells the sender what has become of what was looked at last.
+    pub fn answer(&self, step: UpdateStep, sentence: &str) {
+        self.write_receipt(self.signature, step, sentence);
+    }
+
+    /// Tells the sender of a new program, once, that the trial of this version comes first.
+    pub fn defer(&mut self, on_trial: Version) {
+        let found = self.found();
+        if self.has_new() && std::mem::replace(&mut self.deferred, found) != found {
+            let signature = files::read(&self.inbox()).and_then(|bundle| signature_of(&bundle));
+            let sentence =
+                format!("Version {on_trial} is on trial. The new one is verified afterwards.");
+            self.write_receipt(signature, UpdateStep::OnTrial, &sentence);
+        }
+    }
+
+    fn write_receipt(&self, signature: Option<Fingerprint>, step: UpdateStep, sentence: &str) {
+        let Some(signature) = signature else { return };
+        let event = UpdateEvent {
+            uptime: machine::uptime(),
+            step,
+            sentence: sentence.chars().take(SENTENCE_CHARS_MAX).collect(),
+        };
+        let new = self.receipt.with_extension("new");
+        let written = fs::write(&new, UpdateReceipt { signature, event }.to_string());
+        if let Err(error) = written.and_then(|()| fs::rename(&new, &self.receipt)) {
+            log::warn!("update: the sender gets no answer: {error}");
+        }
     }
 
     /// Remembers that the system with this signature need not be fetched again.

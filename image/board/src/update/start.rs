@@ -54,6 +54,9 @@ impl Updates {
             system: BootedSystem::of(env),
             is_restart_due: false,
         };
+        if let Err(error) = fs::write(&updates.offers.receipt, "") {
+            log::warn!("update: senders get no answers: {error}");
+        }
         if updates.system.is_some()
             && let Err(error) = fs::write(update::SYSTEM, Version::of_system().to_string())
                 .and_then(|()| fs::write(update::NAMESAKES, ""))
@@ -72,6 +75,7 @@ impl Updates {
             let version = system.release.version;
             let sentence = format!("System {version} is on trial.");
             report(UpdateStep::OnTrial, &sentence);
+            updates.offers.answer(UpdateStep::OnTrial, &sentence);
             notes.say(Topic::Update, sentence);
             let proof = VoteProof::begin(updates.clusters.clone());
             let trial = Trial::of_system(Instant::now());

@@ -3,6 +3,7 @@ use std::sync::mpsc;
 use std::time::UNIX_EPOCH;
 
 use pg_witness::update::Release;
+use pg_witness::update::receipt::UpdateReceipt;
 
 use super::*;
 
@@ -49,6 +50,8 @@ fn bundle([comment, first, second]: Signed) -> Vec<u8> {
 }
 
 fn updates(folder: &Path, keys: &[&str]) -> Updates {
+    let mut offers = Offers::new(folder, true);
+    offers.receipt = folder.join("receipt");
     Updates {
         keys: keys
             .iter()
@@ -58,7 +61,7 @@ fn updates(folder: &Path, keys: &[&str]) -> Updates {
         folder: folder.into(),
         kept: None,
         stage: UpdateStage::Idle,
-        offers: Offers::new(folder, true),
+        offers,
         reported_trial: None,
         down_since: None,
         next_trial: None,
@@ -243,6 +246,81 @@ fn pid_1_goes_on_while_an_offer_is_verified() {
     while folder.path().join("offered").exists() {
         updates.advance(now, &mut witness, &notes);
     }
+}
+
+/// The step and the sentence of the receipt, which must be of this bundle. Removes it.
+fn take_receipt(updates: &Updates, bundle: &[u8]) -> Option<(UpdateStep, String)> {
+    let text = fs::read_to_string(&updates.offers.receipt).ok()?;
+    fs::remove_file(&updates.offers.receipt).unwrap();
+    let UpdateReceipt { signature, event } = text.parse().unwrap();
+    assert_eq!(
+        signature,
+        SignedProgram::split(bundle).unwrap().fingerprint()
+    );
+    Some((event.step, event.sentence))
+}
+
+#[test]
+fn the_sender_is_answered_whatever_the_board_is_doing() {
+    use UpdateStep::{Installed, Offered, OnTrial, Refused};
+    let now = Instant::now();
+    let program = || VerifiedProgram::new(Release::of_this_system(), "");
+    let idle = || UpdateStage::Idle;
+    let waiting = || UpdateStage::Waiting(program());
+    let proof = VoteProof::begin(Vec::new());
+    let on_trial = UpdateStage::OnTrial(program(), Trial::of_program(now), proof);
+    let own = format!("pg-witness {} aarch64 state-format 1", Version::own());
+    let endless = format!(
+        "pg-witness 99.0.0 x state-format 1 expires {}",
+        "0".repeat(9999)
+    );
+    let unsigned = |comment| format!("x\nx\ntrusted comment: {comment}\nx\n").into_bytes();
+    for (stage, has_time, bundle, step, part) in [
+        (idle(), true, bundle(GOOD), Refused, "no key is known"),
+        (idle(), true, unsigned(&endless), Refused, "installed by 00"),
+        (idle(), true, unsigned(&own), Installed, "runs already"),
+        (idle(), false, bundle(GOOD), Offered, "no time server"),
+        (waiting(), true, bundle(GOOD), Refused, "no key is known"),
+        (waiting(), true, unsigned(&own), Installed, "runs already"),
+        (on_trial, true, bundle(GOOD), OnTrial, "verified afterwards"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let mut updates = updates(folder.path(), &[]);
+        let (notes, mut witness) = (Notes::default(), WitnessProcess::new(now));
+        if !has_time {
+            notes.say(Topic::Clock, "no time server has answered");
+        }
+        updates.stage = stage;
+        // What waits asks nobody for its moment.
+        updates.next_trial = Some(now + AGAIN);
+        updates.write("offered", &bundle).unwrap();
+        updates.advance(now, &mut witness, &notes);
+        while let UpdateStage::Offered(_) | UpdateStage::Compared(..) = updates.stage {
+            updates.advance(now, &mut witness, &notes);
+        }
+        let (told, sentence) = take_receipt(&updates, &bundle).unwrap();
+        assert!(told == step && sentence.contains(part), "{sentence}");
+        assert!(sentence.len() <= 400);
+        updates.advance(now, &mut witness, &notes);
+        assert_eq!(take_receipt(&updates, &bundle), None, "{part}");
+    }
+}
+
+#[test]
+fn the_sender_is_told_that_a_new_program_waits() {
+    let folder = tempfile::tempdir().unwrap();
+    let mut updates = updates(folder.path(), &[KEY]);
+    updates.write("offered", &bundle(GOOD)).unwrap();
+    let bundle = updates.offers.newest().unwrap();
+    let result = updates.verifier().judge(&bundle, "aarch64", None);
+    let now = Instant::now();
+    updates.take(result, &Notes::default());
+    assert!(updates.next_trial >= Some(now + ANSWER_TIME));
+    let waits = "Version 99.0.0 waits: it is ready to be installed.".into();
+    assert_eq!(
+        take_receipt(&updates, &bundle),
+        Some((UpdateStep::Offered, waits))
+    );
 }
 
 #[test]
