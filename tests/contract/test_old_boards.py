@@ -1,8 +1,10 @@
 """An update leaves a board's PID 1 as it is. Today's program runs under that of d48b66f, which is played
 here: its words, paths and times stand below as that commit has them, and must never follow a change."""
 
+import hashlib
 import json
 import os
+import platform
 import re
 import select
 import shutil
@@ -27,6 +29,7 @@ HEARTBEAT_S = 4
 MESSAGE_BYTES = 512
 END_S = 10
 STATE_FORMAT = 2
+KEY = "RWRyyf6zMd1uI+86/hSkvqS+FftYESiT6fQK8qvK06nUQnDEWRvazvTa"
 STATES = r"voting|following without a vote|recovering|searching for a leader|not voting.*"
 
 #: A program without the hooks for tests ignores this, and lets five quiet minutes pass before an update.
@@ -53,11 +56,12 @@ class OldBoard:
         self.socket.bind(f"\0{NOTIFY_SOCKET}")
         self.configure()
 
-    def configure(self, **settings):
+    def configure(self, appliance=(), **settings):
         file = self.root / "boot/pg-witness.json"
         main = {"name": "main", "self_addr": self.witness.address,
                 "partner_addrs": self.cluster.partners_of(self.witness), **settings}
-        file.write_text(json.dumps({"appliance": {"hostname": "pg-witness", "address": "dhcp"}, "clusters": [main]}))
+        appliance = {"hostname": "pg-witness", "address": "dhcp", **dict(appliance)}
+        file.write_text(json.dumps({"appliance": appliance, "clusters": [main]}))
         os.chown(file, USER, USER)
         file.chmod(0o700)
 
@@ -135,6 +139,33 @@ def test_it_shows_what_pid_1_tells_and_leaves_a_program_where_that_looks(board, 
                                        capture_output=True, text=True, timeout=LIMIT_S)
     assert "cannot say here" in pushed.stdout and "Its page" in pushed.stdout
     assert (board.root / "data/update/offered").read_text() == signature + "program"
+
+
+@pytest.mark.parametrize("pid_1", ["released", "tells namesakes apart", "has judged it"])
+def test_it_fetches_a_system_of_the_same_version_only_if_pid_1_would_judge_it(board, tmp_path, pid_1):
+    name, web, update = "91.0.0+6.1.2", tmp_path / "web", board.root / "data/update"
+    comment = sign.comment(name, platform.machine(), name="pg-witness-system")
+    web.mkdir()
+    (web / f"pg-witness-{platform.machine()}").write_text("system")
+    (web / f"pg-witness-{platform.machine()}.minisig").write_text(f"x\nRUQf\ntrusted comment: {comment}\nabcd\n")
+    board.tell("system", name)
+    if pid_1 != "released":
+        board.tell("namesakes", "")
+    if pid_1 == "has judged it":
+        update.mkdir()
+        (update / "judged").write_text("#" + hashlib.sha256(b"abcd").hexdigest()[:16])
+    board.configure({"update_keys": [KEY], "update_from": "http://127.0.0.1:8000"})
+    machine = board.witness.machine
+    server = Process(["python3", "-m", "http.server", 8000, "--directory", web], tmp_path / "web.log", machine)
+    try:
+        await_that(lambda: machine.run("curl", "-sI", "127.0.0.1:8000", check=False).returncode == 0, LIMIT_S,
+                   "the web server")
+        board.start()
+        await_that(lambda: (update / "offered").exists() or "has no new version" in board.witness.output(), LIMIT_S,
+                   board.witness.output)
+    finally:
+        server.kill()
+    assert (update / "offered").exists() == (pid_1 == "tells namesakes apart")
 
 
 def test_it_is_told_that_state_was_lost(board):
