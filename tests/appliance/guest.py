@@ -27,9 +27,9 @@ PAGE = 8272
 BOOT_LIMIT_S = 600
 
 
-def extract(image, name):
-    """One file of the boot partition."""
-    return subprocess.run(["mcopy", "-n", "-i", f"{image}@@1M", f"::/{name}", "-"],
+def extract(image, name, at="1M"):
+    """One file of the boot partition, or of the one that begins `at` another place."""
+    return subprocess.run(["mcopy", "-n", "-i", f"{image}@@{at}", f"::/{name}", "-"],
                           check=True, stdout=subprocess.PIPE).stdout
 
 
@@ -202,7 +202,7 @@ def virt(image, drive, folder, words, disk=("-device", "virtio-blk-device,drive=
 PIS = {f"pi, {disk}": ("pi", functools.partial(virt, disk=DISKS[disk][2:])) for disk in ("nvme", "usb")}
 
 
-def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb"):
+def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
     """A Raspberry Pi 3 with the image as its card, from U-Boot on. Its firmware is not emulated, and
     its watchdog resets qemu as soon as it is armed."""
     # Like a real card it has room for the second system. qemu takes only powers of two.
@@ -213,7 +213,8 @@ def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb"):
     return ["qemu-system-aarch64", "-M", "raspi3b", "-accel", "tcg,thread=single",
             "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
             "-append", command_line(image, "console=ttyS1,115200", "PG_WITNESS_WATCHDOG=off", words),
-            "-drive", f"file={drive},format=raw,if=sd",
+            "-drive", f"file={drive},format=raw,id=card,if={'none' if usb else 'sd'}",
+            *(["-device", "usb-storage,drive=card"] if usb else []),
             "-device", "usb-net,netdev=net",
             "-serial", "null", "-serial", "stdio"]
 
@@ -225,6 +226,8 @@ def zero2w(*given):
 
 BOARDS = {"x86": ("x86", x86), "intel": ("x86", intel), "virt": ("pi", virt), "raspi3b": ("pi", raspi3b),
           "zero2w": ("pi", zero2w), "raspi3b, lts": ("pi-lts", raspi3b),
+          # U-Boot has used the USB controller before Linux needs it for disk and network.
+          "raspi3b, usb": ("pi", functools.partial(raspi3b, usb=True)),
           # Its network card is one that the image does not know by itself.
           "added driver": ("x86+ne2k-pci", pc("sata", "ne2k_pci")),
           "secure": ("x86", secure), "arm64": ("arm64", arm64), "vmware": ("x86", vmware),

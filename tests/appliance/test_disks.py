@@ -11,8 +11,9 @@ pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
 
 SEVERAL = "Several disks have pg-witness"
 
-#: A further disk, which the kernel finds first where it can.
-FIRST = {"x86": "virtio-blk-pci", "ide, e1000": "virtio-blk-pci", "raspi3b": "usb-storage", "virt": "virtio-blk-device"}
+#: A further disk, whose name comes first on the PCs.
+OTHER = {"sata, e1000e": "nvme,serial=2", "ide, e1000": "nvme,serial=2", "raspi3b": "usb-storage",
+         "virt": "virtio-blk-device"}
 
 
 def add_disk(witness):
@@ -22,11 +23,11 @@ def add_disk(witness):
     settings["clusters"][0]["name"] = "of-the-other-disk"
     insert(other, "pg-witness.json", json.dumps(settings))
     witness.more = ["-drive", f"file={other},format=raw,if=none,id=other",
-                    "-device", f"{FIRST[witness.board]},drive=other,id=second"]
+                    "-device", f"{OTHER[witness.board]},drive=other"]
     return other
 
 
-@on("x86", "ide, e1000", "raspi3b")
+@on("sata, e1000e", "ide, e1000", "raspi3b")
 def test_a_board_uses_the_disk_that_it_was_started_from(booted):
     """At the first start, when both are alike, and at the next."""
     witness = booted.witness

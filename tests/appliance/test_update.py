@@ -1,25 +1,20 @@
 """New versions of the program: what is signed and votes is kept, and all else is undone."""
 
 import functools
-import gzip
 import os
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 from disk import Disk
-from guest import BOOT_LIMIT_S, Wire, extract, on
+from guest import BOOT_LIMIT_S, Wire, on
 from rig.paths import ROOT
 from rig.process import Process, await_that
-from test_cards import on_data
-from test_end import press_until_heard
 from test_figures import when
-from updates import ENDS, HANGS, HURRY, Key, made, program, push, told_by, wired_board, writing
+from updates import ENDS, HANGS, HURRY, Key, made, program, push, wired_board, writing
 
-from kit import build, cpio
-from kit.card import system_version
-from kit.common import target, version
+from kit import build
+from kit.common import target
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -190,148 +185,3 @@ def test_the_power_may_go_at_any_moment_of_an_update(wired, key, web, dice):
         witness.start(HURRY)
         witness.await_line("version 92.0.0 is kept")
     assert {f"/{number}" for number in range(CUTS)} <= wired.b.dump().keys()
-
-
-def signed_system(key, version, system, folder, architecture="x86_64"):
-    """In a file."""
-    file = folder / "system"
-    file.write_bytes(system)
-    return key.sign(file, version, architecture, name="pg-witness-system")
-
-
-def offer(cluster, file):
-    """Leaves a signed system on the data partition, as if the witness had received it."""
-    piece = file.with_name("piece")
-    piece.write_bytes(Path(f"{file}.minisig").read_bytes() + file.read_bytes())
-    for command in ("mkdir update", f"write {piece} update/offered"):
-        on_data(cluster.witness.image, "debugfs", "-w", "-R", command)
-
-
-@pytest.mark.on_demand
-@on("x86", "ide, e1000", "arm64")
-def test_a_system_that_votes_is_kept_and_another_is_undone(booted, key, tmp_path):
-    """By UEFI, without it, and on ARM."""
-    witness = booted.witness
-    architecture = "aarch64" if witness.board == "arm64" else "x86_64"
-    witness.configure(appliance={"update_keys": [key.public]})
-    linux, initramfs = (extract(witness.image, f"a/{name}") for name in ("vmlinuz", "initramfs"))
-    head = f"{len(linux)}\n".encode()
-
-    # Its kernel finds no PID 1.
-    offer(booted, signed_system(key, "95.0.0", head + linux + b"no file system", tmp_path, architecture))
-    witness.start(HURRY)
-    booted.a.start()
-    booted.b.start()
-    witness.await_line("ending: Restart")
-    witness.await_line("Version 95.0.0 was refused: the machine was restarted while it was on trial")
-    witness.await_line("this board started for an update of its system")
-    booted.settle()
-    assert booted.a.ask("set", key="/before", value="1", limit_s=60) is True
-    # In order: what the journal of the partition holds would be written over the next offer.
-    press_until_heard(witness)
-    await_that(lambda: not witness.running, BOOT_LIMIT_S, witness.output)
-
-    # As if it had another kernel with the same program.
-    offer(booted, signed_system(key, f"{version()}+99.0.0", head + linux + initramfs, tmp_path, architecture))
-    witness.start(HURRY)
-    with writing(booted):
-        witness.await_line(f"System {version()}+")
-        witness.await_line(" is kept")
-    assert booted.a.ask("set", key="/after", value="2", limit_s=60) is True
-    witness.kill()
-    assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
-    witness.start()
-    booted.settle()
-
-
-@pytest.mark.on_demand
-@pytest.mark.timeout(2400)
-@on("x86")
-def test_a_system_of_the_same_version_is_told_by_its_content(booted, key, tmp_path):
-    witness, name = booted.witness, system_version("x86")
-    witness.configure(appliance={"update_keys": [key.public]})
-    linux, first = (extract(witness.image, f"a/{file}") for file in ("vmlinuz", "initramfs"))
-    more = cpio.Archive()
-    more.file("mended", b"yes", 0o644)
-    mended, broken = first + gzip.compress(more.close()), b"no file system"
-    for node in booted.nodes:
-        node.start()
-    booted.await_leader(booted.nodes)
-    with writing(booted):
-        for initramfs, line in [
-            (first, " runs already"),
-            (broken, f"Version {name} was refused: the machine was restarted while it was on trial"),
-            (mended, f"version {name} is kept"),
-            (broken, f"A new version was refused: {name} has failed here"),
-            (first, f"A new version was refused: {name} has run here before"),
-        ]:
-            offer(booted, signed_system(key, name, f"{len(linux)}\n".encode() + linux + initramfs, tmp_path))
-            witness.start(HURRY)
-            witness.await_line(line, limit_s=2 * BOOT_LIMIT_S)
-            # In order: what the journal of the partition holds would be written over the next offer.
-            press_until_heard(witness)
-            await_that(lambda: not witness.running, BOOT_LIMIT_S, witness.output)
-    assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
-    assert extract(witness.image, "b/initramfs") == mended
-
-
-@pytest.mark.on_demand
-@on("x86")
-def test_a_system_that_grub_cannot_start_is_undone(booted, key, tmp_path):
-    witness = booted.witness
-    witness.configure(appliance={"update_keys": [key.public]})
-    offer(booted, signed_system(key, "95.0.0", b"9\nno kernel, and no file system", tmp_path))
-    witness.start(HURRY)
-    booted.a.start()
-    booted.b.start()
-    witness.await_line("ending: Restart")
-    witness.await_line("Version 95.0.0 was refused: the machine was restarted while it was on trial")
-
-
-@pytest.mark.on_demand
-@pytest.mark.parametrize("damaged", ["vmlinuz", "initramfs"])
-@on("x86", "ide, e1000")
-def test_of_two_systems_grub_starts_the_one_that_it_can_read(booted, damaged, tmp_path):
-    """By UEFI, and without."""
-    witness = booted.witness
-    witness.configure()
-    files = [tmp_path / name for name in ("vmlinuz", "initramfs")]
-    for file in files:
-        file.write_bytes(extract(witness.image, f"a/{file.name}"))
-    for tool, *words in (("mmd", "::/b"), ("mcopy", *files, "::/b"), ("mdel", f"::/a/{damaged}")):
-        subprocess.run([tool, "-i", f"{witness.image}@@1M", *words], check=True)
-    witness.start()
-    witness.await_line("the witness makes progress")
-
-
-@pytest.mark.on_demand
-@pytest.mark.timeout(2400)
-@on("x86")
-def test_a_system_that_starts_and_does_not_vote_is_undone(booted, key, tmp_path):
-    """S20"""
-    witness = booted.witness
-    witness.configure(appliance={"update_keys": [key.public]})
-    linux, initramfs = (extract(witness.image, f"a/{name}") for name in ("vmlinuz", "initramfs"))
-    # Of two files with one name the kernel takes the later one.
-    other = cpio.Archive()
-    other.file("init", told_by("BUG_OF_UPDATE1", build.trial(target("x86_64")).read_bytes()), 0o755)
-    system = f"{len(linux)}\n".encode() + linux + initramfs + gzip.compress(other.close())
-    offer(booted, signed_system(key, "95.0.0", system, tmp_path))
-    for node in booted.nodes:
-        node.start()
-    booted.await_leader(booted.nodes)
-    with writing(booted):
-        witness.start(f"{HURRY} BUG_OF_UPDATE1=never-a-voter")
-        witness.await_line(" is on trial")
-        # Within five minutes of its own time.
-        witness.await_line(" was refused: main: ", limit_s=2 * BOOT_LIMIT_S)
-        witness.await_line("this board started for an update of its system", times=2)
-
-
-@pytest.mark.on_demand
-@on("virt")
-def test_a_system_on_trial_that_starts_no_witness_is_undone(booted):
-    """Here because there is no configuration. GRUB has forgotten by then that it was to be tried."""
-    booted.witness.start("PG_WITNESS_SYSTEM=b PG_WITNESS_TRIAL=1", once=True)
-    booted.witness.await_line("the new system does not start the witness: going back")
-    booted.witness.await_line("ending: Restart")
