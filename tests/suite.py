@@ -210,19 +210,22 @@ def plan(options):
     made = "tests/appliance/test_images.py"
     upgrade = "tests/image/test_upgrade.py"
     cards = Stage("cards", [*PYTEST, made, *default], 1500, niceness=10)
+    failovers = Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500)
     return [
-        [rust, Stage("cluster", cluster, 2400), Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500),
+        [rust, Stage("cluster", cluster, 2400), failovers,
          Stage("appliance", [*appliance, f"--ignore={made}", *default, "-n", "3", "--dist", "worksteal"], 2400,
                after=cards)],
         # cargo would wait for `trial`, which has ended by then.
         [Stage("probe", probe, 1200, after=rust), *seen, bugs],
+        # `simulated` is the last to end, for it can use all cores.
         [Stage("trial", ["tests/image/trial"], 2400, niceness=10, tests=False), cards,
-         Stage("release", ["image/build", "x86_64"], 2400, niceness=10, tests=False),
+         Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=15)],
+        [Stage("release", ["image/build", "x86_64"], 2400, niceness=10, tests=False),
          # One file of these needs Docker.
-         Stage("image", [*image, f"--ignore={upgrade}", *default, "-n", "2", "--dist", "loadfile"], 1500),
+         Stage("image", [*image, f"--ignore={upgrade}", *default, "-n", "2", "--dist", "loadfile"], 1500,
+               after=failovers),
          # It packs the program of `rust`, and builds the released ones from its dependencies.
-         Stage("upgrade", [*PYTEST, upgrade], 1500, after=rust)],
-        [Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=15, after=cards)],
+         Stage("upgrade", [*PYTEST, upgrade], 1500)],
     ]
 
 

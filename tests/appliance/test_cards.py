@@ -15,8 +15,9 @@ from test_end import press_until_heard
 pytestmark = pytest.mark.timeout(1800)
 
 
-# On `virt` the power cuts go through all of it.
-@on("raspi3b", *(pytest.param(board, marks=pytest.mark.on_demand) for board in ("x86", "virt")))
+# At each change the power cuts go through all of it.
+@pytest.mark.on_demand
+@on("raspi3b", "x86", "virt")
 def test_a_card_votes_and_remembers(booted):
     witness = booted.witness
     witness.configure()
@@ -54,8 +55,8 @@ def test_a_card_votes_and_remembers(booted):
     witness.await_line("from now on an error in the kernel restarts this board")
 
 
-@pytest.mark.on_demand
-@on("secure", "arm64", "vmware", "added driver", *PCS, *PIS)
+@on("raspi3b", *(pytest.param(board, marks=pytest.mark.on_demand)
+                 for board in ("raspi3b, lts", "raspi3b, usb", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)))
 def test_a_machine_finds_its_disk_and_its_network(booted):
     """And what its host tells it, if it is a virtual one."""
     witness = booted.witness
@@ -66,6 +67,7 @@ def test_a_machine_finds_its_disk_and_its_network(booted):
         node.start()
     booted.settle()
     assert '"told-by-the-host"' in witness.page("/status.json")
+    assert "sandbox: complete" in witness.output()
 
 
 @pytest.mark.on_demand

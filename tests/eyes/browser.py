@@ -41,7 +41,7 @@ class Chromium:
         theirs, self._to = _pipe()
         self._from, ours = _pipe()
         # Chromium reads from descriptor 3 and writes to 4.
-        command = ["chromium", "--headless=new", "--no-sandbox", "--disable-gpu", "--no-first-run",
+        command = ["chromium-headless-shell", "--no-sandbox", "--disable-gpu", "--no-first-run",
                    "--disable-dev-shm-usage", "--disable-background-networking", "--hide-scrollbars",
                    "--disable-component-update", "--disable-sync", "--remote-debugging-pipe",
                    f"--user-data-dir={self._folder}", "about:blank"]

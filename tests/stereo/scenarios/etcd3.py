@@ -37,7 +37,7 @@ def store_isolated(s, by):
     old.rejoin()
 
 
-@scenario(**ETCD3, raft=("primary", "witness"), ci=("store_restarted[primary leads Raft, etcd3]",))
+@scenario(**ETCD3, raft=("primary", "witness"))
 def store_restarted(s):
     # Patroni gets another lease, and keeps the leader key. It waits three seconds for that.
     old = s.primary()

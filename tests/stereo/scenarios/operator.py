@@ -26,7 +26,7 @@ def patronictl_reads_and_configures(s):
     s.await_unnoticed(primary)
 
 
-@scenario(raft=RAFT, verb=("switchover", "failover"), ci=("patronictl_changes_the_primary[switchover, witness leads Raft]",))
+@scenario(raft=RAFT, verb=("switchover", "failover"))
 def patronictl_changes_the_primary(s, verb):
     before, candidate = s.primary(), s.standby()
     named = ["--leader", before.name] if verb == "switchover" else []

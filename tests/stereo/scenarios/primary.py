@@ -31,8 +31,7 @@ def primary_stopped_in_order(s):
     old.start()
 
 
-@scenario(raft=("primary", "witness"), by=("unplug", "drop", "reject"),
-          ci=("primary_isolated[drop, primary leads Raft]",))
+@scenario(raft=("primary", "witness"), by=("unplug", "drop", "reject"))
 def primary_isolated(s, by):
     # It lives on, and somebody on it writes: it must see by itself that it is alone.
     old = s.primary()

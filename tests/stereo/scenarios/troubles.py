@@ -144,7 +144,7 @@ TROUBLES = [
             both(closed("primary", RAFT_PORT, "standby"), closed("standby", RAFT_PORT, "primary")), YES, TAKES_OVER,
             "none may fail", raft="standby", timing="30/10/10"),
     Trouble("the standby was replaced, and is still a member", standby_replaced, NO_MAJORITY, TAKES_OVER,
-            pastes_before="raft remove", ci=True),
+            pastes_before="raft remove"),
     Trouble("the standby is stopped", lambda s: s.standby().stop(), NO_CANDIDATE, NOBODY),
     Trouble("the standby has no power", lambda s: s.standby().crash(), NO_CANDIDATE, NOBODY),
     Trouble("the witness has lost its state", witness_wiped, YES, TAKES_OVER),
