@@ -9,7 +9,7 @@ use std::fmt;
 use serde::{Serialize, Serializer};
 
 pub use self::concern::Concern;
-pub use self::vote_state::VoteState;
+pub use self::vote_state::{Outlook, VoteState};
 use crate::config::{Commands, RemedyAction, RemedyStep};
 
 mod concern;

@@ -136,11 +136,18 @@ async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> V
         .unwrap_or(limits::ENGINE_CHECK_PERIOD);
     let pause = asked.clamp(WATCH_PAUSE_MIN, limits::ENGINE_CHECK_PERIOD);
     let mut stopped = Duration::ZERO;
+    let mut told = None;
     loop {
         let stalled = clusters.progress.stalled();
         if stalled.is_empty() {
             stopped = Duration::ZERO;
-            notify.watchdog(|| clusters.vote_state());
+            notify.watchdog(|| {
+                let state = clusters.vote_state();
+                if told.replace(state) != Some(state) && state.needs_person() {
+                    clusters.members().iter().for_each(|it| it.show_troubles());
+                }
+                state
+            });
         } else {
             if stopped.is_zero() {
                 log::error!("{}", no_progress(&stalled));

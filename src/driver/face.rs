@@ -25,6 +25,13 @@ impl Driver {
         self.ask(Member::vote_state)
     }
 
+    /// Has a board say on its screen what keeps it from voting, and what to do.
+    pub fn show_troubles(&self) {
+        if self.config.commands.are_for_a_board() {
+            self.ask(Member::report_troubles);
+        }
+    }
+
     /// Why this member is no voter that is connected to a leader and a majority, if it is not.
     pub fn unready(&self) -> Option<String> {
         self.ask(Member::unready)

@@ -79,7 +79,7 @@ impl Driver {
     pub(super) async fn repeat_no_vote(self: Rc<Self>) {
         Timer::after(limits::NO_VOTE_PATIENCE).await;
         loop {
-            self.ask(Member::report_no_vote);
+            self.ask(Member::report_troubles);
             Timer::after(limits::NO_VOTE_REMINDER).await;
         }
     }

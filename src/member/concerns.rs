@@ -40,9 +40,21 @@ fn reach(me: &Address, allow_from: &[Subnet]) -> String {
 impl Member {
     /// All that holds now.
     pub(super) fn concerns(&self) -> Vec<Note> {
+        self.concerns_among(&|_| true)
+    }
+
+    /// Those that keep this witness from hearing a leader.
+    pub(super) fn hindrances(&self) -> Vec<Note> {
+        match self.known_leader() {
+            Some(_) => Vec::new(),
+            None => self.concerns_among(&|it| it.hinders(self.since(self.started))),
+        }
+    }
+
+    fn concerns_among(&self, is_wanted: &dyn Fn(Concern) -> bool) -> Vec<Note> {
         let mut notes = Vec::new();
         let mut add = |concern: Concern, about: &str, peer: Option<&Address>| {
-            notes.push(self.note(concern, about, peer));
+            notes.extend(is_wanted(concern).then(|| self.note(concern, about, peer)));
         };
         if let Some(error) = &self.listen_error {
             add(Concern::PortUnusable, error, None);

@@ -1,6 +1,11 @@
 //! What an operator should know although this witness votes: name, words and remedy of each.
 
+use std::time::Duration;
+
 use super::{Level, Remedy, RemedyContext};
+
+/// How long a member may take to dial a witness that has had a power cut (H22), with a margin.
+const REDIAL_TIME_MAX: Duration = Duration::from_secs(150);
 
 /// What an operator should know and that takes no vote away by itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,6 +71,17 @@ impl Concern {
             | Self::CutLine
             | Self::DeadMember => Level::Warning,
             Self::NoPassword | Self::VoteNotWanted => Level::Advice,
+        }
+    }
+
+    /// Whether it keeps a witness from the other members until somebody acts. `uptime`: of the witness.
+    pub fn hinders(self, uptime: Duration) -> bool {
+        match self {
+            Self::PortUnusable | Self::PasswordMismatch | Self::NotListed | Self::OwnAddress => {
+                true
+            }
+            Self::NotDialled => uptime >= REDIAL_TIME_MAX,
+            _ => false,
         }
     }
 

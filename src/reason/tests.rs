@@ -143,22 +143,73 @@ fn each_has_a_name_words_a_level_and_a_remedy() {
 
 #[test]
 fn one_word_tells_what_a_witness_does() {
-    let diverged = VoteState::Stuck(Some(Reason::Diverged));
-    for (reason, hears_leader, expected) in [
-        (None, true, VoteState::Voting),
-        (Some(Reason::NotWanted), true, VoteState::Following),
-        (Some(Reason::Recovering), true, VoteState::Recovering),
-        (None, false, VoteState::Searching),
-        (Some(Reason::Recovering), false, VoteState::Searching),
-        (Some(Reason::Diverged), false, diverged),
-        (Some(Reason::Diverged), true, diverged),
+    let stuck = |reason| VoteState::Stuck(Some(reason));
+    let diverged = stuck(Reason::Diverged);
+    let outlook = |hears_leader, passes_soon, is_hindered| Outlook {
+        hears_leader,
+        passes_soon,
+        is_hindered,
+    };
+    let (led, alone) = (outlook(true, false, false), outlook(false, false, false));
+    let (joining, hindered) = (outlook(true, true, false), outlook(false, false, true));
+    for (reason, outlook, expected) in [
+        (None, led, VoteState::Voting),
+        (Some(Reason::NotWanted), led, VoteState::Following),
+        (Some(Reason::Recovering), led, VoteState::Recovering),
+        (None, alone, VoteState::Searching),
+        (Some(Reason::Recovering), alone, VoteState::Searching),
+        (Some(Reason::Diverged), alone, diverged),
+        (Some(Reason::Diverged), led, diverged),
+        (Some(Reason::Diverged), hindered, diverged),
+        (Some(Reason::NoMember), alone, stuck(Reason::NoMember)),
+        (Some(Reason::NoMember), joining, VoteState::Recovering),
+        (None, hindered, VoteState::Hindered),
+        (Some(Reason::Recovering), hindered, VoteState::Hindered),
     ] {
-        let state = VoteState::new(reason, hears_leader);
-        assert_eq!(state, expected, "{reason:?}, {hears_leader}");
+        let state = VoteState::new(reason, outlook);
+        assert_eq!(state, expected, "{reason:?}, {outlook:?}");
         assert_eq!(VoteState::parse(&state.to_string()), Some(state));
     }
     for stuck in ["not voting: see its status", "not voting (of late): ..."] {
         assert_eq!(VoteState::parse(stuck), Some(VoteState::Stuck(None)));
     }
     assert_eq!(VoteState::parse("idle"), None);
+}
+
+/// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
+const CONCERNS: [(Concern, [bool; 2]); 13] = [
+    (Concern::PortUnusable, [true, true]),
+    (Concern::PasswordMismatch, [true, true]),
+    (Concern::NoPassword, [false, false]),
+    (Concern::NotStanding, [false, false]),
+    (Concern::CannotApply, [false, false]),
+    (Concern::SecondWitness, [false, false]),
+    (Concern::VoteNotWanted, [false, false]),
+    (Concern::SlowDisk, [false, false]),
+    (Concern::CutLine, [false, false]),
+    (Concern::DeadMember, [false, false]),
+    (Concern::NotDialled, [false, true]),
+    (Concern::NotListed, [true, true]),
+    (Concern::OwnAddress, [true, true]),
+];
+
+/// A board then flashes four times.
+#[test]
+fn what_does_not_pass_by_itself_asks_for_a_person() {
+    use Reason::{NeverVotes, NotWanted, Recovering, Restarting};
+    for reason in Reason::ALL {
+        let needs_nobody = matches!(reason, NeverVotes | NotWanted | Recovering | Restarting);
+        let state = VoteState::new(Some(reason), Outlook::default());
+        assert_eq!(state.needs_person(), !needs_nobody, "{reason:?}");
+    }
+    for (concern, expected) in CONCERNS {
+        let needs_person = [0, 180].map(|uptime_s| {
+            let outlook = Outlook {
+                is_hindered: concern.hinders(std::time::Duration::from_secs(uptime_s)),
+                ..Outlook::default()
+            };
+            VoteState::new(None, outlook).needs_person()
+        });
+        assert_eq!(needs_person, expected, "{concern:?}");
+    }
 }

@@ -11,6 +11,8 @@ use super::Reason;
 pub enum VoteState {
     /// It does not vote, and does not get over that by itself. None: a cluster has not started.
     Stuck(Option<Reason>),
+    /// It hears no leader, and will hear none until somebody acts: [`Concern::hinders`](super::Concern::hinders).
+    Hindered,
     /// It hears no leader.
     Searching,
     /// It does not vote yet.
@@ -21,9 +23,21 @@ pub enum VoteState {
     Voting,
 }
 
+/// What decides a [`VoteState`] besides the reason.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Outlook {
+    /// A leader is heard.
+    pub hears_leader: bool,
+    /// Nothing keeps the reason from ending by itself within seconds.
+    pub passes_soon: bool,
+    /// A concern keeps the witness from the other members.
+    pub is_hindered: bool,
+}
+
 impl VoteState {
     /// Those that need no reason.
-    const PLAIN: [Self; 4] = [
+    const PLAIN: [Self; 5] = [
+        Self::Hindered,
         Self::Searching,
         Self::Recovering,
         Self::Following,
@@ -31,24 +45,33 @@ impl VoteState {
     ];
 
     /// Of a witness that does not vote for this reason, if there is one.
-    pub fn new(reason: Option<Reason>, hears_leader: bool) -> Self {
+    pub fn new(reason: Option<Reason>, outlook: Outlook) -> Self {
         let state = match reason {
             None => Self::Voting,
             Some(Reason::NeverVotes | Reason::NotWanted) => Self::Following,
             Some(Reason::Recovering | Reason::Restarting) => Self::Recovering,
+            Some(_) if outlook.passes_soon => Self::Recovering,
             Some(reason) => return Self::Stuck(Some(reason)),
         };
-        if hears_leader { state } else { Self::Searching }
+        match (outlook.hears_leader, outlook.is_hindered) {
+            (true, _) => state,
+            (false, true) => Self::Hindered,
+            (false, false) => Self::Searching,
+        }
+    }
+
+    /// Whether it lasts until somebody acts.
+    pub fn needs_person(self) -> bool {
+        self <= Self::Hindered
     }
 
     /// The state that these words stand for. Another version may have other reasons.
     pub fn parse(words: &str) -> Option<Self> {
-        if let Some(why) = words.strip_prefix("not voting") {
-            let name = why.split(['(', ')']).nth(1);
-            return Some(Self::Stuck(name.and_then(Reason::named)));
-        }
         let mut plain = Self::PLAIN.into_iter();
-        plain.find(|state| state.to_string() == words)
+        plain.find(|state| state.to_string() == words).or_else(|| {
+            let name = words.strip_prefix("not voting")?.split(['(', ')']).nth(1);
+            Some(Self::Stuck(name.and_then(Reason::named)))
+        })
     }
 }
 
@@ -60,6 +83,7 @@ impl fmt::Display for VoteState {
                 return write!(f, "not voting ({}): see its status", reason.name());
             }
             Self::Stuck(None) => "not voting: see its status",
+            Self::Hindered => "not voting (cannot connect): see its status",
             Self::Searching => "searching for a leader",
             Self::Recovering => "recovering",
             Self::Following => "following without a vote",

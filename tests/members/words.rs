@@ -10,7 +10,7 @@ use pg_witness::driver::offline::{self, Adopted};
 use pg_witness::ids::Entry;
 use pg_witness::limits;
 use pg_witness::reactor::{TcpListener, Timer};
-use pg_witness::reason::Reason;
+use pg_witness::reason::{Reason, VoteState};
 use pg_witness::status::{ClusterOverview, Failover, FailoverAnswer, Overview, Watcher, metrics};
 use pg_witness::wire::utility::{MemberTarget, NodeState, StatusReply, UtilityRequest};
 use pg_witness::wire::{Key, Value};
@@ -292,6 +292,7 @@ fn passwords_that_differ_stand_in_the_answer() {
         }
         let unready = one.member.unready().unwrap();
         assert!(unready.contains("password mismatch?"), "{unready}");
+        assert_eq!(one.member.vote_state(), VoteState::Hindered);
         other.stop().await;
         let mended = rig.start_with(rig.voter(&b, &[&a]), vec![key("one")]).await;
         // Each takes the other for what it is.

@@ -55,7 +55,9 @@ impl BoardState {
             Self::Starting | Self::Witness(VoteState::Recovering) => Some(1),
             Self::Witness(VoteState::Searching) => Some(2),
             Self::NoNetwork => Some(3),
-            Self::Failed | Self::AddressTaken | Self::Witness(VoteState::Stuck(_)) => Some(4),
+            Self::Failed
+            | Self::AddressTaken
+            | Self::Witness(VoteState::Stuck(_) | VoteState::Hindered) => Some(4),
         }
     }
 }
