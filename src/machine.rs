@@ -97,6 +97,15 @@ pub fn is_board() -> bool {
     Path::new(NOTES).parent().is_some_and(Path::is_dir)
 }
 
+/// How the owner of a board empties its data partition. Each text erases once, so this one comes from
+/// the kernel's id of this boot: it is new after each reset, and takes no room on the partition.
+pub fn factory_reset() -> String {
+    let text = read(Path::new("/proc/sys/kernel/random/boot_id"), 6);
+    format!(
+        "While all data nodes are up, turn this board off, add \"factory_reset\": \"boot-{text}\" to \"appliance\" in pg-witness.json on its card, and turn it on: that erases its state, updates and WireGuard key"
+    )
+}
+
 /// PID 1's current notes; empty if there is no such file or no problem.
 pub fn notes() -> Vec<String> {
     read_notes(Path::new(NOTES))
@@ -202,6 +211,15 @@ mod tests {
         let service = "/system.slice/pg-witness.service";
         assert_eq!(control_group_in(groups), Some(service));
         assert_eq!(control_group_in("1:name=systemd:/x\n"), None);
+    }
+
+    #[test]
+    fn a_factory_reset_is_told_with_its_line_and_its_caution() {
+        let told = factory_reset();
+        let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
+        let line = format!("\"factory_reset\": \"boot-{}\"", &id[..6]);
+        assert!(told.contains(&line), "{told}");
+        assert!(told.starts_with("While all data nodes are up"), "{told}");
     }
 
     #[test]

@@ -15,6 +15,9 @@ use crate::config::{Commands, RemedyAction, RemedyStep};
 mod concern;
 mod vote_state;
 
+/// The remedy for a board whose card is too slow: nothing else uses that.
+const NEW_CARD: &str = "While all data nodes are up, replace the card: write the image to a new one, with the same pg-witness.json";
+
 /// How severe something is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -267,15 +270,24 @@ impl Reason {
     /// What ends it.
     pub fn remedy(self, context: &RemedyContext<'_>) -> Remedy {
         let commands = context.commands;
+        let repair = commands.repair_card();
         let (advice, step) = match self {
+            // The address may be that of the other machine alone: then this one cannot take its place.
+            Self::AddressTaken if commands.are_for_a_board() => (
+                "If this board replaces that machine and has its IP address, switch that one off for good; otherwise turn this board off, and write its own address as self_addr in pg-witness.json on its card",
+                None,
+            ),
             Self::AddressTaken => (
                 "Switch one of the two off for good; the other then votes by itself. If that machine is a data node, correct self_addr here",
                 None,
             ),
             Self::DiskUnusable => (
-                "Free space in data_dir or replace the medium; pg-witness retries every second",
+                repair.as_deref().unwrap_or(
+                    "Free space in data_dir or replace the medium; pg-witness retries every second",
+                ),
                 None,
             ),
+            Self::DiskHangs if commands.are_for_a_board() => (NEW_CARD, None),
             Self::DiskHangs => (
                 "Replace the medium, or stop what keeps it busy; the vote comes back when the write ends",
                 None,
@@ -289,6 +301,10 @@ impl Reason {
                 Some(commands.reset()),
             ),
             Self::Orphaned => ("If the cluster was recreated, ", Some(commands.reset())),
+            Self::StoreFull if commands.are_for_a_board() => (
+                "On a data node, delete from the Raft store what Patroni did not write",
+                None,
+            ),
             Self::StoreFull => (
                 "Delete from the Raft store what Patroni did not write; the vote then comes back by itself",
                 None,

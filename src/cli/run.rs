@@ -89,7 +89,7 @@ async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
     };
     match smol::future::or(start, told_to_end).await {
         None => return Ok(()),
-        Some(started) => started.map_err(|error| Failure::Failed(error.to_string()))?,
+        Some(started) => started.map_err(Failure::Failed)?,
     }
     if reload_wanted {
         witness.reload(&source).await;

@@ -83,7 +83,8 @@ pub struct Commands {
     cluster: String,
     self_addr: String,
     has_password: bool,
-    on_a_board: bool,
+    /// How a board is erased; none on any other machine.
+    factory_reset: Option<String>,
     /// The code of the state, by which the configuration can order a repair.
     code: Option<String>,
     /// Whether all of the configuration is in `PATRONI_CONFIGURATION`, which may hold
@@ -119,32 +120,27 @@ impl Commands {
             Source::PatroniVariable | Source::Demo => (Vec::new(), None),
         };
         let named = file.filter(|file| !set.is_empty() || *file != Path::new(DEFAULT_FILE));
-        let config = match named {
-            // Where the card is mounted then is not where the board mounts it.
-            Some(file) if on_a_board => file.file_name().map(|name| Path::new("/mnt").join(name)),
-            Some(file) => std::path::absolute(file).ok(),
-            None => None,
-        };
+        let config = named.and_then(|file| std::path::absolute(file).ok());
         let folder = match std::env::current_dir() {
             Ok(folder) if cluster.data_dir.is_relative() => {
                 format!("cd {} && ", shell_word(&folder.display().to_string()))
             }
             _ => String::new(),
         };
-        let (program, board) = match on_a_board {
-            true => (NAME, format!("{ON_A_BOARD}=1 ")),
-            false => (process.program.as_str(), String::new()),
+        let program = match on_a_board {
+            true => NAME,
+            false => &process.program,
         };
         Self {
             cluster: cluster.name.clone(),
             self_addr: cluster.self_addr.to_string(),
             has_password: cluster.password.is_some(),
-            on_a_board,
+            factory_reset: on_a_board.then(machine::factory_reset),
             code: None,
             by_variable: *source == Source::PatroniVariable,
             unit: process.unit.as_deref().map(shell_word),
             program: program.into(),
-            before: format!("{folder}{board}{}", set.concat()),
+            before: format!("{folder}{}", set.concat()),
             config: config.map_or_else(String::new, |file| {
                 format!(" --config {}", shell_word(&file.display().to_string()))
             }),
@@ -162,9 +158,24 @@ impl Commands {
         }
     }
 
+    /// The same for a board.
+    #[cfg(test)]
+    pub fn on_a_board(self) -> Self {
+        Self {
+            factory_reset: Some(machine::factory_reset()),
+            ..self
+        }
+    }
+
     /// Whether they are for a board, which has no shell.
     pub fn are_for_a_board(&self) -> bool {
-        self.on_a_board
+        self.factory_reset.is_some()
+    }
+
+    /// What the owner of a board does about a state that cannot be used. Elsewhere the error says it.
+    pub fn repair_card(&self) -> Option<String> {
+        let reset = self.factory_reset.as_ref()?;
+        Some(format!("{reset}. If that fails, replace the card"))
     }
 
     /// The code of the cluster's state, which is known once the witness runs.
@@ -174,28 +185,30 @@ impl Commands {
 
     /// Lets this witness vote although its state was lost.
     pub fn adopt(&self) -> RemedyStep {
-        let on_card = self.on_card(ActionKind::ADOPT);
+        let uncoded = "turn this board off and on: its page then shows a line for pg-witness.json";
+        let on_card = self.on_card(ActionKind::ADOPT, uncoded);
         on_card.unwrap_or_else(|| self.while_stopped(ActionKind::ADOPT, " --accept-loss"))
     }
 
     /// Has this witness begin anew; its state is kept aside.
     pub fn reset(&self) -> RemedyStep {
-        match self.on_card(ActionKind::RESET) {
-            Some(step) => step,
-            None if self.on_a_board => RemedyStep {
-                how: "write the image to this board's card again, with the same pg-witness.json",
-                action: None,
-            },
-            None => self.while_stopped(ActionKind::RESET, ""),
-        }
+        let uncoded = "write the image to this board's card again, with the same pg-witness.json";
+        let on_card = self.on_card(ActionKind::RESET, uncoded);
+        on_card.unwrap_or_else(|| self.while_stopped(ActionKind::RESET, ""))
     }
 
-    /// A board has no shell: it is told by its configuration.
-    fn on_card(&self, kind: ActionKind) -> Option<RemedyStep> {
-        let code = self.code.as_ref().filter(|_| self.on_a_board)?;
-        Some(RemedyStep {
-            how: "turn this board off, add this to the cluster in pg-witness.json on its card, and turn it on",
-            action: Some(kind.action(&[&self.cluster], format!("\"{}\": \"{code}\"", kind.name()))),
+    /// A board has no shell: it is told by its configuration. `uncoded`: what to do if the code of
+    /// its state could not be stored.
+    fn on_card(&self, kind: ActionKind, uncoded: &'static str) -> Option<RemedyStep> {
+        self.are_for_a_board().then(|| match &self.code {
+            Some(code) => RemedyStep {
+                how: "turn this board off, add this to the cluster in pg-witness.json on its card, and turn it on",
+                action: Some(kind.action(&[&self.cluster], format!("\"{}\": \"{code}\"", kind.name()))),
+            },
+            None => RemedyStep {
+                how: uncoded,
+                action: None,
+            },
         })
     }
 
@@ -216,9 +229,12 @@ impl Commands {
 
     fn raft(&self, kind: ActionKind, member: &str, about: &str) -> RemedyStep {
         let program = &self.program;
-        let (how, config) = match self.on_a_board {
-            true if self.has_password => ("run on another host", " --password-file FILE"),
-            true => ("run on another host", ""),
+        let (how, config) = match self.are_for_a_board() {
+            true if self.has_password => (
+                "run on a data node that has pg-witness, with the password in FILE",
+                " --password-file FILE",
+            ),
+            true => ("run on a data node that has pg-witness", ""),
             false => ("run", self.config.as_str()),
         };
         let arguments = [member, about];
@@ -241,12 +257,6 @@ impl Commands {
         let (name, word) = (kind.name(), shell_word(cluster));
         let command = format!("{before}{program} {name}{option} {word}{config}");
         let (how, command) = match &self.unit {
-            _ if self.on_a_board => (
-                "turn this board off, put its card into a Linux host that has pg-witness, and run there as root",
-                format!(
-                    "mkdir -p /data && mount LABEL=pgw-data /data && mount LABEL=PGWITNESS /mnt && {command}; umount /mnt /data"
-                ),
-            ),
             _ if self.by_variable => (
                 "stop this witness and run, with its PATRONI_CONFIGURATION in the environment",
                 command,
@@ -359,14 +369,11 @@ mod tests {
             "\"reset\": \"k7fm3x\""
         );
         commands.name_code(None);
-        let adopt = line(commands.adopt());
-        let command = "PG_WITNESS_APPLIANCE=1 pg-witness adopt --accept-loss main --config \
-                       /mnt/pg-witness.json;";
-        assert!(adopt.contains(command), "{adopt}");
+        assert_eq!(commands.adopt().action, None);
         assert_eq!(
             line(commands.add_to("10.0.0.1:2222")),
-            "run on another host: pg-witness raft add 10.0.0.1:2222 10.0.0.9:2222 \
-             --password-file FILE"
+            "run on a data node that has pg-witness, with the password in FILE: pg-witness raft \
+             add 10.0.0.1:2222 10.0.0.9:2222 --password-file FILE"
         );
     }
 

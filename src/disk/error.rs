@@ -1,4 +1,5 @@
-//! Errors of durable state. Each message is one line with the path and the remedy.
+//! Errors of durable state. Each message is one line with the path and the remedy. A board has no
+//! shell for those remedies: there the message leaves them out, and whoever shows it adds the board's.
 
 use std::fmt;
 use std::io;
@@ -6,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::io::Errno;
 
+use crate::machine;
 use crate::text::shell_word;
 
 /// Why a cluster's state could not be read or written. Each waiting completion gets a
@@ -134,62 +136,74 @@ impl Unwritable {
     }
 }
 
-impl fmt::Display for DiskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+impl DiskError {
+    /// What has happened.
+    fn fault(&self) -> String {
         match self {
-            Self::InUse { path, process } => {
-                write!(f, "{} is in use by ", path.display())?;
-                match process {
-                    Some(id) => write!(f, "process {id}"),
-                    None => f.write_str("another process"),
+            Self::InUse { path, process } => match process {
+                Some(id) => format!("{} is in use by process {id}", path.display()),
+                None => format!("{} is in use by another process", path.display()),
+            },
+            Self::NotWritable { path, uid, found } => match (path.display(), found) {
+                (name, Unwritable::Nothing) => {
+                    format!("{name} does not exist, and uid {uid} may not create it")
                 }
-            }
-            Self::NotWritable { path, uid, found } => {
-                let (name, word) = (path.display(), shell_word(&path.display().to_string()));
-                match found {
-                    Unwritable::Nothing => write!(
-                        f,
-                        "{name} does not exist, and uid {uid} may not create it: run, as root: mkdir -p {word} && chown {uid} {word}"
-                    ),
-                    Unwritable::Ours => write!(
-                        f,
-                        "{name} is not writable by uid {uid}: run, as root: chown -R {uid} {word}"
-                    ),
-                    Unwritable::Foreign => write!(
-                        f,
-                        "{name} is not writable by uid {uid}, and may serve others too: set data_dir to a folder of its own, such as /var/lib/pg-witness"
-                    ),
-                }
-            }
-            Self::ReadOnly { path } => write!(
-                f,
-                "{} is read-only: remount it (after an error, check the medium), or choose a data_dir that the service or container may write, such as /var/lib/pg-witness",
-                path.display()
-            ),
-            Self::Full { path } => write!(
-                f,
-                "no space left for {}: free some space, or raise the quota or file size limit",
-                path.display()
-            ),
-            Self::NewerFormat { path, found, known } => write!(
-                f,
-                "{} was written by a newer pg-witness (format {found}, this one reads up to {known}): upgrade this one, or run `reset` to start without that state",
+                (name, _) => format!("{name} is not writable by uid {uid}"),
+            },
+            Self::ReadOnly { path } => format!("{} is read-only", path.display()),
+            Self::Full { path } => format!("no space left for {}", path.display()),
+            Self::NewerFormat { path, found, known } => format!(
+                "{} was written by a newer pg-witness (format {found}, this one reads up to {known})",
                 path.display()
             ),
             Self::Io {
                 path,
                 action,
                 error,
-            } => write!(
-                f,
-                "cannot {action} {}: {error}; if this persists, replace the medium",
-                path.display()
-            ),
+            } => format!("cannot {action} {}: {error}", path.display()),
             Self::TooLarge { what, bytes, max } => {
-                write!(f, "{what} of {bytes} bytes exceeds the cap of {max}")
+                format!("{what} of {bytes} bytes exceeds the cap of {max}")
             }
-            Self::Order { what } => write!(f, "refused to write: {what}"),
-            Self::Stopped => f.write_str("the disk was closed"),
+            Self::Order { what } => format!("refused to write: {what}"),
+            Self::Stopped => "the disk was closed".into(),
+        }
+    }
+
+    /// What to do about it, in words that follow the fault.
+    fn write_remedy(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let remedy = match self {
+            Self::NotWritable { path, uid, found } => {
+                let word = shell_word(&path.display().to_string());
+                match found {
+                    Unwritable::Nothing => {
+                        return write!(f, ": run, as root: mkdir -p {word} && chown {uid} {word}");
+                    }
+                    Unwritable::Ours => return write!(f, ": run, as root: chown -R {uid} {word}"),
+                    Unwritable::Foreign => {
+                        ", and may serve others too: set data_dir to a folder of its own, such as /var/lib/pg-witness"
+                    }
+                }
+            }
+            Self::ReadOnly { .. } => {
+                ": remount it (after an error, check the medium), or choose a data_dir that the service or container may write, such as /var/lib/pg-witness"
+            }
+            Self::Full { .. } => ": free some space, or raise the quota or file size limit",
+            Self::NewerFormat { .. } => {
+                ": upgrade this one, or run `reset` to start without that state"
+            }
+            Self::Io { .. } => "; if this persists, replace the medium",
+            Self::InUse { .. } | Self::TooLarge { .. } | Self::Order { .. } | Self::Stopped => "",
+        };
+        f.write_str(remedy)
+    }
+}
+
+impl fmt::Display for DiskError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.fault())?;
+        match machine::is_board() {
+            true => Ok(()),
+            false => self.write_remedy(f),
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::address::Address;
+use crate::config::Commands;
 use crate::disk::DiskError;
 use crate::raft::checkpoint::CheckpointError;
 use crate::raft::engine::Stopped;
@@ -28,6 +29,16 @@ pub enum StartError {
         /// What to do.
         remedy: Remedy,
     },
+}
+
+impl StartError {
+    /// In words. On a board the error of a disk has no remedy of its own.
+    pub fn with_remedy(&self, commands: &Commands) -> String {
+        match (self, commands.repair_card()) {
+            (Self::Disk(_) | Self::Checkpoint(_), Some(remedy)) => format!("{self}. {remedy}"),
+            _ => self.to_string(),
+        }
+    }
 }
 
 impl fmt::Display for StartError {
@@ -57,5 +68,20 @@ impl std::error::Error for StartError {}
 impl From<DiskError> for StartError {
     fn from(error: DiskError) -> Self {
         Self::Disk(error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_board_that_cannot_use_its_state_names_the_factory_reset() {
+        let commands = Commands::of_a_test("main", "10.0.3.9:2222");
+        let path = "/data/main".into();
+        let full = StartError::Disk(DiskError::Full { path });
+        assert_eq!(full.with_remedy(&commands), full.to_string());
+        let told = full.with_remedy(&commands.on_a_board());
+        assert!(told.contains("\"factory_reset\": \""), "{told}");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Level, Remedy, RemedyContext};
+use super::{Level, NEW_CARD, Remedy, RemedyContext};
 
 /// How long a member may take to dial a witness that has had a power cut (H22), with a margin.
 const REDIAL_TIME_MAX: Duration = Duration::from_secs(150);
@@ -127,7 +127,15 @@ impl Concern {
 
     /// What ends it. `about`: as in [`Self::sentence`].
     pub fn remedy(self, about: &str, context: &RemedyContext<'_>) -> Remedy {
+        let is_board = context.commands.are_for_a_board();
         let advice = match self {
+            Self::PortUnusable if is_board => {
+                "Correct bind_addr or the port of self_addr in pg-witness.json on this board's card"
+            }
+            Self::NotDialled if is_board => {
+                "Check that self_addr in pg-witness.json on the card is this board's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
+            }
+            Self::SlowDisk if is_board => NEW_CARD,
             Self::PortUnusable => {
                 "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second"
             }

@@ -213,3 +213,45 @@ fn what_does_not_pass_by_itself_asks_for_a_person() {
         assert_eq!(needs_person, expected, "{concern:?}");
     }
 }
+
+#[test]
+fn no_remedy_on_a_board_needs_a_shell_there() {
+    let needs_shell = [
+        "systemctl",
+        "as root",
+        "mount",
+        "ree space",
+        "medium",
+        "in data_dir",
+        "top the program",
+        "top this witness and run",
+        "Open this witness",
+    ];
+    for code in [None, Some("k7fm3x".into())] {
+        let mut commands = Commands::of_a_test("orders", "10.0.3.9:2222").on_a_board();
+        commands.name_code(code);
+        let context = RemedyContext {
+            commands: &commands,
+            member: Some("10.0.1.1:2222"),
+            are_all_there: true,
+            may_adopt: true,
+        };
+        let reasons = Reason::ALL.map(|reason| reason.remedy(&context));
+        let concerns = CONCERNS.map(|(concern, _)| concern.remedy("10.0.2.1:2222", &context));
+        for remedy in reasons.into_iter().chain(concerns) {
+            let told = remedy.to_string();
+            assert!(!needs_shell.iter().any(|it| told.contains(it)), "{told}");
+            if let Some(action) = remedy.action {
+                let is_on_card = action.command.starts_with('"');
+                let place = if is_on_card {
+                    "on its card"
+                } else {
+                    "run on a data node"
+                };
+                assert!(remedy.advice.contains(place), "{told}");
+            }
+        }
+        let full = Reason::DiskUnusable.remedy(&context).advice;
+        assert!(full.contains("\"factory_reset\": \""), "{full}");
+    }
+}

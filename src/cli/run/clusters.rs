@@ -92,7 +92,7 @@ impl RunningClusters {
     ///
     /// # Errors
     /// None could start; this is the first error.
-    pub async fn start(&self, clusters: Vec<ClusterConfig>) -> Result<(), StartError> {
+    pub async fn start(&self, clusters: Vec<ClusterConfig>) -> Result<(), String> {
         let starts: Vec<_> = clusters.into_iter().map(|c| self.add(c)).collect();
         let mut first_error = None;
         let mut has_started = false;
@@ -188,7 +188,7 @@ impl RunningClusters {
     }
 
     /// Has a cluster run. The receiver learns how its first start went.
-    fn add(&self, cluster: ClusterConfig) -> oneshot::Receiver<Result<(), StartError>> {
+    fn add(&self, cluster: ClusterConfig) -> oneshot::Receiver<Result<(), String>> {
         let (started, first_start) = oneshot::channel();
         let member = Rc::default();
         let running = Running {
@@ -205,7 +205,7 @@ impl RunningClusters {
         self,
         cluster: Box<ClusterConfig>,
         slot: Rc<RefCell<Option<Rc<Driver>>>>,
-        started: oneshot::Sender<Result<(), StartError>>,
+        started: oneshot::Sender<Result<(), String>>,
     ) {
         let etcd3 = cluster.etcd3.clone();
         // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
@@ -224,7 +224,7 @@ impl RunningClusters {
     async fn start_member(
         &self,
         cluster: ClusterConfig,
-        started: oneshot::Sender<Result<(), StartError>>,
+        started: oneshot::Sender<Result<(), String>>,
     ) -> Rc<Driver> {
         // Nobody waits for the result of a reload: then sending fails, and may.
         match start(cluster.clone(), self.worker.clone()).await {
@@ -250,11 +250,16 @@ impl RunningClusters {
     }
 }
 
-async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, StartError> {
+/// The error is in words, with its remedy.
+async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, String> {
     // Derived while the disk is opened.
     let keys = derive_keys(cluster.password.clone());
-    orders::carry_out(&mut cluster, &worker).await?;
-    Driver::start(cluster, keys, &worker).await
+    let commands = cluster.commands.clone();
+    let told = |error: StartError| error.with_remedy(&commands);
+    orders::carry_out(&mut cluster, &worker)
+        .await
+        .map_err(told)?;
+    Driver::start(cluster, keys, &worker).await.map_err(told)
 }
 
 async fn change_password(member: Rc<Driver>, password: Secret) {
