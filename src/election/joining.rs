@@ -152,7 +152,7 @@ impl JoinObstacle {
             ),
             Self::SecondWitness { first, leader } => (
                 format!(
-                    "If this witness replaces {first}, switch that one off for good, and then remove it from the group; only if both are to vote, "
+                    "One is enough: switch this witness off. If it replaces {first}, switch that one off for good instead, and this status then says how to remove it; only if both are to vote, "
                 ),
                 Some(commands.add_to(leader.as_str())),
             ),

@@ -87,8 +87,8 @@ impl Member {
         for peer in self.unable_to_apply() {
             add(Concern::CannotApply, peer.as_str(), Some(&peer));
         }
-        // For the member of a data node the first one is no second.
-        let wanted = usize::from(self.config.etcd3.is_some());
+        // For the member of a data node, and for a witness that stays outside, the first is no second.
+        let wanted = usize::from(self.config.etcd3.is_some() || self.is_second_witness());
         for peer in self.other_witnesses().iter().skip(wanted) {
             add(Concern::SecondWitness, peer.as_str(), Some(peer));
         }

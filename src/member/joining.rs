@@ -79,6 +79,12 @@ impl Member {
         asks
     }
 
+    /// Whether we stay outside because the group has a witness. Then only that remedy is shown.
+    pub(super) fn is_second_witness(&self) -> bool {
+        let obstacle = self.joining.obstacle();
+        matches!(obstacle, Some(JoinObstacle::SecondWitness { .. }))
+    }
+
     /// Keeps why we do not ask, and logs what changed.
     fn note_obstacle(&mut self, obstacle: Option<JoinObstacle>) {
         if self.joining.note_obstacle(obstacle)

@@ -30,7 +30,9 @@ impl Member {
 
     /// What differs, for the page.
     pub(super) fn partners_note(&self) -> Option<Note> {
-        let difference = self.known_difference()?;
+        let difference = self
+            .known_difference()
+            .filter(|_| !self.is_second_witness())?;
         let text = format!(
             "partner_addrs differs from the members of the Raft group, which count; {difference}."
         );

@@ -333,7 +333,20 @@ fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
             .await;
             assert!(concerns(member).is_empty(), "{:?}", concerns(member));
         }
-        for member in &members {
+        // One more stays outside, and its status has that one remedy.
+        let [more] = addresses();
+        let second = rig.start(rig.config(&more, &[&a, &b])).await;
+        until("it to say why", async || {
+            let verdict = condition(&second).failover;
+            verdict.sentence.contains("has a witness already")
+        })
+        .await;
+        Timer::after(Duration::from_secs(10)).await;
+        let state = second.member.vote_state();
+        assert_eq!(state, VoteState::Stuck(Some(Reason::NoMember)));
+        let notes = condition(&second).notes;
+        assert!(notes.iter().all(|it| it.remedy.is_none()), "{notes:?}");
+        for member in members.iter().chain([&second]) {
             member.stop().await;
         }
     });

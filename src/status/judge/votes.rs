@@ -14,13 +14,15 @@ const NO_VOTE: &str = "no-vote";
 /// What speaks against any other verdict: the group does not work, or we do not see it.
 pub(super) fn blind(raft: &Raft) -> Option<Verdict> {
     let total = raft.members.len();
-    // The other machine knows, and may well vote.
-    if raft.reason == Some(Reason::AddressTaken.name()) {
+    let is_alone = total > 1 && raft.connected_others() == 0;
+    let is = |reason: Reason| raft.reason == Some(reason.name());
+    // Another machine knows, and may well vote. No member keeps a link to one that is none.
+    if is(Reason::AddressTaken) || is(Reason::NoMember) && is_alone {
         return Some(
             Verdict::unknown(NO_VOTE, &why_no_vote(raft)).with_remedy(raft.remedy.clone()),
         );
     }
-    if total > 1 && raft.connected_others() == 0 {
+    if is_alone {
         let why = "This witness cannot reach any other member. What it shows may be old.";
         return Some(Verdict::unknown("isolated", why));
     }

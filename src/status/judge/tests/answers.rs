@@ -108,6 +108,18 @@ const TABLE: &[Row3] = &[
         "Unknown. This witness cannot reach any other member. What it shows may be old.",
     ),
     (
+        "a second witness, which is no member",
+        |c| {
+            c.unlink("10.0.0.1:5010");
+            c.unlink("10.0.0.2:5010");
+            c.raft.leader = None;
+            c.raft.votes = false;
+            c.raft.reason = Some("no-member");
+            c.raft.why = Some("it is not a member of the Raft group".into());
+        },
+        "Unknown. This witness has no vote: it is not a member of the Raft group.",
+    ),
+    (
         "an election",
         |c| c.raft.leader = None,
         "Not now. The Raft group has no leader; an election is under way.",
