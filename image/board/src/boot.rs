@@ -11,7 +11,7 @@ use pg_witness::machine::start::StartCause;
 use super::notes::{self, Topic};
 use super::power::EndRequest;
 use super::update::Updates;
-use super::{CHECK_PERIOD, FILE, Machine, mounts, wireguard};
+use super::{CHECK_PERIOD, FILE, Machine, mounts, slips, wireguard};
 
 /// How long a board may take to detect its card. Then it sets up a network without its
 /// configuration, for the page, and has to restart once the card is there: with a slower disk again
@@ -44,6 +44,10 @@ impl Machine {
             }
             Err(note) => return self.report_missing(Topic::Card, &note),
         }
+        match slips::misnamed_file(Path::new(mounts::BOOT)) {
+            Some(name) => self.notes.say(Topic::Misnamed, notes::misnamed(&name)),
+            None => self.notes.clear(Topic::Misnamed, "no file is misnamed"),
+        }
         match self.configuration(&file) {
             // Reboot: that is simpler than undoing the setup for the invalid
             // configuration.
@@ -56,6 +60,7 @@ impl Machine {
                 logging::set_level(config.log.level);
                 let settings = config.appliance.clone().unwrap_or_default();
                 self.data.factory_reset = settings.factory_reset.clone();
+                self.services.expect(slips::self_addrs(&config.clusters));
                 self.services.start(settings);
                 self.config = Some(config);
                 self.stage = Stage::NoData;

@@ -22,6 +22,10 @@ pub enum BoardState {
     Failed,
     /// Another machine has its address.
     AddressTaken,
+    /// Its `self_addr` is another machine's address.
+    ForeignAddress,
+    /// Its settings may be in a file that it does not read.
+    MisnamedFile,
     /// There is no link or no address.
     NoNetwork,
     /// What the witness says.
@@ -41,8 +45,16 @@ impl BoardState {
         match witness {
             Some(state) if state >= VoteState::Recovering => Self::Witness(state),
             _ if notes.has(Topic::Taken) && !notes.has(Topic::Link) => Self::AddressTaken,
+            None if notes.has(Topic::Misnamed) && notes.has(Topic::Configuration) => {
+                Self::MisnamedFile
+            }
             None if is_any(&unable) => Self::Failed,
             _ if is_any(&[Topic::Link, Topic::Network]) => Self::NoNetwork,
+            Some(state @ VoteState::Stuck(_)) => Self::Witness(state),
+            // Each may be why it hears no leader.
+            Some(_) if notes.has(Topic::Rival) => Self::AddressTaken,
+            Some(_) if notes.has(Topic::Misnamed) => Self::MisnamedFile,
+            Some(_) if notes.has(Topic::SelfAddr) => Self::ForeignAddress,
             Some(state) => Self::Witness(state),
             None => Self::Starting,
         }
@@ -57,6 +69,8 @@ impl BoardState {
             Self::NoNetwork => Some(3),
             Self::Failed
             | Self::AddressTaken
+            | Self::ForeignAddress
+            | Self::MisnamedFile
             | Self::Witness(VoteState::Stuck(_) | VoteState::Hindered) => Some(4),
         }
     }
@@ -68,6 +82,8 @@ impl fmt::Display for BoardState {
             Self::Starting => "starting",
             Self::Failed => "not voting: the last warning says why",
             Self::AddressTaken => "not voting: another machine has its address",
+            Self::ForeignAddress => "not voting: its self_addr is not its address",
+            Self::MisnamedFile => "not voting: a file on its card has a wrong name",
             Self::NoNetwork => "without a network",
             Self::Witness(state) => return state.fmt(f),
         };
@@ -167,6 +183,39 @@ mod tests {
         assert_eq!(voting, BoardState::Witness(VoteState::Voting));
         notes.say(Topic::Link, "out");
         assert_eq!(BoardState::new(None, &notes), BoardState::NoNetwork);
+    }
+
+    #[test]
+    fn four_flashes_ask_for_a_person() {
+        use Topic::{Card, Clock, Configuration, Data, Link, Misnamed, Rival, SelfAddr, Witness};
+        use VoteState::{Hindered, Searching, Stuck, Voting};
+        let outside = Some(Stuck(Some(pg_witness::reason::Reason::NoMember)));
+        let table: [(&[Topic], _, _, &str); 17] = [
+            (&[Card], None, Some(4), "the last warning says why"),
+            (&[Configuration], None, Some(4), "the last warning says why"),
+            (&[Data], None, Some(4), "the last warning says why"),
+            (&[Witness], None, Some(4), "the last warning says why"),
+            (&[Misnamed, Configuration], None, Some(4), "a wrong name"),
+            (&[Misnamed], Some(Searching), Some(4), "a wrong name"),
+            (&[SelfAddr], Some(Searching), Some(4), "is not its address"),
+            (&[SelfAddr], Some(Hindered), Some(4), "is not its address"),
+            (&[Rival], Some(Searching), Some(4), "has its address"),
+            (&[], Some(Hindered), Some(4), "(cannot connect)"),
+            (&[], Some(Stuck(None)), Some(4), "see its status"),
+            (&[Misnamed], outside, Some(4), "(no-member)"),
+            (&[SelfAddr, Link], Some(Hindered), Some(3), "network"),
+            (&[Clock], Some(Searching), Some(2), "searching"),
+            (&[Misnamed], None, Some(1), "starting"),
+            (&[Misnamed], Some(Voting), None, "voting"),
+            (&[SelfAddr, Rival], Some(Voting), None, "voting"),
+        ];
+        for (topics, witness, flashes, words) in table {
+            let notes = Notes::default();
+            topics.iter().for_each(|topic| notes.say(*topic, "note"));
+            let state = BoardState::new(witness, &notes);
+            assert_eq!(state.flashes(), flashes, "{topics:?} {witness:?}");
+            assert!(state.to_string().contains(words), "{state}");
+        }
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, Instant};
 
 use pg_witness::config::{Addressing, ApplianceConfig};
@@ -28,13 +28,15 @@ const AGAIN: Duration = Duration::from_secs(5);
 /// Configuration of the C library's resolver.
 const RESOLVER: &str = "/etc/resolv.conf";
 
-/// Network information for other threads.
+/// Network information that is shared with other threads.
 #[derive(Default)]
 pub struct KnownNetwork {
     /// Time servers from DHCP.
     pub ntp: Mutex<Hosts>,
     /// Whether an IPv4 address was set or found taken since the start, or none is configured.
     pub is_settled: AtomicBool,
+    /// The addresses at which the data nodes look for this board.
+    pub self_addrs: OnceLock<Vec<Ipv4Addr>>,
 }
 
 /// Enables all interfaces, before the configuration has been read: their links take seconds to

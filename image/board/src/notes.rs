@@ -21,8 +21,12 @@ pub enum Topic {
     Taken,
     /// Another machine uses the IPv4 address that this one had first.
     Rival,
+    /// `self_addr` is another machine's address.
+    SelfAddr,
     /// The boot partition.
     Card,
+    /// A file that may be meant as `pg-witness.json`.
+    Misnamed,
     /// `pg-witness.json`.
     Configuration,
     /// The data partition.
@@ -88,6 +92,20 @@ pub fn refused(error: &str) -> String {
     };
     format!(
         "{error}{end} The witness is not running. Correct the file on the card: it is read again every few seconds."
+    )
+}
+
+/// The note for a file that may be meant as the configuration.
+pub fn misnamed(name: &str) -> String {
+    format!(
+        "A file on the card has a wrong name: the board reads pg-witness.json, not {name}. If that holds your settings, delete any pg-witness.json and give it that name; otherwise delete it. Windows hides the ending: first turn on \"File name extensions\" under View in Explorer."
+    )
+}
+
+/// The note for a `self_addr` that is not the address of this board, which is `own`.
+pub fn foreign(self_addr: Ipv4Addr, own: Ipv4Addr) -> String {
+    format!(
+        "This board has another address than its self_addr: it has {own}, and the data nodes look for it at {self_addr}. If that is another board's, write {own} into self_addr in pg-witness.json on this card. If it is meant for this board, reserve it in the DHCP server or set \"address\" in that file."
     )
 }
 
@@ -255,6 +273,31 @@ mod tests {
             notes.say(topic, &sentence);
             assert_eq!(in_order(&notes.lock())[0], sentence);
         }
+    }
+
+    #[test]
+    fn a_slip_is_said_whole_with_its_names() {
+        let (self_addr, own) = ([192, 168, 100, 200].into(), [192, 168, 100, 201].into());
+        for (sentence, named) in [
+            (misnamed("pg-witness.json.txt"), "not pg-witness.json.txt."),
+            (foreign(self_addr, own), "write 192.168.100.201 into"),
+        ] {
+            assert!(sentence.contains(named), "{sentence}");
+            assert!(sentence.len() <= pg_witness::limits::NOTE_CHARS_MAX);
+            let first = sentence.split(':').next().unwrap();
+            assert!(include_str!("../../../src/manual/card.md").contains(first));
+        }
+    }
+
+    #[test]
+    fn the_remedy_for_a_full_partition_is_not_cut_off() {
+        let how = format!(
+            "exit status 1, no space left for /data/{}/checkpoint.new. {}. If that fails, replace the card",
+            "n".repeat(24),
+            machine::factory_reset()
+        );
+        let note = ended(&how, Duration::from_secs(60));
+        assert!(note.len() <= pg_witness::limits::NOTE_CHARS_MAX, "{note}");
     }
 
     #[test]

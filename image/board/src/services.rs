@@ -1,6 +1,7 @@
 //! What runs beside PID 1's main loop, each on a thread of its own: the network, the clock and
 //! mDNS. Started once: a configuration that becomes valid later takes effect by a restart.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -39,6 +40,12 @@ impl Services {
     /// and whether `self_addr` is of this machine.
     pub fn expects_address(&self) -> bool {
         !self.known.is_settled.load(Ordering::Acquire) && self.started_at.elapsed() < ADDRESS_WAIT
+    }
+
+    /// Has the network report an address that does not fit these `self_addr`s.
+    pub fn expect(&self, self_addrs: Vec<Ipv4Addr>) {
+        // The configuration is taken once.
+        let _ = self.known.self_addrs.set(self_addrs);
     }
 
     /// Sets the host name and starts the threads, unless they run.

@@ -17,6 +17,7 @@ use crate::dhcp::packet::Mac;
 use crate::dhcp::{Client, DhcpAction, Lease};
 use crate::notes::{self, Notes, Topic};
 use crate::ports::Interface;
+use crate::slips::is_of_neighbour;
 
 /// DHCP's ports (RFC 2131, section 4.1).
 const SERVER_PORT: u16 = 67;
@@ -209,6 +210,7 @@ impl NetworkTask {
             Ownership::Ours { .. } if ipv4.retry_at.is_some_and(|at| now < at) => {}
             Ownership::Ours { .. } => {
                 notes.clear(Topic::Taken, "no other machine has this board's address");
+                self.compare_self_addrs(wanted, notes);
                 let lease = ipv4.dhcp.as_ref().and_then(|dhcp| dhcp.lease.as_ref());
                 let used = self.use_address(port, wanted, lease);
                 ipv4.is_set = used.is_ok();
@@ -221,6 +223,16 @@ impl NetworkTask {
         }
         if ownership != Ownership::Unknown {
             self.known.is_settled.store(true, Ordering::Release);
+        }
+    }
+
+    /// Reports a `self_addr` that cannot lead to a board with this address.
+    fn compare_self_addrs(&self, own: WantedAddress, notes: &Notes) {
+        let self_addrs = self.known.self_addrs.get().into_iter().flatten();
+        let is_foreign = |it: &Ipv4Addr| is_of_neighbour(*it, own.address, own.prefix, own.gateway);
+        match self_addrs.copied().find(is_foreign) {
+            Some(other) => notes.say(Topic::SelfAddr, notes::foreign(other, own.address)),
+            None => notes.clear(Topic::SelfAddr, "self_addr fits this board's address"),
         }
     }
 

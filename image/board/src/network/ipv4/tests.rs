@@ -219,6 +219,17 @@ fn an_address_that_another_kernel_has_is_used_only_while_that_is_gone() {
 }
 
 #[test]
+fn an_address_that_is_not_self_addr_is_used_and_reported() {
+    for (last, is_reported) in [(9, false), (8, true)] {
+        let Some(mut rig) = Rig::new() else { return };
+        let self_addrs = vec![Ipv4Addr::new(10, 0, 3, last)];
+        rig.task.known.self_addrs.set(self_addrs).unwrap();
+        rig.run_until(Rig::has_address);
+        assert_eq!(rig.notes.has(Topic::SelfAddr), is_reported);
+    }
+}
+
+#[test]
 fn a_switch_that_drops_the_first_probes_hides_no_conflict() {
     let Some(mut rig) = Rig::new() else { return };
     rig.other_does("addr add 10.0.3.9/24 dev sw; link set eth9 nomaster");

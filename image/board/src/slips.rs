@@ -1,0 +1,91 @@
+//! Finds two slips of whoever has set the card up, which leave its configuration valid or untouched:
+//! a file that an editor has named wrongly, and the `self_addr` of another board. Each is only a note:
+//! a guess must never cost a vote.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use pg_witness::config::ClusterConfig;
+
+use super::FILE;
+
+/// A file in this folder that may be meant as the configuration.
+pub fn misnamed_file(folder: &Path) -> Option<String> {
+    let names = fs::read_dir(folder).ok()?.flatten();
+    let mut names = names.filter_map(|entry| entry.file_name().into_string().ok());
+    names.find(|name| is_misnamed(name))
+}
+
+/// Whether it is the configuration's name with other endings. FAT ignores the case.
+fn is_misnamed(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let is_of_editor = |ending| ["json", "txt", "rtf"].contains(&ending);
+    let endings = name.strip_prefix("pg-witness.").filter(|_| name != FILE);
+    endings.is_some_and(|endings| endings.split('.').all(is_of_editor))
+}
+
+/// The addresses that the board must have itself. With `bind_addr` one may be translated (NAT).
+pub fn self_addrs(clusters: &[ClusterConfig]) -> Vec<Ipv4Addr> {
+    let direct = clusters.iter().filter(|it| it.bind_addr.is_none());
+    let addresses = direct.filter_map(|it| it.self_addr.host().parse().ok());
+    addresses.collect()
+}
+
+/// Whether `self_addr` is a neighbour's of a board that has `address`. The gateway, and a machine
+/// beyond it, may translate it.
+pub fn is_of_neighbour(
+    self_addr: Ipv4Addr,
+    address: Ipv4Addr,
+    prefix: u8,
+    gateway: Option<Ipv4Addr>,
+) -> bool {
+    let shared_bits = (self_addr.to_bits() ^ address.to_bits()).leading_zeros();
+    (u32::from(prefix)..Ipv4Addr::BITS).contains(&shared_bits) && Some(self_addr) != gateway
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_with_an_ending_too_many_is_found() {
+        for (name, is_found) in [
+            ("pg-witness.json.txt", true),
+            ("pg-witness.txt", true),
+            ("pg-witness.json.json", true),
+            ("pg-witness.json.rtf", true),
+            ("PG-WITNESS.JSON.TXT", true),
+            ("pg-witness.json", false),
+            ("PG-WITNESS.JSON", false),
+            ("pg-witness.example.txt", false),
+            ("pg-witness.json.bak", false),
+            ("._pg-witness.json", false),
+            ("pg-witness-aarch64", false),
+            ("cmdline.txt", false),
+        ] {
+            let card = tempfile::tempdir().unwrap();
+            fs::write(card.path().join(name), "").unwrap();
+            let found = misnamed_file(card.path());
+            assert_eq!(found.as_deref(), is_found.then_some(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn an_address_of_the_own_network_is_not_translated() {
+        let (address, gateway) = ([10, 0, 3, 57].into(), Some([10, 0, 3, 1].into()));
+        for (self_addr, prefix, expected) in [
+            ([10, 0, 3, 9], 24, true),
+            ([10, 0, 3, 56], 24, true),
+            ([10, 0, 3, 255], 24, true),
+            ([10, 0, 2, 9], 23, true),
+            ([10, 0, 2, 9], 24, false),
+            ([10, 0, 3, 57], 24, false),
+            ([10, 0, 3, 1], 24, false),
+            ([10, 0, 3, 9], 32, false),
+        ] {
+            let found = is_of_neighbour(self_addr.into(), address, prefix, gateway);
+            assert_eq!(found, expected, "{self_addr:?}/{prefix}");
+        }
+    }
+}
