@@ -1,12 +1,15 @@
 """What the owner of a board sees of it and asks of it without a shell."""
 
+import json
 import re
+import subprocess
 import time
 from pathlib import Path
 
 import pytest
-from guest import BOOT_LIMIT_S, Wire, extract, insert, on
+from guest import BOOT_LIMIT_S, Wire, data_offset, extract, insert, on
 from rig.process import await_that
+from test_cards import on_data
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
 
@@ -106,6 +109,56 @@ def test_a_new_board_votes_by_a_line_of_its_page(booted):
     booted.settle([survivor, witness])
     assert survivor.ask("set", key="/after", value="2", limit_s=60) is True
     assert survivor.dump().keys() == {"/before", "/after"}
+
+
+def told(witness, state, words):
+    """Waits until the LED has this state, and both screen and page say these words. Returns their note."""
+    witness.await_line(f"this board is not voting: {state}")
+    note = await_that(lambda: next((it for it in witness.notes() or [] if words in it), None),
+                      BOOT_LIMIT_S, witness.output)
+    witness.await_line(note)
+    return note
+
+
+@on("virt", cluster="wired")
+def test_each_trouble_is_mended_with_a_laptop(wired, tmp_path):
+    """A file that Windows has named, another board's `self_addr` in it, and a full data partition."""
+    witness = wired.witness
+    address = f"{Wire.guest}/24"
+    cluster = {"name": "main", "self_addr": "10.78.0.8:2222", "partner_addrs": wired.partners_of(witness),
+               "password": wired.password}
+    settings = {"appliance": {"address": address}, "clusters": [cluster]}
+    insert(witness.image, "pg-witness.json.txt", json.dumps(settings))
+    # The untouched file asks for DHCP, and there is no server.
+    witness.start(f"PG_WITNESS_ADDRESS={address}")
+    told(witness, "a file on its card has a wrong name", "not pg-witness.json.txt")
+
+    witness.kill()
+    for tool, *names in (["mdel", "::/pg-witness.json"], ["mren", "::/pg-witness.json.txt", "::/pg-witness.json"]):
+        subprocess.run([tool, "-i", f"{witness.image}@@1M", *names], check=True)
+    witness.start()
+    told(witness, "its self_addr is not its address", f"write {Wire.guest} into self_addr")
+
+    witness.kill()
+    cluster.update(self_addr=witness.address, name="fresh")
+    insert(witness.image, "pg-witness.json", json.dumps(settings))
+    # The journal would undo what is written behind its back. A cluster of a new name has reserved no room.
+    subprocess.run(["/sbin/e2fsck", "-y", "-E", "journal_only", f"{witness.image}?offset={data_offset(witness.image)}"])
+    free = int(re.search(r"Free blocks:\s+(\d+)", on_data(witness.image, "debugfs", "-R", "stats")).group(1))
+    filler = tmp_path / "filler"
+    filler.write_bytes(b"x" * 1024 * (free - 64))
+    on_data(witness.image, "debugfs", "-w", "-R", f"write {filler} filler")
+    witness.start()
+    note = told(witness, "the last warning says why", "no space left")
+    assert "free some space" not in witness.output()
+
+    witness.kill()
+    settings["appliance"].update(json.loads("{%s}" % re.search(r'"factory_reset": "[^"]+"', note)[0]))
+    insert(witness.image, "pg-witness.json", json.dumps(settings))
+    witness.start()
+    for node in wired.nodes:
+        node.start()
+    witness.await_line("this board is voting")
 
 
 @on("virt", cluster="wired")
