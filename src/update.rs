@@ -268,9 +268,9 @@ impl Inbox {
             // First, because what a power cut has left there takes the room of the next one.
             File::create(&arriving)?;
             let disk = rustix::fs::statvfs(&self.0)?;
-            let free = disk.f_bavail.saturating_mul(disk.f_frsize);
-            if free < total.saturating_add(FREE_BYTES_MIN) {
-                return Err(io::Error::other("the data partition has no room for it"));
+            let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
+            if let Some(why) = lack_of_room(total, bytes(disk.f_bavail), bytes(disk.f_blocks)) {
+                return Err(io::Error::other(why));
             }
         }
         let after = offset.saturating_add(u64::try_from(part.len()).unwrap_or(u64::MAX));
@@ -293,6 +293,17 @@ impl Inbox {
             File::open(&self.0)?.sync_all()?;
         }
         Ok(after)
+    }
+}
+
+/// Why a partition of this size, with so many bytes free, does not take a program of `total` bytes.
+fn lack_of_room(total: u64, free: u64, size: u64) -> Option<&'static str> {
+    match total.saturating_add(FREE_BYTES_MIN) {
+        needed if needed > size => Some("the data partition is too small for it; write a new card"),
+        needed if needed > free => Some(
+            "the data partition has no room for it; factory_reset empties it (pg-witness help card)",
+        ),
+        _ => None,
     }
 }
 
@@ -381,6 +392,14 @@ mod tests {
             program: b"",
         };
         assert_eq!(short.join(), None);
+    }
+
+    #[test]
+    fn a_reset_is_advised_only_where_it_makes_room() {
+        let why = |total: u64, free: u64| lack_of_room(total << 20, free << 20, 17 << 20);
+        assert_eq!(why(3, 7), None);
+        assert!(why(3, 6).unwrap().contains("factory_reset"));
+        assert!(why(22, 17).unwrap().contains("a new card"));
     }
 
     #[test]

@@ -383,7 +383,7 @@ pub const COMMANDS: &[CliCommand] = &[
             "The command waits up to four minutes for the board's answer, and not for the trial. It \
              succeeds if the board will try the program or runs it already, and fails if the board \
              refuses it or stays silent. A board that is trying another version verifies this one \
-             afterwards, and a card of 0.2.0 cannot answer: the command says so and succeeds, and \
+             afterwards, and an older card cannot answer: the command says so and succeeds, and \
              the board's page tells the rest.",
             PASSWORD,
         ],
