@@ -32,8 +32,9 @@ PI_FIRMWARE = ["bootcode.bin", "start.elf", "fixup.dat", "start4.elf", "fixup4.d
 
 #: U-Boot reads this from a card, in the place of its own settings: it waits for no key, which noise on
 #: the serial line would press, and leaves USB and the network to Linux. From USB it starts with its own.
-UBOOT_SETTINGS = ("bootdelay=-2", "bootcmd=bootflow scan; sleep 10; reset", "boot_targets=mmc", "bootmeths=script",
-                  "scriptaddr=0x02400000", "fdt_high=ffffffffffffffff", "initrd_high=ffffffffffffffff",
+UBOOT_SETTINGS = ("bootdelay=-2", "devtype=mmc", "devnum=0",
+                  "bootcmd=load mmc 0:1 0x02400000 boot.scr && source 0x02400000; sleep 10; reset",
+                  "fdt_high=ffffffffffffffff", "initrd_high=ffffffffffffffff",
                   "stdin=serial", "stdout=serial,vidconsole", "stderr=serial,vidconsole")
 
 #: How UEFI calls each processor, and its serial line.

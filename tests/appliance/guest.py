@@ -209,12 +209,13 @@ def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
     os.truncate(image, 256 << 20)
     for name in ("u-boot.bin", tree):
         (folder / name).write_bytes(extract(image, name))
+    watchdog = "" if "PG_WITNESS_WATCHDOG" in words else "PG_WITNESS_WATCHDOG=off"
     # One thread: three of its cores spin until Linux wakes them.
     return ["qemu-system-aarch64", "-M", "raspi3b", "-accel", "tcg,thread=single",
             "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
-            "-append", command_line(image, "console=ttyS1,115200", "PG_WITNESS_WATCHDOG=off", words),
+            "-append", command_line(image, "console=ttyS1,115200", watchdog, words),
             "-drive", f"file={drive},format=raw,id=card,if={'none' if usb else 'sd'}",
-            *(["-device", "usb-storage,drive=card"] if usb else []),
+            *(["-device", "usb-hub,id=hub", "-device", "usb-storage,drive=card"] if usb else []),
             "-device", "usb-net,netdev=net",
             "-serial", "null", "-serial", "stdio"]
 
@@ -226,7 +227,6 @@ def zero2w(*given):
 
 BOARDS = {"x86": ("x86", x86), "intel": ("x86", intel), "virt": ("pi", virt), "raspi3b": ("pi", raspi3b),
           "zero2w": ("pi", zero2w), "raspi3b, lts": ("pi-lts", raspi3b),
-          # U-Boot has used the USB controller before Linux needs it for disk and network.
           "raspi3b, usb": ("pi", functools.partial(raspi3b, usb=True)),
           # Its network card is one that the image does not know by itself.
           "added driver": ("x86+ne2k-pci", pc("sata", "ne2k_pci")),

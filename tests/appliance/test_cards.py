@@ -56,7 +56,7 @@ def test_a_card_votes_and_remembers(booted):
 
 
 @on("raspi3b", *(pytest.param(board, marks=pytest.mark.on_demand)
-                 for board in ("raspi3b, lts", "raspi3b, usb", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)))
+                 for board in ("raspi3b, lts", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)))
 def test_a_machine_finds_its_disk_and_its_network(booted):
     """And what its host tells it, if it is a virtual one."""
     witness = booted.witness
@@ -68,6 +68,23 @@ def test_a_machine_finds_its_disk_and_its_network(booted):
     booted.settle()
     assert '"told-by-the-host"' in witness.page("/status.json")
     assert "sandbox: complete" in witness.output()
+
+
+@pytest.mark.on_demand
+@on("raspi3b, usb")
+def test_u_boot_starts_a_raspberry_pi_from_usb(booted):
+    """qemu's controller reports a device once, and U-Boot has taken that report. So all is plugged in again
+    for Linux."""
+    witness = booted.witness
+    witness.configure()
+    witness.start()
+    witness.await_line("this board is starting")
+    for command in ("device_del hub", f"drive_add 0 if=none,id=again,format=raw,file={witness.image}",
+                    "device_add usb-hub", "device_add usb-storage,drive=again", "device_add usb-net,netdev=net"):
+        print(witness.monitor(command))
+    for node in booted.nodes:
+        node.start()
+    booted.settle()
 
 
 @pytest.mark.on_demand

@@ -2,6 +2,7 @@
 
 import functools
 import gzip
+import os
 import subprocess
 from pathlib import Path
 
@@ -186,7 +187,10 @@ def test_a_raspberry_pi_undoes_a_system_and_keeps_one_in_each_place(booted, key,
     booted.await_leader(booted.nodes)
     with writing(booted):
         witness.start(HURRY)
-        witness.await_line("was refused: the machine was restarted while it was on trial", limit_s=2 * BOOT_LIMIT_S)
+        witness.await_line("Reboot failed", limit_s=2 * BOOT_LIMIT_S)
+        # In the place of the watchdog, which qemu has without its timer.
+        witness.monitor("system_reset")
+        witness.await_line("was refused: the machine was restarted while it was on trial")
         # The kernel skips zeros behind an archive.
         for kept, content in enumerate((initramfs + bytes(4), initramfs + bytes(8)), 1):
             booted.settle()
@@ -201,3 +205,19 @@ def test_a_raspberry_pi_undoes_a_system_and_keeps_one_in_each_place(booted, key,
     witness.start()
     witness.await_line("Failed to load 'kernel8.img'")
     witness.await_line("the witness makes progress", times=starts + 1)
+
+
+@on("raspi3b")
+def test_u_boot_starts_the_watchdog_for_a_trial_alone(booted):
+    """qemu's resets the board at once, and the order to try is forgotten by then."""
+    witness = booted.witness
+    os.truncate(witness.image, 256 << 20)
+    for name in ("kernel8.img", "initramfs"):
+        subprocess.run(["mcopy", "-i", f"{witness.image}@@{RESERVE}", "-", f"::/{name}"], check=True,
+                       input=gzip.compress(b"never started"))
+    with open(witness.image, "r+b") as card:
+        card.seek(0x400 * 512)
+        card.write(b"system=a\ntry=b\n")
+    witness.start("PG_WITNESS_WATCHDOG=on")
+    witness.await_line("Starting kernel")
+    assert witness.output().count("Loading Environment") == 2 and "Bad Linux" not in witness.output()
