@@ -1,6 +1,7 @@
 """What starts a system: the firmware of a Raspberry Pi and U-Boot, or GRUB. Their scripts are in
 `image/card`."""
 
+import shutil
 import struct
 import subprocess
 import tempfile
@@ -52,7 +53,7 @@ def pi_files(pinned: Pinned, system: System) -> Files:
     overlay = run("dtc", "-q", "-I", "dts", "-O", "dtb", IMAGE / "card/bcm2712d0.dts", stdout=subprocess.PIPE)
     return {
         **{name: (firmware / name).read_bytes() for name in PI_FIRMWARE},
-        **{f"{tree}.dtb": source.file(f"{tree}.dtb").read_bytes() for tree in trees},
+        **{f"{tree}.dtb": device_tree(source, tree) for tree in trees},
         "overlays/bcm2712d0.dtbo": overlay.stdout,
         "config.txt": (IMAGE / "card/config.txt").read_bytes(),
         "cmdline.txt": f"{PI_CONSOLES} {COMMAND_LINE}\n".encode(),
@@ -62,6 +63,15 @@ def pi_files(pinned: Pinned, system: System) -> Files:
         "kernel8.img": system.linux,
         "initramfs": system.initramfs,
     }
+
+
+def device_tree(source: Kernel, name: str) -> bytes:
+    """Debian's. U-Boot looks for its settings at the first controller, which on a Pi 4 would be that for WLAN."""
+    with tempfile.TemporaryDirectory() as folder:
+        tree = Path(shutil.copy(source.file(f"{name}.dtb"), folder))
+        if name.startswith("bcm2711"):
+            run("fdtput", "-t", "s", tree, "/aliases", "mmc0", "/emmc2bus/mmc@7e340000")
+        return tree.read_bytes()
 
 
 def uboot_settings() -> bytes:

@@ -122,16 +122,18 @@ def test_each_raspberry_pi_gets_the_modules_of_its_chip(card):
 
 
 @pytest.mark.timeout(1800)
-def test_u_boot_knows_the_chip_and_the_card_slot_of_each_raspberry_pi(card):
+def test_u_boot_knows_each_raspberry_pi_and_finds_its_card_first(card):
     """qemu has the Raspberry Pi 3 alone. The later chip of a Pi 5 has the first one's word by its overlay."""
     known = {word.decode() for word in re.findall(rb"brcm,[\w-]+", extract(card("pi"), "u-boot.bin"))}
     for name in [*PI_TREES, PI5_TREES[0]]:
         tree = device_tree(card, name)
         chip = re.search(r'^\tcompatible = "(.*)";', tree, re.M)[1]
-        # The controller for WLAN has its chip as a node inside.
-        slots = [node for node in re.findall(r"\smmc@\w+ {([^{}]*)}", tree) if "disabled" not in node]
-        assert slots, name
-        for words in (chip, *slots):
+        # By its alias, or else by its place. The controller for WLAN has its chip as a node inside.
+        first = re.search(r'mmc0 = ".*/(mmc@\w+)"', tree)
+        controllers = dict(re.findall(r"\s(mmc@\w+) {([^{}]*[{}])", tree))
+        slot = controllers[first[1]] if first else next(it for it in controllers.values() if "disabled" not in it)
+        assert slot.endswith("}"), name
+        for words in (chip, slot):
             assert known & set(re.findall(r"brcm,[\w-]+", words.replace(r"\0", " "))), (name, words)
 
 
