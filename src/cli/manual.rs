@@ -35,8 +35,8 @@ macro_rules! pages {
 pub const PAGES: &[ManualPage] = pages![
     "card",
     "card-machines",
-    "card-updates",
     "card-publishing",
+    "card-updates",
     "commands",
     "configuration",
     "containers",

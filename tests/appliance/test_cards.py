@@ -79,9 +79,9 @@ def test_u_boot_starts_a_raspberry_pi_from_usb(booted):
     witness.configure()
     witness.start()
     witness.await_line("this board is starting")
-    for command in ("device_del hub", f"drive_add 0 if=none,id=again,format=raw,file={witness.image}",
+    for command in ("device_del hub", f"drive_add 0 if=none,id=again,format=raw,file.locking=off,file={witness.image}",
                     "device_add usb-hub", "device_add usb-storage,drive=again", "device_add usb-net,netdev=net"):
-        print(witness.monitor(command))
+        assert "Error" not in witness.monitor(command)
     for node in booted.nodes:
         node.start()
     booted.settle()

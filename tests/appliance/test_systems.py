@@ -15,6 +15,7 @@ from updates import HURRY, push, told_by, writing
 
 from kit import build, cpio
 from kit.common import target, version, versions
+from kit.disk import WITNESS
 from kit.system import kernel_version
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
@@ -40,7 +41,7 @@ def offer(cluster, file):
     """Leaves a signed system on the data partition, as if the witness had received it."""
     piece = file.with_name("piece")
     piece.write_bytes(Path(f"{file}.minisig").read_bytes() + file.read_bytes())
-    for command in ("mkdir update", f"write {piece} update/offered"):
+    for command in ("mkdir update", f"set_inode_field update uid {WITNESS}", f"write {piece} update/offered"):
         on_data(cluster.witness.image, "debugfs", "-w", "-R", command)
 
 
@@ -75,7 +76,7 @@ def test_a_system_that_votes_is_kept_and_another_is_undone(booted, key, tmp_path
         witness.await_line(" is kept")
     assert booted.a.ask("set", key="/after", value="2", limit_s=60) is True
     witness.kill()
-    assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
+    assert b"system=b\ndisk=" in extract(witness.image, "boot/grub/grubenv")
     witness.start()
     booted.settle()
 
@@ -107,7 +108,7 @@ def test_a_system_of_the_same_version_is_told_by_its_content(booted, key, tmp_pa
             # In order: what the journal of the partition holds would be written over the next offer.
             press_until_heard(witness)
             await_that(lambda: not witness.running, BOOT_LIMIT_S, witness.output)
-    assert b"system=b\n#" in extract(witness.image, "boot/grub/grubenv")
+    assert b"system=b\ndisk=" in extract(witness.image, "boot/grub/grubenv")
     assert extract(witness.image, "b/initramfs") == mended
 
 
