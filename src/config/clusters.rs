@@ -18,7 +18,7 @@ pub fn check_count(clusters: &[Section], place: &Place) -> Result<(), ConfigErro
     match clusters.len() {
         0 => {
             let example = "\"clusters\": [{\"name\": \"main\", ...}]";
-            Err(place.missing(format!("list at least one cluster: {example}")))
+            Err(place.missing(&format!("list at least one cluster: {example}")))
         }
         1..=limits::CLUSTERS_MAX => Ok(()),
         _ => Err(place.refuse(format!(

@@ -82,37 +82,40 @@ impl Place {
     /// That what is written here is invalid, for this reason. The value may be a secret: it is
     /// not shown.
     pub fn refuse(&self, why: impl Into<String>) -> ConfigError {
-        ConfigError::Invalid {
-            place: self.clone(),
-            value: None,
-            why: why.into(),
-        }
+        ConfigError(format!("{self}: {}", why.into()))
     }
 
     /// That this value, which is no secret, is invalid, for this reason.
     pub fn refuse_value(&self, value: &str, why: impl Into<String>) -> ConfigError {
-        ConfigError::Invalid {
-            place: self.clone(),
-            value: Some(value.into()),
-            why: why.into(),
-        }
+        self.refuse(format!("\"{}\": {}", shown(value), why.into()))
     }
 
-    /// That a value of another kind is needed here than the one that was `found`.
-    pub fn wrong_type(&self, found: impl Into<String>, remedy: impl Into<String>) -> ConfigError {
-        ConfigError::WrongType {
-            place: self.clone(),
-            found: found.into(),
-            remedy: remedy.into(),
-        }
+    /// That a value of another kind is needed here than the one that was `found`, such as "the
+    /// number 83"; never a secret's value.
+    pub fn wrong_type(&self, found: &str, remedy: &str) -> ConfigError {
+        self.refuse(format!("{found}; {remedy}"))
     }
 
     /// That a value is missing here.
-    pub fn missing(&self, remedy: impl Into<String>) -> ConfigError {
-        ConfigError::Missing {
-            place: self.clone(),
-            remedy: remedy.into(),
-        }
+    pub fn missing(&self, remedy: &str) -> ConfigError {
+        self.refuse(format!("missing; {remedy}"))
+    }
+
+    /// That this file or folder cannot be opened or read: what the system said, and what to do.
+    pub fn unreadable(&self, why: &str) -> ConfigError {
+        self.refuse(format!("cannot be read: {why}"))
+    }
+
+    /// That this file is larger than any configuration is.
+    pub fn too_large(&self, bytes_max: usize) -> ConfigError {
+        self.refuse(format!(
+            "larger than {bytes_max} bytes; is this the right file?"
+        ))
+    }
+
+    /// That this file is neither YAML nor JSON. `line` and `column` are counted from 1.
+    pub fn syntax(&self, line: usize, column: usize, what: &str) -> ConfigError {
+        self.refuse(format!("line {line}, column {column}: {what}"))
     }
 }
 
@@ -158,117 +161,13 @@ impl From<&str> for Located<String> {
     }
 }
 
-/// Why a configuration is refused.
+/// Why a configuration is refused, as one line for the operator. A [`Place`] makes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ConfigError {
-    /// The file cannot be opened or read.
-    Unreadable {
-        /// The file or folder.
-        place: Place,
-        /// What the system said, and what to do.
-        why: String,
-    },
-    /// The file is larger than any configuration is.
-    TooLarge {
-        /// The file.
-        place: Place,
-        /// The cap, in bytes.
-        bytes_max: usize,
-    },
-    /// The text is neither YAML nor JSON.
-    Syntax {
-        /// The file.
-        place: Place,
-        /// The line, counted from 1.
-        line: usize,
-        /// The column, counted from 1.
-        column: usize,
-        /// What is wrong there.
-        what: String,
-    },
-    /// A value that is needed was not given.
-    Missing {
-        /// Where it belongs.
-        place: Place,
-        /// What to write there.
-        remedy: String,
-    },
-    /// A value of another kind is needed.
-    WrongType {
-        /// Where it is written.
-        place: Place,
-        /// What it was read as, such as "the number 83"; never a secret's value.
-        found: String,
-        /// What is needed, and how to write it.
-        remedy: String,
-    },
-    /// A key that means nothing here.
-    Unknown {
-        /// The place of the key.
-        place: Place,
-        /// The known key most like it, or all that may stand here.
-        remedy: String,
-    },
-    /// A value that cannot be right, or does not fit the others.
-    Invalid {
-        /// Where it is written.
-        place: Place,
-        /// The value; none if it may be a secret.
-        value: Option<String>,
-        /// Why it cannot be, and what to do.
-        why: String,
-    },
-    /// A secret that others can read.
-    Exposed {
-        /// Where the file was named.
-        place: Place,
-        /// The file with the secret.
-        file: String,
-        /// Its permission bits.
-        mode: u32,
-        /// The commands that hide it.
-        remedy: String,
-    },
-}
+pub struct ConfigError(String);
 
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Unreadable { place, why } => write!(f, "{place}: cannot be read: {why}"),
-            Self::TooLarge { place, bytes_max } => write!(
-                f,
-                "{place}: larger than {bytes_max} bytes; is this the right file?"
-            ),
-            Self::Syntax {
-                place,
-                line,
-                column,
-                what,
-            } => write!(f, "{place}: line {line}, column {column}: {what}"),
-            Self::Missing { place, remedy } => write!(f, "{place}: missing; {remedy}"),
-            Self::WrongType {
-                place,
-                found,
-                remedy,
-            } => write!(f, "{place}: {found}; {remedy}"),
-            Self::Unknown { place, remedy } => write!(f, "{place}: unknown key; {remedy}"),
-            Self::Invalid {
-                place,
-                value: Some(value),
-                why,
-            } => write!(f, "{place}: \"{}\": {why}", shown(value)),
-            Self::Invalid { place, why, .. } => write!(f, "{place}: {why}"),
-            Self::Exposed {
-                place,
-                file,
-                mode,
-                remedy,
-            } => write!(
-                f,
-                "{place}: {file} has mode {mode:03o}, so others can read or change the password; \
-                 hide it from them: {remedy}"
-            ),
-        }
+        f.write_str(&self.0)
     }
 }
 
@@ -277,13 +176,9 @@ impl std::error::Error for ConfigError {}
 /// A text from outside as one harmless line of bounded length.
 pub fn shown(text: &str) -> String {
     const CHARS_MAX: usize = 100;
-    let mut line = String::new();
-    for (count, c) in text.chars().enumerate() {
-        if count == CHARS_MAX {
-            line.push_str("...");
-            break;
-        }
-        line.push_str(&escaped(c.encode_utf8(&mut [0; 4])));
+    let end = text.char_indices().nth(CHARS_MAX);
+    match end.and_then(|(at, _)| text.get(..at)) {
+        Some(head) => escaped(head) + "...",
+        None => escaped(text),
     }
-    line
 }

@@ -99,10 +99,7 @@ pub fn read(path: &Path) -> Result<Text, ConfigError> {
         true => "it is UTF-16 text; save it as UTF-8",
         false => "it is not UTF-8 text; is this the right file?",
     };
-    let text = std::str::from_utf8(&bytes).map_err(|_| ConfigError::Unreadable {
-        place: place.clone(),
-        why: why.into(),
-    })?;
+    let text = std::str::from_utf8(&bytes).map_err(|_| place.unreadable(why))?;
     let text = Zeroizing::new(without_mark(text).to_owned());
     Ok(Text { place, text, mode })
 }
@@ -117,10 +114,8 @@ fn without_mark(text: &str) -> &str {
 pub fn yaml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     let files = files(folder, is_yaml, CONFIG_FILES_MAX)?;
     if files.is_empty() {
-        return Err(ConfigError::Unreadable {
-            place: Place::top(folder.display().to_string()),
-            why: "a folder without a .yml or .yaml file".into(),
-        });
+        let place = Place::top(folder.display().to_string());
+        return Err(place.unreadable("a folder without a .yml or .yaml file"));
     }
     Ok(files)
 }
@@ -155,19 +150,16 @@ fn files(
     fits: impl Fn(&Path) -> bool,
     count_max: usize,
 ) -> Result<Vec<PathBuf>, ConfigError> {
-    let place = || Place::top(folder.display().to_string());
-    let entries = std::fs::read_dir(folder).map_err(|error| unreadable(place(), &error))?;
+    let place = Place::top(folder.display().to_string());
+    let entries = std::fs::read_dir(folder).map_err(|error| unreadable(&place, &error))?;
     let mut files = Vec::new();
     for entry in entries {
-        let path = entry.map_err(|error| unreadable(place(), &error))?.path();
+        let path = entry.map_err(|error| unreadable(&place, &error))?.path();
         if fits(&path) && path.is_file() {
             files.push(path);
         }
         if files.len() > count_max {
-            return Err(ConfigError::Unreadable {
-                place: place(),
-                why: format!("more than {count_max} files in this folder"),
-            });
+            return Err(place.unreadable(&format!("more than {count_max} files in this folder")));
         }
     }
     files.sort();
@@ -210,10 +202,7 @@ pub fn take_credential(cluster: &mut ClusterConfig, env: &Env) -> Result<(), Con
     if cluster.password.is_some() || name.contains('/') || !path.exists() {
         return Ok(());
     }
-    let said = Located {
-        value: path,
-        place: Place::top(format!("credential {name}")),
-    };
+    let said = Place::top(format!("credential {name}")).with(path);
     cluster.password = Some(password_of(&said, env)?);
     cluster.password_file = Some(said.value);
     Ok(())
@@ -222,11 +211,7 @@ pub fn take_credential(cluster: &mut ClusterConfig, env: &Env) -> Result<(), Con
 /// Reads a password from the file that the option or variable `named_by` names; see
 /// `password_of`.
 pub fn read_password(path: &Path, named_by: &str, env: &Env) -> Result<Secret, ConfigError> {
-    let said = Located {
-        value: path.to_path_buf(),
-        place: Place::top(named_by),
-    };
-    password_of(&said, env)
+    password_of(&Place::top(named_by).with(path.into()), env)
 }
 
 /// Reads a password: the file's text without its last line end. A file that
@@ -245,12 +230,11 @@ pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigE
         .path(CREDENTIALS)
         .is_some_and(|folder| path.value.starts_with(folder));
     if mode & USED_BY_OTHERS != 0 && !credential {
-        return Err(ConfigError::Exposed {
-            place: path.place.clone(),
-            file: name,
-            mode,
-            remedy: commands_to_hide(&path.value),
-        });
+        return Err(path.place.refuse(format!(
+            "{name} has mode {mode:03o}, so others can read or change the password; hide it from \
+             them: {}",
+            commands_to_hide(&path.value)
+        )));
     }
     let text = std::str::from_utf8(&bytes).map_err(|_| invalid("the password is not UTF-8"))?;
     let text = without_mark(text);
@@ -282,7 +266,7 @@ fn read_capped(
     bytes_max: usize,
     place: &Place,
 ) -> Result<(Zeroizing<Vec<u8>>, u32), ConfigError> {
-    let failed = |error: io::Error| unreadable(place.clone(), &error);
+    let failed = |error: io::Error| unreadable(place, &error);
     let file = open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
     let mode = metadata.permissions().mode() & 0o777;
@@ -295,27 +279,18 @@ fn read_capped(
         .read_to_end(&mut bytes)
         .map_err(failed)?;
     if bytes.len() > bytes_max {
-        return Err(ConfigError::TooLarge {
-            place: place.clone(),
-            bytes_max,
-        });
+        return Err(place.too_large(bytes_max));
     }
     Ok((bytes, mode))
 }
 
-fn unreadable(place: Place, error: &io::Error) -> ConfigError {
-    let remedy = match error.kind() {
+fn unreadable(place: &Place, error: &io::Error) -> ConfigError {
+    place.unreadable(match error.kind() {
         io::ErrorKind::NotFound => "no such file; check the path",
         io::ErrorKind::PermissionDenied => "permission denied; give this user read access",
         io::ErrorKind::IsADirectory => "it is a folder; name a file",
-        _ => "",
-    };
-    let why = if remedy.is_empty() {
-        error.to_string()
-    } else {
-        remedy.into()
-    };
-    ConfigError::Unreadable { place, why }
+        _ => return place.unreadable(&error.to_string()),
+    })
 }
 
 #[cfg(test)]

@@ -102,5 +102,5 @@ fn text(json: &mut JsonText<'_>, place: &Place) -> Result<String, ConfigError> {
 
 /// It never shows the value, which may be a secret (S11).
 fn wrong_kind(place: &Place, example: &str) -> ConfigError {
-    place.wrong_type("a value of the wrong kind", format!("write {example}"))
+    place.wrong_type("a value of the wrong kind", &format!("write {example}"))
 }

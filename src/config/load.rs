@@ -74,10 +74,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     if let Some(text) = env.text(PATRONI_CONFIGURATION)? {
         let place = Place::variable(PATRONI_CONFIGURATION);
         if text.len() > limits::CONFIG_BYTES_MAX {
-            return Err(ConfigError::TooLarge {
-                place,
-                bytes_max: limits::CONFIG_BYTES_MAX,
-            });
+            return Err(place.too_large(limits::CONFIG_BYTES_MAX));
         }
         if patroni::configured(env) {
             warnings.push(format!(

@@ -50,7 +50,7 @@ pub fn sections(root: YamlNode, place: &Place) -> Result<BTreeMap<YamlKey, YamlN
     match root {
         YamlNode::Map(sections) => Ok(sections),
         other => Err(place.wrong_type(
-            format!("the file is {}", other.kind()),
+            &format!("the file is {}", other.kind()),
             "Patroni's file has sections, one of them raft:",
         )),
     }
@@ -248,7 +248,7 @@ fn wrong_type(found: &YamlNode, wanted: RaftKind, place: &Place) -> ConfigError 
             return place.wrong_type(found.kind(), remedy);
         }
     };
-    place.wrong_type(found.reading(), remedy)
+    place.wrong_type(&found.reading(), remedy)
 }
 
 fn partners(list: &[YamlNode], place: &Place) -> Result<Written, ConfigError> {

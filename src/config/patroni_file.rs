@@ -156,10 +156,8 @@ impl PatroniFile {
     /// # Errors
     /// It cannot be written.
     pub fn write(&self) -> Result<(), ConfigError> {
-        replace(&self.path, &self.text).map_err(|error| ConfigError::Unreadable {
-            place: self.place.clone(),
-            why: format!("nor written: {error}"),
-        })
+        let failed = |error| self.place.unreadable(&format!("nor written: {error}"));
+        replace(&self.path, &self.text).map_err(failed)
     }
 }
 

@@ -75,10 +75,8 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
         return Ok(None);
     }
     if rustix::fs::access(&path, Access::READ_OK) == Err(Errno::ACCESS) {
-        return Err(ConfigError::Unreadable {
-            place: Place::top(path.display().to_string()),
-            why: "permission denied; run this as root: the service's variables are in there".into(),
-        });
+        let why = "permission denied; run this as root: the service's variables are in there";
+        return Err(Place::top(path.display().to_string()).unreadable(why));
     }
     let read = file::read(&path)?;
     let mut warnings = Vec::new();

@@ -21,7 +21,7 @@ pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
         Some(nearest) => format!("did you mean {nearest}?"),
         None => format!("remove it (known here: {})", known.join(", ")),
     };
-    ConfigError::Unknown { place, remedy }
+    place.refuse(format!("unknown key; {remedy}"))
 }
 
 /// The word of `known` that is nearest to `word`, whatever the case of both; none

@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Span, Tag as EventTag};
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Tag as EventTag};
 use zeroize::Zeroizing;
 
 use super::error::{ConfigError, Place};
@@ -28,32 +28,18 @@ pub fn parse_with_keys(
 ) -> Result<YamlNode, ConfigError> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     check_characters(text, place)?;
+    let refuse = |at: &Marker, what: &str| place.syntax(at.line(), at.col() + 1, what);
     let mut tree = Tree::default();
     for event in Parser::new_from_str(text) {
-        let (event, span) = event.map_err(|error| ConfigError::Syntax {
-            place: place.clone(),
-            line: error.marker().line(),
-            column: error.marker().col() + 1,
-            what: format!("not YAML: {}", error.info()),
-        })?;
+        let (event, span) = event
+            .map_err(|error| refuse(error.marker(), &format!("not YAML: {}", error.info())))?;
         let is_key = matches!(event, Event::Scalar(..)) && tree.key_is_next();
-        tree.take(event)
-            .map_err(|what| syntax(place, &span, what))?;
+        tree.take(event).map_err(|what| refuse(&span.start, what))?;
         if is_key && let Some(path) = tree.path() {
             see(&path, span.end);
         }
     }
     Ok(tree.root.unwrap_or(YamlNode::Null))
-}
-
-/// An error at the start of what is wrong.
-fn syntax(place: &Place, span: &Span, what: &str) -> ConfigError {
-    ConfigError::Syntax {
-        place: place.clone(),
-        line: span.start.line(),
-        column: span.start.col() + 1,
-        what: what.into(),
-    }
 }
 
 /// Refuses what PyYAML's reader refuses: control characters.
@@ -70,12 +56,12 @@ fn check_characters(text: &str, place: &Place) -> Result<(), ConfigError> {
     else {
         return Ok(());
     };
-    Err(ConfigError::Syntax {
-        place: place.clone(),
-        line: line + 1,
-        column: row.chars().take_while(|c| !bad(*c)).count() + 1,
-        what: "a control character; is this a text file?".into(),
-    })
+    let column = row.chars().take_while(|c| !bad(*c)).count() + 1;
+    Err(place.syntax(
+        line + 1,
+        column,
+        "a control character; is this a text file?",
+    ))
 }
 
 const TAG: &str = "a tag that Patroni's YAML does not know; a text that begins with ! needs quotes";

@@ -137,12 +137,8 @@ impl<'a> JsonText<'a> {
         };
         let before = before.unwrap_or_default();
         let row = before.rsplit('\n').next().unwrap_or_default();
-        ConfigError::Syntax {
-            place: self.file.clone(),
-            line: before.split('\n').count(),
-            column: row.chars().count() + 1,
-            what: what.into(),
-        }
+        let line = before.split('\n').count();
+        self.file.syntax(line, row.chars().count() + 1, what)
     }
 
     /// Goes to the next token; `if_none` is the error if there is none.

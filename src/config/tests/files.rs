@@ -4,7 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::Folder;
-use crate::config::{ConfigError, ConfigSource, Env, Place, file, json, keys, load, read_password};
+use crate::config::{ConfigSource, Env, Place, file, json, keys, load, read_password};
 use crate::limits;
 
 #[test]
@@ -17,12 +17,10 @@ fn a_file_beyond_the_cap_is_not_read() {
         file: Some(path.clone()),
         ..ConfigSource::default()
     };
+    let place = Place::top(path.display().to_string());
     assert_eq!(
         load(&source, &Env::default()),
-        Err(ConfigError::TooLarge {
-            place: Place::top(path.display().to_string()),
-            bytes_max: limits::CONFIG_BYTES_MAX
-        })
+        Err(place.too_large(limits::CONFIG_BYTES_MAX))
     );
 }
 
