@@ -38,6 +38,11 @@ pub enum YamlKey {
 }
 
 impl YamlKey {
+    /// A `str` with this text.
+    pub fn text(text: &str) -> Self {
+        Self::Text(text.into())
+    }
+
     /// The key as a person reads it.
     pub fn as_str(&self) -> &str {
         match self {
@@ -50,6 +55,22 @@ impl YamlNode {
     /// A `str` with this text.
     pub fn text(text: &str) -> Self {
         Self::Text(Zeroizing::new(text.into()))
+    }
+
+    /// The text, if this is a `str`.
+    pub fn as_str(&self) -> Option<&str> {
+        match self {
+            Self::Text(text) => Some(text),
+            _ => None,
+        }
+    }
+
+    /// The value of this key, if this is a `dict` that has it.
+    pub fn get(&self, key: &str) -> Option<&Self> {
+        match self {
+            Self::Map(map) => map.get(&YamlKey::text(key)),
+            _ => None,
+        }
     }
 
     /// What this is, for a message, without its value.

@@ -64,14 +64,14 @@ pub fn read(
 ) -> Result<Patroni, ConfigError> {
     let mut root = sections(root, place)?;
     for (name, advice) in OWN_SECTIONS {
-        if root.contains_key(&YamlKey::Text(name.into())) {
+        if root.contains_key(&YamlKey::text(name)) {
             let place = place.key(name);
             warnings.push(format!(
                 "{place}: not read from Patroni's YAML, ignored; {advice}"
             ));
         }
     }
-    let mut section = |name: &str| root.remove(&YamlKey::Text(name.into()));
+    let mut section = |name: &str| root.remove(&YamlKey::text(name));
     let mut cluster = Section::new(place.key("raft"), keys::CLUSTER);
     match section("raft") {
         Some(YamlNode::Map(raft)) => read_raft(raft, &mut cluster, warnings)?,
@@ -88,7 +88,7 @@ pub fn read(
         }
         _ => None,
     };
-    let level = section("log").and_then(|log| log_level(log, place, warnings));
+    let level = section("log").and_then(|log| log_level(&log, place, warnings));
     let server_hosts = ["restapi", "postgresql"].into_iter();
     let server_hosts = server_hosts
         .filter_map(|name| connect_host(&section(name)?))
@@ -103,13 +103,7 @@ pub fn read(
 
 /// The host of a section's `connect_address`.
 fn connect_host(section: &YamlNode) -> Option<String> {
-    let YamlNode::Map(section) = section else {
-        return None;
-    };
-    match section.get(&YamlKey::Text("connect_address".into()))? {
-        YamlNode::Text(address) => Some(host_of(address).into()),
-        _ => None,
-    }
+    Some(host_of(section.get("connect_address")?.as_str()?).into())
 }
 
 fn host_of(address: &str) -> &str {
@@ -157,12 +151,9 @@ fn printable(scope: &str) -> Option<String> {
 }
 
 /// The rest of `log:` is Patroni's; so a level we do not know is no error.
-fn log_level(log: YamlNode, place: &Place, warnings: &mut Vec<String>) -> Option<LevelFilter> {
-    let YamlNode::Map(mut log) = log else {
-        return None;
-    };
+fn log_level(log: &YamlNode, place: &Place, warnings: &mut Vec<String>) -> Option<LevelFilter> {
     let place = place.key("log").key("level");
-    match log.remove(&YamlKey::Text("level".into()))? {
+    match log.get("level")? {
         YamlNode::Null => None,
         YamlNode::Text(value) => level::level(&place.with(value.as_str().into()))
             .map_err(|error| warnings.push(format!("{error}; info is used")))

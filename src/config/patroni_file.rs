@@ -64,13 +64,8 @@ impl PatroniFile {
 
     /// Where Patroni's REST API is, as `host:port`.
     pub fn rest_api(&self) -> Option<&str> {
-        let YamlNode::Map(api) = self.sections.get(&YamlKey::Text("restapi".into()))? else {
-            return None;
-        };
-        let address = |key: &str| match api.get(&YamlKey::Text(key.into())) {
-            Some(YamlNode::Text(address)) => Some(address.as_str()),
-            _ => None,
-        };
+        let api = self.sections.get(&YamlKey::text("restapi"))?;
+        let address = |key| api.get(key)?.as_str();
         address("connect_address").or_else(|| address("listen"))
     }
 
@@ -83,7 +78,7 @@ impl PatroniFile {
         listen: &Bind,
         is_ours: impl Fn(&Bind) -> bool,
     ) -> Result<(), ConfigError> {
-        let Some(section) = self.sections.get(&YamlKey::Text("etcd3".into())) else {
+        let Some(section) = self.sections.get(&YamlKey::text("etcd3")) else {
             return Ok(());
         };
         let servers = servers(section);
@@ -110,12 +105,9 @@ impl PatroniFile {
             text.push('\n');
         }
         text += &section(address);
-        let hosts = [(YamlKey::Text("hosts".into()), YamlNode::text(address))];
+        let hosts = [(YamlKey::text("hosts"), YamlNode::text(address))];
         let mut expected = self.sections.clone();
-        expected.insert(
-            YamlKey::Text("etcd3".into()),
-            YamlNode::Map(hosts.into_iter().collect()),
-        );
+        expected.insert(YamlKey::text("etcd3"), YamlNode::Map(hosts.into()));
         self.changed(text, &expected)
     }
 
@@ -126,7 +118,7 @@ impl PatroniFile {
     /// The section does not have its lines to itself.
     pub fn without_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
         let mut expected = self.sections.clone();
-        expected.remove(&YamlKey::Text("etcd3".into()));
+        expected.remove(&YamlKey::text("etcd3"));
         self.changed(self.text.replacen(&section(address), "", 1), &expected)
             .or_else(|_| self.changed(etcd3_as_comment(&self.text), &expected))
     }
@@ -163,10 +155,7 @@ impl PatroniFile {
 
 /// The servers that a section `etcd3` names.
 fn servers(section: &YamlNode) -> Vec<Bind> {
-    let YamlNode::Map(section) = section else {
-        return Vec::new();
-    };
-    let value = |key: &str| section.get(&YamlKey::Text(key.into()));
+    let value = |key| section.get(key);
     let port = match value("port") {
         Some(YamlNode::Int(Some(port))) => u16::try_from(*port).unwrap_or(ETCD_PORT),
         _ => ETCD_PORT,
@@ -177,12 +166,10 @@ fn servers(section: &YamlNode) -> Vec<Bind> {
             YamlNode::List(list) => list.as_slice(),
             one => std::slice::from_ref(one),
         };
-        for item in list {
-            if let YamlNode::Text(text) = item {
-                // A URL may hold a password, which must not be shown.
-                let text = text.rsplit('@').next().unwrap_or_default();
-                servers.extend(text.split(',').map(|one| server(one.trim(), port)));
-            }
+        for text in list.iter().filter_map(YamlNode::as_str) {
+            // A URL may hold a password, which must not be shown.
+            let text = text.rsplit('@').next().unwrap_or_default();
+            servers.extend(text.split(',').map(|one| server(one.trim(), port)));
         }
     }
     servers
@@ -216,7 +203,7 @@ fn etcd3_as_comment(text: &str) -> String {
 }
 
 fn has(sections: &BTreeMap<YamlKey, YamlNode>, name: &str) -> bool {
-    sections.contains_key(&YamlKey::Text(name.into()))
+    sections.contains_key(&YamlKey::text(name))
 }
 
 fn section(address: &str) -> String {

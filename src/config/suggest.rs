@@ -28,20 +28,13 @@ pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
 /// when all are too far to have been meant.
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word: Vec<char> = word.chars().take(64).flat_map(char::to_lowercase).collect();
+    let steps_to = |candidate: &str| {
+        let candidate: Vec<char> = candidate.chars().flat_map(char::to_lowercase).collect();
+        distance(&word, &candidate)
+    };
     known
         .iter()
-        .map(|candidate| {
-            (
-                distance(
-                    &word,
-                    &candidate
-                        .chars()
-                        .flat_map(char::to_lowercase)
-                        .collect::<Vec<_>>(),
-                ),
-                *candidate,
-            )
-        })
+        .map(|candidate| (steps_to(candidate), *candidate))
         .filter(|(steps, candidate)| *steps <= (candidate.len() / 3).max(1))
         .min_by_key(|(steps, _)| *steps)
         .map(|(_, candidate)| candidate)

@@ -96,53 +96,31 @@ impl Timing {
 
     /// PySyncObj's own rules (spec 8.2).
     fn check(&self, cluster: &Place) -> Result<(), ConfigError> {
-        let rules = [
-            (
-                !self.append_entries_period.is_zero(),
-                "append_entries_period",
-                self.append_entries_period,
-                "must be more than 0",
-                None,
-            ),
-            (
-                self.min_timeout > self.append_entries_period * 3,
-                "min_timeout",
-                self.min_timeout,
-                "must be more than three times append_entries_period",
-                Some(self.append_entries_period),
-            ),
-            (
-                self.max_timeout > self.min_timeout,
-                "max_timeout",
-                self.max_timeout,
-                "must be more than min_timeout",
-                Some(self.min_timeout),
-            ),
-            (
-                self.connection_timeout >= self.max_timeout,
-                "connection_timeout",
-                self.connection_timeout,
-                "must be at least max_timeout",
-                Some(self.max_timeout),
-            ),
-            (
-                self.leader_fallback_timeout > self.append_entries_period,
-                "leader_fallback_timeout",
-                self.leader_fallback_timeout,
-                "must be more than append_entries_period",
-                Some(self.append_entries_period),
-            ),
-        ];
-        for (holds, key, value, rule, other) in rules {
-            if !holds {
-                let other = other.map_or(String::new(), |other| {
-                    format!(" ({} s)", other.as_secs_f64())
-                });
-                let why = format!("{} s {rule}{other}", value.as_secs_f64());
-                return Err(cluster.key(key).refuse(why));
-            }
+        let refuse = |key, value: Duration, rule, other: Duration| {
+            let (value, other) = (value.as_secs_f64(), other.as_secs_f64());
+            let why = format!("{value} s must be {rule} ({other} s)");
+            Err(cluster.key(key).refuse(why))
+        };
+        let period = self.append_entries_period;
+        let (min, max) = (self.min_timeout, self.max_timeout);
+        let (connection, fallback) = (self.connection_timeout, self.leader_fallback_timeout);
+        if period.is_zero() {
+            let place = cluster.key("append_entries_period");
+            Err(place.refuse("0 s must be more than 0"))
+        } else if min <= period * 3 {
+            let rule = "more than three times append_entries_period";
+            refuse("min_timeout", min, rule, period)
+        } else if max <= min {
+            refuse("max_timeout", max, "more than min_timeout", min)
+        } else if connection < max {
+            let rule = "at least max_timeout";
+            refuse("connection_timeout", connection, rule, max)
+        } else if fallback <= period {
+            let rule = "more than append_entries_period";
+            refuse("leader_fallback_timeout", fallback, rule, period)
+        } else {
+            Ok(())
         }
-        Ok(())
     }
 }
 
