@@ -29,7 +29,8 @@ impl Driver {
             let slot = usize::try_from(slot).unwrap_or_default();
             let record = json::encode(&SavedFailover::of(&failover)).unwrap_or_default();
             let file = self.config.data_dir.join(FILE);
-            if let Err(error) = self.worker.save_record(&file, slot, &record).await {
+            let saved = self.worker.save_record(&file, slot, record.as_bytes());
+            if let Err(error) = saved.await {
                 log::warn!(
                     "{}: a change of primary is missing in the saved history: {error}",
                     self.name
@@ -139,7 +140,7 @@ mod tests {
         };
         for saved in [whole, first] {
             let record = json::encode(&SavedFailover::of(&saved)).unwrap();
-            assert_eq!(failover(&record), Some(saved));
+            assert_eq!(failover(record.as_bytes()), Some(saved));
         }
         for damaged in ["", "{}", "[1]", "{\"number\": 1}", "\u{0}"] {
             assert_eq!(failover(damaged.as_bytes()), None, "{damaged}");

@@ -1,11 +1,12 @@
 //! Checks a request and answers it. What shows clusters is answered by `clusters`.
 
 use std::io;
+use std::iter::once;
 use std::rc::Rc;
 
 use super::request::{HEALTH_CHECK, HttpRequest, RequestRefusal};
 use super::site::Site;
-use super::writer::{JSON, OK, TEXT, Writer, whole};
+use super::writer::{Body, JSON, NOT_FOUND, OK, send, whole};
 use super::{clusters, page};
 use crate::logging;
 use crate::machine;
@@ -29,15 +30,7 @@ pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &TcpStream) -> 
         _ => "",
     };
     let text = format!("{}\n", refusal.text());
-    whole(
-        stream,
-        &request,
-        refusal.status(),
-        TEXT,
-        more,
-        text.as_bytes(),
-    )
-    .await
+    whole(stream, &request, refusal.status(), more, &text).await
 }
 
 /// Answers a request.
@@ -50,88 +43,46 @@ pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &TcpStream) 
     }
     if let Some(who) = site.mistaken(request) {
         let status = RequestRefusal::Misdirected.status();
-        return whole(
-            stream,
-            request,
-            status,
-            TEXT,
-            "",
-            format!("{who}\n").as_bytes(),
-        )
-        .await;
+        return whole(stream, request, status, "", &format!("{who}\n")).await;
     }
-    match request.path.as_str() {
+    let (status, text) = match request.path.as_str() {
+        "/livez" => check(site, request, "alive\n", site.stalled()),
+        "/readyz" => check(site, request, "ready\n", site.unready().await),
+        "/diagnose.txt" => (OK, (site.about)().await),
         "/" => {
-            let security = page::security();
-            whole(
-                stream,
-                request,
-                OK,
-                page::CONTENT_TYPE,
-                &security,
-                page::PAGE.as_bytes(),
-            )
-            .await
+            let page = Body::new(page::CONTENT_TYPE, once(page::PAGE.clone()));
+            return send(stream, request, String::new(), page).await;
         }
-        "/livez" => match site.stalled() {
-            None => whole(stream, request, OK, TEXT, "", b"alive\n").await,
-            Some(why) => unavailable(site, request, stream, &why).await,
-        },
-        "/readyz" => match site.unready().await {
-            None => whole(stream, request, OK, TEXT, "", b"ready\n").await,
-            Some(why) => unavailable(site, request, stream, &why).await,
-        },
-        "/events.json" => events(request, stream).await,
-        "/diagnose.txt" => {
-            let text = (site.about)().await;
-            whole(stream, request, OK, TEXT, "", text.as_bytes()).await
-        }
+        "/events.json" => return send(stream, request, String::new(), events(request)).await,
         "/status.json" | "/status.txt" | "/status.html" | "/clusters.json" | "/topology.json"
         | "/topology.txt" | "/members.json" | "/members.txt" | "/metrics" | "/history.json"
-        | "/history.txt" | HEALTH_CHECK => clusters::answer(site, request, stream).await,
-        _ => whole(stream, request, "404 Not Found", TEXT, "", b"Not found.\n").await,
-    }
+        | "/history.txt" | HEALTH_CHECK => return clusters::answer(site, request, stream).await,
+        _ => (NOT_FOUND, "Not found.\n".into()),
+    };
+    whole(stream, request, status, "", &text).await
 }
 
-/// Gives the reason only to those who may read.
-async fn unavailable(
+/// Status and text of `/livez` or `/readyz`. Gives the reason only to those who may read.
+fn check(
     site: &Site,
     request: &HttpRequest,
-    stream: &TcpStream,
-    why: &str,
-) -> io::Result<()> {
-    let why = if site.policy.may_read(request) {
-        why
-    } else {
-        "not now"
+    well: &str,
+    why_not: Option<String>,
+) -> (&'static str, String) {
+    let why = match why_not {
+        None => return (OK, well.into()),
+        Some(why) if site.policy.may_read(request) => harmless(why.chars()),
+        Some(_) => "not now".into(),
     };
-    let text = format!("{}\n", harmless(why.chars()));
-    whole(
-        stream,
-        request,
-        "503 Service Unavailable",
-        TEXT,
-        "",
-        text.as_bytes(),
-    )
-    .await
+    ("503 Service Unavailable", why + "\n")
 }
 
-async fn events(request: &HttpRequest, stream: &TcpStream) -> io::Result<()> {
+fn events(request: &HttpRequest) -> Body<'static> {
     logging::take_in(machine::events());
     let after = request
         .parameter("after")
         .and_then(|after| after.parse().ok());
-    let mut writer = Writer::begin(stream, request, OK, JSON, "");
-    writer.part(b"{\"events\":[").await?;
-    for (number, event) in logging::events(after.unwrap_or(0)).iter().enumerate() {
-        if number > 0 {
-            writer.part(b",").await?;
-        }
-        writer
-            .part(&json::encode(event).unwrap_or_default())
-            .await?;
-    }
-    writer.part(b"]}\n").await?;
-    writer.end().await
+    let events = logging::events(after.unwrap_or(0)).into_iter();
+    let events = json::list(r#"{"events":["#.into(), events.map(json::piece), "]}\n");
+    Body::new(JSON, events)
 }

@@ -2,11 +2,13 @@
 
 use std::io;
 
+use super::page;
 use super::request::HttpRequest;
 use crate::limits::HTTP_PART_BYTES;
 use crate::reactor::TcpStream;
 
 pub(super) const OK: &str = "200 OK";
+pub(super) const NOT_FOUND: &str = "404 Not Found";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 pub(super) const JSON: &str = "application/json";
 
@@ -29,7 +31,7 @@ const COMMON: &str = "PG-Witness: yes\r\n\
     Referrer-Policy: no-referrer\r\n";
 
 /// An answer on its way.
-pub(super) struct Writer<'a> {
+struct Writer<'a> {
     stream: &'a TcpStream,
     out: Vec<u8>,
     chunks: bool,
@@ -38,7 +40,7 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    pub(super) fn begin(
+    fn begin(
         stream: &'a TcpStream,
         request: &HttpRequest,
         status: &str,
@@ -61,7 +63,7 @@ impl<'a> Writer<'a> {
         }
     }
 
-    pub(super) async fn part(&mut self, bytes: &[u8]) -> io::Result<()> {
+    async fn part(&mut self, bytes: &[u8]) -> io::Result<()> {
         for bytes in bytes.chunks(HTTP_PART_BYTES) {
             if !self.body {
                 break;
@@ -87,7 +89,7 @@ impl<'a> Writer<'a> {
         self.stream.write_all(&out).await
     }
 
-    pub(super) async fn end(mut self) -> io::Result<()> {
+    async fn end(mut self) -> io::Result<()> {
         if self.chunks && self.body {
             self.out.extend_from_slice(b"0\r\n\r\n");
         }
@@ -95,16 +97,52 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// Sends an answer whose body is there already.
+/// A body that is made as it is sent.
+pub(super) struct Body<'a> {
+    content_type: &'static str,
+    pieces: Box<dyn Iterator<Item = String> + 'a>,
+}
+
+impl<'a> Body<'a> {
+    pub(super) fn new(
+        content_type: &'static str,
+        pieces: impl Iterator<Item = String> + 'a,
+    ) -> Self {
+        let pieces = Box::new(pieces);
+        Self {
+            content_type,
+            pieces,
+        }
+    }
+}
+
+/// Sends a body piece by piece: others run in between. `more` are further lines of the head.
+pub(super) async fn send(
+    stream: &TcpStream,
+    request: &HttpRequest,
+    mut more: String,
+    body: Body<'_>,
+) -> io::Result<()> {
+    if body.content_type == page::CONTENT_TYPE {
+        more += &page::security();
+    }
+    let mut writer = Writer::begin(stream, request, OK, body.content_type, &more);
+    for piece in body.pieces {
+        writer.part(piece.as_bytes()).await?;
+        smol::future::yield_now().await;
+    }
+    writer.end().await
+}
+
+/// Sends a plain text that is there already.
 pub(super) async fn whole(
     stream: &TcpStream,
     request: &HttpRequest,
     status: &str,
-    content_type: &str,
     more: &str,
-    body: &[u8],
+    text: &str,
 ) -> io::Result<()> {
-    let mut writer = Writer::begin(stream, request, status, content_type, more);
-    writer.part(body).await?;
+    let mut writer = Writer::begin(stream, request, status, TEXT, more);
+    writer.part(text.as_bytes()).await?;
     writer.end().await
 }

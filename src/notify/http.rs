@@ -109,7 +109,7 @@ fn annotations(notification: &Notification) -> AlertText<'_> {
     }
 }
 
-fn alertmanager(notification: &Notification) -> Option<Vec<u8>> {
+fn alertmanager(notification: &Notification) -> Option<String> {
     encode(&[Alert {
         status: None,
         labels: labels(notification),
@@ -121,7 +121,7 @@ fn alertmanager(notification: &Notification) -> Option<Vec<u8>> {
     }])
 }
 
-fn webhook(notification: &Notification) -> Option<Vec<u8>> {
+fn webhook(notification: &Notification) -> Option<String> {
     let fingerprint = format!("{:016x}", notification.fingerprint());
     let (status, ends_at) = match notification.is_end() {
         true => ("resolved", utc(notification.until)),
@@ -176,14 +176,14 @@ pub fn post(
                  Tags: {tag}\r\n",
                 escaped(&notification.title)
             );
-            (headers, Some(notification.text.clone().into_bytes()))
+            (headers, Some(notification.text.clone()))
         }
     };
     // A notification is far below the cap of what is encoded.
     let body = body.unwrap_or_default();
     let headers = format!("{headers}Content-Length: {}\r\n", body.len());
     let mut request = request("POST", url, &headers, token);
-    request.extend_from_slice(&body);
+    request.extend_from_slice(body.as_bytes());
     request
 }
 

@@ -8,10 +8,11 @@
 //! version) is "unknown".
 
 use std::collections::BTreeMap;
+use std::iter::once;
 
 use serde::Serialize;
 
-use super::json::{encode, endpoints};
+use super::json::{encode, endpoints, healthy_of_all, list};
 use super::scope::{PgMember, Scope};
 use super::table::is_healthy;
 use super::{ClusterOverview, FailoverAnswer, Overview, Raft};
@@ -85,108 +86,68 @@ struct Topology<'a> {
     raft_status: CharmGroup<'a>,
 }
 
-/// `get-cluster-status`. `part` is told each piece.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn status<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(b"{\"success\":\"True\",\"status\":\"").await?;
-    match overview.clusters.as_slice() {
-        [] => part(b"{}").await?,
-        [only] => part(&quoted(&status_of(only))).await?,
-        several => {
-            part(&quoted(b"{\"clusters\":[")).await?;
-            for (number, cluster) in several.iter().enumerate() {
-                if number > 0 {
-                    part(b",").await?;
-                }
-                part(&quoted(&status_of(cluster))).await?;
-            }
-            let watcher = format!(
-                "],\"watcher\":{{\"unit\":\"{WATCHER}\",\"clusters_monitored\":{}}}}}",
-                several.len()
-            );
-            part(&quoted(watcher.as_bytes())).await?;
-        }
-    }
-    part(b"\"}\n").await
+/// `get-cluster-status`, in pieces.
+pub fn status(overview: &Overview) -> impl Iterator<Item = String> {
+    let (before, after) = match overview.clusters.len() {
+        0 => ("{}", String::new()),
+        1 => ("", String::new()),
+        count => (
+            r#"{"clusters":["#,
+            format!(r#"],"watcher":{{"unit":"{WATCHER}","clusters_monitored":{count}}}}}"#),
+        ),
+    };
+    let status = list(
+        before.into(),
+        overview.clusters.iter().map(status_of),
+        after,
+    );
+    as_string(r#"{"success":"True","status":"#, status, "}\n".into())
 }
 
-/// `show-topology`. `part` is told each piece.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn topology<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
+/// `show-topology`, in pieces.
+pub fn topology(overview: &Overview) -> impl Iterator<Item = String> {
     let raft = overview.clusters.first().map(|cluster| &cluster.raft);
-    let watcher = CharmWatcher {
+    let watcher = piece(&CharmWatcher {
         unit: WATCHER,
         ip: raft.map(|raft| host(&raft.self_addr)),
         az: raft.and_then(|raft| raft.zone.as_deref()),
-    };
-    part(b"{\"topology\":\"").await?;
-    part(&quoted(b"{\"watcher\":")).await?;
-    part(&quoted(&piece(&watcher))).await?;
-    if let [only] = overview.clusters.as_slice() {
-        let topology = topology_of(only);
-        part(&quoted(b",\"postgresql_endpoints\":")).await?;
-        part(&quoted(&piece(&topology.postgresql_endpoints))).await?;
-        part(&quoted(b",\"raft_status\":")).await?;
-        part(&quoted(&piece(&topology.raft_status))).await?;
-        return part(b"}\"}\n").await;
-    }
-    part(&quoted(b",\"clusters\":[")).await?;
-    for (number, cluster) in overview.clusters.iter().enumerate() {
-        if number > 0 {
-            part(b",").await?;
+    });
+    let (before, listed, after) = match overview.clusters.as_slice() {
+        [only] => {
+            let only = topology_of(only);
+            let (servers, raft) = (piece(&only.postgresql_endpoints), piece(&only.raft_status));
+            let keys = format!(r#""postgresql_endpoints":{servers},"raft_status":{raft}"#);
+            (keys, &[][..], "}")
         }
-        part(&quoted(&piece(&topology_of(cluster)))).await?;
-    }
-    part(b"]}\"}\n").await
+        all => (r#""clusters":["#.into(), all, "]}"),
+    };
+    let listed = listed.iter().map(|cluster| piece(&topology_of(cluster)));
+    let topology = list(format!(r#"{{"watcher":{watcher},{before}"#), listed, after);
+    as_string(r#"{"topology":"#, topology, "}\n".into())
 }
 
-/// `trigger-health-check`. `part` is told each piece.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn health<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    let several = overview.clusters.len() > 1;
-    let (mut healthy, mut total) = (0_usize, 0_usize);
-    part(b"{\"endpoints\":\"{").await?;
-    for endpoint in endpoints(overview) {
+/// `trigger-health-check`, in pieces.
+pub fn health(overview: &Overview) -> impl Iterator<Item = String> {
+    let pairs = endpoints(overview).map(|endpoint| {
         let ip = endpoint.member.host.as_deref();
         let ip = ip.unwrap_or(&endpoint.member.name);
-        let label = match several {
+        let label = match overview.clusters.len() > 1 {
             true => format!("{}/{ip}", endpoint.cluster),
             false => ip.to_owned(),
         };
-        let word = match endpoint.healthy {
-            true => "healthy",
-            false => "unhealthy",
-        };
-        if total > 0 {
-            part(b",").await?;
+        match endpoint.healthy {
+            true => piece(&label) + r#":"healthy""#,
+            false => piece(&label) + r#":"unhealthy""#,
         }
-        total += 1;
-        healthy += usize::from(endpoint.healthy);
-        part(&quoted(&piece(&label))).await?;
-        part(&quoted(format!(":\"{word}\"").as_bytes())).await?;
-    }
-    let end = format!("}}\",\"healthy-count\":{healthy},\"total-count\":{total}}}\n");
-    part(end.as_bytes()).await
+    });
+    let (healthy, total) = healthy_of_all(overview);
+    let after = format!(",\"healthy-count\":{healthy},\"total-count\":{total}}}\n");
+    as_string(r#"{"endpoints":"#, list("{".into(), pairs, "}"), after)
 }
 
-fn status_of(cluster: &ClusterOverview) -> Vec<u8> {
+fn status_of(cluster: &ClusterOverview) -> String {
     let scopes = || cluster.postgresql.iter();
-    let primary = scopes().find_map(primary_of);
+    let primary = scopes().find_map(Scope::primary_member);
     let tolerant = cluster.failover.answer == FailoverAnswer::Yes;
     let mut topology: BTreeMap<&str, CharmNode<'_>> = scopes()
         .flat_map(|scope| &scope.members)
@@ -221,11 +182,6 @@ fn status_of(cluster: &ClusterOverview) -> Vec<u8> {
         topology,
         raft: group(raft),
     })
-}
-
-fn primary_of(scope: &Scope) -> Option<&PgMember> {
-    let primary = scope.primary.as_ref()?;
-    scope.members.iter().find(|member| member.name == *primary)
 }
 
 fn node(member: &PgMember) -> CharmNode<'_> {
@@ -286,18 +242,17 @@ fn host(address: &str) -> &str {
     address.rsplit_once(':').map_or(address, |(host, _)| host)
 }
 
-fn piece<T: Serialize>(value: &T) -> Vec<u8> {
-    encode(value).unwrap_or_else(|| b"null".to_vec())
+fn piece<T: Serialize>(value: &T) -> String {
+    encode(value).unwrap_or_else(|| "null".into())
 }
 
-/// JSON as the inside of a JSON string. Control characters are escaped in it already.
-fn quoted(json: &[u8]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(json.len() + json.len() / 4);
-    for byte in json {
-        if matches!(byte, b'"' | b'\\') {
-            out.push(b'\\');
-        }
-        out.push(*byte);
-    }
-    out
+/// JSON as a JSON string between `before` and `after`. Control characters are escaped in it already.
+fn as_string(
+    before: &str,
+    json: impl Iterator<Item = String>,
+    after: String,
+) -> impl Iterator<Item = String> {
+    let inside = json.map(|piece| piece.replace('\\', "\\\\").replace('"', "\\\""));
+    let (before, after) = (format!("{before}\""), format!("\"{after}"));
+    once(before).chain(inside).chain(once(after))
 }

@@ -116,7 +116,6 @@ mod tests {
         };
         assert_eq!(first.to_string(), "PRIMARY of /db/orders: pg2");
         let json = crate::status::json::encode(&whole).unwrap();
-        let json = String::from_utf8(json).unwrap();
         assert!(
             json.contains("\"at\":\"1970-01-01T00:00:00.000Z\""),
             "{json}"

@@ -1,12 +1,13 @@
 //! The model as JSON, by `serde-json-core` into buffers that grow to a cap.
 
+use std::iter::once;
+
 use serde::Serialize;
 
 use super::history::ClusterHistory;
 use super::scope::PgMember;
-use super::summary::Summary;
 use super::table::is_healthy;
-use super::{ClusterOverview, Overview, Raft, Verdict, Watcher};
+use super::{Overview, Raft, RaftMember, Verdict, Watcher};
 use crate::limits::{JSON_BYTES_FIRST, JSON_BYTES_MAX};
 
 /// The version of the JSON answers, as `schema-version`. It is raised when a key is
@@ -15,18 +16,18 @@ use crate::limits::{JSON_BYTES_FIRST, JSON_BYTES_MAX};
 pub const SCHEMA_VERSION: u32 = 1;
 
 /// The first keys of every answer.
-fn head(success: bool) -> Vec<u8> {
-    format!("{{\"success\":{success},\"schema-version\":{SCHEMA_VERSION},").into_bytes()
+fn head(success: bool) -> String {
+    format!("{{\"success\":{success},\"schema-version\":{SCHEMA_VERSION},")
 }
 
 /// A value as JSON, unless it is beyond the cap.
-pub fn encode<T: Serialize>(value: &T) -> Option<Vec<u8>> {
+pub fn encode<T: Serialize>(value: &T) -> Option<String> {
     let mut size = JSON_BYTES_FIRST;
     while size <= JSON_BYTES_MAX {
         let mut buffer = vec![0; size];
         if let Ok(length) = serde_json_core::to_slice(value, &mut buffer) {
             buffer.truncate(length);
-            return Some(buffer);
+            return String::from_utf8(buffer).ok();
         }
         size *= 2;
     }
@@ -44,7 +45,6 @@ pub struct Endpoint<'a> {
     /// Whether the probe found it accepting connections.
     pub healthy: bool,
     /// All that is known of it.
-    #[serde(rename = "member")]
     pub member: &'a PgMember,
 }
 
@@ -63,6 +63,12 @@ pub fn endpoints(overview: &Overview) -> impl Iterator<Item = Endpoint<'_>> {
     })
 }
 
+/// How many PostgreSQL servers accept connections, and how many there are.
+pub fn healthy_of_all(overview: &Overview) -> (usize, usize) {
+    let healthy = endpoints(overview).filter(|endpoint| endpoint.healthy);
+    (healthy.count(), endpoints(overview).count())
+}
+
 /// A Raft group as `topology` lists it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -73,145 +79,78 @@ pub struct RaftStatus<'a> {
     pub raft: &'a Raft,
 }
 
-/// Writes an object piece by piece, so that only one cluster is held at a time.
-/// `part` is told each piece.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn status<E>(
-    overview: &Overview,
+/// `status`, of whole clusters or of their summaries. Like all answers here it is made in pieces as
+/// they are taken, so that only one cluster is held at a time.
+pub fn status<'a, T: Serialize>(
     worst: &Verdict,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(&head(true)).await?;
-    part(b"\"status\":{\"failover\":").await?;
-    part(&piece(worst)).await?;
-    part(b",\"watcher\":").await?;
-    part(&piece::<Watcher>(&overview.watcher)).await?;
-    part(b",\"clusters\":[").await?;
-    list(overview.clusters.iter(), part).await?;
-    part(b"]}}\n").await
-}
-
-/// The same with a few words of each cluster, for a list of many.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn summary<E>(
-    summary: &Summary,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(&head(true)).await?;
-    part(b"\"status\":{\"failover\":").await?;
-    part(&piece(&summary.worst())).await?;
-    part(b",\"watcher\":").await?;
-    part(&piece::<Watcher>(&summary.watcher)).await?;
-    part(b",\"clusters\":[").await?;
-    list(summary.clusters.iter(), part).await?;
-    part(b"]}}\n").await
+    watcher: &Watcher,
+    clusters: &'a [T],
+) -> impl Iterator<Item = String> + use<'a, T> {
+    let (head, worst, watcher) = (head(true), piece(worst), piece(watcher));
+    let before = format!(r#"{head}"status":{{"failover":{worst},"watcher":{watcher},"clusters":["#);
+    list(before, clusters.iter().map(piece), "]}}\n")
 }
 
 /// The changes of primary of each cluster.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn history<E>(
-    clusters: impl Iterator<Item = ClusterHistory>,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(&head(true)).await?;
-    part(b"\"clusters\":[").await?;
-    list(clusters, part).await?;
-    part(b"]}\n").await
+pub fn history(clusters: impl Iterator<Item = ClusterHistory>) -> impl Iterator<Item = String> {
+    list(head(true) + r#""clusters":["#, clusters.map(piece), "]}\n")
 }
 
 /// `topology`, with the keys that the watcher's `show-topology` has.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn topology<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(&head(true)).await?;
-    part(b"\"topology\":{\"watcher\":").await?;
-    part(&piece::<Watcher>(&overview.watcher)).await?;
-    part(b",\"postgresql-endpoints\":[").await?;
-    list(endpoints(overview), part).await?;
-    part(b"],\"raft-status\":[").await?;
-    let groups = overview
-        .clusters
-        .iter()
-        .map(|cluster: &ClusterOverview| RaftStatus {
-            cluster: &cluster.cluster,
-            raft: &cluster.raft,
-        });
-    list(groups, part).await?;
-    part(b"]}}\n").await
+pub fn topology(overview: &Overview) -> impl Iterator<Item = String> {
+    let (head, watcher) = (head(true), piece(&overview.watcher));
+    let before = format!(r#"{head}"topology":{{"watcher":{watcher},"postgresql-endpoints":["#);
+    let groups = overview.clusters.iter().map(|cluster| RaftStatus {
+        cluster: &cluster.cluster,
+        raft: &cluster.raft,
+    });
+    let groups = list(r#""raft-status":["#.into(), groups.map(piece), "]}}\n");
+    list(before, endpoints(overview).map(piece), "],").chain(groups)
 }
 
 /// `health-check`, with the keys that the watcher's `trigger-health-check` has.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn health<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    let total = endpoints(overview).count();
-    let healthy = endpoints(overview)
-        .filter(|endpoint| endpoint.healthy)
-        .count();
-    part(&head(total > 0 && healthy == total)).await?;
-    let counts = format!("\"healthy-count\":{healthy},\"total-count\":{total},\"endpoints\":[");
-    part(counts.as_bytes()).await?;
-    list(endpoints(overview), part).await?;
-    part(b"]}\n").await
+pub fn health(overview: &Overview) -> impl Iterator<Item = String> {
+    let (healthy, total) = healthy_of_all(overview);
+    let head = head(total > 0 && healthy == total);
+    let before = format!(r#"{head}"healthy-count":{healthy},"total-count":{total},"endpoints":["#);
+    list(before, endpoints(overview).map(piece), "]}\n")
 }
 
 /// `members`: both kinds.
-///
-/// # Errors
-/// What `part` returns.
-pub async fn members<E>(
-    overview: &Overview,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    part(&head(true)).await?;
-    part(b"\"raft-members\":[").await?;
+pub fn members(overview: &Overview) -> impl Iterator<Item = String> {
     let raft = overview.clusters.iter().flat_map(|cluster| {
         let members = cluster.raft.members.iter();
-        members.map(|member| Tagged {
+        members.map(|member| ClusterMember {
             cluster: &cluster.cluster,
             member,
         })
     });
-    list(raft, part).await?;
-    part(b"],\"postgresql-members\":[").await?;
-    list(endpoints(overview), part).await?;
-    part(b"]}\n").await
+    let servers = endpoints(overview).map(piece);
+    let servers = list(r#""postgresql-members":["#.into(), servers, "]}\n");
+    list(head(true) + r#""raft-members":["#, raft.map(piece), "],").chain(servers)
 }
 
-/// Something of a cluster.
+/// A Raft member as `members` lists it.
 #[derive(Serialize)]
-struct Tagged<'a, T> {
+struct ClusterMember<'a> {
     cluster: &'a str,
-    member: &'a T,
+    member: &'a RaftMember,
 }
 
-async fn list<T: Serialize, E>(
-    items: impl Iterator<Item = T>,
-    part: &mut impl AsyncFnMut(&[u8]) -> Result<(), E>,
-) -> Result<(), E> {
-    for (number, item) in items.enumerate() {
-        if number > 0 {
-            part(b",").await?;
-        }
-        part(&piece(&item)).await?;
-    }
-    Ok(())
+/// `items` with commas between them, and what stands before and after them.
+pub fn list(
+    before: String,
+    items: impl Iterator<Item = String>,
+    after: impl Into<String>,
+) -> impl Iterator<Item = String> {
+    let items = items.enumerate().map(|(number, item)| match number {
+        0 => item,
+        _ => format!(",{item}"),
+    });
+    once(before).chain(items).chain(once(after.into()))
 }
 
-fn piece<T: Serialize>(value: &T) -> Vec<u8> {
-    encode(value).unwrap_or_else(|| b"{\"error\":\"too large to show\"}".to_vec())
+/// A value as JSON, or an error in its place.
+pub fn piece(value: impl Serialize) -> String {
+    encode(&value).unwrap_or_else(|| r#"{"error":"too large to show"}"#.into())
 }

@@ -390,14 +390,7 @@ pub fn health(overview: &Overview, style: Style) -> impl Iterator<Item = String>
     let clusters = overview.clusters.iter();
     let tables = clusters.map(move |cluster| health_of(cluster, style));
     tables.chain(std::iter::once_with(move || {
-        let servers = || {
-            let scopes = overview.clusters.iter().flat_map(|c| &c.postgresql);
-            scopes.flat_map(|scope| &scope.members)
-        };
-        let (healthy, total) = (
-            servers().filter(|m| is_healthy(m)).count(),
-            servers().count(),
-        );
+        let (healthy, total) = super::json::healthy_of_all(overview);
         let line = format!("{healthy} of {total} accept connections");
         match healthy == total && total > 0 {
             true => format!("{line}\n"),

@@ -154,10 +154,7 @@ fn set_pysyncobj_aside(raft: &ClusterConfig) -> Result<(), Failure> {
 
 /// The configuration of a member that serves the Patroni beside it.
 fn member_config(raft: &ClusterConfig, address: &str) -> String {
-    let json = |text: &str| {
-        let text = encode(&text).unwrap_or_default();
-        String::from_utf8_lossy(&text).into_owned()
-    };
+    let json = |text: &str| encode(&text).unwrap_or_default();
     // A scope may be what a name, which is also a folder, may not.
     let name = raft.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
     let partners: Vec<String> = raft

@@ -140,7 +140,7 @@ impl World {
         });
         let patience = Duration::from_secs(3);
         assert!(self.nodes.run_until(patience, || asks.is_finished()));
-        let told = Told(serde_json::from_slice(&smol::block_on(asks)).unwrap());
+        let told = Told(serde_json::from_str(&smol::block_on(asks)).unwrap());
         for statement in told.statements() {
             journal::write(&format!("STATUS {statement}"));
         }

@@ -84,28 +84,17 @@ fn no_line_is_wider_than_a_terminal() {
 fn every_json_can_be_read_and_has_the_promised_keys() {
     use crate::status::json;
     let overview = nightmare();
-    let read = |bytes: Vec<u8>| serde_json::from_slice::<serde_json::Value>(&bytes).unwrap();
+    let read = |text: String| serde_json::from_str::<serde_json::Value>(&text).unwrap();
     let keys = |value: &serde_json::Value| {
         let mut keys: Vec<_> = value.as_object().unwrap().keys().cloned().collect();
         keys.sort();
         keys.join(" ")
     };
-    let [mut status, mut topology, mut health, mut members] = [const { Vec::new() }; 4];
-    async fn push(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), ()> {
-        out.extend_from_slice(bytes);
-        Ok(())
-    }
-    smol::block_on(async {
-        let worst = overview.clusters[0].failover.clone();
-        let mut part = async |bytes: &[u8]| push(&mut status, bytes).await;
-        json::status(&overview, &worst, &mut part).await.unwrap();
-        let mut part = async |bytes: &[u8]| push(&mut topology, bytes).await;
-        json::topology(&overview, &mut part).await.unwrap();
-        let mut part = async |bytes: &[u8]| push(&mut health, bytes).await;
-        json::health(&overview, &mut part).await.unwrap();
-        let mut part = async |bytes: &[u8]| push(&mut members, bytes).await;
-        json::members(&overview, &mut part).await.unwrap();
-    });
+    let worst = &overview.clusters[0].failover;
+    let status = json::status(worst, &overview.watcher, &overview.clusters).collect();
+    let topology = json::topology(&overview).collect();
+    let health = json::health(&overview).collect();
+    let members = json::members(&overview).collect();
     let status = read(status);
     assert_eq!(keys(&status), "schema-version status success");
     assert_eq!(keys(&status["status"]), "clusters failover watcher");
@@ -135,7 +124,7 @@ fn the_reason_and_the_remedy_of_a_vote_that_is_withheld_are_on_every_face() {
         assert_eq!(text.matches(command).count(), 1, "{text}");
         assert!(text.contains("(diverged)"), "{text}");
         let json = crate::status::json::encode(&overview.clusters[0]).unwrap();
-        let json: serde_json::Value = serde_json::from_slice(&json).unwrap();
+        let json: serde_json::Value = serde_json::from_str(&json).unwrap();
         let remedy = "If the data nodes hold the data that counts, stop this witness and run: \
                       pg-witness reset orders";
         assert_eq!(json["raft"]["reason"], "diverged");
@@ -177,7 +166,7 @@ fn a_member_without_a_vote_is_shown_as_one() {
     }
     // The page has it from here.
     let json = crate::status::json::encode(&overview.clusters[0]).unwrap();
-    let json: serde_json::Value = serde_json::from_slice(&json).unwrap();
+    let json: serde_json::Value = serde_json::from_str(&json).unwrap();
     let told = json["raft"]["members"].as_array().unwrap().iter();
     let told: Vec<_> = told.map(|member| &member["no-vote"]).collect();
     assert_eq!(told, [false, true, false]);
@@ -288,21 +277,13 @@ fn of_many_clusters_there_is_a_line_for_each_the_worst_first() {
 fn a_charm_can_pass_on_what_is_printed() {
     use crate::status::charm;
     type Json = serde_json::Value;
-    async fn push(out: &mut Vec<u8>, bytes: &[u8]) -> Result<(), ()> {
-        out.extend_from_slice(bytes);
-        Ok(())
-    }
     let printed = |overview: &crate::status::Overview| -> [Json; 3] {
-        let [mut status, mut topology, mut health] = [const { Vec::new() }; 3];
-        smol::block_on(async {
-            let mut part = async |bytes: &[u8]| push(&mut status, bytes).await;
-            charm::status(overview, &mut part).await.unwrap();
-            let mut part = async |bytes: &[u8]| push(&mut topology, bytes).await;
-            charm::topology(overview, &mut part).await.unwrap();
-            let mut part = async |bytes: &[u8]| push(&mut health, bytes).await;
-            charm::health(overview, &mut part).await.unwrap();
-        });
-        [status, topology, health].map(|bytes| serde_json::from_slice(&bytes).unwrap())
+        let texts: [String; 3] = [
+            charm::status(overview).collect(),
+            charm::topology(overview).collect(),
+            charm::health(overview).collect(),
+        ];
+        texts.map(|text| serde_json::from_str(&text).unwrap())
     };
     let inner = |outer: &Json, key: &str| -> Json {
         serde_json::from_str(outer[key].as_str().unwrap()).unwrap()
@@ -360,6 +341,6 @@ fn why_a_board_has_started_is_told() {
     let text: String = status(&overview, Style::default()).collect();
     let line = "\nThis board started because the watchdog had reset it.\n";
     assert!(text.ends_with(line), "{text}");
-    let json = String::from_utf8(encode(&overview.watcher).unwrap()).unwrap();
+    let json = encode(&overview.watcher).unwrap();
     assert!(json.contains("\"start-cause\":\"watchdog\""), "{json}");
 }

@@ -81,16 +81,9 @@ fn printed(clusters: Vec<ClusterOverview>) -> Json {
         watcher: Watcher::default(),
         clusters,
     };
-    let mut text = Vec::new();
-    smol::block_on(async {
-        let worst = overview.clusters[0].failover.clone();
-        let mut part = async |bytes: &[u8]| {
-            text.extend_from_slice(bytes);
-            Ok::<(), ()>(())
-        };
-        json::status(&overview, &worst, &mut part).await.unwrap();
-    });
-    serde_json::from_slice(&text).unwrap()
+    let worst = &overview.clusters[0].failover;
+    let text: String = json::status(worst, &overview.watcher, &overview.clusters).collect();
+    serde_json::from_str(&text).unwrap()
 }
 
 #[test]
