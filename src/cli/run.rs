@@ -263,17 +263,18 @@ impl Witness {
             clusters.collect()
         };
         let notifier = self.notifier.clone();
-        Site::new(
+        let mut site = Site::new(
             http,
             configured,
             self.clusters.prober.clone(),
             move || clusters.members(),
             self.clusters.progress.clone(),
-        )
-        .with_about(Box::new(about))
-        .with_notes(self.notes.clone())
-        .with_notifications(move || notifier.overview())
-        .since(self.started)
+        );
+        site.about = Box::new(about);
+        site.notes = self.notes.clone();
+        site.notifications = Box::new(move || notifier.overview());
+        site.started = self.started;
+        site
     }
 
     /// On a board, what it does for its own updates.

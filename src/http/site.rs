@@ -51,16 +51,18 @@ pub struct Site {
     progress: Rc<ProgressWatch>,
     prober: Prober,
     pub(super) policy: Policy,
-    pub(super) about: About,
-    started: Instant,
+    /// What `/diagnose.txt` tells; unless it is set, the machine alone.
+    pub about: About,
+    /// Since when the witness runs.
+    pub started: Instant,
     /// The same by the wall clock, in seconds since the epoch, as last reported.
     started_at_s: Cell<u64>,
-    /// Sentences about the process.
-    notes: Rc<RefCell<Vec<String>>>,
+    /// Sentences about the process, which may change.
+    pub notes: Rc<RefCell<Vec<String>>>,
     /// The sentence about the former default port, if that is not served.
     port_note: RefCell<Option<String>>,
     /// The results of the notifications.
-    notifications: Box<dyn Fn() -> Vec<NotificationOverview>>,
+    pub notifications: Box<dyn Fn() -> Vec<NotificationOverview>>,
     tallies: Tallies,
 }
 
@@ -88,37 +90,6 @@ impl Site {
             started_at_s: Cell::default(),
             tallies: Tallies::default(),
         }
-    }
-
-    /// Of a witness that runs since then.
-    #[must_use]
-    pub fn since(mut self, started: Instant) -> Self {
-        self.started = started;
-        self
-    }
-
-    /// With what `about` tells under `/diagnose.txt`; without it, the machine alone.
-    #[must_use]
-    pub fn with_about(mut self, about: About) -> Self {
-        self.about = about;
-        self
-    }
-
-    /// With sentences about the process, which may change.
-    #[must_use]
-    pub fn with_notes(mut self, notes: Rc<RefCell<Vec<String>>>) -> Self {
-        self.notes = notes;
-        self
-    }
-
-    /// With the results of the notifications.
-    #[must_use]
-    pub fn with_notifications(
-        mut self,
-        notifications: impl Fn() -> Vec<NotificationOverview> + 'static,
-    ) -> Self {
-        self.notifications = Box::new(notifications);
-        self
     }
 
     /// Who answers here, if the request is meant for another witness.
@@ -198,18 +169,12 @@ impl Site {
 
     /// Everything, cluster by cluster: others run in between.
     pub(super) async fn overview(&self, asked: &AskedClusters) -> Overview {
-        refresh(&asked.running).await;
-        let not_started = asked.not_started.iter();
-        let mut clusters: Vec<_> = not_started
-            .map(|cluster| ClusterOverview::not_started(&cluster.name, &cluster.self_addr))
-            .collect();
-        for member in &asked.running {
-            let reports = self.prober.reports(&member.name);
-            let mut cluster = member.condition(&reports, self.prober.fresh());
+        let mut clusters = Vec::new();
+        let keep = |mut cluster| {
             what_if::foresee(&mut cluster);
             clusters.push(cluster);
-            smol::future::yield_now().await;
-        }
+        };
+        self.look_at(asked, keep).await;
         let watcher = self.watcher();
         Overview { watcher, clusters }
     }
@@ -217,17 +182,23 @@ impl Site {
     /// A line for each cluster. Only one cluster's overview is held at a time: there may be
     /// hundreds.
     pub(super) async fn summary(&self, asked: &AskedClusters) -> Summary {
+        let mut clusters = Vec::new();
+        let keep = |cluster| clusters.push(ClusterSummary::from(cluster));
+        self.look_at(asked, keep).await;
+        Summary::new(self.watcher(), clusters)
+    }
+
+    /// Hands each cluster to `keep`, with a pause in between.
+    async fn look_at(&self, asked: &AskedClusters, mut keep: impl FnMut(ClusterOverview)) {
         refresh(&asked.running).await;
-        let not_started = asked.not_started.iter();
-        let mut clusters: Vec<ClusterSummary> = not_started
-            .map(|cluster| ClusterOverview::not_started(&cluster.name, &cluster.self_addr).into())
-            .collect();
+        for ConfiguredCluster { name, self_addr } in &asked.not_started {
+            keep(ClusterOverview::not_started(name, self_addr));
+        }
         for member in &asked.running {
             let reports = self.prober.reports(&member.name);
-            clusters.push(member.condition(&reports, self.prober.fresh()).into());
+            keep(member.condition(&reports, self.prober.fresh()));
             smol::future::yield_now().await;
         }
-        Summary::new(self.watcher(), clusters)
     }
 
     /// Whether several clusters are configured.
