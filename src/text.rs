@@ -36,6 +36,14 @@ pub fn shell_word(text: &str) -> String {
     }
 }
 
+/// `host:port` as in a URL: an IPv6 address stands in brackets.
+pub fn authority(host: &str, port: u16) -> String {
+    match host.contains(':') {
+        true => format!("[{host}]:{port}"),
+        false => format!("{host}:{port}"),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::process::Command;

@@ -4,15 +4,13 @@
 //! tells only when no witness answers that should run here.
 
 use std::fmt::Write as _;
-use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use super::check_config;
 use super::failure::Failure;
 use super::look::{self, LookArguments};
-use super::output::print;
+use super::output::{print, write_private};
 use crate::config::{self, Config, Env, Source};
 use crate::http::client::PagePlace;
 use crate::{logging, machine};
@@ -47,21 +45,11 @@ pub fn main(look: &LookArguments, file: Option<&Path>, env: &Env) -> Result<(), 
     };
     let is_output = name == Path::new("-");
     let text = bundle(look, &now, env);
-    let write = || {
-        if is_output {
-            return std::io::stdout().write_all(text.as_bytes());
-        }
-        // Nobody else's to read, and never over what is there.
-        let mut options = OpenOptions::new();
-        let mut out = options
-            .write(true)
-            .create_new(true)
-            .mode(0o600)
-            .open(&name)?;
-        out.write_all(text.as_bytes())?;
-        out.sync_all()
+    let written = match is_output {
+        true => std::io::stdout().write_all(text.as_bytes()),
+        false => write_private(&name, &text),
     };
-    write()
+    written
         .map_err(|error| Failure::Failed(format!("cannot write {}: {error}", name.display())))?;
     if !is_output {
         print(&format!("{}\n", name.display()));

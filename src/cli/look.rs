@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use super::check_config::online;
 use super::commands;
 use super::configured::configured_if_possible;
 use super::failure::Failure;
@@ -224,16 +225,9 @@ pub fn place(look: &LookArguments, env: &Env) -> Result<PagePlace, Failure> {
             let http = configured.ok_or_else(|| {
                 Failure::Failed("http is switched off in the configuration; see --url".into())
             })?;
-            token = token.or(http.token);
-            let host = match http.listen.host.as_str() {
-                "0.0.0.0" => "127.0.0.1",
-                "::" => "::1",
-                host => host,
-            };
-            match host.contains(':') {
-                true => format!("[{host}]:{}", http.listen.port),
-                false => format!("{host}:{}", http.listen.port),
-            }
+            let here = online::place(&http);
+            token = token.or(here.token);
+            here.authority
         }
     };
     Ok(PagePlace {

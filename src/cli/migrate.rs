@@ -16,6 +16,7 @@ use super::failure::Failure;
 use super::output::print;
 use crate::address::Address;
 use crate::config::{DEFAULT_FILE, Env};
+use crate::driver::derive_keys;
 use crate::http::client;
 use crate::links::utility_client::ask_or_why;
 use crate::reactor::{self, Instant, Timer};
@@ -162,10 +163,7 @@ fn end(order: &MigrationOrder, findings: &Findings) -> String {
 /// Looks at this server and asks all members of its group.
 async fn look(target: PatroniStore, files: &Files) -> Findings {
     let raft = &files.raft;
-    let password = raft.password.iter();
-    let keys: Vec<Arc<Key>> = password
-        .map(|password| Arc::new(Key::derive(password.expose())))
-        .collect();
+    let keys = derive_keys(raft.password.clone()).await;
     let mut checks = Vec::new();
     if raft.partner_addrs.len() < 2 {
         checks.push(CheckResult::bad(

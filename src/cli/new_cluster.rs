@@ -1,16 +1,16 @@
 //! `pg-witness new-cluster`: writes the files of two servers and their witness, and prints what to
 //! type on each. `order` checks the words, `texts` makes what is written and printed; both are pure.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::fs::{self, DirBuilder};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use zeroize::Zeroizing;
 
 use self::order::NewCluster;
 use super::failure::Failure;
-use super::output::print;
+use super::output::{print, write_private};
 use crate::reactor;
 
 pub mod order;
@@ -56,14 +56,7 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
             .recursive(true)
             .create(folder)?;
     }
-    let mut options = OpenOptions::new();
-    let mut file = options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
+    write_private(path, text)
 }
 
 #[cfg(test)]

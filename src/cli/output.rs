@@ -1,14 +1,26 @@
 //! What a command writes.
 
 use std::fmt;
-use std::io::Write as _;
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
 
 /// To standard output. That a reader went away is no reason to fail.
 pub(super) fn print(text: &str) {
-    let _ = std::io::stdout().write_all(text.as_bytes());
+    let _ = io::stdout().write_all(text.as_bytes());
 }
 
 /// One line to standard error.
 pub(super) fn complain(error: &dyn fmt::Display) {
-    let _ = writeln!(std::io::stderr(), "pg-witness: {error}");
+    let _ = writeln!(io::stderr(), "pg-witness: {error}");
+}
+
+/// To a new file that only its owner can read. Nothing is overwritten.
+pub(super) fn write_private(path: &Path, text: &str) -> io::Result<()> {
+    let mut options = File::options();
+    options.write(true).create_new(true).mode(0o600);
+    let mut file = options.open(path)?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()
 }

@@ -10,6 +10,7 @@ use super::section::Section;
 use super::{Bind, address, file};
 use crate::address::Address;
 use crate::secret::Secret;
+use crate::text::authority;
 
 /// Where the store is served.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -79,8 +80,5 @@ fn url(bind: &Bind, self_addr: &Address) -> String {
         Some(ip) if ip.is_unspecified() => self_addr.host(),
         _ => &bind.host,
     };
-    match host.contains(':') {
-        true => format!("http://[{host}]:{}", bind.port),
-        false => format!("http://{host}:{}", bind.port),
-    }
+    format!("http://{}", authority(host, bind.port))
 }

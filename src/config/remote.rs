@@ -7,6 +7,7 @@ use super::address;
 use super::error::{ConfigError, Located, Place};
 use crate::limits::NOTIFY_URL_BYTES_MAX;
 use crate::secret::Secret;
+use crate::text::authority;
 
 const HTTP_PORT: u16 = 80;
 
@@ -21,10 +22,7 @@ pub struct RemoteHost {
 
 impl fmt::Display for RemoteHost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.host.contains(':') {
-            true => write!(f, "[{}]:{}", self.host, self.port),
-            false => write!(f, "{}:{}", self.host, self.port),
-        }
+        f.write_str(&authority(&self.host, self.port))
     }
 }
 

@@ -75,7 +75,11 @@ pub async fn listen(bind: &Bind, missing: &str) -> (TcpListener, SocketAddr) {
     }
 }
 
-async fn try_listen(bind: &Bind) -> io::Result<(TcpListener, SocketAddr)> {
+/// Listens; with the address.
+///
+/// # Errors
+/// The host has no address here, or the port cannot be had.
+pub async fn try_listen(bind: &Bind) -> io::Result<(TcpListener, SocketAddr)> {
     let found = reactor::resolve(&bind.host, bind.port).await?;
     let address = found.into_iter().next().ok_or(io::ErrorKind::NotFound)?;
     let listener = TcpListener::bind(address)?;

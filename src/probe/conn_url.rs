@@ -10,7 +10,7 @@ use std::fmt;
 use std::rc::Rc;
 
 use crate::limits::{CONN_URL_BYTES_MAX, CONN_URL_HOSTS_MAX, HOST_BYTES_MAX};
-use crate::text::is_harmful;
+use crate::text::{authority, is_harmful};
 
 /// PostgreSQL's default port.
 const DEFAULT_PORT: u16 = 5432;
@@ -26,11 +26,7 @@ pub struct Host {
 
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.name.contains(':') {
-            write!(f, "[{}]:{}", self.name, self.port)
-        } else {
-            write!(f, "{}:{}", self.name, self.port)
-        }
+        f.write_str(&authority(&self.name, self.port))
     }
 }
 
@@ -216,12 +212,8 @@ fn decode(text: &str) -> Result<String, UrlError> {
 }
 
 fn digit(byte: u8) -> Result<u8, UrlError> {
-    match byte {
-        b'0'..=b'9' => Ok(byte - b'0'),
-        b'a'..=b'f' => Ok(byte - b'a' + 10),
-        b'A'..=b'F' => Ok(byte - b'A' + 10),
-        _ => Err(UrlError::Encoding),
-    }
+    let digit = char::from(byte).to_digit(16).ok_or(UrlError::Encoding)?;
+    u8::try_from(digit).map_err(|_| UrlError::Encoding)
 }
 
 #[cfg(test)]

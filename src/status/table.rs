@@ -9,6 +9,7 @@ use super::scope::{PgMember, Scope, SyncMode};
 use super::summary::{ClusterSummary, Summary};
 use super::words::{self, bytes, seconds};
 use super::{ClusterOverview, FailoverAnswer, Level, Overview, Raft, Remedy, Verdict, Watcher};
+use crate::text::authority;
 
 mod layout;
 
@@ -261,8 +262,7 @@ fn scope_text(scope: &Scope, style: Style, out: &mut String) {
 
 fn address(member: &PgMember) -> String {
     match (&member.host, member.port) {
-        (Some(host), Some(port)) if host.contains(':') => format!("[{host}]:{port}"),
-        (Some(host), Some(port)) => format!("{host}:{port}"),
+        (Some(host), Some(port)) => authority(host, port),
         _ => "-".into(),
     }
 }

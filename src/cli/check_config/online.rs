@@ -12,12 +12,15 @@ use rustix::fs::Access;
 use crate::address::Address;
 use crate::config::{Bind, ClusterConfig, Config, HttpConfig};
 use crate::disk;
+use crate::driver::derive_keys;
 use crate::http::client::{self, PagePlace};
+use crate::http::server::try_listen;
 use crate::links::utility_client::{ask_or_why, ask_status};
 use crate::logging;
-use crate::reactor::{self, TcpListener};
+use crate::reactor;
+use crate::text::authority;
 use crate::wire::Key;
-use crate::wire::utility::{NodeState, PG_WITNESS, StatusReply, UtilityRequest};
+use crate::wire::utility::{PG_WITNESS, StatusReply, UtilityRequest};
 
 /// Longest that a node may take to answer.
 pub const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -69,11 +72,7 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
             });
         };
         say(folder(&cluster.data_dir));
-        let password = cluster.password.clone();
-        let keys: Vec<Arc<Key>> = password
-            .iter()
-            .map(|p| Arc::new(Key::derive(p.expose())))
-            .collect();
+        let keys = derive_keys(cluster.password.clone()).await;
         let is_running = is_running(cluster, &keys).await;
         say(port("port", &cluster.bind(), is_running).await);
         if let Some(etcd3) = &cluster.etcd3 {
@@ -119,12 +118,6 @@ fn clock() -> CheckResult {
     }
 }
 
-async fn listen(bind: &Bind) -> io::Result<()> {
-    let found = reactor::resolve(&bind.host, bind.port).await?;
-    let address = found.into_iter().next().ok_or(ErrorKind::NotFound)?;
-    TcpListener::bind(address).map(drop)
-}
-
 /// What to say of a port on which nobody can listen, unless a witness already does.
 fn unusable(bind: &Bind, error: &io::Error) -> CheckResult {
     let remedy = match error.kind() {
@@ -158,8 +151,8 @@ async fn is_running(cluster: &ClusterConfig, keys: &[Arc<Key>]) -> bool {
 
 /// Whether a port is free, or used by the witness that is running.
 pub async fn port(what: &str, bind: &Bind, is_running: bool) -> CheckResult {
-    match listen(bind).await {
-        Ok(()) => CheckResult::good(format!("{what} {bind}: free")),
+    match try_listen(bind).await {
+        Ok(_) => CheckResult::good(format!("{what} {bind}: free")),
         Err(error) if error.kind() == ErrorKind::AddrInUse && is_running => CheckResult::good(
             format!("{what} {bind}: in use by this witness, which is running"),
         ),
@@ -178,12 +171,8 @@ fn local(host: &str) -> &str {
 
 /// Where a program on this machine asks the witness with this configuration.
 pub fn place(http: &HttpConfig) -> PagePlace {
-    let (host, port) = (local(&http.listen.host), http.listen.port);
     PagePlace {
-        authority: match host.contains(':') {
-            true => format!("[{host}]:{port}"),
-            false => format!("{host}:{port}"),
-        },
+        authority: authority(local(&http.listen.host), http.listen.port),
         token: http.token.clone(),
         intended_for: Vec::new(),
     }
@@ -191,7 +180,7 @@ pub fn place(http: &HttpConfig) -> PagePlace {
 
 async fn page(http: &HttpConfig) -> CheckResult {
     let bind = &http.listen;
-    let Err(error) = listen(bind).await else {
+    let Err(error) = try_listen(bind).await else {
         return CheckResult::good(format!("http {bind}: free"));
     };
     let place = place(http);
@@ -231,11 +220,7 @@ fn folder(folder: &Path) -> CheckResult {
 pub async fn partner(partner: Address, keys: Vec<Arc<Key>>) -> (CheckResult, Option<StatusReply>) {
     match ask_status(&partner, &keys, ANSWER_TIME).await {
         Ok(status) => {
-            let state = match status.state {
-                NodeState::Leader => "leader",
-                NodeState::Candidate => "candidate",
-                NodeState::Follower => "follower",
-            };
+            let state = status.state.as_str();
             let (version, term) = (crate::config::shown(&status.version), status.raft_term);
             let password = if keys.is_empty() {
                 ""

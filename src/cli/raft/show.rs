@@ -114,7 +114,7 @@ impl<'a> From<&'a StatusReply> for StatusJson<'a> {
         Self {
             node: status.this.as_ref().map(|address| address.as_str()),
             version: shown(&status.version),
-            state: state(status.state),
+            state: status.state.as_str(),
             leader: status.leader.as_ref().map(|address| address.as_str()),
             has_quorum: status.has_quorum,
             term: status.raft_term.get(),
@@ -139,14 +139,6 @@ impl<'a> From<&'a MembersReply> for MembersJson<'a> {
         Self {
             members: reply.0.iter().map(member).collect(),
         }
-    }
-}
-
-fn state(state: NodeState) -> &'static str {
-    match state {
-        NodeState::Follower => "follower",
-        NodeState::Candidate => "candidate",
-        NodeState::Leader => "leader",
     }
 }
 
@@ -181,7 +173,7 @@ fn write_status(status: &StatusReply, text: &mut String) -> std::fmt::Result {
     writeln!(
         text,
         "state     {}{leader}, term {}{quorum}",
-        state(status.state),
+        status.state.as_str(),
         status.raft_term
     )?;
     writeln!(

@@ -18,6 +18,17 @@ pub enum NodeState {
     Leader,
 }
 
+impl NodeState {
+    /// The word for it.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+        }
+    }
+}
+
 /// A partner in a `status` reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartnerStatus {
