@@ -181,7 +181,7 @@ proptest! {
     ) {
         let keys = if encrypted { vec![Arc::new(Key::from_bytes([5; 32]))] } else { vec![] };
         let hello = Hello::Member("10.0.0.9:5010".parse().unwrap());
-        let mut codec = Codec::new();
+        let mut codec = Codec::default();
         let mut dialler = Session::dial(hello, keys.first().cloned(), [1; 32]);
         let mut acceptor = Session::accept(&keys, [2; 32]);
         let (mut there, mut back) = (Vec::new(), Vec::new());

@@ -200,7 +200,7 @@ struct Emitter {
 
 impl Emitter {
     fn new(key: &Arc<Key>) -> Self {
-        let (mut cases, mut codec) = (String::new(), Codec::new());
+        let (mut cases, mut codec) = (String::new(), Codec::default());
         let mut plain = Session::accept(&[], THEIRS);
         let hello = || Hello::Member("10.0.0.9:5010".parse().unwrap());
         let mut peer = Session::dial(hello(), None, THEIRS);

@@ -314,7 +314,9 @@ fn utility_replies() {
                 Some(text) => Value::str(text),
                 None => Value::Int(word.as_i64().unwrap()),
             }));
-            let request = UtilityRequest::decode(&asked).unwrap();
+            let Ok(Hello::Utility(request)) = Hello::decode(&asked) else {
+                panic!("{asked:?}")
+            };
             let mut ours = Vec::new();
             pickle::encode(&request, &mut ours);
             assert_eq!(repr(&pickle::decode(&ours).unwrap()), repr(&asked));
@@ -459,7 +461,7 @@ fn sessions_read_a_recorded_encrypted_link() {
             let ours = hex_field(&second.message["$tuple"][1], "$bytes");
             let mut acceptor =
                 Session::accept(std::slice::from_ref(&key), ours.try_into().unwrap());
-            let (mut codec, mut out) = (Codec::new(), Vec::new());
+            let (mut codec, mut out) = (Codec::default(), Vec::new());
             let mut values = 0;
             for s in sent[at..].iter() {
                 if (&s.from, &s.to) != (&first.from, &first.to) {

@@ -144,15 +144,6 @@ fn signed(mut magnitude: Vec<u8>, negative: bool) -> Value {
 pub(crate) struct DictKey(pub Value);
 
 impl DictKey {
-    /// True if Python can hash the value.
-    pub(crate) fn is_hashable(value: &Value) -> bool {
-        match value {
-            Value::List(_) | Value::Dict(_) | Value::Set(_) => false,
-            Value::Tuple(items) => items.iter().all(Self::is_hashable),
-            _ => true,
-        }
-    }
-
     fn same(a: &Value, b: &Value) -> bool {
         match (a, b) {
             (Value::Float(a), Value::Float(b)) => a == b || a.to_bits() == b.to_bits(),

@@ -37,11 +37,6 @@ pub struct Codec {
 }
 
 impl Codec {
-    /// An unused codec.
-    pub fn new() -> Self {
-        Self::default()
-    }
-
     fn release_memory(&mut self) {
         for buffer in [&mut self.pickle, &mut self.zlib, &mut self.raw] {
             buffer.clear();

@@ -78,14 +78,6 @@ impl MemberTarget {
         }
     }
 
-    /// The address, if it is valid.
-    pub fn address(&self) -> Option<&Address> {
-        match self {
-            Self::Address(address) => Some(address),
-            Self::None | Self::Odd(_) => None,
-        }
-    }
-
     /// Python's reply to `add` with an invalid address.
     pub fn complaint(&self) -> Option<&'static str> {
         match self {
@@ -107,17 +99,6 @@ impl fmt::Display for MemberTarget {
 }
 
 impl UtilityRequest {
-    /// Decodes a request that follows another one on the same connection.
-    ///
-    /// # Errors
-    /// The value is not a list.
-    pub fn decode(value: &Value) -> Result<Self, MessageError> {
-        match value {
-            Value::List(items) => Ok(Self::from_items(items)),
-            _ => Err(MessageError::NotHello),
-        }
-    }
-
     pub(super) fn from_items(items: &[Value]) -> Self {
         let word = items.first().and_then(Value::as_str);
         let argument = items.get(1);

@@ -52,7 +52,7 @@ fn main() {
     let me: Address = addresses.next().expect("floor [--lead] ADDRESS PARTNER...");
     let password = std::env::var("RAFT_PASSWORD").ok();
     let key = password.map(|password| Arc::new(Key::derive(password.as_bytes())));
-    let mut codec = Codec::new();
+    let mut codec = Codec::default();
     let links = addresses
         .map(|partner| Link::dial(me.clone(), &partner, key.clone(), &mut codec))
         .collect();
@@ -76,7 +76,7 @@ pub fn accept(addresses: impl Iterator<Item = Address>, together: usize) -> ! {
         let session = Session::accept(&[], rand::random());
         Link::new(partner.unwrap().0, session, together)
     });
-    answer_all(links.collect(), Codec::new())
+    answer_all(links.collect(), Codec::default())
 }
 
 fn answer_all(mut links: Vec<Link>, mut codec: Codec) -> ! {

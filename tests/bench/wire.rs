@@ -46,7 +46,7 @@ fn measure(mut round: impl FnMut()) -> (f64, f64) {
 }
 
 fn heartbeat(name: &str, key: Option<Arc<Key>>) {
-    let mut codec = Codec::new();
+    let mut codec = Codec::default();
     let keys: Vec<_> = key.clone().into_iter().collect();
     let hello = Hello::Member("10.0.0.9:5010".parse().unwrap());
     let mut leader = Session::dial(hello, key, [1; 32]);
@@ -210,7 +210,7 @@ fn memory() {
     let compressor = region.change().bytes_allocated;
     drop(black_box(compress));
     let region = Region::new(ALLOCATOR);
-    let codec = Codec::new();
+    let codec = Codec::default();
     let shared = region.change().bytes_allocated;
     drop(black_box(codec));
     let region = Region::new(ALLOCATOR);

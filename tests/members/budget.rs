@@ -64,7 +64,7 @@ fn questions(count: usize) -> Vec<u8> {
     let mut one = Vec::new();
     let mut session = Session::dial(Hello::Utility(UtilityRequest::Status), None, [0; 32]);
     session
-        .start(&mut pg_witness::wire::Codec::new(), 0, &mut one)
+        .start(&mut pg_witness::wire::Codec::default(), 0, &mut one)
         .unwrap();
     one.repeat(count)
 }
@@ -234,7 +234,7 @@ async fn reader(witness: &Running) -> TcpStream {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let mut hello = Vec::new();
     Session::dial(Hello::ReadOnly, None, [0; 32])
-        .start(&mut pg_witness::wire::Codec::new(), 0, &mut hello)
+        .start(&mut pg_witness::wire::Codec::default(), 0, &mut hello)
         .unwrap();
     stream.write_all(&hello).await.unwrap();
     stream
@@ -326,7 +326,7 @@ fn a_flood_of_hellos_is_counted() {
             let mut stream = TcpStream::connect((w.host(), w.port())).await.unwrap();
             let mut hello = Vec::new();
             Session::dial(Hello::Member(w.clone()), None, [0; 32])
-                .start(&mut pg_witness::wire::Codec::new(), 0, &mut hello)
+                .start(&mut pg_witness::wire::Codec::default(), 0, &mut hello)
                 .unwrap();
             stream.write_all(&hello).await.unwrap();
             in_time("the end", async {

@@ -274,7 +274,9 @@ fn folders_that_are_opened_at_the_same_time_keep_apart() {
     let worker = Worker::start().unwrap();
     let dirs: Vec<PathBuf> = (0..20).map(|n| folder.0.join(format!("{n}"))).collect();
     let open = |dirs: &[&PathBuf]| -> Vec<_> {
-        let opening = dirs.iter().map(|dir| Disk::open_async(dir, &worker));
+        let opening = dirs
+            .iter()
+            .map(|dir| Disk::open_readable(dir, &worker, |_| Ok(())));
         let opening: Vec<_> = opening.collect();
         opening.into_iter().map(block_on).collect()
     };

@@ -183,7 +183,7 @@ impl Pairs {
     /// Python's `d[key] = value`: an equal key keeps its place and first form, and gets
     /// the new value.
     pub(super) fn insert(&mut self, key: Value, value: Value) -> Result<(), PickleError> {
-        if !DictKey::is_hashable(&key) {
+        if !key.py_hashable() {
             return Err(PickleError::Unhashable);
         }
         let key = DictKey(key);

@@ -109,13 +109,6 @@ pub struct Decoder {
 
 impl Default for Decoder {
     fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Decoder {
-    /// Creates a decoder. It allocates little until it is used.
-    pub fn new() -> Self {
         Self {
             stack: Vec::new(),
             marks: Vec::new(),
@@ -126,7 +119,9 @@ impl Decoder {
             budget: Budget::new(PickleCaps::MESSAGE),
         }
     }
+}
 
+impl Decoder {
     /// Decodes the pickle at the start of `bytes`.
     ///
     /// # Errors

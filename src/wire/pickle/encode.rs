@@ -127,11 +127,6 @@ impl<'a> PickleWriter<'a> {
         self.out.extend_from_slice(b"\x85R");
     }
 
-    /// Writes a value of any kind.
-    pub fn value(&mut self, value: &(impl Encode + ?Sized)) {
-        value.encode(self);
-    }
-
     fn text(&mut self, text: &[u8]) {
         self.sized(None, b'X', 0x8d, text);
     }

@@ -23,7 +23,7 @@ impl Link {
         Self {
             dialler: Session::dial(hello(), dialler, [1; 32]),
             acceptor: Session::accept(acceptor, [2; 32]),
-            codec: Codec::new(),
+            codec: Codec::default(),
         }
     }
 
@@ -265,7 +265,7 @@ fn who_has_not_said_hello_gets_little_memory() {
     for keys in [&[][..], &[key(1)]] {
         let mut acceptor = Session::accept(keys, [2; 32]);
         acceptor.feed(&i32::try_from(HELLO_BYTES_MAX + 1).unwrap().to_le_bytes());
-        let refused = acceptor.next(&mut Codec::new(), 1, &mut Vec::new());
+        let refused = acceptor.next(&mut Codec::default(), 1, &mut Vec::new());
         assert_eq!(
             refused.unwrap_err(),
             SessionError::Frame(FrameError::TooLarge)
@@ -280,7 +280,7 @@ fn who_has_not_said_hello_gets_little_memory() {
     .unwrap();
     let mut acceptor = Session::accept(&[], [2; 32]);
     acceptor.feed(&wire);
-    let refused = acceptor.next(&mut Codec::new(), 1, &mut Vec::new());
+    let refused = acceptor.next(&mut Codec::default(), 1, &mut Vec::new());
     assert_eq!(
         refused.unwrap_err(),
         SessionError::Frame(FrameError::TooLarge)
@@ -298,7 +298,7 @@ fn a_message_may_hold_what_its_sender_needs() {
         (self::hello(), PICKLE_VALUES_MAX),
     ] {
         for (values, accepted) in [(most - 2, true), (most + 1, false)] {
-            let mut codec = Codec::new();
+            let mut codec = Codec::default();
             let mut pickled = vec![b'('];
             pickled.resize(values, b'N');
             pickled.extend_from_slice(b"t.");
@@ -323,7 +323,7 @@ fn a_message_may_hold_what_its_sender_needs() {
 
 #[test]
 fn nothing_can_be_sent_before_the_handshake_is_over() {
-    let mut codec = Codec::new();
+    let mut codec = Codec::default();
     let mut acceptor = Session::accept(&[key(1)], [2; 32]);
     let mut dialler = Session::dial(hello(), Some(key(1)), [1; 32]);
     for session in [&mut acceptor, &mut dialler] {
@@ -334,7 +334,7 @@ fn nothing_can_be_sent_before_the_handshake_is_over() {
 
 #[test]
 fn a_utility_client_is_answered_again_and_again() {
-    let mut codec = Codec::new();
+    let mut codec = Codec::default();
     let mut acceptor = Session::accept(&[], [2; 32]);
     for _ in 0..2 {
         let (mut wire, mut out) = (Vec::new(), Vec::new());

@@ -30,7 +30,7 @@ fuzz_target!(|bytes: &[u8]| {
     let key = (mode & 1 != 0).then(|| Arc::new(Key::from_bytes([7; 32])));
     let keys: Vec<_> = key.clone().into_iter().collect();
     let hello = Hello::Member("10.0.0.9:5010".parse().unwrap());
-    let (mut codec, mut out) = (Codec::new(), Vec::new());
+    let (mut codec, mut out) = (Codec::default(), Vec::new());
     let mut session = if mode & 2 != 0 {
         let mut session = Session::dial(hello, key.clone(), [1; 32]);
         session.start(&mut codec, 1, &mut out).unwrap();
@@ -40,7 +40,9 @@ fuzz_target!(|bytes: &[u8]| {
     };
     let mut stream = Vec::new();
     if mode & 4 != 0 {
-        bytes.chunks(usize::from(*mode >> 3) * 8 + 64).for_each(|part| frame(part, key.as_deref(), &mut stream));
+        bytes
+            .chunks(usize::from(*mode >> 3) * 8 + 64)
+            .for_each(|part| frame(part, key.as_deref(), &mut stream));
     } else {
         stream.extend_from_slice(bytes);
     }
