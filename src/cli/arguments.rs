@@ -7,9 +7,10 @@ use std::path::Path;
 
 use lexopt::{Arg, Parser};
 
-use super::commands::{self, COMMANDS, CliCommand, CommandOption, HELP, VERSION};
+use super::commands::{self, COMMANDS, CliCommand};
 use super::failure::UsageError;
 use super::habits;
+use super::options::{self, CommandOption, HELP, VERSION};
 use crate::config::{ConfigSource, is_configuration, nearest, shown};
 
 /// The words of a command line behind its command.
@@ -94,7 +95,7 @@ impl Arguments {
         };
         let text = utf8(value, option.name)?;
         match option.value {
-            Some(commands::OptionValue::OneOf(words)) if !words.contains(&text.as_str()) => {
+            Some(options::OptionValue::OneOf(words)) if !words.contains(&text.as_str()) => {
                 Err(UsageError::new(format!(
                     "{} {}: must be {}",
                     option.name,
@@ -111,8 +112,8 @@ impl Arguments {
     /// # Errors
     /// `--output` names an unknown format.
     pub fn wants_json(&self) -> Result<bool, UsageError> {
-        let output = self.text(commands::OUTPUT)?;
-        Ok(self.has(commands::JSON) || output.as_deref() == Some("json"))
+        let output = self.text(options::OUTPUT)?;
+        Ok(self.has(options::JSON) || output.as_deref() == Some("json"))
     }
 
     /// The next word that is no option.
@@ -132,7 +133,7 @@ impl Arguments {
 
     /// The configuration, named by `--config`.
     pub fn config(&self) -> ConfigSource {
-        ConfigSource::named(self.value(commands::CONFIG).map(Into::into))
+        ConfigSource::named(self.value(options::CONFIG).map(Into::into))
     }
 
     /// The configuration, named by the next word or by `--config`.
@@ -140,7 +141,7 @@ impl Arguments {
     /// # Errors
     /// It is named by both.
     pub fn config_or_word(&mut self) -> Result<ConfigSource, UsageError> {
-        match (self.word(), self.has(commands::CONFIG)) {
+        match (self.word(), self.has(options::CONFIG)) {
             (Some(word), true) => Err(UsageError::new(format!(
                 "--config already names the configuration; remove \"{}\"",
                 shown(&word.to_string_lossy())
@@ -160,8 +161,8 @@ impl Arguments {
             return Ok(());
         };
         let option = match is_configuration(Path::new(&word)) {
-            true => commands::CONFIG,
-            false => commands::CLUSTER,
+            true => options::CONFIG,
+            false => options::CLUSTER,
         };
         if self.has(option) {
             let word = shown(&word.to_string_lossy());

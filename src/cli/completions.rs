@@ -1,7 +1,8 @@
 //! `pg-witness completions SHELL`: a script that completes commands, subcommands,
 //! options and their words, made from the table of commands.
 
-use super::commands::{COMMANDS, CliCommand, CommandOption, HELP, OptionValue, VERSION};
+use super::commands::{COMMANDS, CliCommand};
+use super::options::{CommandOption, HELP, OptionValue, VERSION};
 
 /// A shell that has completions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,9 +1,8 @@
 //! The help, made from the table of commands ([`super::commands`]).
 
-use super::commands::{
-    COMMANDS, CliCommand, CommandOption, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE, HELP, VERSION,
-};
+use super::commands::{COMMANDS, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
 use super::manual::{self, wrapped};
+use super::options::{CommandOption, HELP, VERSION};
 
 /// The exit codes that every command has.
 const EXIT_CODES: [(u8, &str); 4] = [

@@ -34,6 +34,7 @@ pub mod manual;
 pub mod migrate;
 pub mod new_cluster;
 pub mod notify;
+pub mod options;
 mod output;
 mod password;
 pub mod raft;
@@ -226,12 +227,12 @@ fn parse_controller(args: &mut Parser) -> Result<Invocation, UsageError> {
 fn parse_witness(args: Vec<OsString>) -> Result<Invocation, UsageError> {
     let mut arguments = Arguments::parse(args)?;
     let command = arguments.command;
-    if arguments.has(commands::HELP) {
+    if arguments.has(options::HELP) {
         return Ok(Invocation::Help(
             command.map_or(HelpTopic::Overview, HelpTopic::Command),
         ));
     }
-    if arguments.has(commands::VERSION) {
+    if arguments.has(options::VERSION) {
         let as_controller = false;
         return Ok(Invocation::Version { as_controller });
     }
@@ -247,7 +248,7 @@ fn parse_witness(args: Vec<OsString>) -> Result<Invocation, UsageError> {
 fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation, UsageError> {
     Ok(match command.name {
         "run" => {
-            let format = arguments.text(commands::LOG_FORMAT)?;
+            let format = arguments.text(options::LOG_FORMAT)?;
             let mut formats = LogFormat::NAMES.into_iter();
             let format = format.and_then(|name| formats.find(|(known, _)| *known == name));
             Invocation::Run(ConfigSource {
@@ -257,7 +258,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         }
         "check-config" => Invocation::CheckConfig {
             config: arguments.config_or_word()?,
-            online: arguments.has(commands::ONLINE),
+            online: arguments.has(options::ONLINE),
         },
         "status" => look(View::Status, arguments)?,
         "history" => look(View::History, arguments)?,
@@ -270,7 +271,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
             look: look_arguments(arguments)?,
         },
         "notify" => {
-            if !arguments.has(commands::TEST) {
+            if !arguments.has(options::TEST) {
                 return Err(UsageError::new("to send a test notification, add --test"));
             }
             let target = arguments.word();
@@ -285,7 +286,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "new-cluster" => Invocation::NewCluster(new_cluster::order::order(arguments)?),
         "adopt" => {
             let cluster = arguments.cluster()?;
-            if !arguments.has(commands::ACCEPT_LOSS) {
+            if !arguments.has(options::ACCEPT_LOSS) {
                 return Err(UsageError::new(
                     "writes that only the lost state held are given up; confirm with --accept-loss",
                 ));
@@ -326,16 +327,16 @@ fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError>
 
 fn look_arguments(arguments: &mut Arguments) -> Result<LookArguments, UsageError> {
     Ok(LookArguments {
-        format: match arguments.text(commands::FORMAT)? {
+        format: match arguments.text(options::FORMAT)? {
             Some(name) => Format::named(&name).unwrap_or_default(),
             None if arguments.wants_json()? => Format::Json,
-            None if arguments.has(commands::NAGIOS) => Format::Nagios,
+            None if arguments.has(options::NAGIOS) => Format::Nagios,
             None => Format::Text,
         },
-        watch: arguments.has(commands::WATCH),
-        cluster: arguments.text(commands::CLUSTER)?,
-        url: arguments.text(commands::URL)?,
-        token_file: arguments.value(commands::TOKEN_FILE).map(Into::into),
+        watch: arguments.has(options::WATCH),
+        cluster: arguments.text(options::CLUSTER)?,
+        url: arguments.text(options::URL)?,
+        token_file: arguments.value(options::TOKEN_FILE).map(Into::into),
         config: arguments.config(),
     })
 }

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::arguments::Arguments;
-use super::commands;
 use super::configured::configured_if_possible;
 use super::failure::{Failure, UsageError};
+use super::options;
 use crate::address::Address;
 use crate::config::{self, ConfigSource, Env};
 use crate::secret::Secret;
@@ -29,14 +29,14 @@ impl PasswordSource {
     /// # Errors
     /// Both are given.
     pub fn of(arguments: &Arguments) -> Result<Self, UsageError> {
-        if arguments.has(commands::PASSWORD_FILE) && arguments.has(commands::CONFIG) {
+        if arguments.has(options::PASSWORD_FILE) && arguments.has(options::CONFIG) {
             return Err(UsageError::new(
                 "both --password-file and --config name a password; remove one of them",
             ));
         }
         Ok(Self {
-            password_file: arguments.value(commands::PASSWORD_FILE).map(Into::into),
-            config: arguments.value(commands::CONFIG).map(Into::into),
+            password_file: arguments.value(options::PASSWORD_FILE).map(Into::into),
+            config: arguments.value(options::CONFIG).map(Into::into),
         })
     }
 
@@ -60,7 +60,7 @@ impl PasswordSource {
     /// Never from the command line, which others can read (S11).
     fn password(&self, node: &Address, env: &Env) -> Result<Option<Secret>, Failure> {
         if let Some(file) = &self.password_file {
-            let option = commands::PASSWORD_FILE.name;
+            let option = options::PASSWORD_FILE.name;
             return Ok(Some(config::read_password(file, option, env)?));
         }
         if self.config.is_none()

@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use super::plan::PatroniStore;
 use crate::cli::arguments::Arguments;
-use crate::cli::commands;
 use crate::cli::failure::UsageError;
+use crate::cli::options;
 use crate::config::DEFAULT_FILE;
 use crate::text::shell_word;
 
@@ -49,14 +49,14 @@ pub(in crate::cli) fn order(arguments: &mut Arguments) -> Result<MigrationOrder,
         UsageError::new("name Patroni's file: pg-witness migrate /etc/patroni/config.yml")
     })?;
     Ok(MigrationOrder {
-        target: match arguments.has(commands::BACK) {
+        target: match arguments.has(options::BACK) {
             true => PatroniStore::Raft,
             false => PatroniStore::Etcd3,
         },
-        writes: arguments.has(commands::WRITE),
+        writes: arguments.has(options::WRITE),
         patroni: file.into(),
         config: arguments
-            .value(commands::CONFIG)
+            .value(options::CONFIG)
             .map_or_else(|| DEFAULT_FILE.into(), PathBuf::from),
     })
 }

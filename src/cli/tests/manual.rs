@@ -1,9 +1,10 @@
 //! The reference in `src/manual/commands.md` is made from the table of commands. After a
 //! change of the table, `UPDATE_MANUAL=1 cargo test --lib manual` writes it again.
 
-use crate::cli::commands::{COMMANDS, CliCommand, HELP};
+use crate::cli::commands::{COMMANDS, CliCommand};
 use crate::cli::help::name;
 use crate::cli::manual::wrapped;
+use crate::cli::options::HELP;
 
 /// The commands as Markdown, each under a heading of its own.
 fn reference() -> String {
