@@ -1,5 +1,7 @@
 //! How one peer applies what is committed, by its `status` (H31).
 
+use super::peers::PeerTable;
+use crate::address::Address;
 use crate::wire::utility::StatusReply;
 
 /// How a peer applies what is committed, as its `status` shows.
@@ -16,7 +18,7 @@ pub enum Applying {
 
 impl Applying {
     /// What a status shows after what was shown `before`; `commit` is committed here.
-    pub(super) fn of(status: &StatusReply, before: Option<Self>, commit: u64) -> Self {
+    fn of(status: &StatusReply, before: Option<Self>, commit: u64) -> Self {
         let applied = status.last_applied;
         let moved = matches!(before, Some(Self::Until(x)) if applied > x);
         if status.commit_idx > applied.saturating_add(status.log_len) {
@@ -31,6 +33,25 @@ impl Applying {
     /// Whether the peer is to be asked again.
     pub(super) fn is_open(self) -> bool {
         self != Self::Well
+    }
+}
+
+impl PeerTable {
+    /// Notes how a peer applies what is committed, when `commit` is committed here.
+    pub fn note_applying(&mut self, peer: &Address, status: &StatusReply, commit: u64) {
+        let record = self.record(peer);
+        record.applying = Some(Applying::of(status, record.applying, commit));
+    }
+
+    /// Whether there is a peer that cannot apply what it holds.
+    pub fn some_cannot_apply(&self) -> bool {
+        self.records()
+            .any(|(_, record)| record.applying == Some(Applying::Never))
+    }
+
+    /// Whether the peer cannot apply what it holds.
+    pub fn cannot_apply(&self, peer: &Address) -> bool {
+        self.get(peer).and_then(|record| record.applying) == Some(Applying::Never)
     }
 }
 

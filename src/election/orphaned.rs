@@ -9,13 +9,39 @@
 //! reached, the witness waits, because the other may appear in a moment and have lost its state
 //! too. A member that is merely behind has lost nothing.
 
-use super::lack::Lack;
+use std::time::Duration;
+
 use super::peers::PeerTable;
 use crate::address::Address;
 use crate::ids::majority_of;
 use crate::limits;
 use crate::reactor::Instant;
 use crate::wire::utility::StatusReply;
+
+/// What a peer has shown that lacks something of what is committed here.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Lack {
+    /// When it first did so.
+    since: Instant,
+    /// The end of its log, as far as it shows it.
+    end: u64,
+    /// What was committed here at that moment.
+    committed: u64,
+    /// Whether it has a vote, as far as it says.
+    votes: bool,
+}
+
+impl Lack {
+    /// Whether it lacks most of it, and so has lost its log. One that was away for a while, or
+    /// whose last writes a power cut took (H14), is only behind.
+    const fn is_most(&self) -> bool {
+        self.end < self.committed / 2
+    }
+
+    fn age(&self, now: Instant) -> Duration {
+        now.saturating_duration_since(self.since)
+    }
+}
 
 /// Where a peer's log ends at least, by all that its `status` shows. Each number
 /// alone can be smaller: a log that was compacted has few entries left, and a node

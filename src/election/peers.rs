@@ -5,9 +5,8 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::applying::Applying;
-use super::hand_over::TakesLeadership;
-use super::lack::Lack;
-use super::link_record::LinkRecord;
+use super::orphaned::Lack;
+use super::raft_messages::LinkRecord;
 use crate::address::Address;
 use crate::ids::Term;
 use crate::limits::{PEER_RECORDS_MAX, TOLD_FRESH};
@@ -24,6 +23,33 @@ const OMISSION_TIME: Duration = Duration::from_secs(5);
 
 /// From an answer, or none, to the next question.
 const QUESTION_PAUSE: Duration = Duration::from_secs(1);
+
+/// When a follower is handed leadership.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TakesLeadership {
+    /// Never: it ignores the message, or has not said what it runs.
+    #[default]
+    Never,
+    /// If an operator names it: a witness leads only as long as no data node can.
+    IfNamed,
+    /// If an operator asks for another leader: pg-witness as the member of a data node (`etcd3`).
+    IfAsked,
+    /// Whenever we lead: a data node with pysyncobj 0.3.16 or later.
+    Always,
+}
+
+impl TakesLeadership {
+    /// By the version that the follower reports.
+    pub fn of(version: &str) -> Self {
+        match keeps_its_term(version) {
+            Some(true) => Self::Always,
+            Some(false) => Self::Never,
+            None if is_of_witness(version) => Self::IfNamed,
+            None if version.starts_with(PG_WITNESS) => Self::IfAsked,
+            None => Self::Never,
+        }
+    }
+}
 
 /// What a peer's `status` said last.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,7 +1,6 @@
 //! What the peers' Raft messages have shown: their terms, their votes and, as leaders, their log.
 //! The greatest term is kept over all connections of a peer, the rest for one ([`LinkRecord`]).
 
-use super::link_record::LinkRecord;
 use super::peers::PeerTable;
 use crate::address::Address;
 use crate::ids::{LogIndex, Term};
@@ -10,6 +9,27 @@ use crate::links::follower::SharedPrefix;
 use crate::links::leader::{ConnId, Fence};
 use crate::links::reconcile::Reconciliation;
 use crate::reactor::Instant;
+
+/// What a peer has shown over one connection, the live one or the last. A new connection begins a
+/// new record, so nothing of an old one is taken for the new one's.
+#[derive(Debug, Clone, Default)]
+pub struct LinkRecord {
+    /// The term in which we last asked the peer for its vote.
+    asked: Term,
+    /// The term in which the peer gave us its last vote.
+    granted: Term,
+    /// Nothing older than this term's vote can come (H9 b).
+    fenced: Option<(ConnId, Term)>,
+    /// Appends of an earlier leadership of ours may still be answered (H9 c).
+    owes_answers: bool,
+    /// How far it has shown, as leader, that its log is ours.
+    shared_prefix: SharedPrefix,
+    /// Since when it names, as leader, no entry before those that it sends, though it was
+    /// asked to begin at the end of what is committed here: its log ends before (H21).
+    no_prev_since: Option<Instant>,
+    /// What it has shown, as leader, while we take no part.
+    reconciliation: Reconciliation,
+}
 
 impl PeerTable {
     /// The peer is in this term. Whether that is the greatest that it has shown.

@@ -20,11 +20,9 @@
 
 use std::time::Duration;
 
-use super::applying::Applying;
 use super::peers::PeerTable;
 use crate::address::Address;
 use crate::reactor::Instant;
-use crate::wire::utility::StatusReply;
 
 /// How long a leader gets to restore it, before we start an election: its snapshot may be on
 /// its way.
@@ -32,25 +30,6 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 /// The longest pause between two attempts; it doubles with each.
 const PAUSE_MAX: Duration = Duration::from_secs(600);
-
-impl PeerTable {
-    /// Notes how a peer applies what is committed, when `commit` is committed here.
-    pub fn note_applying(&mut self, peer: &Address, status: &StatusReply, commit: u64) {
-        let record = self.record(peer);
-        record.applying = Some(Applying::of(status, record.applying, commit));
-    }
-
-    /// Whether there is a peer that cannot apply what it holds.
-    pub fn some_cannot_apply(&self) -> bool {
-        self.records()
-            .any(|(_, record)| record.applying == Some(Applying::Never))
-    }
-
-    /// Whether the peer cannot apply what it holds.
-    pub fn cannot_apply(&self, peer: &Address) -> bool {
-        self.get(peer).and_then(|record| record.applying) == Some(Applying::Never)
-    }
-}
 
 /// When an attempt is due, and how long after it the next one is.
 #[derive(Debug, Default)]

@@ -3,6 +3,7 @@
 
 use super::{Member, RebuildReason};
 use crate::address::Address;
+use crate::disk::Standing;
 use crate::election::ballot;
 use crate::election::dialled::{LinkEnd, Unanswered, is_linked, is_superseded};
 use crate::election::past::StatusVerdict;
@@ -10,6 +11,7 @@ use crate::election::peers::LastStatus;
 use crate::limits;
 use crate::links::utility_client::NoReply;
 use crate::reactor::Instant;
+use crate::reason::Reason;
 use crate::status::shown;
 use crate::wire::utility::StatusReply;
 
@@ -219,5 +221,26 @@ impl Member {
         }
         self.note_lack(peer, status);
         self.notify();
+    }
+
+    /// Compares what a peer shows of its log with what is committed here. If all have forgotten
+    /// that, we take no part until one of them turns out to hold it after all (`sidelined`).
+    fn note_lack(&mut self, peer: &Address, status: &StatusReply) {
+        let (commit, now) = (self.commit(), self.now);
+        if self.peers.compare(peer, status, commit.get(), now)
+            && self
+                .own_state()
+                .is_orphaned_by(&self.others(), &self.peers, now)
+        {
+            // Should the disk fail, the next start finds the same again.
+            self.set_standing(Standing::Orphaned);
+            log::error!(
+                "{}: ORPHANED: this witness holds {commit} committed entries, and all other members have forgotten them. It no longer votes. {}",
+                self.name,
+                self.remedy(Reason::Orphaned)
+            );
+            self.report(RebuildReason::Orphaned);
+        }
+        self.lead_waiting();
     }
 }
