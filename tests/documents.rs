@@ -81,8 +81,9 @@ const WORLD: [&str; 11] = [
     "Stream",
 ];
 
-/// The pure rooms, and the pure files of others.
-const PURE: [&str; 29] = [
+/// The pure rooms, and the pure files of others. Of a file of the member it is the rule, which stands
+/// before the methods of `Member`.
+const PURE: [&str; 28] = [
     "image/board/src/arp/claim.rs",
     "image/board/src/arp/packet.rs",
     "src/cli/new_cluster/order.rs",
@@ -96,8 +97,7 @@ const PURE: [&str; 29] = [
     "src/links/leader.rs",
     "src/links/low_water.rs",
     "src/links/reconcile.rs",
-    "src/member/assembly.rs",
-    "src/member/rebuild_reason.rs",
+    "src/member",
     "src/notify/http.rs",
     "src/notify/mail.rs",
     "src/notify/notification.rs",
@@ -139,6 +139,7 @@ fn what_decides_touches_nothing() {
     let pure = sources(&PURE);
     assert!(pure.len() > 100, "too few files: {}", pure.len());
     for (path, text) in pure.iter().filter(|(path, _)| path != NEARLY_PURE) {
+        let text = text.split("\nimpl Member {").next().unwrap();
         for word in WORLD {
             assert!(!text.contains(word), "{path} is pure, and names {word}");
         }

@@ -8,13 +8,13 @@ use futures_lite::future;
 
 use super::Driver;
 use crate::address::Address;
-use crate::election::twin::Twin;
 use crate::limits;
 use crate::links::connection::Connection;
 use crate::links::leader::Peer;
 use crate::links::resolve;
 use crate::member::Member;
 use crate::member::event::MemberEvent;
+use crate::member::twin::Twin;
 use crate::reactor::{self, Instant, TcpStream, Timer};
 use crate::wire::{Key, Session};
 

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Driver;
 use super::liveness::ClusterProgress;
-use crate::election::placement::Placement;
 use crate::ids::Term;
 use crate::member::Member;
+use crate::member::placement::Placement;
 use crate::probe::MemberReport;
 
 use crate::reason::{Reason, VoteState};

@@ -81,7 +81,7 @@ pub struct LastStatus {
 /// * while our vote does not count: what it has shown as a configured member, over all connections
 ///   and without one ([`Eligibility`](super::eligibility::Eligibility));
 /// * until it is asked again: the unknown nodes that it lists
-///   ([`Newcomers`](super::newcomers::Newcomers));
+///   (the member's `Newcomers`);
 /// * the connection with its tasks and buffers: in the member's `PeerLink`.
 #[derive(Debug, Clone, Default)]
 pub struct PeerRecord {

@@ -1,13 +1,13 @@
 //! What speaks against our vote now: gathers the evidence that [`crate::reason`] weighs.
 
 use super::Member;
+use super::partners::{self, Difference};
+use super::quota::StoreFill;
+use super::slow_disk::DiskSpeed;
 use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::config::VotePolicy;
 use crate::disk::Standing;
-use crate::election::partners::{self, Difference};
-use crate::election::quota::StoreFill;
-use crate::election::slow_disk::DiskSpeed;
 use crate::reason::{Evidence, Reason};
 
 impl Member {

@@ -4,10 +4,10 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Member;
+use super::placement::Placement;
 use crate::address::Address;
 use crate::disk::Standing;
 use crate::election::beginning::OwnState;
-use crate::election::placement::Placement;
 use crate::election::tenure;
 use crate::ids::{EntryId, LogIndex, Term};
 use crate::limits;

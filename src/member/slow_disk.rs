@@ -1,9 +1,12 @@
-//! Whether the disk is so slow that an operator is told, or that our vote is of no use (S23).
+//! Watches the disk: whether it has failed (S14), and whether it is so slow that an operator is told,
+//! or that our vote is of no use (S23).
 
 use std::time::Duration;
 
+use super::{Member, RebuildReason};
 use crate::limits::{DISK_HANG_TIME, DISK_LATE_TIME, DISK_SLOW_TIME};
 use crate::reactor::Instant;
+use crate::reason::Concern;
 
 /// For how long one slow write is shown. Patroni writes every ten seconds.
 const SHOWN_FOR: Duration = Duration::from_secs(60);
@@ -33,12 +36,7 @@ pub struct SlowDisk {
 impl SlowDisk {
     /// Takes a look. `waiting`: for how long the write under way has not ended; `longest`: the
     /// longest since the last look. Returns the speed if it has changed.
-    pub fn look(
-        &mut self,
-        waiting: Duration,
-        longest: Duration,
-        now: Instant,
-    ) -> Option<DiskSpeed> {
+    fn look(&mut self, waiting: Duration, longest: Duration, now: Instant) -> Option<DiskSpeed> {
         if longest >= DISK_SLOW_TIME {
             self.last = Some((longest, now));
         }
@@ -69,6 +67,37 @@ impl SlowDisk {
     /// How long the last slow write has taken, as long as that is shown.
     pub fn slow_write(&self) -> Option<Duration> {
         self.last.map(|(took, _)| took)
+    }
+}
+
+impl Member {
+    /// Takes a look, and logs what has changed.
+    pub(super) fn watch_disk(&mut self) {
+        let (failure, waiting, longest) = {
+            let disk = &self.replica.borrow().disk;
+            (disk.failure(), disk.waiting(), disk.take_longest_write())
+        };
+        // A witness that takes no part writes nothing more. So it would not notice that its disk has
+        // failed to save just that.
+        if let Some(error) = failure.filter(|_| self.has_engine()) {
+            self.report(RebuildReason::Stopped(error.to_string()));
+        }
+        let news = self.disk.look(waiting, longest, self.now);
+        let times = || self.tallies.count_of_member("slow disk");
+        let Some((speed, times)) = news.and_then(|speed| Some((speed, times()?))) else {
+            return;
+        };
+        let (name, folder) = (&self.name, self.config.data_dir.display());
+        match speed {
+            DiskSpeed::Usual => log::info!("{name}: the disk keeps up again: {folder}{times}"),
+            DiskSpeed::Slow => {
+                let about = self.slow_write().unwrap_or_default();
+                let slow = Concern::SlowDisk;
+                let remedy = self.with_remedy_context(None, |it| slow.remedy(&about, it));
+                log::warn!("{name}: the disk is slow: {about}. {remedy}{times}");
+            }
+            DiskSpeed::Hangs => self.report_no_vote(),
+        }
     }
 }
 
