@@ -75,9 +75,8 @@ pub struct LastStatus {
 /// Some things are kept elsewhere, because they last longer or shorter, or decide nothing:
 ///
 /// * of one leadership of ours: how far the peer holds our log
-///   ([`Leader`](crate::links::leader::Leader)), since when it has kept up
-///   ([`HandOver`](super::hand_over::HandOver)), and the snapshot that it is being sent (the
-///   member's `Leadership`);
+///   ([`Leader`](crate::links::leader::Leader)), since when it has kept up, and the snapshot that it
+///   is being sent (the member's `Leadership`);
 /// * while our vote does not count: what it has shown as a configured member, over all connections
 ///   and without one ([`Eligibility`](super::eligibility::Eligibility));
 /// * until it is asked again: the unknown nodes that it lists

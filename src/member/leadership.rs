@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::election::expiry::Expiry;
-use crate::election::hand_over::HandOver;
+use super::expiry::Expiry;
+use super::hand_over::HandOver;
 use crate::election::tenure::Tenure;
 use crate::ids::{EntryId, LogIndex, Term};
 use crate::kv::ExpiringWrite;

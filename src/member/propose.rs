@@ -7,10 +7,9 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 
 use super::Member;
-use super::leadership::{Leadership, Proposal, Receipt};
+use super::leadership::{Proposal, Receipt};
 use super::parts::Forwarded;
 use crate::address::Address;
-use crate::election::expiry;
 use crate::links::connection::Connection;
 use crate::raft::proposal::Responder;
 use crate::raft::proposals::{Admitted, Route, route};
@@ -200,63 +199,6 @@ impl Member {
             if let Some(write) = receipt.expires {
                 leadership.expiry.answered(write, is_appended);
             }
-        }
-    }
-
-    /// Proposes the expiry of the keys for which that is due (S8).
-    pub(super) fn expire(&mut self) {
-        let Some(Leadership { expiry, .. }) = &mut self.leadership else {
-            return;
-        };
-        let commands: Vec<_> = {
-            let (replica, now) = (self.replica.borrow(), self.now);
-            let writes = expiry.on_due(replica.store.due(now), replica.applied, now);
-            let command = |write| Some((write, replica.store.expire_command(write)?));
-            writes.into_iter().filter_map(command).collect()
-        };
-        for (write, command) in commands {
-            if let Ok(proposal) = self.admit(command) {
-                proposal.receipt.expires = Some(write);
-            } else if let Some(leadership) = &mut self.leadership {
-                leadership.expiry.answered(write, false);
-            }
-        }
-    }
-
-    /// Has a PySyncObj leader expire the keys that it should have expired by now. It goes by its wall
-    /// clock, which may be behind the writer's (H19). An expiry has no effect behind a refresh (S8).
-    pub(super) fn expire_overdue(&mut self) {
-        let commands: Vec<_> = {
-            let store = &self.replica.borrow().store;
-            let overdue = self
-                .overdue
-                .take(store.overdue(expiry::OVERDUE_AFTER, self.now), self.now);
-            overdue
-                .into_iter()
-                .filter_map(|write| store.expire_command(write))
-                .collect()
-        };
-        // The usual case.
-        if commands.is_empty() || !self.may_vote() {
-            return;
-        }
-        let is_python = |leader: &Address| !self.peers.may_be_pg_witness(leader);
-        let leader = self.known_leader().filter(is_python);
-        let Some((connection, leader)) = leader.and_then(|it| Some((self.connection(&it)?, it)))
-        else {
-            return;
-        };
-        if let Some(times) = self.tallies.count_of_member("overdue") {
-            log::warn!(
-                "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the data nodes{times}",
-                self.name
-            );
-        }
-        for command in commands {
-            connection.send(&Message::ApplyCommand {
-                command,
-                request_id: None,
-            });
         }
     }
 }

@@ -9,16 +9,20 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use super::Member;
+use super::leadership::Leadership;
+use crate::address::Address;
 use crate::ids::LogIndex;
 use crate::limits::TICK_GAP_MAX;
 use crate::reactor::Instant;
+use crate::wire::message::Message;
 
 /// The least time until something that was refused is proposed again.
 const REFUSED_PAUSE: Duration = Duration::from_millis(500);
 
 /// How long a key may outlive its time before a follower proposes its expiry: a leader with a right
 /// clock has done that by then.
-pub const OVERDUE_AFTER: Duration = Duration::from_secs(2);
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 
 /// From one such proposal to the next.
 const OVERDUE_PAUSE: Duration = Duration::from_secs(2);
@@ -32,7 +36,7 @@ pub struct Overdue(Option<Instant>);
 
 impl Overdue {
     /// Which of the `overdue` writes to propose now.
-    pub fn take<W>(&mut self, overdue: impl Iterator<Item = W>, now: Instant) -> Vec<W> {
+    fn take<W>(&mut self, overdue: impl Iterator<Item = W>, now: Instant) -> Vec<W> {
         let is_paused = self
             .0
             .is_some_and(|at| now.saturating_duration_since(at) < OVERDUE_PAUSE);
@@ -88,7 +92,7 @@ impl<W: Ord + Copy> Expiry<W> {
     /// What to propose now. `due`: all writes whose time is over, those under way
     /// included; `applied`: the last entry that they take into account. Each that is
     /// returned must be answered by [`Self::answered`].
-    pub fn on_due(
+    fn on_due(
         &mut self,
         due: impl IntoIterator<Item = W>,
         applied: LogIndex,
@@ -128,8 +132,78 @@ impl<W: Ord + Copy> Expiry<W> {
 
     /// Whether nothing is to be done for this write when it is due: its expiry is on
     /// its way, or was refused just now.
-    pub fn is_under_way(&self, write: W) -> bool {
+    fn is_under_way(&self, write: W) -> bool {
         self.under_way.contains_key(&write)
+    }
+}
+
+impl Member {
+    /// How long until a key expires, if we lead.
+    pub(super) fn until_due(&self) -> Duration {
+        let due = self.leadership.as_ref().and_then(|it| {
+            self.replica
+                .borrow()
+                .store
+                .next_due(self.now, |write| it.expiry.is_under_way(write))
+        });
+        due.map_or(Duration::MAX, |due| due.saturating_duration_since(self.now))
+    }
+
+    /// Proposes the expiry of the keys for which that is due (S8).
+    pub(super) fn expire(&mut self) {
+        let Some(Leadership { expiry, .. }) = &mut self.leadership else {
+            return;
+        };
+        let commands: Vec<_> = {
+            let (replica, now) = (self.replica.borrow(), self.now);
+            let writes = expiry.on_due(replica.store.due(now), replica.applied, now);
+            let command = |write| Some((write, replica.store.expire_command(write)?));
+            writes.into_iter().filter_map(command).collect()
+        };
+        for (write, command) in commands {
+            if let Ok(proposal) = self.admit(command) {
+                proposal.receipt.expires = Some(write);
+            } else if let Some(leadership) = &mut self.leadership {
+                leadership.expiry.answered(write, false);
+            }
+        }
+    }
+
+    /// Has a PySyncObj leader expire the keys that it should have expired by now. It goes by its wall
+    /// clock, which may be behind the writer's (H19). An expiry has no effect behind a refresh (S8).
+    pub(super) fn expire_overdue(&mut self) {
+        let commands: Vec<_> = {
+            let store = &self.replica.borrow().store;
+            let overdue = self
+                .overdue
+                .take(store.overdue(OVERDUE_AFTER, self.now), self.now);
+            overdue
+                .into_iter()
+                .filter_map(|write| store.expire_command(write))
+                .collect()
+        };
+        // The usual case.
+        if commands.is_empty() || !self.may_vote() {
+            return;
+        }
+        let is_python = |leader: &Address| !self.peers.may_be_pg_witness(leader);
+        let leader = self.known_leader().filter(is_python);
+        let Some((connection, leader)) = leader.and_then(|it| Some((self.connection(&it)?, it)))
+        else {
+            return;
+        };
+        if let Some(times) = self.tallies.count_of_member("overdue") {
+            log::warn!(
+                "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the data nodes{times}",
+                self.name
+            );
+        }
+        for command in commands {
+            connection.send(&Message::ApplyCommand {
+                command,
+                request_id: None,
+            });
+        }
     }
 }
 

@@ -20,9 +20,13 @@
 
 use std::time::Duration;
 
-use super::peers::PeerTable;
+use super::Member;
 use crate::address::Address;
+use crate::election::peers::PeerTable;
+use crate::ids::{EntryId, LogIndex, Term};
+use crate::links::leader::Peer;
 use crate::reactor::Instant;
+use crate::wire::message::Message;
 
 /// How long a leader gets to restore it, before we start an election: its snapshot may be on
 /// its way.
@@ -53,20 +57,20 @@ impl Backoff {
 
 /// What we are at this moment.
 #[derive(Debug, Clone, Copy)]
-pub struct OwnRole<'a> {
+struct OwnRole<'a> {
     /// We lead.
-    pub leads: bool,
+    leads: bool,
     /// We may start an election.
-    pub may_start_election: bool,
+    may_start_election: bool,
     /// Whom we take for the leader.
-    pub leader: Option<&'a Address>,
+    leader: Option<&'a Address>,
     /// The members that are connected.
-    pub connected: &'a [Address],
+    connected: &'a [Address],
 }
 
 /// What to do now.
 #[derive(Debug, PartialEq, Eq)]
-pub enum RestoringStep<'a> {
+enum RestoringStep<'a> {
     /// Send these members a snapshot, as their leader.
     Restore(Vec<&'a Address>),
     /// Start an election to restore this member.
@@ -89,12 +93,12 @@ pub struct Restoring {
 
 impl Restoring {
     /// Nobody needs to be restored.
-    pub fn end(&mut self) {
+    fn end(&mut self) {
         *self = Self::default();
     }
 
     /// What is due now.
-    pub fn step<'a>(
+    fn step<'a>(
         &mut self,
         peers: &PeerTable,
         ours: OwnRole<'a>,
@@ -120,6 +124,69 @@ impl Restoring {
             RestoringStep::Unseat { leader, by }
         };
         self.as_follower.is_due(PATIENCE, now).then_some(step)
+    }
+}
+
+impl Member {
+    /// The members that cannot apply what they hold.
+    pub(super) fn unable_to_apply(&self) -> Vec<Address> {
+        let mut connected = self.connected_members();
+        connected.retain(|peer| self.peers.cannot_apply(peer));
+        connected
+    }
+
+    /// Does what is due for members that cannot apply what they hold.
+    pub(super) fn restore_members(&mut self) {
+        // The usual case.
+        if !self.peers.some_cannot_apply() {
+            self.restoring.end();
+            return;
+        }
+        let (connected, leader) = (self.connected_members(), self.known_leader());
+        let ours = OwnRole {
+            leads: self.leads(),
+            may_start_election: self.may_start_election(),
+            leader: leader.as_ref(),
+            connected: &connected,
+        };
+        let name = &self.name;
+        match self.restoring.step(&self.peers, ours, self.now) {
+            None => {}
+            Some(RestoringStep::Restore(peers)) => {
+                for peer in peers {
+                    log::warn!("{name}: {peer} cannot apply the log that it holds: restoring it");
+                    if let Some(leadership) = &mut self.leadership {
+                        leadership.leader.restore(&Peer::Member(peer.clone()));
+                    }
+                }
+                self.notify();
+            }
+            Some(RestoringStep::StartElection(peer)) => {
+                log::warn!(
+                    "{name}: {peer} cannot apply the log that it holds, and no leader restores it: starting an election to do so"
+                );
+                self.timer.force();
+                self.notify();
+            }
+            Some(RestoringStep::Unseat { leader, by }) => {
+                log::warn!(
+                    "{name}: {leader} leads and cannot apply the log that it holds: letting {by} start an election"
+                );
+                self.show_later_term(by);
+            }
+        }
+    }
+
+    /// Asks for a vote that a member with a log refuses, but whose term it adopts.
+    fn show_later_term(&self, peer: &Address) {
+        let term = self.greatest_term().max(self.saved_term()).next();
+        let last = EntryId {
+            index: LogIndex::FIRST,
+            term: Term::ZERO,
+        };
+        if let Some(connection) = self.connection(peer) {
+            connection.send(&Message::RequestVote { term, last });
+        }
     }
 }
 
