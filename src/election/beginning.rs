@@ -44,6 +44,11 @@ impl OwnState {
         self.standing == Standing::Recovering
     }
 
+    /// Whether we take no part: we have diverged (S2), or are orphaned.
+    pub fn is_sidelined(self) -> bool {
+        self.diverged.is_some() || self.standing == Standing::Orphaned
+    }
+
     /// Whether all peers are asked for their `status` again and again: what they hold may prove
     /// that our vote counts. A member that may not vote and has no leader learns from it whom
     /// others follow.

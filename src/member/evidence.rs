@@ -4,7 +4,6 @@ use super::Member;
 use super::partners::{self, Difference};
 use super::quota::StoreFill;
 use super::slow_disk::DiskSpeed;
-use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::config::VotePolicy;
 use crate::disk::Standing;
@@ -54,11 +53,6 @@ impl Member {
     /// Whether a success may be sent (E9). Whether we may vote is [`Member::may_vote`].
     pub(super) fn may_acknowledge(&self) -> bool {
         self.evidence().may_acknowledge()
-    }
-
-    /// Whether what we hold may be acknowledged to this leader.
-    pub(super) fn acknowledges(&self, leader: &Address) -> bool {
-        self.peers.is_acknowledged(leader, &self.evidence())
     }
 
     /// Whether a leader contradicts what is committed here (S2).

@@ -1,20 +1,44 @@
-//! What a leader sends: appends and snapshots.
+//! What a leader sends: appends and snapshots; and why nothing of it has been accepted for long (E7).
 
 use super::assembly::Assembled;
 use super::event::EngineCall;
+use super::past::OtherLeader;
 use super::peer_link::Awaited;
+use super::slow_disk::DiskSpeed;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::bugs::{Bug, planted};
-use crate::election::past::OtherLeader;
+use crate::election::peers::PeerTable;
 use crate::ids::Term;
 use crate::limits;
 use crate::links::connection::Connection;
 use crate::links::epoch::EpochId;
 use crate::links::follower::{self, AppendVerdict, EngineAppend, EngineInstall, Ignored, Incoming};
 use crate::raft::checkpoint::CheckpointState;
+use crate::reactor::Instant;
 use crate::wire::message::{Append, NextNodeIdx};
 use crate::wire::snapshot::Snapshot;
+
+/// Why nothing that the leader sent has been accepted for long.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stuck {
+    /// Its log ends before what is committed here (S2).
+    ShorterLog,
+    /// For no known cause: link and engine are to begin anew (E7).
+    Unexplained,
+}
+
+impl PeerTable {
+    /// Why we are stuck, if we are, when something of the leader was `accepted` last, or nothing
+    /// was to be.
+    fn stuck(&self, leader: &Address, accepted: Instant, now: Instant) -> Option<Stuck> {
+        let is_long = now.saturating_duration_since(accepted) >= limits::STALL_TIME;
+        is_long.then(|| match self.has_shorter_log(leader, now) {
+            true => Stuck::ShorterLog,
+            false => Stuck::Unexplained,
+        })
+    }
+}
 
 impl Member {
     pub(crate) fn on_append(&mut self, peer: &Address, connection: &Connection, append: Append) {
@@ -240,6 +264,60 @@ impl Member {
             }
         } else if let Some(link) = self.live_link(peer, connection) {
             link.exchange.snapshot_missed = true;
+        }
+    }
+
+    /// E7: a voter that hears a leader and accepts nothing of it for long is
+    /// stuck; link and engine start again. That would not help if the disk is the cause.
+    pub(super) fn watch_progress(&mut self) {
+        let leader = self.known_leader().filter(|leader| *leader != self.me);
+        let now = self.now;
+        let is_disk_well = self.disk.speed() == DiskSpeed::Usual && !self.is_disk_out();
+        let Some(leader) = leader.filter(|leader| is_disk_well && self.acknowledges(leader)) else {
+            self.accepted = now;
+            return;
+        };
+        let Some(stuck) = self.peers.stuck(&leader, self.accepted, now) else {
+            return;
+        };
+        self.accepted = now;
+        match stuck {
+            Stuck::ShorterLog => self.diverge_from_shorter(&leader),
+            Stuck::Unexplained => {
+                if let Some(connection) = self.connection(&leader) {
+                    connection.abort();
+                }
+                log::warn!(
+                    "{}: the engine has refused {} appends since the start",
+                    self.name,
+                    self.counts.refused_appends
+                );
+                self.report(RebuildReason::Stalled);
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::testing::address;
+
+    /// E7. `has_prev`: whether the leader names an entry before those that it sends.
+    #[test]
+    fn who_accepts_nothing_for_long_is_stuck() {
+        let (leader, start) = (address("A"), Instant::now());
+        let long = limits::STALL_TIME;
+        for (since, has_prev, stuck) in [
+            (long / 2, true, None),
+            (long / 2, false, None),
+            (long, true, Some(Stuck::Unexplained)),
+            (long, false, Some(Stuck::ShorterLog)),
+        ] {
+            let mut peers = PeerTable::default();
+            peers.note_prev(&leader, has_prev, start);
+            let found = peers.stuck(&leader, start, start + since);
+            assert_eq!(found, stuck, "{since:?} {has_prev}");
         }
     }
 }

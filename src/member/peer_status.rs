@@ -1,12 +1,12 @@
 //! Acts on what the peers answer when they are asked for their `status`. Only an answer of the member
 //! that was asked counts.
 
+use super::past::StatusVerdict;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::disk::Standing;
 use crate::election::ballot;
 use crate::election::dialled::{LinkEnd, Unanswered, is_linked, is_superseded};
-use crate::election::past::StatusVerdict;
 use crate::election::peers::LastStatus;
 use crate::limits;
 use crate::links::utility_client::NoReply;

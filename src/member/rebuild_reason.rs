@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use super::past::OtherLeader;
 use crate::address::Address;
-use crate::election::past::OtherLeader;
 use crate::ids::{LogIndex, Term};
 use crate::links::follower::Divergence;
 

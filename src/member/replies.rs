@@ -7,14 +7,38 @@ use super::event::{EngineCall, Ticket};
 use super::peer_link::OwedReply;
 use super::{Member, RebuildReason};
 use crate::address::Address;
-use crate::election::following;
+use crate::bugs::{Bug, planted};
+use crate::election::peers::PeerTable;
 use crate::limits;
 use crate::links::connection::Connection;
 use crate::links::follower::noncommittal;
 use crate::raft::engine::Stopped;
+use crate::reason::Evidence;
 use crate::wire::message::{Message, NextNodeIdx};
 
+/// The reply to an append, without its success unless we may acknowledge to this leader what we
+/// hold (S7).
+fn permitted_reply(reply: NextNodeIdx, acknowledges: bool) -> NextNodeIdx {
+    NextNodeIdx {
+        success: reply.success && (acknowledges || planted(Bug::RecoveringSuccess)),
+        ..reply
+    }
+}
+
+impl PeerTable {
+    /// Whether what we hold may be acknowledged to this leader: nothing forbids that (S7),
+    /// and it has shown that our log is no stale past (S13). `ours`: what decides it on our side.
+    fn is_acknowledged(&self, leader: &Address, ours: &Evidence) -> bool {
+        ours.may_acknowledge() && self.is_verified(leader)
+    }
+}
+
 impl Member {
+    /// Whether what we hold may be acknowledged to this leader.
+    pub(super) fn acknowledges(&self, leader: &Address) -> bool {
+        self.peers.is_acknowledged(leader, &self.evidence())
+    }
+
     /// Answers an append that promises nothing beyond what is durable: at once, unless an earlier reply
     /// waits for the disk.
     pub(super) fn reply(&mut self, peer: &Address, connection: &Connection, reply: NextNodeIdx) {
@@ -128,6 +152,42 @@ impl Member {
         if reply.success {
             self.accepted = self.now;
         }
-        Message::NextNodeIdx(following::permitted_reply(reply, self.acknowledges(peer)))
+        Message::NextNodeIdx(permitted_reply(reply, self.acknowledges(peer)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::election::testing::address;
+    use crate::reason::Reason;
+
+    /// S7, S13.
+    #[test]
+    fn only_who_may_acknowledge_says_that_it_holds_something() {
+        let counts = Evidence::default();
+        let lost = Evidence::new(|reason| reason == Reason::Recovering);
+        // One that is not to vote may acknowledge all the same.
+        let never_votes = Evidence::new(|reason| reason == Reason::NeverVotes);
+        for (ours, is_verified, success, said) in [
+            (counts, true, true, true),
+            (counts, true, false, false),
+            (counts, false, true, false),
+            (never_votes, true, true, true),
+            (lost, true, true, false),
+            (lost, true, false, false),
+        ] {
+            let (leader, mut peers) = (address("A"), PeerTable::default());
+            if is_verified {
+                peers.verified(&leader);
+            }
+            let reply = |success| NextNodeIdx {
+                next: 7,
+                reset: false,
+                success,
+            };
+            let found = permitted_reply(reply(success), peers.is_acknowledged(&leader, &ours));
+            assert_eq!(found, reply(said), "{ours:?} {is_verified} {success}");
+        }
     }
 }

@@ -6,26 +6,14 @@ use std::rc::Rc;
 
 use super::event::{MemberEffect, MemberEvent};
 use super::peer_link::Awaited;
+use super::terms::term_of;
 use super::{Member, RebuildReason};
 use crate::address::Address;
-use crate::election::terms;
-use crate::ids::Term;
 use crate::links::connection::Connection;
 use crate::links::leader::Peer;
 use crate::reactor::Instant;
 use crate::wire::Value;
-use crate::wire::message::{Append, Message, NextNodeIdx};
-
-/// The term that a message names.
-fn term_of(message: &Message) -> Option<Term> {
-    match message {
-        Message::AppendEntries(Append { term, .. })
-        | Message::RequestVote { term, .. }
-        | Message::ResponseVote { term }
-        | Message::TimeoutNow { term } => Some(*term),
-        _ => None,
-    }
-}
+use crate::wire::message::{Message, NextNodeIdx};
 
 impl Member {
     /// Takes in what has happened at `now`. Returns what the driver is to do. Usually that is nothing,
@@ -181,27 +169,6 @@ impl Member {
             }
             Message::TimeoutNow { term } => self.on_timeout_now(peer, term),
             Message::Keepalive | Message::Unknown => {}
-        }
-    }
-
-    /// Whether our group may have reached this term.
-    fn accepts_term(&self, term: Term) -> bool {
-        let replica = self.replica.borrow();
-        let ours = replica.vote.term.term;
-        // The usual case.
-        if term <= ours {
-            return true;
-        }
-        let members = replica.log.members();
-        let others = members.iter().filter(|address| **address != self.me);
-
-        let shown = others.filter_map(|peer| Some(self.peers.last_status(peer)?.term));
-        term.get() <= terms::ceiling(ours, shown.collect(), members.len())
-    }
-
-    fn saw_term(&mut self, peer: &Address, term: Term) {
-        if self.peers.saw_term(peer, term) {
-            self.wakers.peers_changed.notify(usize::MAX);
         }
     }
 

@@ -1,7 +1,10 @@
 //! Which terms are accepted.
 
+use super::Member;
+use crate::address::Address;
 use crate::ids::{Term, majority_of};
 use crate::limits::TERM_JUMP_MAX;
+use crate::wire::message::{Append, Message};
 
 /// The greatest term that a message may name.
 ///
@@ -9,7 +12,7 @@ use crate::limits::TERM_JUMP_MAX;
 /// it was asked at its own addresses: `shown` holds the last term of each of the others. So a
 /// group whose terms somebody has driven up is still followed, while a single message takes
 /// nobody near the end of the terms.
-pub fn ceiling(ours: Term, mut shown: Vec<Term>, members: usize) -> u64 {
+fn ceiling(ours: Term, mut shown: Vec<Term>, members: usize) -> u64 {
     shown.sort_unstable_by(|a, b| b.cmp(a));
     let needed = majority_of(members).min(members.saturating_sub(1));
     let shown_by_majority = needed
@@ -19,6 +22,40 @@ pub fn ceiling(ours: Term, mut shown: Vec<Term>, members: usize) -> u64 {
     ours.get()
         .max(shown_by_majority)
         .saturating_add(TERM_JUMP_MAX)
+}
+
+/// The term that a message names.
+pub fn term_of(message: &Message) -> Option<Term> {
+    match message {
+        Message::AppendEntries(Append { term, .. })
+        | Message::RequestVote { term, .. }
+        | Message::ResponseVote { term }
+        | Message::TimeoutNow { term } => Some(*term),
+        _ => None,
+    }
+}
+
+impl Member {
+    /// Whether our group may have reached this term.
+    pub(super) fn accepts_term(&self, term: Term) -> bool {
+        let replica = self.replica.borrow();
+        let ours = replica.vote.term.term;
+        // The usual case.
+        if term <= ours {
+            return true;
+        }
+        let members = replica.log.members();
+        let others = members.iter().filter(|address| **address != self.me);
+
+        let shown = others.filter_map(|peer| Some(self.peers.last_status(peer)?.term));
+        term.get() <= ceiling(ours, shown.collect(), members.len())
+    }
+
+    pub(super) fn saw_term(&mut self, peer: &Address, term: Term) {
+        if self.peers.saw_term(peer, term) {
+            self.wakers.peers_changed.notify(usize::MAX);
+        }
+    }
 }
 
 #[cfg(test)]
