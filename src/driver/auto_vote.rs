@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::address::Address;
-use crate::election::auto_vote::{Group, Obstacle, Settled};
 use crate::limits;
 use crate::links::utility_client::ask_status;
 use crate::member::Member;
+use crate::member::auto_vote::{Group, Obstacle, Settled};
 use crate::reactor::Timer;
 use crate::wire::utility::{MembersReply, StatusReply, UtilityRequest};
 

@@ -8,7 +8,6 @@ use super::Driver;
 use crate::address::Address;
 use crate::bugs::{Bug, planted};
 use crate::config::VotePolicy;
-use crate::election::joining::{GroupStatus, JoinStep, has_committed};
 use crate::election::removal::{Removal, RemovalSearch};
 use crate::ids::{LogIndex, Term};
 use crate::limits;
@@ -16,6 +15,7 @@ use crate::links::utility_client::{
     NoReply, ask_for_change, ask_log_end, ask_members, ask_status, read_log,
 };
 use crate::member::Member;
+use crate::member::joining::{GroupStatus, JoinStep, has_committed};
 use crate::raft::types::Members;
 use crate::reactor::Timer;
 use crate::wire::utility::{MemberStatus, MemberTarget, MembersReply, UtilityRequest};

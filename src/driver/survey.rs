@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::Driver;
 use crate::address::Address;
-use crate::election::joining::has_committed;
 use crate::ids::Term;
 use crate::limits;
 use crate::links::utility_client::{NoReply, ask_log_end, ask_status};
 use crate::member::Member;
 use crate::member::hearing;
+use crate::member::joining::has_committed;
 use crate::member::taking_back::{PROOF_TIME, can_commit_without};
 use crate::member::twin;
 use crate::reactor::{self, Instant, Timer, within};

@@ -1,7 +1,10 @@
 //! The rule, and the way of a vote out of the group and back, as tables.
 
 use super::*;
+use crate::election::peers::PeerTable;
 use crate::election::testing::{address, addresses, status};
+use crate::ids::Term;
+use crate::member::joining;
 
 const AFTER: Duration = Duration::from_secs(600);
 
