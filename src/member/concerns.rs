@@ -108,11 +108,6 @@ impl Member {
         }
     }
 
-    /// The members that nobody hears, and that the group can do without.
-    pub(super) fn dead_members(&self) -> Vec<Address> {
-        self.with_presence(&self.others(), |it| it.removable().cloned().collect())
-    }
-
     /// The members that answer our questions, and should have dialled us by now.
     fn not_dialling(&self) -> Vec<Address> {
         let mut others = self.others();

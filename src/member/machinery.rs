@@ -4,8 +4,8 @@ use std::rc::Rc;
 
 use super::event::EngineState;
 use super::parts::InitialState;
+use super::voting::GivenVotes;
 use super::{Member, RebuildReason};
-use crate::election::ballot::GivenVotes;
 use crate::raft::engine::Role;
 use crate::raft::replica::Replica;
 

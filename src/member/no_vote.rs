@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::Member;
 use crate::address::Address;
-use crate::election::presence::{Presence, Sighting};
 use crate::reason::{Reason, Remedy, RemedyContext};
 use crate::status::words::{ms, seconds};
 
@@ -65,38 +64,17 @@ impl Member {
         let is_ours = self.own_addresses().is_empty() && !self.twin.may_be_there();
         let is_settled = is_ours && self.since(self.started) >= SETTLING_TIME;
         let others = self.others();
-        let (member, are_all_there, lacks_one) = self.with_presence(&others, |presence| {
-            let member = presence
-                .there()
-                .chain(&others)
-                .find(|&it| Some(it) != about);
-            (
-                member.cloned(),
-                presence.are_all_there(),
-                presence.absent().next().is_some(),
-            )
-        });
+        let presence = self.presence(&others);
+        let member = presence
+            .there()
+            .chain(&others)
+            .find(|&it| Some(it) != about);
         tell(&RemedyContext {
             commands: &self.config.commands,
-            member: member.as_ref().map(Address::as_str),
-            are_all_there,
-            may_adopt: is_settled && lacks_one,
+            member: member.map(Address::as_str),
+            are_all_there: presence.are_all_there(),
+            may_adopt: is_settled && presence.absent().next().is_some(),
         })
-    }
-
-    /// Calls `tell` with what is known of these members.
-    pub(super) fn with_presence<T>(
-        &self,
-        others: &[Address],
-        tell: impl FnOnce(&Presence<'_>) -> T,
-    ) -> T {
-        let (leader, peers) = (self.known_leader(), &self.peers);
-        let sighting = |address| Sighting {
-            address,
-            is_there: self.is_there(address, leader.as_ref()),
-            misses: peers.recent_status(address, self.now).map(|it| &*it.misses),
-        };
-        tell(&Presence(others.iter().map(sighting).collect()))
     }
 
     /// The members at whose address this witness itself answers.
@@ -109,7 +87,7 @@ impl Member {
     /// Whether nothing keeps this reason from ending by itself within seconds.
     pub(super) fn passes_soon(&self, reason: Reason) -> bool {
         let is_new = self.since(self.started) < SETTLING_TIME;
-        let are_all_there = || self.with_presence(&self.others(), |it| it.are_all_there());
+        let are_all_there = || self.presence(&self.others()).are_all_there();
         match reason {
             Reason::Restarting => true,
             Reason::Recovering => is_new || are_all_there(),

@@ -2,10 +2,10 @@
 //! that was asked counts.
 
 use super::past::StatusVerdict;
+use super::voting;
 use super::{Member, RebuildReason};
 use crate::address::Address;
 use crate::disk::Standing;
-use crate::election::ballot;
 use crate::election::dialled::{LinkEnd, Unanswered, is_linked, is_superseded};
 use crate::election::peers::LastStatus;
 use crate::limits;
@@ -144,7 +144,7 @@ impl Member {
     /// still took that name for the leader, the real one would count as a second leader of its
     /// term.
     fn forget_leader_at(&mut self, address: &Address) {
-        let vote = ballot::vote_without(address, &self.replica.borrow().vote, &self.me);
+        let vote = voting::vote_without(address, &self.replica.borrow().vote, &self.me);
         let Some(vote) = vote else {
             return;
         };

@@ -8,15 +8,19 @@
 
 use std::time::Duration;
 
+use super::Member;
+use super::elections::Attempt;
+use super::past::OtherLeader;
 use crate::address::Address;
 use crate::ids::Term;
 use crate::limits;
 use crate::reactor::Instant;
+use crate::servers::list::commit_pause;
 use crate::wire::utility::StatusReply;
 
 /// The leader by a peer's `status`, if it could lead us too: in our term or a later one, and if we
 /// do not ignore it for another reason (`ignored`).
-pub fn leader_named<'a>(
+fn leader_named<'a>(
     status: &'a StatusReply,
     me: &Address,
     term: Term,
@@ -29,7 +33,7 @@ pub fn leader_named<'a>(
 
 /// How long a leader that only others hear is respected while it commits nothing. `commit_pause`:
 /// the longest pause between two commits while all is well.
-pub fn patience(commit_pause: Duration) -> Duration {
+fn patience(commit_pause: Duration) -> Duration {
     limits::ELSEWHERE_PATIENCE.max(commit_pause * 3 / 2)
 }
 
@@ -61,13 +65,7 @@ pub struct PreVote(Option<Elsewhere>);
 impl PreVote {
     /// Somebody hears `leader`, and has committed up to `commit`. It is respected for `patience`
     /// after its last commit. Whether that is news.
-    pub fn hear(
-        &mut self,
-        leader: &Address,
-        commit: u64,
-        patience: Duration,
-        now: Instant,
-    ) -> bool {
+    fn hear(&mut self, leader: &Address, commit: u64, patience: Duration, now: Instant) -> bool {
         let news = self.0.is_none();
         let known = self.0.get_or_insert_with(|| Elsewhere {
             leader: leader.clone(),
@@ -89,7 +87,7 @@ impl PreVote {
     }
 
     /// Whether the leader that was named is respected: we start no election.
-    pub fn is_respected(&self, now: Instant) -> bool {
+    fn is_respected(&self, now: Instant) -> bool {
         self.0.as_ref().is_some_and(|known| known.is_respected(now))
     }
 
@@ -103,6 +101,66 @@ impl PreVote {
         let known = self.0.as_ref()?;
         let fresh = now.saturating_duration_since(known.said) <= recent;
         (known.is_respected(now) && fresh).then_some(&known.leader)
+    }
+}
+
+impl Member {
+    /// A member has told whether it follows a leader. Whether that is enough, as it is if it does:
+    /// whether the leader has a majority shows in what it commits.
+    pub(crate) fn on_pre_vote(
+        &mut self,
+        attempt: &mut Attempt,
+        peer: &Address,
+        status: &StatusReply,
+    ) -> bool {
+        self.seek_newcomer(peer, status);
+        self.suspect_twin(peer, status);
+        self.renew_silent_link(peer, status);
+        // The group may have begun again since the peer was verified (S13).
+        let other = OtherLeader::named_in(status);
+        if other.is_some_and(|other| self.consider_stale(peer, other)) {
+            attempt.is_led = true;
+            return true;
+        }
+        attempt.is_named |= self.hear_of_leader(peer, status);
+        attempt.is_led = attempt.is_named && self.pre_vote.is_respected(self.now);
+        attempt.is_led
+    }
+
+    /// No more answers come. Whether to start the election: meanwhile a leader may have been heard
+    /// from, or a vote given.
+    pub(crate) fn end_pre_vote(&mut self, attempt: &Attempt) -> bool {
+        if !attempt.is_named {
+            self.pre_vote.end();
+        }
+        if attempt.is_led {
+            self.ask_to_be_heard();
+        }
+        !attempt.is_led && self.last_heard() == attempt.before && self.may_stand()
+    }
+
+    /// Whether the peer names a leader that we do not hear.
+    fn hear_of_leader(&mut self, peer: &Address, status: &StatusReply) -> bool {
+        let (now, recent) = (self.now, self.recent());
+        let ours = self.replica.borrow().least_term();
+
+        let ignored = |leader: &Address| self.peers.is_ignored(leader, recent, now);
+        let Some(leader) = leader_named(status, &self.me, ours, ignored) else {
+            return false;
+        };
+        let patience = patience(commit_pause(self.replica.borrow().store.iter()));
+        if self.pre_vote.hear(leader, status.commit_idx, patience, now) {
+            let name = &self.name;
+            match peer == leader {
+                true => log::info!(
+                    "{name}: {peer} leads, but what it sends does not arrive here; not starting an election"
+                ),
+                false => log::info!(
+                    "{name}: {peer} follows {leader}, which is unreachable from here; not starting an election"
+                ),
+            }
+        }
+        true
     }
 }
 

@@ -1,6 +1,7 @@
 //! Which of the other members are there, and which remedies that allows. A command is offered only if
 //! what would make it harmful is ruled out.
 
+use super::Member;
 use crate::address::Address;
 
 /// Members of the smallest group that survives a loss.
@@ -8,18 +9,18 @@ const GROUP_MIN: usize = 3;
 
 /// What is known of another member.
 #[derive(Debug, Clone, Copy)]
-pub struct Sighting<'a> {
+struct Sighting<'a> {
     /// Who it is.
-    pub address: &'a Address,
+    address: &'a Address,
     /// Whether this witness hears it.
-    pub is_there: bool,
+    is_there: bool,
     /// The members to which it is not connected, if it has just said so.
-    pub misses: Option<&'a [Address]>,
+    misses: Option<&'a [Address]>,
 }
 
 /// The other members.
 #[derive(Debug, Clone, Default)]
-pub struct Presence<'a>(pub Vec<Sighting<'a>>);
+pub struct Presence<'a>(Vec<Sighting<'a>>);
 
 impl<'a> Presence<'a> {
     /// Those that this witness hears.
@@ -44,8 +45,26 @@ impl<'a> Presence<'a> {
     }
 
     /// Those of them without which the group would still survive a loss, once all others are there.
-    pub fn removable(&self) -> impl Iterator<Item = &'a Address> {
+    fn removable(&self) -> impl Iterator<Item = &'a Address> {
         self.absent().filter(|_| self.0.len() >= GROUP_MIN)
+    }
+}
+
+impl Member {
+    /// What is known of these members.
+    pub(super) fn presence<'a>(&'a self, others: &'a [Address]) -> Presence<'a> {
+        let (leader, peers) = (self.known_leader(), &self.peers);
+        let sighting = |address| Sighting {
+            address,
+            is_there: self.is_there(address, leader.as_ref()),
+            misses: peers.recent_status(address, self.now).map(|it| &*it.misses),
+        };
+        Presence(others.iter().map(sighting).collect())
+    }
+
+    /// The members that nobody hears, and that the group can do without.
+    pub(super) fn dead_members(&self) -> Vec<Address> {
+        self.presence(&self.others()).removable().cloned().collect()
     }
 }
 
