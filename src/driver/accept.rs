@@ -57,7 +57,7 @@ impl Driver {
 
     /// Listens on `bind_addr`, or on the port of `self_addr` on all addresses of its family
     /// (spec 1.1). Returns also where that is.
-    pub(super) async fn listen(&self) -> io::Result<(TcpListener, SocketAddr)> {
+    async fn listen(&self) -> io::Result<(TcpListener, SocketAddr)> {
         let bind = self.config.bind();
         let found = reactor::resolve(&bind.host, bind.port).await?;
         let first = found.into_iter().next();

@@ -1,5 +1,6 @@
 //! Carries out what the member wants.
 
+use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
@@ -9,8 +10,6 @@ use super::Driver;
 use crate::address::Address;
 use crate::member::event::{EngineCall, MemberEffect, MemberEvent, Series, Ticket};
 use crate::reactor::{self, Timer};
-
-use std::pin::Pin;
 
 type BoxedTask = Pin<Box<dyn Future<Output = ()>>>;
 

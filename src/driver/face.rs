@@ -7,9 +7,7 @@ use super::Driver;
 use super::liveness::ClusterProgress;
 use crate::ids::Term;
 use crate::member::Member;
-use crate::member::placement::Placement;
 use crate::probe::MemberReport;
-
 use crate::reason::{Reason, VoteState};
 use crate::status::{ClusterOverview, Failover};
 
@@ -50,11 +48,6 @@ impl Driver {
     /// The term in which it leads, if it does.
     pub fn leading_term(&self) -> Option<Term> {
         self.ask(Member::leading_term)
-    }
-
-    /// What follows from the members' zones.
-    pub fn placement(&self) -> Rc<Placement> {
-        self.ask(Member::placement)
     }
 
     /// The last changes of primary in this group, oldest first, across restarts.

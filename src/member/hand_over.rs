@@ -106,16 +106,6 @@ impl HandOver {
         ready
     }
 
-    /// A member has proposed to write a leader key.
-    fn note_primary(&mut self, member: &Address, now: Instant) {
-        self.led_postgres.insert(member.clone(), now);
-    }
-
-    /// When it has done so last.
-    fn was_primary_at(&self, member: &Address) -> Option<Instant> {
-        self.led_postgres.get(member).copied()
-    }
-
     /// One `was_asked` to take over, or nobody could be.
     fn tried(&mut self, was_asked: bool, now: Instant) {
         self.again = Some(now + if was_asked { AGAIN } else { AGAIN_NOBODY });
@@ -201,7 +191,10 @@ impl Member {
                 .is_some()
         });
         if let Some(leadership) = self.leadership.as_mut().filter(|_| is_about) {
-            leadership.hand_over.note_primary(member, self.now);
+            leadership
+                .hand_over
+                .led_postgres
+                .insert(member.clone(), self.now);
         }
     }
 
@@ -243,8 +236,14 @@ impl Member {
         heard: &[Address],
         told: &BTreeMap<Address, StatusReply>,
     ) {
-        let was_primary_at =
-            |member: &Address| self.leadership.as_ref()?.hand_over.was_primary_at(member);
+        let was_primary_at = |member: &Address| {
+            self.leadership
+                .as_ref()?
+                .hand_over
+                .led_postgres
+                .get(member)
+                .copied()
+        };
         let Some(heir) = heir(ready, heard, told, was_primary_at) else {
             return self.report_leading_on("no data node hears all others");
         };

@@ -109,11 +109,7 @@ impl Member {
 
     /// Closes the connection to each member.
     pub(super) fn hang_up(&self) {
-        for connection in self
-            .links
-            .values()
-            .filter_map(|link| link.connection.as_ref())
-        {
+        for connection in self.links.values().flat_map(|link| &link.connection) {
             connection.close();
         }
     }

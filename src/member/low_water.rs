@@ -13,10 +13,11 @@ impl Member {
     pub(super) fn decide_low_water(&mut self, leader: &Address, connection: &Connection) {
         let has_majority_without_us = {
             let replica = self.replica.borrow();
-            let members = replica.log.members();
-            let mut others = members.iter().filter(|member| **member != self.me);
-            members.len() > majority_of(members.len())
-                && others.all(|other| self.is_there(other, Some(leader)))
+            let members = replica.log.members().len();
+            members > majority_of(members)
+                && replica
+                    .others()
+                    .all(|other| self.is_there(other, Some(leader)))
         };
         let mut forwarded = self.forwarded.requests.values();
         let steady = SteadyLeader {

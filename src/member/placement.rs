@@ -198,11 +198,11 @@ impl Member {
         };
         let placement = judge(&self.config.placement, &self.servers.known_zones, voters);
         // The usual case.
-        if placement == *self.servers.placement {
+        if placement == self.servers.placement {
             return;
         }
-        let before = mem::replace(&mut self.servers.placement, Rc::new(placement));
-        let now = self.placement();
+        let before = mem::replace(&mut self.servers.placement, placement);
+        let now = &self.servers.placement;
         let (told, advice) = self.with_remedy_context(None, |context| {
             (before.advice(context), now.advice(context))
         });

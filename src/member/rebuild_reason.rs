@@ -124,7 +124,7 @@ impl fmt::Display for RebuildReason {
                 write!(f, "{leader} commits without this witness in term {term}")
             }
             Self::OutrunByTwin => f.write_str("another machine has acknowledged entries under this address that this witness lacks"),
-Self::VoteWithheld => f.write_str("this witness must not lead"),
+            Self::VoteWithheld => f.write_str("this witness must not lead"),
             Self::MembersTruncated(_) => f.write_str("changes of the members were undone"),
         }
     }

@@ -44,11 +44,10 @@ impl Member {
         if term <= ours {
             return true;
         }
-        let members = replica.log.members();
-        let others = members.iter().filter(|address| **address != self.me);
-
-        let shown = others.filter_map(|peer| Some(self.peers.last_status(peer)?.term));
-        term.get() <= ceiling(ours, shown.collect(), members.len())
+        let shown = replica
+            .others()
+            .filter_map(|peer| Some(self.peers.last_status(peer)?.term));
+        term.get() <= ceiling(ours, shown.collect(), replica.log.members().len())
     }
 
     pub(super) fn saw_term(&mut self, peer: &Address, term: Term) {

@@ -4,7 +4,6 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use super::Member;
-use super::placement::Placement;
 use crate::address::Address;
 use crate::disk::Standing;
 use crate::election::beginning::OwnState;
@@ -234,10 +233,5 @@ impl Member {
     /// The PostgreSQL servers that the store names, as of a moment ago.
     pub(super) fn postgres_servers(&self) -> Rc<[PostgresServer]> {
         self.servers.list.found().clone()
-    }
-
-    /// What follows from the members' zones.
-    pub(crate) fn placement(&self) -> Rc<Placement> {
-        self.servers.placement.clone()
     }
 }
