@@ -48,6 +48,15 @@ pub struct EpochId {
 }
 
 impl EpochId {
+    /// The entry that the wire names `id`, in this epoch.
+    pub const fn new(epoch: u32, id: EntryId) -> Self {
+        let EntryId { index, term } = id;
+        Self {
+            term: EpochTerm { epoch, term },
+            index,
+        }
+    }
+
     /// The entry as the wire names it, without the epoch.
     pub const fn entry_id(self) -> EntryId {
         EntryId {

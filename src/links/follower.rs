@@ -84,13 +84,7 @@ pub struct EngineAppend {
 impl EngineAppend {
     /// The last entry that it shows to be in the leader's log.
     pub fn end(&self) -> EpochId {
-        let id = |(epoch, entry): &(u32, Entry)| EpochId {
-            term: EpochTerm {
-                epoch: *epoch,
-                term: entry.id.term,
-            },
-            index: entry.id.index,
-        };
+        let id = |(epoch, entry): &(u32, Entry)| EpochId::new(*epoch, entry.id);
         self.entries.last().map_or(self.prev, id)
     }
 }
@@ -170,7 +164,8 @@ const fn success(next: LogIndex) -> NextNodeIdx {
     }
 }
 
-const fn reset(next: LogIndex) -> NextNodeIdx {
+/// The reply that has a leader go on at `next`, and promises nothing.
+pub const fn reset(next: LogIndex) -> NextNodeIdx {
     NextNodeIdx {
         next: next.get().cast_signed(),
         reset: true,
@@ -370,10 +365,7 @@ pub(super) fn is_same(log: &impl LocalLog, ours: EpochTerm, entry: &Entry) -> bo
 fn term_in(log: &impl LocalLog, entries: &[(u32, Entry)], index: LogIndex) -> Option<EpochTerm> {
     let new = entries.iter().find(|(_, e)| e.id.index == index);
     match new {
-        Some((epoch, entry)) => Some(EpochTerm {
-            epoch: *epoch,
-            term: entry.id.term,
-        }),
+        Some((epoch, entry)) => Some(EpochId::new(*epoch, entry.id).term),
         None => log.term_at(index),
     }
 }

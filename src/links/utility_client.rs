@@ -5,7 +5,6 @@ use std::cell::RefCell;
 use std::fmt;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
-use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -228,7 +227,7 @@ async fn first<T>(
     wanted: impl Fn(Value, &Connection) -> Option<T>,
 ) -> Result<T, NoReply> {
     let connection = Connection::new(stream, session);
-    let found = Rc::new(RefCell::new(None));
+    let found = RefCell::new(None);
     let closed = connection
         .serve(|value| {
             let is_open = found.borrow().is_none();

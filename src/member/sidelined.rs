@@ -20,12 +20,12 @@ use crate::election::peers::PeerTable;
 use crate::ids::{Entry, EntryId, LogIndex, Term};
 use crate::links::connection::Connection;
 use crate::links::epoch::EpochId;
-use crate::links::follower::Divergence;
+use crate::links::follower::{self, Divergence};
 use crate::links::reconcile::{Finding, Reconciliation};
 use crate::raft::replica::Replica;
 use crate::reactor::Instant;
 use crate::reason::Reason;
-use crate::wire::message::{Append, Message, NextNodeIdx};
+use crate::wire::message::{Append, Message};
 
 /// What follows when a leader contradicts what is committed here.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -220,11 +220,7 @@ impl Member {
         };
         match found {
             Finding::Nothing => {}
-            Finding::Ask(from) => connection.send(&Message::NextNodeIdx(NextNodeIdx {
-                next: from.get().cast_signed(),
-                reset: true,
-                success: false,
-            })),
+            Finding::Ask(from) => connection.send(&Message::NextNodeIdx(follower::reset(from))),
             Finding::Contradicts(divergence) if self.has_diverged() => {
                 self.diverge(peer, term, divergence);
             }

@@ -41,9 +41,7 @@ impl CheckpointState {
         log.commit_to(self.last.entry.id.index);
         log
     }
-}
 
-impl CheckpointState {
     /// The state that a Python node's snapshot carries. `epoch`: of its last
     /// entry; the one before it can only be as high.
     pub fn of_snapshot(snapshot: Snapshot, epoch: u32) -> Self {

@@ -32,7 +32,7 @@ use super::types::{
 use crate::address::Address;
 use crate::ids::{LogIndex, Term};
 use crate::limits;
-use crate::links::epoch::{EpochId, EpochTerm};
+use crate::links::epoch::EpochId;
 use crate::links::follower::{EngineAppend, EngineInstall, EngineVote};
 
 /// openraft gave up; its engine must be replaced.
@@ -54,14 +54,12 @@ fn stopped(error: impl fmt::Display) -> Stopped {
 /// What we are in the group, as openraft sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
-    /// Following a leader, or waiting for one.
+    /// Following a leader, waiting for one, or no voter of the group.
     Follower,
     /// Asking for votes.
     Candidate,
     /// Leading.
     Leader,
-    /// Not, or no longer, a voter of the group.
-    Outsider,
 }
 
 /// One run of openraft.
@@ -191,19 +189,14 @@ impl Engine {
         match self.raft.server_metrics().borrow_watched().state {
             ServerState::Leader => Role::Leader,
             ServerState::Candidate => Role::Candidate,
-            ServerState::Follower => Role::Follower,
-            ServerState::Learner | ServerState::Shutdown => Role::Outsider,
+            ServerState::Follower | ServerState::Learner | ServerState::Shutdown => Role::Follower,
         }
     }
 
-    /// The term of our vote, saved or about to be.
-    pub fn term(&self) -> EpochTerm {
-        self.raft
-            .server_metrics()
-            .borrow_watched()
-            .vote
-            .leader_id
-            .term
+    /// The term of our vote, saved or about to be, without its epoch.
+    pub fn plain_term(&self) -> Term {
+        let metrics = self.raft.server_metrics();
+        metrics.borrow_watched().vote.leader_id.term.term
     }
 
     /// The voters as openraft counts them.
@@ -240,14 +233,7 @@ impl Engine {
                 if let Some(changed) = &changed {
                     members.clone_from(changed);
                 }
-                let term = EpochTerm {
-                    epoch,
-                    term: entry.id.term,
-                };
-                let id = log_id(EpochId {
-                    term,
-                    index: entry.id.index,
-                });
+                let id = log_id(EpochId::new(epoch, entry.id));
                 let payload = Payload {
                     command: entry.command,
                     members: changed,
@@ -348,11 +334,6 @@ impl Engine {
     pub async fn forget(&self, index: LogIndex) -> Result<(), Stopped> {
         let trigger = self.raft.trigger();
         trigger.purge_log(raft_index(index)).await.map_err(stopped)
-    }
-
-    /// The plain term of our vote.
-    pub fn plain_term(&self) -> Term {
-        self.term().term
     }
 }
 

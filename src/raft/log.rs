@@ -250,14 +250,7 @@ impl LocalLog for Log {
 
 /// A stored entry's identity.
 pub fn id_of(stored: &StoredEntry) -> EpochId {
-    let EntryId { index, term } = stored.entry.id;
-    EpochId {
-        term: EpochTerm {
-            epoch: stored.epoch,
-            term,
-        },
-        index,
-    }
+    EpochId::new(stored.epoch, stored.entry.id)
 }
 
 /// The members after a command: none if it changes nothing.

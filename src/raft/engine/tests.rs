@@ -7,6 +7,7 @@ use event_listener::{Event, EventListener};
 use super::*;
 use crate::disk::{SimulatedDisk, StoredEntry, Worker};
 use crate::ids::{Entry, EntryId, LogIndex};
+use crate::links::epoch::EpochTerm;
 use crate::raft::network::PeerProgress;
 use crate::raft::replica::{self, Replica};
 use crate::reactor::simulated::nodes::Processes;
