@@ -215,7 +215,7 @@ def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
             "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
             "-append", command_line(image, "console=ttyS1,115200", watchdog, words),
             "-drive", f"file={drive},format=raw,id=card,if={'none' if usb else 'sd'}",
-            *(["-device", "usb-hub,id=hub", "-device", "usb-storage,drive=card"] if usb else []),
+            *(["-device", "usb-storage,drive=card"] if usb else []),
             "-device", "usb-net,netdev=net",
             "-serial", "null", "-serial", "stdio"]
 

@@ -73,18 +73,14 @@ def test_a_machine_finds_its_disk_and_its_network(booted):
 @pytest.mark.on_demand
 @on("raspi3b, usb")
 def test_u_boot_starts_a_raspberry_pi_from_usb(booted):
-    """qemu's controller reports a device once, and U-Boot has taken that report. So all is plugged in again
-    for Linux."""
+    """As far as PID 1: on qemu's controller, Linux finds no device once U-Boot has used it."""
     witness = booted.witness
-    witness.configure()
     witness.start()
     witness.await_line("this board is starting")
-    for command in ("device_del hub", f"drive_add 0 if=none,id=again,format=raw,file.locking=off,file={witness.image}",
-                    "device_add usb-hub", "device_add usb-storage,drive=again", "device_add usb-net,netdev=net"):
-        assert "Error" not in witness.monitor(command)
-    for node in booted.nodes:
-        node.start()
-    booted.settle()
+    witness.kill()
+    with open(witness.image, "rb") as card:
+        card.seek(0x400 * 512)
+        assert card.read(512).startswith(b"disk=new\nsystem=a\n")
 
 
 @pytest.mark.on_demand
