@@ -210,9 +210,7 @@ def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
     for name in ("u-boot.bin", tree):
         (folder / name).write_bytes(extract(image, name))
     watchdog = "" if "PG_WITNESS_WATCHDOG" in words else "PG_WITNESS_WATCHDOG=off"
-    # One thread: three of its cores spin until Linux wakes them.
-    return ["qemu-system-aarch64", "-M", "raspi3b", "-accel", "tcg,thread=single",
-            "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
+    return ["qemu-system-aarch64", "-M", "raspi3b", "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
             "-append", command_line(image, "console=ttyS1,115200", watchdog, words),
             "-drive", f"file={drive},format=raw,id=card,if={'none' if usb else 'sd'}",
             *(["-device", "usb-storage,drive=card"] if usb else []),

@@ -11,7 +11,7 @@ use std::io;
 
 use pg_witness::config::Env;
 
-use super::disks::{self, Disk};
+use super::disks::{self, ImagedDisk};
 use super::loader::Block;
 use super::mounts;
 use super::notes::{self, Notes, Topic};
@@ -69,8 +69,8 @@ impl BootDisk {
     ///
     /// # Errors
     /// A note that says why not.
-    pub fn find(&self, restarts: bool) -> Result<Disk, String> {
-        let mut disks = Disk::all();
+    pub fn find(&self, restarts: bool) -> Result<ImagedDisk, String> {
+        let mut disks = ImagedDisk::all();
         let names: Vec<_> = disks.iter().map(name_of).collect();
         match choose(self.name.as_deref(), &names, restarts) {
             Choice::Use(index) => Ok(disks.swap_remove(index)),
@@ -84,7 +84,7 @@ impl BootDisk {
     ///
     /// # Errors
     /// A note that says why not.
-    pub fn attach(&mut self, restarts: bool) -> Result<Disk, String> {
+    pub fn attach(&mut self, restarts: bool) -> Result<ImagedDisk, String> {
         let disk = self.find(restarts)?;
         mounts::mount_fat(&disk.boot, mounts::BOOT)
             .map_err(|error| format!("{} ({error})", notes::NO_CARD))?;
@@ -110,10 +110,10 @@ impl BootDisk {
             return;
         }
         self.partitions = partitions;
-        let Ok(used) = Disk::in_use() else {
+        let Ok(used) = ImagedDisk::in_use() else {
             return;
         };
-        let mut others = Disk::all();
+        let mut others = ImagedDisk::all();
         others.retain(|disk| *disk != used);
         match others.is_empty() {
             true => notes.clear(Topic::Disks, "there is one disk of pg-witness now"),
@@ -122,7 +122,7 @@ impl BootDisk {
     }
 }
 
-fn name_of(disk: &Disk) -> Option<String> {
+fn name_of(disk: &ImagedDisk) -> Option<String> {
     let read = |folder: &_| Block::of(disk, folder).get("disk");
     mounts::read_aside(&disk.boot, read).ok()?
 }

@@ -21,7 +21,7 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use self::sectors::{SectorOne, SectorZero};
-use super::disks::{self, Disk};
+use super::disks::{self, ImagedDisk};
 use super::mounts;
 
 pub mod sectors;
@@ -102,7 +102,7 @@ impl Data {
     /// # Errors
     /// The partition can be neither mounted nor, for now, recreated.
     pub fn attach(&mut self, mut meanwhile: impl FnMut()) -> Option<io::Result<Mounted>> {
-        let device = Disk::in_use().ok()?.data()?;
+        let device = ImagedDisk::in_use().ok()?.data()?;
         Some(self.attach_device(device, &mut meanwhile))
     }
 

@@ -35,14 +35,14 @@ enum Partition {
 
 /// A disk with a boot partition of ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Disk {
+pub struct ImagedDisk {
     /// Its folder in sysfs, which contains one for each partition.
     folder: PathBuf,
     /// The device of the boot partition.
     pub boot: PathBuf,
 }
 
-impl Disk {
+impl ImagedDisk {
     /// All of them, in the order of their names. This reads from every disk.
     pub fn all() -> Vec<Self> {
         Self::all_in(Path::new(BLOCK), Path::new(DEVICES))
@@ -102,7 +102,7 @@ impl Disk {
 }
 
 /// So that somebody who stands before the machine can tell which one it is: `sda (USB, 31.9 GB)`.
-impl fmt::Display for Disk {
+impl fmt::Display for ImagedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.folder.file_name().unwrap_or_default().display();
         let place = self.folder.to_string_lossy();
@@ -234,8 +234,8 @@ mod tests {
             fs::write(devices.join(&name), with(content)).unwrap();
             std::os::unix::fs::symlink(&real, block.join(name)).unwrap();
         }
-        let disks = Disk::all_in(&block, devices);
-        let data: Vec<_> = disks.iter().map(Disk::data).collect();
+        let disks = ImagedDisk::all_in(&block, devices);
+        let data: Vec<_> = disks.iter().map(ImagedDisk::data).collect();
         let device = |name| Some(devices.join(name));
         assert_eq!(data, [device("sdb2"), None, device("sdd2")]);
         assert_eq!(Some(disks[0].device()), device("sdb"));

@@ -13,7 +13,7 @@ use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use super::disks::Disk;
+use super::disks::ImagedDisk;
 use super::mounts;
 
 /// GRUB insists on this line, and U-Boot skips it.
@@ -48,7 +48,7 @@ pub struct Block {
 
 impl Block {
     /// That of a disk whose boot partition is mounted in this folder.
-    pub fn of(disk: &Disk, folder: &Path) -> Self {
+    pub fn of(disk: &ImagedDisk, folder: &Path) -> Self {
         let (file, offset, length) = match Loader::of(folder) {
             Loader::Grub => (folder.join("boot/grub/grubenv"), 0, 1024),
             Loader::UBoot => (disk.device(), 0x400 * 512, 512),
@@ -76,7 +76,7 @@ impl Block {
     /// The disk cannot be written.
     pub fn set(changes: &[(&str, &str)]) -> io::Result<()> {
         let folder = Path::new(mounts::BOOT);
-        let block = Self::of(&Disk::in_use()?, folder);
+        let block = Self::of(&ImagedDisk::in_use()?, folder);
         let write = || block.write(changes);
         match Loader::of(folder) {
             Loader::Grub => mounts::write_fat(mounts::BOOT, write),

@@ -12,7 +12,7 @@ use pg_witness::limits::NOTES_MAX;
 use pg_witness::machine;
 
 use super::dhcp::packet::Mac;
-use super::disks::Disk;
+use super::disks::ImagedDisk;
 
 /// The subject of a note. Each has at most one note; they are shown in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -135,7 +135,7 @@ fn hardware_address(mac: Mac) -> String {
 }
 
 /// The note for disks of ours, none of which the board was started from.
-pub fn other_disks_alone(disks: &[Disk]) -> String {
+pub fn other_disks_alone(disks: &[ImagedDisk]) -> String {
     let disks = listed(disks);
     format!(
         "No boot partition: the board was not started from {disks}, so it uses nothing there. Put back the disk that it was started from, or switch it off and on."
@@ -143,7 +143,7 @@ pub fn other_disks_alone(disks: &[Disk]) -> String {
 }
 
 /// The note for disks of ours, any of which the board may have been started from.
-pub fn unknown_disk(disks: &[Disk]) -> String {
+pub fn unknown_disk(disks: &[ImagedDisk]) -> String {
     let disks = listed(disks);
     format!(
         "{SEVERAL_DISKS}: {disks}. The board cannot tell which one it was started from, so the witness is not running. Switch it off, and take out all but the one that was in use last."
@@ -151,15 +151,15 @@ pub fn unknown_disk(disks: &[Disk]) -> String {
 }
 
 /// The note for disks of ours beside the one in use.
-pub fn other_disks(used: &Disk, others: &[Disk]) -> String {
+pub fn other_disks(used: &ImagedDisk, others: &[ImagedDisk]) -> String {
     let others = listed(others);
     format!(
         "{SEVERAL_DISKS}: the board uses {used}. Take out or erase {others}: if it is ever started from there, it has other settings, and may vote twice."
     )
 }
 
-fn listed(disks: &[Disk]) -> String {
-    let disks: Vec<_> = disks.iter().map(Disk::to_string).collect();
+fn listed(disks: &[ImagedDisk]) -> String {
+    let disks: Vec<_> = disks.iter().map(ImagedDisk::to_string).collect();
     disks.join(" and ")
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use pg_witness::config::Env;
 
-use super::disks::Disk;
+use super::disks::ImagedDisk;
 use super::loader::{Block, Loader};
 use super::mounts;
 
@@ -121,7 +121,9 @@ impl SystemPlace {
             return Ok(());
         }
         let missing = || io::Error::other("the card has no partition for a second system");
-        let device = Disk::in_use()?.partition(RESERVE).ok_or_else(missing)?;
+        let device = ImagedDisk::in_use()?
+            .partition(RESERVE)
+            .ok_or_else(missing)?;
         match mounts::mount_fat(&device, self.partition) {
             Err(error) if error.kind() == io::ErrorKind::ResourceBusy => Ok(()),
             result => result,
