@@ -51,6 +51,20 @@ impl Member {
         }
     }
 
+    /// Logs all that keeps us from voting, and what to do, in the words of the status.
+    pub(crate) fn report_troubles(&self) {
+        self.report_no_vote();
+        for note in self.hindrances() {
+            let remedy = note.remedy.map(|it| it.to_string()).unwrap_or_default();
+            let (name, text) = (&self.name, note.text);
+            let end = if text.ends_with(['.', '?']) { "" } else { "." };
+            log::log!(
+                note.level.into(),
+                "{name}: no leader is heard: {text}{end} {remedy}"
+            );
+        }
+    }
+
     fn concerns_among(&self, is_wanted: &dyn Fn(Concern) -> bool) -> Vec<Note> {
         let mut notes = Vec::new();
         let mut add = |concern: Concern, about: &str, peer: Option<&Address>| {
