@@ -290,6 +290,9 @@ class Node(Member):
                 "parameters": {
                     "unix_socket_directories": str(self.folder),
                     "shared_buffers": "16MB",
+                    # A power cut here spares the kernel's cache. A commit that waited for the disk
+                    # would wait for all that others write to it, and count as an outage.
+                    "fsync": "off",
                     "wal_keep_size": "64MB",
                     # Also those that wait for a standby that is no more.
                     "max_connections": 100,
