@@ -10,8 +10,8 @@ from pathlib import Path
 
 from .common import Fault, run, sha256
 
-#: Memory in MB. Half of it is used.
-MEMORY = 128
+#: Memory in MB. Under qemu's UEFI the kernel cannot unpack itself in 160.
+MEMORY = 256
 
 #: The kinds of hardware, by CIM's numbers.
 CPU, RAM, SCSI, NETWORK, DISK = 3, 4, 6, 10, 17

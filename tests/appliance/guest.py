@@ -15,6 +15,7 @@ import pytest
 from harness import Cluster, Witness
 from rig.process import Process, await_that
 
+from kit import ova
 from kit.loaders import COMMAND_LINE
 
 #: The host as the guest sees it, and as everybody here calls all three members.
@@ -114,8 +115,8 @@ def smbios(words):
 
 
 def x86(_image, drive, _folder, words, watchdog=("-device", "i6300esb")):
-    """UEFI, and the image as its disk."""
-    return ["qemu-system-x86_64", "-M", "q35", "-cpu", "max", "-m", "256",
+    """UEFI, as much memory as the OVA asks for, and the image as its disk."""
+    return ["qemu-system-x86_64", "-M", "q35", "-cpu", "max", "-m", str(ova.MEMORY),
             "-bios", "/usr/share/ovmf/OVMF.fd",
             "-drive", f"file={drive},format=raw,if=virtio",
             "-device", "virtio-net-pci,netdev=net", *smbios(words), *watchdog, "-serial", "stdio"]
