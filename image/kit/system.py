@@ -40,12 +40,15 @@ X86_DRIVERS = (
     "lpc_ich i2c-i801 iTCO_wdt:heartbeat=10 wdat_wdt:timeout=15 i6300esb:heartbeat=15 "
     "sp5100_tco:heartbeat=15 usbhid hid-generic")
 
-#: Drivers of disks, and of network cards that nobody plugs into a running machine. They are not
-#: compressed one by one: so they are loaded faster, and together they pack smaller. PID 1 removes
-#: what the machine does not need (`image/board/src/modules.rs`).
+#: Drivers of disks are not compressed one by one: so they are loaded faster, and together they pack
+#: smaller. PID 1 removes what the machine does not need (`image/board/src/modules.rs`).
 SOLID = set("sd_mod ahci ata_piix nvme mmc_block sdhci-pci sdhci-acpi xhci-pci ehci-pci uhci-hcd "
             "usb-storage uas virtio_blk virtio_scsi vmw_pvscsi mpt3sas megaraid_sas mptspi "
-            "igb igc i40e".split())
+            "hv_storvsc xen-blkfront".split())
+#: The same for network cards that nobody plugs into a running machine, but for the modules that they
+#: share with those that somebody does.
+SOLID_CARDS = set("igb igc i40e ixgbe tg3 bnxt_en mlx4_en amd-xgbe dwmac-intel atlantic alx atl1c sky2 "
+                  "8139cp 8139too pcnet32 e1000 e1000e".split())
 
 #: Drivers that the witness does not need: PID 1 loads them 15 s after its start, so that the
 #: witness gets the processor first.
@@ -191,6 +194,7 @@ def initramfs(program, source, boards, drivers, pack):
     modules.file("lib/pgw-data.gz", gzip.compress(data_partition(), 9, mtime=0))
     steps = order(source, boards)
     plain = {file for board, file, _ in steps if board == "*" or board in SOLID}
+    plain |= {file for _, file, _ in steps} - {file for board, file, _ in steps if board not in SOLID_CARDS}
 
     def name(file):
         return Path(file).stem if file in plain else Path(file).name
