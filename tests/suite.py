@@ -180,7 +180,9 @@ def plan(options):
     cargo_test = ["cargo", "test", "--locked", "--workspace", "--quiet", "--no-fail-fast", "--features", "deliberate-bugs",
                   "--"]
     left_out = [] if options.long else skip(
-        "once_violated::", "a_line_that_comes_and_goes", "operators_do_no_harm", "is_withdrawn_and_offered_again")
+        "once_violated::", "a_line_that_comes_and_goes", "operators_do_no_harm", "is_withdrawn_and_offered_again",
+        # Releases between the oldest and the newest.
+        "agrees_with_0_3_14", "agrees_with_0_3_16", "agrees_with_patroni_3_3_7")
     # These only compute, for minutes: no cluster is to wait for them.
     computing = [] if options.long or options.quick else ["scripts::", "worlds_hold", "key_has_one_holder"]
     rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", *cargo_test, *left_out, *skip(*computing)], 1800)
@@ -201,7 +203,7 @@ def plan(options):
             Stage("etcd3", etcd3, 300, after=rust)] if options.witness == "rust" else []
     if options.long:
         worlds = ["--compare", "--hours 20 --jobs 2", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
-        return [[rust, bugs, Stage("probe", probe, 1200),
+        return [[rust, bugs, Stage("probe", [*probe, "--size", "long"], 1200),
                  Stage("cluster", [*cluster, "--size", "long"], 3 * 3600),
                  Stage("stereo", stereo, 6 * 3600),
                  Stage("worlds", ["bash", "-c", " && ".join(f"tests/simulate {it}" for it in worlds)],

@@ -183,7 +183,7 @@ def test_kill_under_writes(cluster):
 
     def writer(node):
         i = 0
-        while not stop.is_set():
+        while not stop.wait(0.01):
             i += 1
             try:
                 cluster.write(node, f"/w/{node.name}/{i}", str(i))

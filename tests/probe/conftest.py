@@ -22,9 +22,9 @@ def asks():
 
 def pytest_generate_tests(metafunc):
     if "major" in metafunc.fixturenames:
-        found = list(postgres.majors())
-        if metafunc.config.getoption("--size") == "quick":
-            found = [15]
+        every = list(postgres.majors())
+        sizes = {"quick": [15], "normal": sorted({every[0], 15, every[-1]}), "long": every}
+        found = sizes[metafunc.config.getoption("--size")]
         metafunc.parametrize("major", found, ids=[f"pg{major}" for major in found], scope="session")
 
 
