@@ -2,10 +2,9 @@
 
 use std::rc::Rc;
 
-use super::leadership::Receipt;
 use crate::address::Address;
-
-use crate::ids::Term;
+use crate::ids::{LogIndex, Term};
+use crate::kv::ExpiringWrite;
 use crate::links::connection::{Closed, Connection};
 use crate::links::follower::{EngineAppend, EngineInstall, EngineVote};
 use crate::links::leader::Peer;
@@ -115,4 +114,15 @@ pub struct EngineState {
     pub role: Role,
     /// The term of our vote, saved or about to be.
     pub term: Term,
+}
+
+/// What was noted when a command was admitted.
+#[derive(Debug, Clone, Copy)]
+pub struct Receipt {
+    /// The leadership, which may be over by then.
+    pub term: Term,
+    /// Where it was to stand.
+    pub index: LogIndex,
+    /// The write that it expires, if that is what it does.
+    pub expires: Option<ExpiringWrite>,
 }

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::Member;
-use super::leadership::Leadership;
 use crate::address::Address;
 use crate::ids::LogIndex;
 use crate::limits::TICK_GAP_MAX;
@@ -151,7 +150,7 @@ impl Member {
 
     /// Proposes the expiry of the keys for which that is due (S8).
     pub(super) fn expire(&mut self) {
-        let Some(Leadership { expiry, .. }) = &mut self.leadership else {
+        let Some(expiry) = self.leadership.as_mut().map(|it| &mut it.expiry) else {
             return;
         };
         let commands: Vec<_> = {

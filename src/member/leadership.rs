@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use super::event::Receipt;
 use super::expiry::Expiry;
 use super::hand_over::HandOver;
 use crate::election::tenure::Tenure;
-use crate::ids::{EntryId, LogIndex, Term};
+use crate::ids::{EntryId, Term};
 use crate::kv::ExpiringWrite;
 use crate::links::leader::{Leader, Peer};
 use crate::raft::proposal::Responder;
@@ -62,17 +63,6 @@ pub struct Proposal {
     pub payload: Payload,
     /// What comes back when that has appended or refused it.
     pub receipt: Receipt,
-}
-
-/// What was noted when a command was admitted.
-#[derive(Debug, Clone, Copy)]
-pub struct Receipt {
-    /// The leadership, which may be over by then.
-    pub term: Term,
-    /// Where it was to stand.
-    pub index: LogIndex,
-    /// The write that it expires, if that is what it does.
-    pub expires: Option<ExpiringWrite>,
 }
 
 /// A snapshot as it is sent.

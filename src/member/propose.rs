@@ -7,7 +7,8 @@ use std::sync::Arc;
 use futures_channel::oneshot;
 
 use super::Member;
-use super::leadership::{Proposal, Receipt};
+use super::event::Receipt;
+use super::leadership::Proposal;
 use super::parts::Forwarded;
 use crate::address::Address;
 use crate::links::connection::Connection;

@@ -14,7 +14,6 @@ use serde::Serialize;
 
 use super::json::{encode, endpoints, healthy_of_all, list};
 use super::scope::{PgMember, Scope};
-use super::table::is_healthy;
 use super::{ClusterOverview, FailoverAnswer, Overview, Raft};
 
 /// This witness among the nodes of a cluster.
@@ -190,7 +189,7 @@ fn node(member: &PgMember) -> CharmNode<'_> {
         address: address(member),
         memberrole: if leads { "primary" } else { member.role },
         mode: if leads { "r/w" } else { "r/o" },
-        status: if is_healthy(member) {
+        status: if member.is_healthy() {
             "online"
         } else {
             "offline"
@@ -210,7 +209,7 @@ fn topology_of(cluster: &ClusterOverview) -> Topology<'_> {
             .map(|member| CharmServer {
                 ip: member.host.as_deref().unwrap_or(&member.name),
                 az: member.zone.as_deref(),
-                healthy: is_healthy(member),
+                healthy: member.is_healthy(),
             })
             .collect(),
         raft_status: CharmGroup {

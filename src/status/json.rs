@@ -6,7 +6,6 @@ use serde::Serialize;
 
 use super::history::ClusterHistory;
 use super::scope::PgMember;
-use super::table::is_healthy;
 use super::{Overview, Raft, RaftMember, Verdict, Watcher};
 use crate::limits::{JSON_BYTES_FIRST, JSON_BYTES_MAX};
 
@@ -56,7 +55,7 @@ pub fn endpoints(overview: &Overview) -> impl Iterator<Item = Endpoint<'_>> {
             scope.members.iter().map(|member| Endpoint {
                 cluster: &cluster.cluster,
                 scope: &scope.scope,
-                healthy: is_healthy(member),
+                healthy: member.is_healthy(),
                 member,
             })
         })

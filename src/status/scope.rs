@@ -310,6 +310,11 @@ impl PgMember {
         matches!(self.raw_state.as_str(), "running" | "streaming")
     }
 
+    /// Whether the probe found it accepting connections.
+    pub fn is_healthy(&self) -> bool {
+        self.probe.as_ref().is_some_and(|it| it.health == "healthy")
+    }
+
     /// Whether commits wait for it.
     pub fn is_in_sync(&self) -> bool {
         matches!(self.role, "sync_standby" | "quorum_standby")

@@ -417,11 +417,3 @@ fn health_of(cluster: &ClusterOverview, style: Style) -> String {
     table.print(style, &mut out);
     out
 }
-
-/// Whether the probe found a server accepting connections.
-pub fn is_healthy(member: &PgMember) -> bool {
-    member
-        .probe
-        .as_ref()
-        .is_some_and(|probe| probe.health == "healthy")
-}
