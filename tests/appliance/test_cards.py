@@ -147,6 +147,11 @@ def on_data(image, tool, *words):
                           check=True, capture_output=True, text=True).stdout
 
 
+def replay_journal(image):
+    """Of the data partition, as a start after a power cut does: it would undo what is written there before."""
+    subprocess.run(["/sbin/e2fsck", "-y", "-E", "journal_only", f"{image}?offset={data_offset(image)}"])
+
+
 def overwrite(image, block, offset, length):
     """Damages bytes of the data partition, whose blocks have 1 KiB."""
     with open(image, "r+b") as stream:

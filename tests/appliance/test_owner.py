@@ -7,9 +7,9 @@ import time
 from pathlib import Path
 
 import pytest
-from guest import BOOT_LIMIT_S, Wire, data_offset, extract, insert, on
+from guest import BOOT_LIMIT_S, Wire, extract, insert, on
 from rig.process import await_that
-from test_cards import on_data
+from test_cards import on_data, replay_journal
 
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
 
@@ -142,8 +142,8 @@ def test_each_trouble_is_mended_with_a_laptop(wired, tmp_path):
     witness.kill()
     cluster.update(self_addr=witness.address, name="fresh")
     insert(witness.image, "pg-witness.json", json.dumps(settings))
-    # The journal would undo what is written behind its back. A cluster of a new name has reserved no room.
-    subprocess.run(["/sbin/e2fsck", "-y", "-E", "journal_only", f"{witness.image}?offset={data_offset(witness.image)}"])
+    # A cluster of a new name has reserved no room.
+    replay_journal(witness.image)
     free = int(re.search(r"Free blocks:\s+(\d+)", on_data(witness.image, "debugfs", "-R", "stats")).group(1))
     filler = tmp_path / "filler"
     filler.write_bytes(b"x" * 1024 * (free - 64))

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from guest import BOOT_LIMIT_S, extract, on
 from rig.process import await_that
-from test_cards import on_data
+from test_cards import on_data, replay_journal
 from test_end import press_until_heard
-from updates import HURRY, push, told_by, writing
+from updates import HURRY, told_by, writing
 
 from kit import build, cpio
 from kit.common import target, version, versions
@@ -43,6 +43,14 @@ def offer(cluster, file):
     piece.write_bytes(Path(f"{file}.minisig").read_bytes() + file.read_bytes())
     for command in ("mkdir update", f"set_inode_field update uid {WITNESS}", f"write {piece} update/offered"):
         on_data(cluster.witness.image, "debugfs", "-w", "-R", command)
+
+
+def has_offer(image):
+    """Whether a start after a power cut at this moment would find one."""
+    copy = image.with_name("copy.img")
+    subprocess.run(["cp", "--sparse=always", image, copy], check=True)
+    replay_journal(copy)
+    return "offered" in on_data(copy, "debugfs", "-R", "ls update")
 
 
 @on("x86", "ide, e1000", "arm64")
@@ -194,9 +202,13 @@ def test_a_raspberry_pi_undoes_a_system_and_keeps_one_in_each_place(booted, key,
         witness.await_line("was refused: the machine was restarted while it was on trial")
         # The kernel skips zeros behind an archive.
         for kept, content in enumerate((initramfs + bytes(4), initramfs + bytes(8)), 1):
-            booted.settle()
-            assert f"Version {name} waits" in push(booted, signed(content))
-            witness.await_line(f"version {name} is kept", limit_s=2 * BOOT_LIMIT_S, times=kept)
+            # It has no power button, and over qemu's USB network a push would take most of an hour.
+            await_that(lambda: not has_offer(witness.image), BOOT_LIMIT_S, witness.output, every_s=5)
+            witness.kill()
+            replay_journal(witness.image)
+            offer(booted, signed(content))
+            witness.start(HURRY)
+            witness.await_line(f"version {name} is kept", limit_s=3 * BOOT_LIMIT_S, times=kept)
     witness.kill()
     assert extract(witness.image, "initramfs", at=RESERVE) == initramfs + bytes(4)
     assert extract(witness.image, "initramfs") == initramfs + bytes(8)
