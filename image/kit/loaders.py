@@ -70,7 +70,9 @@ def device_tree(source: Kernel, name: str) -> bytes:
     with tempfile.TemporaryDirectory() as folder:
         tree = Path(shutil.copy(source.file(f"{name}.dtb"), folder))
         if name.startswith("bcm2711"):
-            run("fdtput", "-t", "s", tree, "/aliases", "mmc0", "/emmc2bus/mmc@7e340000")
+            # Kernels differ in the name of its bus.
+            bus = run("fdtget", tree, "/aliases", "emmc2bus", stdout=subprocess.PIPE).stdout.decode().strip()
+            run("fdtput", "-t", "s", tree, "/aliases", "mmc0", f"{bus}/mmc@7e340000")
         return tree.read_bytes()
 
 

@@ -130,6 +130,8 @@ def test_u_boot_knows_each_raspberry_pi_and_finds_its_card_first(card):
         chip = re.search(r'^\tcompatible = "(.*)";', tree, re.M)[1]
         # By its alias, or else by its place. The controller for WLAN has its chip as a node inside.
         first = re.search(r'mmc0 = ".*/(mmc@\w+)"', tree)
+        for alias in re.findall(r'mmc0 = "(.*)"', tree):
+            assert all(f"\t{node} {{" in tree for node in alias.split("/")[1:]), (name, alias)
         controllers = dict(re.findall(r"\s(mmc@\w+) {([^{}]*[{}])", tree))
         slot = controllers[first[1]] if first else next(it for it in controllers.values() if "disabled" not in it)
         assert slot.endswith("}"), name
