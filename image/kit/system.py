@@ -45,8 +45,8 @@ X86_DRIVERS = (
 SOLID = set("sd_mod ahci ata_piix nvme mmc_block sdhci-pci sdhci-acpi xhci-pci ehci-pci uhci-hcd "
             "usb-storage uas virtio_blk virtio_scsi vmw_pvscsi mpt3sas megaraid_sas mptspi "
             "hv_storvsc xen-blkfront".split())
-#: The same for network cards that nobody plugs into a running machine, but for the modules that they
-#: share with those that somebody does.
+#: The same for network cards that must be there at the start. Modules that other drivers need too
+#: (`libphy`, `mii`) stay compressed, so PID 1 keeps them.
 SOLID_CARDS = set("igb igc i40e ixgbe tg3 bnxt_en mlx4_en amd-xgbe dwmac-intel atlantic alx atl1c sky2 "
                   "8139cp 8139too pcnet32 e1000 e1000e".split())
 

@@ -148,7 +148,7 @@ def on_data(image, tool, *words):
 
 
 def replay_journal(image):
-    """Of the data partition, as a start after a power cut does: it would undo what is written there before."""
+    """Replays the data partition's journal now, or the next start would replay it over our changes."""
     subprocess.run(["/sbin/e2fsck", "-y", "-E", "journal_only", f"{image}?offset={data_offset(image)}"])
 
 
