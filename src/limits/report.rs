@@ -73,6 +73,9 @@ pub const ABANDONED_TIME: Duration = Duration::from_secs(3600);
 /// Changes of primary that the status shows of each PostgreSQL cluster.
 pub const FAILOVERS_SHOWN: usize = 10;
 
+/// A copy of the store that is so far behind the leader's counts as old: it lacks a loop of Patroni's.
+pub const STORE_BEHIND_TIME: Duration = Duration::from_secs(10);
+
 /// How long after a failover the former primary may take to come back as a
 /// replica before the answer to "would a failover work?" is a plain no.
 pub const FAILED_OVER_TIME: Duration = Duration::from_secs(300);

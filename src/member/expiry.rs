@@ -173,9 +173,9 @@ impl Member {
     pub(super) fn expire_overdue(&mut self) {
         let commands: Vec<_> = {
             let store = &self.replica.borrow().store;
-            let overdue = self
-                .overdue
-                .take(store.overdue(OVERDUE_AFTER, self.now), self.now);
+            // A refresh may be among what is not applied yet.
+            let overdue = store.overdue(OVERDUE_AFTER + self.behind(), self.now);
+            let overdue = self.overdue.take(overdue, self.now);
             overdue
                 .into_iter()
                 .filter_map(|write| store.expire_command(write))

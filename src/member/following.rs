@@ -60,6 +60,8 @@ impl Member {
             return;
         }
         self.hear_leader(peer, append.term, connection.came_at());
+        let applied = self.replica.borrow().applied;
+        self.backlog.told(append.commit, applied, self.now);
         if planted(Bug::NeverCatchesUp) {
             self.accepted = self.now;
             self.promise_nothing(peer, connection);

@@ -46,6 +46,13 @@ impl PeerLink {
     pub fn up(&self) -> Option<&Rc<Connection>> {
         self.connection.as_ref().filter(|it| it.is_up())
     }
+
+    /// Whether it is up, and not read until entries or a snapshot are stored.
+    pub fn awaits_storing(&self) -> bool {
+        use Awaited::{Install, Log, OtherInstall};
+        let awaited = self.up().and(self.exchange.awaited.as_deref());
+        matches!(awaited, Some(Log { .. } | Install(_) | OtherInstall(..)))
+    }
 }
 
 /// What is under way over one connection, the live one or the last. A new connection resets it.

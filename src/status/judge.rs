@@ -112,9 +112,9 @@ fn worst(cluster: &ClusterOverview, now: Instant) -> Verdict {
 
 /// The store holds nothing of Patroni's.
 fn without_patroni(raft: &Raft, now: Instant) -> Verdict {
-    let unheard = || raft.store_outdated.then(|| votes::leader_unheard(raft));
+    let old = || raft.store_outdated.then(|| votes::old_copy(raft));
     let against = votes::blind(raft).or_else(|| refused(raft, PATIENCE, now));
-    against.or_else(unheard).unwrap_or_else(|| {
+    against.or_else(old).unwrap_or_else(|| {
         Verdict::no(
             "no-cluster",
             "No Patroni cluster has written to this Raft group yet.",

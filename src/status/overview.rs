@@ -142,9 +142,12 @@ pub struct Raft {
     pub applied_index: u64,
     /// The last log entry.
     pub last_index: u64,
-    /// Whether this witness no longer follows the leader, so that what it shows of
+    /// Whether this witness no longer follows the leader, or is far behind it, so that what it shows of
     /// PostgreSQL is old.
     pub store_outdated: bool,
+    /// How far behind, if that is the cause, in milliseconds.
+    #[serde(skip)]
+    pub store_behind_ms: Option<u64>,
     /// All members by address, this witness included.
     pub members: Vec<RaftMember>,
     /// The pairs of other members that have just said that they do not hear each other.

@@ -74,3 +74,9 @@ fn of_twins_one_votes() {
 fn the_answer_is_true_and_its_remedy_harmless() {
     play(Script::Answer, [21, 1, 2, 24, 4, 5, 6], |_| {});
 }
+
+/// S25: refreshes that are applied late, and a link that waits for a snapshot to be written.
+#[test]
+fn a_witness_that_is_behind_blames_nobody_else() {
+    play(Script::Behind, [5, 6, 41], |_| {});
+}

@@ -66,10 +66,10 @@ fn by_an_old_copy(raft: &Raft, scope: &Scope) -> Verdict {
     let has_changed =
         scope.primary_member().is_some_and(is_demoted) || scope.replicas().any(is_promoted);
     let primary = scope.primary.as_deref().filter(|_| !has_changed);
-    let unheard = votes::leader_unheard(raft);
+    let old = votes::old_copy(raft);
     match primary.and_then(|primary| votes::too_few_left(raft, scope, primary)) {
-        Some(no) if no.answer == FailoverAnswer::No => no.with_remedy(unheard.remedy),
-        _ => unheard,
+        Some(no) if no.answer == FailoverAnswer::No => no.with_remedy(old.remedy),
+        _ => old,
     }
 }
 

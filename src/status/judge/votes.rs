@@ -80,9 +80,15 @@ pub(super) fn without_vote(raft: &Raft, verdict: &Verdict) -> Option<Note> {
     Some(Note::new(raft.reason_level, why_no_vote(raft)).with_remedy(raft.remedy.clone()))
 }
 
-/// Others follow a leader that this witness does not hear.
-pub(super) fn leader_unheard(raft: &Raft) -> Verdict {
+/// Others follow a leader that this witness does not keep up with, or does not hear.
+pub(super) fn old_copy(raft: &Raft) -> Verdict {
     let leader = raft.leader.as_deref().unwrap_or_default();
+    if let Some(behind) = raft.store_behind_ms.map(seconds) {
+        let why = format!(
+            "This witness's copy of the store is {behind} behind that of the Raft leader, {leader}."
+        );
+        return Verdict::unknown("store-behind", &why);
+    }
     let age = raft
         .leader_heard_ms
         .map(seconds)

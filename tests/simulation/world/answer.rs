@@ -37,6 +37,10 @@ impl Told {
         self.scope()["failover"]["answer"].as_str().unwrap()
     }
 
+    pub(super) fn reason(&self) -> &str {
+        self.scope()["failover"]["reason"].as_str().unwrap()
+    }
+
     /// The answer and the notes.
     fn statements(&self) -> impl Iterator<Item = &Json> {
         let notes = self.0["notes"].as_array().unwrap().iter();

@@ -1,7 +1,7 @@
 //! Worlds with a script: a healthy cluster with a primary and a standby, one fault, and rules that
 //! hold *during* that fault (S22 to S25). The seed chooses a row of the script, and all else.
 //!
-//! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` that about
+//! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` those about
 //! what it says amid `troubles`, and `machines` the others. This file sets the stage.
 
 mod answers;
@@ -57,11 +57,13 @@ pub enum Script {
     Twin,
     /// The witness is asked whether a failover would work, and then there is one.
     Answer,
+    /// It is asked each second while its disk keeps it behind a healthy cluster.
+    Behind,
 }
 
 impl Script {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::LeaderDies,
@@ -71,6 +73,7 @@ impl Script {
         Self::WrongClock,
         Self::Twin,
         Self::Answer,
+        Self::Behind,
     ];
 }
 
@@ -125,6 +128,7 @@ impl World {
             Script::WrongClock => self.wrong_clock(rows),
             Script::Twin => self.twin(rows),
             Script::Answer => self.answer(rows),
+            Script::Behind => self.behind(rows),
         }
     }
 

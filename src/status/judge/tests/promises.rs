@@ -188,6 +188,14 @@ const TABLE: &[Row3] = &[
         "unknown/leader-unheard",
     ),
     (
+        "the keys are old because this witness is behind",
+        |c| {
+            c.age("leader", 21, 8);
+            (c.raft.store_outdated, c.raft.store_behind_ms) = (true, Some(12_000));
+        },
+        "unknown/store-behind",
+    ),
+    (
         "a firewall refuses the probe",
         |c| c.probe("b", "unhealthy", "refused"),
         "yes/ready",

@@ -18,7 +18,41 @@ use crate::patroni::TTL;
 use crate::world::answer::{GRACE, Told, broken};
 use crate::{ha, journal};
 
+/// The least and the most seconds that a sync takes, of a witness that falls behind.
+const BEHIND_SYNCS_S: [[u64; 2]; 6] = [[1, 15], [9, 9], [6, 6], [3, 3], [0, 5], [12, 12]];
+
+/// For how many seconds it is asked.
+const BEHIND_ASKED_S: u32 = 120;
+
 impl World {
+    /// Nothing is wrong but the witness's disk, so nothing else may be blamed. Measures for how long the
+    /// answer is no yes.
+    pub(super) fn behind(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        self.registry.ha.is_on.set(true);
+        let [least, most] = rows.pick(&BEHIND_SYNCS_S).map(Duration::from_secs);
+        let roles = self.stage(rows.pick(&[Role::Primary, Role::Standby]))?;
+        let row = self.begin_row(format!("syncs of {least:?} to {most:?}"));
+        let disk = self.members[roles[Role::Witness]].disk().unwrap();
+        disk.set_delay(least, most);
+        let (second, mut time) = (Duration::from_secs(1), Duration::ZERO);
+        for _ in 0..BEHIND_ASKED_S {
+            self.pass(second)?;
+            let told = self.ask_witness(&row)?;
+            let blames_itself = ["slow-disk", "store-behind", "no-vote"].contains(&told.reason());
+            if told.answer() != "yes" {
+                time += second;
+            }
+            if told.answer() != "yes" && !blames_itself || journal::end().contains("outlive") {
+                return Err(broken(&row, "it blames others"));
+            }
+        }
+        Ok(Measured {
+            row,
+            time,
+            witness_led: 0,
+        })
+    }
+
     /// Measures how long a takeover takes. The row says what was answered, and what came of it.
     pub(super) fn answer(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
         self.registry.ha.is_on.set(true);
