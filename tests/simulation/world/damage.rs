@@ -186,8 +186,10 @@ impl World {
             }
             member.restore(old);
             let forgetful = self.members.iter().any(|member| member.disk().is_none());
-            if self.is_witness(n) && forgetful {
-                self.oracle.goes_back(self.members[n].name());
+            match self.is_witness(n) {
+                true if forgetful => self.oracle.goes_back(member.name()),
+                true => self.oracle.loses_votes(member.name(), term),
+                false => {}
             }
         }
         self.forgets(n);
