@@ -60,6 +60,8 @@ pub struct LastStatus {
     pub commit: u64,
     /// Its term.
     pub term: Term,
+    /// The leader that it names.
+    pub leader: Option<Address>,
     /// False if it says that it has no vote.
     pub has_vote: bool,
     /// Where it serves etcd clients of other machines.

@@ -76,6 +76,9 @@ pub const KV_FULL_PAUSE: Duration = Duration::from_secs(60);
 /// Leader keys that were freed and not looked at yet.
 pub const LEADERS_FREED_MAX: usize = 64;
 
+/// Expiries of the servers' keys that are remembered.
+pub const SERVER_EXPIRIES_MAX: usize = 64;
+
 /// The latest changes of the key-value store that are kept for clients that follow it.
 pub const RECENT_CHANGES_MAX: usize = 256;
 

@@ -22,6 +22,7 @@ fn last_status(status: &StatusReply, at: Instant) -> LastStatus {
         version: shown(&status.version).into(),
         commit: status.commit_idx,
         term: status.raft_term,
+        leader: status.leader.clone(),
         has_vote: status.has_vote,
         etcd3: status.etcd3.clone().map(Box::new),
         misses: missed.map(|partner| partner.address.clone()).collect(),

@@ -13,7 +13,7 @@ use crate::wire::utility::keeps_its_term;
 
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
-const CLOCK_MS_MAX: i64 = 5_000;
+pub const CLOCK_MS_MAX: i64 = 5_000;
 
 /// Up to here `wal_sender_timeout` is worth no word: with Patroni's next loop, a cut line then stops writes
 /// for no longer than a failover does.

@@ -127,6 +127,9 @@ pub struct Raft {
     /// Whether nothing keeps it from ending by itself within seconds.
     #[serde(skip)]
     pub vote_is_coming: bool,
+    /// Whether it is connected as a read-only client, because the group does not count it.
+    #[serde(skip)]
+    pub reads_only: bool,
     /// The current term.
     pub term: u64,
     /// The leader, if one was heard from lately.

@@ -77,6 +77,9 @@ pub struct Scope {
     pub ttl_s: u64,
     /// Patroni's `loop_wait`, in seconds.
     pub loop_wait_s: u64,
+    /// A server that writes its key, which expires too soon by the Raft leader's clock (H19).
+    #[serde(skip)]
+    pub expires_too_soon: Option<String>,
     /// The server that held the leader key before.
     pub previous_primary: Option<String>,
     /// How long the primary has held it, in milliseconds, if that is known.

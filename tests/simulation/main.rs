@@ -285,6 +285,18 @@ mod once_violated {
             ..plan(1_363_000_018)
         });
     }
+
+    /// S25: a no for a vote that the others did not need, for a replica whose key expired at once, and
+    /// for members that only this witness did not hear; a yes beside a wrong clock, by one without a vote.
+    #[test]
+    fn the_answer_holds_beside_wrong_clocks_and_a_third_data_node() {
+        for seed in [781, 1_743, 1_048, 1_270] {
+            run(&Plan {
+                time: LONG_TIME,
+                ..super::plan(seed)
+            });
+        }
+    }
 }
 
 /// What operators do, each by itself (S7, S13, S17).

@@ -11,6 +11,7 @@ fn last_status(at: Instant) -> LastStatus {
         misses: Box::default(),
         commit: 9,
         term: Term::ZERO,
+        leader: None,
         has_vote: true,
         etcd3: None,
         at,

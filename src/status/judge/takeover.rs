@@ -8,10 +8,13 @@ use crate::config::RemedyAction;
 use crate::limits::FAILED_OVER_TIME;
 use crate::reason::Remedy;
 use crate::status::candidacy::{nobody, primary_sends_to};
+use crate::status::notes::CLOCK_MS_MAX;
 use crate::status::scope::is_late;
 use crate::status::seen::Seen;
 use crate::status::words::{self, bytes, capital, seconds};
 use crate::status::{FailoverAnswer, PgMember, Raft, Scope, Verdict};
+
+const SET_CLOCKS: &str = "Set the clocks of the servers";
 
 pub(super) fn verdict(raft: &Raft, scope: &Scope) -> Verdict {
     if raft.store_outdated {
@@ -42,6 +45,7 @@ pub(super) fn verdict(raft: &Raft, scope: &Scope) -> Verdict {
         return failed_over(scope, primary).unwrap_or_else(|| no_candidate(raft, scope, primary));
     }
     let against = votes::too_few_left(raft, scope, primary).or_else(|| strict(scope, primary));
+    let against = against.or_else(|| wrong_clock(raft, scope, primary));
     against.unwrap_or_else(|| {
         let described: Vec<String> = ready(scope).map(described).collect();
         let sentence = format!(
@@ -224,11 +228,11 @@ fn no_candidate(raft: &Raft, scope: &Scope, primary: &str) -> Verdict {
         let no = votes::too_few_left(raft, scope, primary);
         let no = no.filter(|it| it.answer != FailoverAnswer::Unknown);
         no.unwrap_or_else(|| Verdict::unknown("candidate-unknown", &format!("{cause}.")))
-    } else if may_hide_replica(raft, scope) {
+    } else if let Some(name) = scope.expires_too_soon.as_ref().filter(|it| *it != primary) {
         let why = format!(
-            "The clock of {primary} is ahead, and may expire the key of a replica as soon as it is written."
+            "{name} runs, but its key expires too soon: its clock is behind the Raft leader's."
         );
-        Verdict::unknown("candidate-unknown", &why).advising("Set the clocks of the servers".into())
+        Verdict::unknown("candidate-unknown", &why).advising(SET_CLOCKS.into())
     } else if any(|it| it.candidacy.is_promoted) {
         let why = format!("{cause}. If {primary} fails now, its latest writes are lost.");
         Verdict::no("writes-lost", &why)
@@ -242,17 +246,22 @@ fn no_candidate(raft: &Raft, scope: &Scope, primary: &str) -> Verdict {
     }
 }
 
-/// Whether more Patronis run than have a key, beside a primary whose node would expire theirs (H19).
-fn may_hide_replica(raft: &Raft, scope: &Scope) -> bool {
-    let ahead_ms = scope
+/// A Python leader whose clock is behind keeps a dead primary's key (H19). Only a witness that votes has
+/// it expired.
+fn wrong_clock(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
+    let ahead_ms = |server: &PgMember| server.clock_ahead_ms.unwrap_or(0);
+    let least = scope
         .primary_member()
-        .and_then(|primary| primary.clock_ahead_ms);
-    let patronis = raft
-        .members
-        .iter()
-        .filter(|it| it.connected && it.is_patroni());
-    let is_ahead = ahead_ms.is_some_and(|ms| ms.max(0).unsigned_abs() / 1_000 >= scope.ttl_s);
-    is_ahead && patronis.count() > scope.members.len()
+        .map_or(0, ahead_ms)
+        .saturating_sub(CLOCK_MS_MAX);
+    let behind = scope.replicas().find(|it| ahead_ms(it) < least);
+    let name = behind
+        .map(|it| &it.name)
+        .or(scope.expires_too_soon.as_ref())?;
+    let why = format!(
+        "The clock of {name} is behind. If it leads the Raft group, the key of {primary} runs out late."
+    );
+    (!raft.votes).then(|| Verdict::unknown("wrong-clock", &why).advising(SET_CLOCKS.into()))
 }
 
 /// What makes a replica ready, where that is known; of one that is there, if there is one.

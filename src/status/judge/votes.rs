@@ -18,9 +18,7 @@ pub(super) fn blind(raft: &Raft) -> Option<Verdict> {
     let is = |reason: Reason| raft.reason == Some(reason.name());
     // Another machine knows, and may well vote. No member keeps a link to one that is none.
     if is(Reason::AddressTaken) || is(Reason::NoMember) && is_alone {
-        return Some(
-            Verdict::unknown(NO_VOTE, &why_no_vote(raft)).with_remedy(raft.remedy.clone()),
-        );
+        return Some(unknown_without_vote(raft));
     }
     if is_alone {
         let why = "This witness cannot reach any other member. What it shows may be old.";
@@ -28,10 +26,23 @@ pub(super) fn blind(raft: &Raft) -> Option<Verdict> {
     }
     // Without a vote it may well follow nobody, and others be led.
     if lacks_vote(raft) && (raft.store_outdated || raft.leader.is_none()) {
-        return Some(no_vote(raft));
+        let others = raft.members.iter().filter(|member| !member.this).count();
+        // An old log may list us although we were removed.
+        let needed = majority_of(if raft.reads_only { others } else { total });
+        // They may bear the loss of one by themselves.
+        return Some(match others > needed {
+            true => unknown_without_vote(raft),
+            false => no_vote(raft),
+        });
     }
     let votes = raft.votes_there();
-    if votes < raft.needed && raft.commits(Failed::default(), None) != Seen::Yes {
+    // Others are led, and may hear those whom we do not.
+    let enough = if raft.store_outdated {
+        Seen::Unknown
+    } else {
+        Seen::Yes
+    };
+    if votes < raft.needed && raft.commits(Failed::default(), None) < enough {
         let (needed, missing) = (raft.needed, missing(raft));
         let why = format!(
             "Only {votes} of {total} Raft votes are there, and {needed} are needed{missing}."
@@ -64,6 +75,10 @@ fn why_no_vote(raft: &Raft) -> String {
         "This witness has no vote: {}.",
         raft.why.as_deref().unwrap_or("it waits")
     )
+}
+
+fn unknown_without_vote(raft: &Raft) -> Verdict {
+    Verdict::unknown(NO_VOTE, &why_no_vote(raft)).with_remedy(raft.remedy.clone())
 }
 
 fn no_vote(raft: &Raft) -> Verdict {

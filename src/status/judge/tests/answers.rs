@@ -40,6 +40,17 @@ const TABLE: &[Row3] = &[
         "No. This witness has no vote: it has diverged.",
     ),
     (
+        "the same beside others that need no vote of ours",
+        |c| {
+            c.raft.votes = false;
+            c.raft.store_outdated = true;
+            c.raft.why = Some("it cannot use its disk".into());
+            c.raft.reads_only = true;
+            c.raft.members.push(member("10.0.0.3:5010", false));
+        },
+        "Unknown. This witness has no vote: it cannot use its disk.",
+    ),
+    (
         "this witness has no vote",
         |c| {
             c.raft.votes = false;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::config::RemedyAction;
-use crate::reason::Remedy;
+use crate::reason::{Reason, Remedy};
 
 const STRICT: &str = r#""synchronous_mode": true, "synchronous_mode_strict": true"#;
 
@@ -38,6 +38,13 @@ fn unheard(case: &mut Case, leader: &str) {
     for key in ["leader", "members/a", "members/b"] {
         case.age(key, 180, 0);
     }
+}
+
+/// `vote: auto` beside a third data node.
+fn withdrawn(case: &mut Case) {
+    (case.raft.votes, case.raft.reason) = (false, Some(Reason::NotWanted.name()));
+    case.raft.members.retain(|member| !member.this);
+    case.raft.members.push(member("10.0.0.3:5010", false));
 }
 
 fn dead_member(case: &mut Case) {
@@ -214,17 +221,37 @@ const TABLE: &[Row3] = &[
         "unknown/candidate-unknown",
     ),
     (
-        "the primary's clock expires the standby's key",
+        "the Raft leader's clock expires the standby's key",
         |c| {
             c.remove("members/b");
-            c.raft
-                .members
-                .iter_mut()
-                .take(2)
-                .for_each(|it| it.version = Some("0.3.17".into()));
-            c.remembered = |it| it.members[0].clock_ahead_ms = Some(3_600_000);
+            c.remembered = |it| it.expires_too_soon = Some("b".into());
         },
         "unknown/candidate-unknown",
+    ),
+    (
+        "the standby's clock is behind",
+        |c| c.remembered = |it| it.members[1].clock_ahead_ms = Some(-20_000),
+        "yes/ready",
+    ),
+    (
+        "and this witness has withdrawn, so it has no key expired",
+        |c| {
+            withdrawn(c);
+            c.remembered = |it| it.members[1].clock_ahead_ms = Some(-20_000);
+        },
+        "unknown/wrong-clock",
+    ),
+    ("with right clocks", withdrawn, "yes/ready"),
+    (
+        "of five members it hears one, which follows a leader",
+        |c| {
+            for other in ["10.0.0.3:5010", "10.0.0.4:5010"] {
+                c.raft.members.push(member(other, false));
+                c.unlink(other);
+            }
+            unheard(c, "10.0.0.1:5010");
+        },
+        "unknown/leader-unheard",
     ),
     (
         "a dead member",
