@@ -144,15 +144,7 @@ impl Member {
 
     /// The leader that others hear and we do not, by what they said lately.
     pub(super) fn leader_elsewhere(&self) -> Option<Address> {
-        let named_by = |peer: &Address| {
-            let leader = self.peers.recent_status(peer, self.now)?.leader.clone();
-            leader.filter(|leader| *leader != self.me)
-        };
-        match self.reaches_too_few() || self.withdrawn_beside().is_some() {
-            // Then there is no pre-vote.
-            true => self.connected_members().iter().find_map(named_by),
-            false => self.pre_vote.leader(self.recent(), self.now).cloned(),
-        }
+        self.pre_vote.leader(self.recent(), self.now).cloned()
     }
 
     /// From one pre-vote to the end of the next, at most.
