@@ -153,13 +153,6 @@ impl Oracle {
         self.before_copy.extend(votes.map(|(vote, _)| vote));
     }
 
-    /// The same among witnesses: the copy may lack the votes after this `term` of its log. One may be
-    /// asked for again by a member that wants to be heard (S22); that makes no second leader.
-    pub fn loses_votes(&mut self, name: &str, term: u64) {
-        self.votes
-            .retain(|(of, voter), _| *of <= term || voter != name);
-    }
-
     /// S1: nobody votes twice in a term, whatever crashes between; but for a PySyncObj
     /// node that forgets its term, which is an incident.
     fn voted(

@@ -186,10 +186,8 @@ impl World {
             }
             member.restore(old);
             let forgetful = self.members.iter().any(|member| member.disk().is_none());
-            match self.is_witness(n) {
-                true if forgetful => self.oracle.goes_back(member.name()),
-                true => self.oracle.loses_votes(member.name(), term),
-                false => {}
+            if self.is_witness(n) && forgetful {
+                self.oracle.goes_back(self.members[n].name());
             }
         }
         self.forgets(n);
