@@ -79,6 +79,9 @@ pub const LEADERS_FREED_MAX: usize = 64;
 /// Expiries of the servers' keys that are remembered.
 pub const SERVER_EXPIRIES_MAX: usize = 64;
 
+/// The longest key among them, in bytes.
+pub const SERVER_EXPIRY_BYTES_MAX: usize = 512;
+
 /// The latest changes of the key-value store that are kept for clients that follow it.
 pub const RECENT_CHANGES_MAX: usize = 256;
 

@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::limits::SERVER_EXPIRIES_MAX;
+use crate::limits::{SERVER_EXPIRIES_MAX, SERVER_EXPIRY_BYTES_MAX};
 use crate::reactor::Instant;
 
 /// What stands between the path of a scope and the name of a server.
@@ -20,7 +20,7 @@ pub struct ServerExpiries(VecDeque<(Box<str>, Instant)>);
 impl ServerExpiries {
     /// A key has expired, whichever.
     pub fn note(&mut self, key: &str, now: Instant) {
-        if key.contains(MEMBERS) {
+        if key.len() <= SERVER_EXPIRY_BYTES_MAX && key.contains(MEMBERS) {
             self.0.push_front((key.into(), now));
             self.0.truncate(SERVER_EXPIRIES_MAX);
         }
@@ -43,6 +43,16 @@ impl ServerExpiries {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// S10
+    #[test]
+    fn few_keys_are_kept_and_no_long_one() {
+        let (now, mut expiries) = (Instant::now(), ServerExpiries::default());
+        expiries.note(&MEMBERS.repeat(SERVER_EXPIRY_BYTES_MAX), now);
+        assert!(expiries.0.is_empty());
+        (0..1_000).for_each(|n| expiries.note(&format!("/a{MEMBERS}{n}"), now));
+        assert_eq!(expiries.0.len(), SERVER_EXPIRIES_MAX);
+    }
 
     /// Each row: the keys that expire and in which second, and who is found in second 100.
     #[test]
