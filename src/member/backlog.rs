@@ -12,7 +12,7 @@ use crate::reactor::Instant;
 /// Commits that are told within this time count as told at once.
 const MARK_TIME: Duration = Duration::from_secs(1);
 
-/// How many marks are kept: more than [`STORE_BEHIND_TIME`] has.
+/// How many marks are kept: enough to span [`STORE_BEHIND_TIME`].
 const MARKS_MAX: usize = 16;
 
 /// The commits that leaders have told and that were not applied then, oldest first, each with when it
@@ -21,7 +21,7 @@ const MARKS_MAX: usize = 16;
 pub struct Backlog(Vec<(LogIndex, Instant)>);
 
 impl Backlog {
-    /// A leader tells its `commit`. That of one which has lost its log counts over what was told before.
+    /// A leader reports its `commit`. A lower one than before counts: that leader has lost its log.
     pub fn told(&mut self, commit: LogIndex, applied: LogIndex, now: Instant) {
         self.0.retain_mut(|(marked, _)| {
             *marked = commit.min(*marked);
@@ -54,7 +54,7 @@ impl Member {
         is_unheard.then(|| (peer, self.since(at)))
     }
 
-    /// The time of which our store may lack the writes, as far as a leader has shown that.
+    /// How far our store lags, judged by the commits that the leader has reported.
     pub(super) fn behind(&self) -> Duration {
         let age = self.backlog.age(self.replica.borrow().applied, self.now);
         match self.unread_leader() {

@@ -246,8 +246,8 @@ fn no_candidate(raft: &Raft, scope: &Scope, primary: &str) -> Verdict {
     }
 }
 
-/// A Python leader whose clock is behind keeps a dead primary's key (H19). Only a witness that votes has
-/// it expired.
+/// A Python leader whose clock is behind keeps a dead primary's key (H19). Only a voting witness asks
+/// it to expire that key.
 fn wrong_clock(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
     let ahead_ms = |server: &PgMember| server.clock_ahead_ms.unwrap_or(0);
     let least = scope
