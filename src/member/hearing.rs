@@ -219,10 +219,10 @@ impl Member {
         }
     }
 
-    /// Others hear a leader and we do not: asks each other pg-witness for its vote in the term that is
-    /// there already. The vote would count for nothing, but one that hears both considers to lead.
+    /// Others hear a leader and we do not: asks each other pg-witness for its vote in term 0. Nobody
+    /// gives that, but one that hears both considers to lead.
     pub(super) fn ask_to_be_heard(&self) {
-        let (term, last) = (self.saved_term(), self.last_entry());
+        let (term, last) = (Term::ZERO, self.last_entry());
         for peer in self.connected_members() {
             let is_ours = self.peers.is_pg_witness(&peer);
             if let Some(connection) = self.connection(&peer).filter(|_| is_ours) {
