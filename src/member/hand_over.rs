@@ -217,7 +217,8 @@ impl Member {
             return;
         };
         let ready = leadership.hand_over.ready(followers, last, now);
-        if ready.is_empty() {
+        // If a line turns out to be cut, we would take the lead again only when the disk has caught up.
+        if ready.is_empty() || self.replica.borrow().waits_for_slow_disk() {
             return;
         }
         leadership.hand_over.tried(false, now);

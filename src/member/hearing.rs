@@ -9,6 +9,7 @@ use std::mem;
 use std::time::Duration;
 
 use super::Member;
+use super::bid::Bid;
 use super::event::Series;
 use crate::address::Address;
 use crate::ids::Term;
@@ -28,8 +29,8 @@ const PRIMARY_RETURN_TIME: Duration = Duration::from_secs(6);
 /// that ends by itself is over by then.
 pub const QUESTION_PAUSE: Duration = Duration::from_millis(150);
 
-/// How soon after we have set out to take the lead we have it.
-const ELECTION_TIME: Duration = Duration::from_secs(10);
+/// How soon after we have set out to take the lead we have it, also with a slow disk.
+const ELECTION_TIME: Duration = Duration::from_secs(20);
 
 /// For how much longer than usual the lead is kept when it was taken for the first time, the second,
 /// and so on. Two followers do not notice that the line between them comes and goes.
@@ -123,7 +124,8 @@ impl LeadTaken {
 impl Member {
     /// The candidate does not hear the leader that we hear: has both asked whether that lasts.
     pub(super) fn consider_leading_both(&mut self, candidate: &Address) {
-        if self.is_left_out(candidate) && !mem::replace(&mut self.asks_both, true) {
+        let is_news = self.bid.leader(self.now).is_none() && self.is_left_out(candidate);
+        if is_news && !mem::replace(&mut self.asks_both, true) {
             self.start(Series::AskBoth(candidate.clone()));
         }
     }
@@ -166,6 +168,7 @@ impl Member {
                 self.name
             );
         }
+        self.bid = Bid::against(leader.clone(), self.now);
         self.lead_taken = Some(LeadTaken::after(
             self.lead_taken.as_ref(),
             [candidate, leader],

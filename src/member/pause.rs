@@ -68,7 +68,8 @@ impl Member {
                 self.peers.is_verified(peer) || self.now >= *until
             }
             Some(Awaited::Vote { request, .. }) => {
-                self.replica.borrow().has_promised(peer, *request)
+                let replica = self.replica.borrow();
+                replica.has_promised(peer, *request) || request.last < replica.log.last()
             }
         }
     }

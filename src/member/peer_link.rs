@@ -116,7 +116,8 @@ pub enum Awaited {
         /// Then it is judged without.
         until: Instant,
     },
-    /// A vote that the engine was asked for, until it is durable or promised (S23).
+    /// A vote that the engine was asked for, until it is durable or promised (S23), or our log has
+    /// become longer than the candidate's.
     Vote {
         /// The call.
         ticket: Ticket,

@@ -78,6 +78,7 @@ impl Member {
                 self.resume_links();
                 self.watch_members();
                 self.propose_deferred();
+                self.ask_leader_when_due();
             }
         }
     }
@@ -96,7 +97,11 @@ impl Member {
                 Awaited::Status { term, last, .. } => {
                     self.judge_candidate(peer, connection, term, last)
                 }
-                Awaited::Vote { term, .. } => self.give_vote(peer, connection, term),
+                Awaited::Vote { term, request, .. } => {
+                    if !self.refuses_shorter_log(peer, term, request) {
+                        self.give_vote(peer, connection, term);
+                    }
+                }
             }
         }
     }

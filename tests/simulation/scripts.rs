@@ -16,12 +16,12 @@ fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&m
 }
 
 /// S22: each way of the line between the data nodes while the standby leads; with `etcd3`; with a
-/// slow disk.
+/// slow disk, behind which the witness's election waits for several terms.
 #[test]
 fn a_cut_line_costs_no_primary() {
     play(Script::CutLine, [9, 12, 15], |_| {});
     play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
-    play(Script::CutLine, [36], |plan| {
+    play(Script::CutLine, [66], |plan| {
         plan.only = Some(Fault::SlowDisk)
     });
 }

@@ -39,6 +39,11 @@ impl Replica {
         self.standing == Standing::Voter && self.disk.is_slow()
     }
 
+    /// Whether the engine would stand still for long if our vote changed now (E7).
+    pub fn waits_for_slow_disk(&self) -> bool {
+        self.writes_pending > 0 && self.disk.is_slow()
+    }
+
     /// Whether the engine has taken this vote, and it may be sent although the engine still waits
     /// for earlier appends (E7). The logs are compared here too: the engine also takes a vote for
     /// a peer that has only shown a later term.
