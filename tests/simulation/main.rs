@@ -297,6 +297,15 @@ mod once_violated {
             });
         }
     }
+
+    /// S1: a witness that had been put back to a copy voted for one that only wanted to be heard.
+    #[test]
+    fn who_wants_to_be_heard_gets_no_vote() {
+        run(&Plan {
+            time: LONG_TIME,
+            ..super::plan(1_836)
+        });
+    }
 }
 
 /// What operators do, each by itself (S7, S13, S17).
