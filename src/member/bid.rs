@@ -1,4 +1,4 @@
-//! Our election beside a leader that still leads (S22), up to the last request for a vote.
+//! Our election against a live leader (S22): whom we ask for a vote, and when.
 //!
 //! The engine asks for votes only when the disk has all that it was given. Meanwhile the member that
 //! hears no leader begins a term each second, and the leader makes entries that we no longer take. So
@@ -11,7 +11,7 @@ use crate::address::Address;
 use crate::ids::{EntryId, Term};
 use crate::reactor::Instant;
 
-/// For how long the engine may be busy. After that it is an election like any other.
+/// How long a bid waits for a busy engine. After that the election is an ordinary one.
 const ENGINE_TIME: Duration = Duration::from_secs(10);
 
 /// What becomes of a request for a vote that the engine wants to send.
@@ -53,7 +53,7 @@ impl Bid {
         }
     }
 
-    /// The leader whose place we are taking. It counts as there: no other gets our vote.
+    /// The leader that we are replacing. It still counts as heard, so no other candidate gets our vote.
     pub fn leader(&self, now: Instant) -> Option<&Address> {
         let (leader, since) = self.against.as_ref()?;
         (now < *since + ENGINE_TIME).then_some(leader)

@@ -222,8 +222,8 @@ impl Member {
         }
     }
 
-    /// Others hear a leader and we do not: asks each other pg-witness for its vote in term 0. Nobody
-    /// gives that, but one that hears both considers to lead.
+    /// Others hear a leader and we do not: sends the other pg-witnesses a vote request for term 0. It
+    /// is never granted, but one that hears both of us considers taking the lead.
     pub(super) fn ask_to_be_heard(&self) {
         let (term, last) = (Term::ZERO, self.last_entry());
         for peer in self.connected_members() {
