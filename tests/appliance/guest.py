@@ -203,7 +203,7 @@ def virt(image, drive, folder, words, disk=("-device", "virtio-blk-device,drive=
 PIS = {f"pi, {disk}": ("pi", functools.partial(virt, disk=DISKS[disk][2:])) for disk in ("nvme", "usb")}
 
 
-def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
+def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False, threads="single"):
     """A Raspberry Pi 3 with the image as its card, from U-Boot on. Its firmware is not emulated, and
     its watchdog resets qemu as soon as it is armed."""
     # Like a real card it has room for the second system. qemu takes only powers of two.
@@ -212,6 +212,8 @@ def raspi3b(image, drive, folder, words, tree="bcm2837-rpi-3-b.dtb", usb=False):
         (folder / name).write_bytes(extract(image, name))
     watchdog = "" if "PG_WITNESS_WATCHDOG" in words else "PG_WITNESS_WATCHDOG=off"
     return ["qemu-system-aarch64", "-M", "raspi3b", "-kernel", folder / "u-boot.bin", "-dtb", folder / tree,
+            # Three cores spin until Linux starts them: on threads of their own they would keep the host busy.
+            "-accel", f"tcg,thread={threads}",
             "-append", command_line(image, "console=ttyS1,115200", watchdog, words),
             "-drive", f"file={drive},format=raw,id=card,if={'none' if usb else 'sd'}",
             *(["-device", "usb-storage,drive=card"] if usb else []),
@@ -227,6 +229,8 @@ def zero2w(*given):
 BOARDS = {"x86": ("x86", x86), "intel": ("x86", intel), "virt": ("pi", virt), "raspi3b": ("pi", raspi3b),
           "zero2w": ("pi", zero2w), "raspi3b, lts": ("pi-lts", raspi3b),
           "raspi3b, usb": ("pi", functools.partial(raspi3b, usb=True)),
+          # To time its start.
+          "raspi3b, parallel cores": ("pi", functools.partial(raspi3b, threads="multi")),
           # Its network card is one that the image does not know by itself.
           "added driver": ("x86+ne2k-pci", pc("sata", "ne2k_pci")),
           "secure": ("x86", secure), "arm64": ("arm64", arm64), "vmware": ("x86", vmware),

@@ -16,7 +16,7 @@ def when(line):
     return datetime.fromisoformat(line.split()[0]).timestamp()
 
 
-@on("x86", "secure", "vmware", *PCS, "arm64", "virt", *PIS, "raspi3b")
+@on("x86", "secure", "vmware", *PCS, "arm64", "virt", *PIS, "raspi3b, parallel cores")
 def test_start_and_memory(booted, request):
     witness = booted.witness
     for node in booted.nodes:

@@ -7,7 +7,6 @@ import os
 import re
 import shutil
 import subprocess
-import zlib
 from pathlib import Path
 from xml.etree import ElementTree
 
@@ -46,11 +45,10 @@ def fat_label(image, start):
 
 
 def packed_mb(image, limit):
-    """How large it is when it is packed, to the byte. xz packs it smaller than zlib and takes ten times
+    """How large it is when it is packed, to the byte. xz packs it smaller than zstd and takes ten times
     as long, so it is tried only if the other is above the limit."""
-    content = image.read_bytes()
-    size = len(zlib.compress(content)) / 1e6
-    return size if size <= limit else len(lzma.compress(content)) / 1e6
+    size = len(subprocess.run(["zstd", "-9", "--stdout", image], check=True, stdout=subprocess.PIPE).stdout) / 1e6
+    return size if size <= limit else len(lzma.compress(image.read_bytes())) / 1e6
 
 
 @pytest.mark.timeout(1800)
