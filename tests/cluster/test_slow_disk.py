@@ -1,29 +1,17 @@
-"""S23: a witness whose syncs take seconds, as on a worn card. strace delays them."""
+"""S23: a witness whose syncs take seconds, as on a worn card."""
 
 import threading
 import time
 from contextlib import contextmanager
 
 import pytest
-from rig.process import Process, await_that
+from rig.process import await_that
+from rig.slow_disk import slow_syncs
 
 pytestmark = pytest.mark.ours
 
 #: Beyond what is promised: the leader is seen by polling, on a machine that other tests share.
 SLACK_S = 3
-
-
-@contextmanager
-def slow_syncs(witness, sync_s):
-    log = witness.folder / "strace"
-    log.unlink(missing_ok=True)
-    strace = Process(["strace", "-f", "-p", witness.process.pid, "-e", "trace=fdatasync",
-                      "-e", f"inject=fdatasync:delay_exit={round(sync_s * 1e6)}"], log)
-    try:
-        await_that(lambda: "attached" in log.read_text(), 10, log.read_text)
-        yield lambda: log.read_text().count("DELAYED")
-    finally:
-        strace.terminate()
 
 
 @contextmanager
@@ -60,7 +48,7 @@ def seconds_to_a_leader(cluster, since):
 def test_a_slow_disk_delays_no_election(cluster, sync_s):
     cluster.lead(cluster.a)
     cluster.release()
-    with slow_syncs(cluster.witness, sync_s) as syncs, writing(cluster.a, 0.3):
+    with slow_syncs(cluster.witness.process, sync_s) as syncs, writing(cluster.a, 0.3):
         # One shows that the disk is slow, one is the promise.
         await_that(lambda: syncs() >= 4, 30, cluster.witness.output)
         cluster.a.kill()
@@ -75,7 +63,7 @@ def test_a_slow_disk_delays_no_election(cluster, sync_s):
 def test_a_witness_that_has_promised_votes_unseats_nobody(cluster):
     cluster.lead(cluster.a)
     term = cluster.a.status()["term"]
-    with slow_syncs(cluster.witness, 0.3) as syncs, writing(cluster.a, 0.3):
+    with slow_syncs(cluster.witness.process, 0.3) as syncs, writing(cluster.a, 0.3):
         await_that(lambda: syncs() >= 4, 30, cluster.witness.output)
         cluster.witness.kill()
     cluster.witness.start()

@@ -43,7 +43,7 @@ class Cost:
 
 
 def is_row(variant: Variant) -> bool:
-    return any(isinstance(argument, Cut) for argument in variant.arguments)
+    return [type(argument) for argument in variant.arguments] == [Cut]
 
 
 def table(outcomes: list[Outcome], scenarios: dict[str, Variant]) -> str:

@@ -65,7 +65,7 @@ def expect(variant: Variant, outcome: Outcome) -> None:
     if outcome.witness != "rust":
         return
     assert not outcome.demoted, "the primary was demoted without need"
-    cut, = variant.arguments
+    cut = variant.arguments[0]
     commits_wait = variant.synchronous and cut.stops_replication
     if not commits_wait or variant.wal_sender_timeout:
         limit_s = WITHOUT_WRITES_MAX_S if commits_wait else UNNOTICED_S
