@@ -111,6 +111,7 @@ fn failover(record: &[u8]) -> Option<Failover> {
         at: SystemTime::UNIX_EPOCH.checked_add(at)?,
         without_ms: json.get(&["without-ms"]),
         cause,
+        loss: Default::default(),
     })
 }
 
@@ -130,6 +131,7 @@ mod tests {
             at: SystemTime::UNIX_EPOCH + Duration::from_millis(1_790_000_000_123),
             without_ms: Some(18_000),
             cause: FailoverCause::Expired,
+            loss: Default::default(),
         };
         let first = Failover {
             from: None,

@@ -73,6 +73,12 @@ pub const ABANDONED_TIME: Duration = Duration::from_secs(3600);
 /// Changes of primary that the status shows of each PostgreSQL cluster.
 pub const FAILOVERS_SHOWN: usize = 10;
 
+/// The time for which the status shows past verdicts and outages.
+pub const PERIODS_TIME: Duration = Duration::from_secs(86_400);
+
+/// Most periods that are kept of that time; beyond that, the shortest are merged.
+pub const PERIODS_MAX: usize = 64;
+
 /// A copy of the store that is so far behind the leader's counts as old: it lacks a loop of Patroni's.
 pub const STORE_BEHIND_TIME: Duration = Duration::from_secs(10);
 

@@ -450,6 +450,7 @@ fn failover(path: &str, from: Option<&str>, to: &str) -> Failover {
         at: SystemTime::UNIX_EPOCH,
         without_ms: None,
         cause: FailoverCause::Unknown,
+        loss: Default::default(),
     }
 }
 

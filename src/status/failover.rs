@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use serde::{Serialize, Serializer};
 
-use super::words::{seconds, title};
+use super::words::{bytes, lsn, seconds, title};
 use crate::logging::utc;
 
 /// One change of primary.
@@ -34,6 +34,72 @@ pub struct Failover {
     pub without_ms: Option<u64>,
     /// How the former primary lost the leader key.
     pub cause: FailoverCause,
+    /// The commits that were lost.
+    pub loss: Loss,
+}
+
+/// The evidence for the data loss of a failover.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum LossKind {
+    /// The new primary was a synchronous standby, so no acknowledged commit was lost.
+    Synchronous,
+    /// The loss is estimated from the WAL positions of both servers.
+    Estimated,
+    /// The failover was not observed, or was recorded by an older version.
+    #[default]
+    Unknown,
+}
+
+/// The data loss of a failover.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Loss {
+    /// The evidence.
+    pub kind: LossKind,
+    /// The WAL that was lost, in bytes. An estimate is a lower bound, because the former primary may
+    /// have written more after its last report.
+    pub bytes: Option<u64>,
+    /// The last position that the former primary reported.
+    pub old_lsn: Option<u64>,
+    /// The position at which the new primary was promoted.
+    pub new_lsn: Option<u64>,
+    /// The loss in words, such as `none: synchronous`.
+    pub text: String,
+}
+
+impl Loss {
+    /// Evaluates a failover from the last position of the former primary and the position of the
+    /// promotion.
+    pub fn new(was_synchronous: bool, old_lsn: Option<u64>, new_lsn: Option<u64>) -> Self {
+        let (kind, lost, text) = match old_lsn.zip(new_lsn) {
+            _ if was_synchronous => (LossKind::Synchronous, Some(0), "none: synchronous".into()),
+            Some((old, new)) => {
+                let lost = old.saturating_sub(new);
+                let amount = match lost {
+                    0 => "none known, but replication was asynchronous".into(),
+                    lost => format!("at least {} of WAL", bytes(lost)),
+                };
+                let (old, new) = (lsn(old), lsn(new));
+                let text = format!("{amount} (last reported {old}, promoted at {new})");
+                (LossKind::Estimated, Some(lost), text)
+            }
+            None => (LossKind::Unknown, None, "unknown".into()),
+        };
+        Self {
+            kind,
+            bytes: lost,
+            old_lsn,
+            new_lsn,
+            text,
+        }
+    }
+}
+
+impl Default for Loss {
+    fn default() -> Self {
+        Self::new(false, None, None)
+    }
 }
 
 /// How a primary lost the leader key.
@@ -100,6 +166,7 @@ mod tests {
             at: UNIX_EPOCH,
             without_ms: Some(18_400),
             cause: FailoverCause::Expired,
+            loss: Default::default(),
         };
         let line = "PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without";
         assert_eq!(whole.to_string(), line);
@@ -120,6 +187,6 @@ mod tests {
             json.contains("\"at\":\"1970-01-01T00:00:00.000Z\""),
             "{json}"
         );
-        assert!(json.ends_with("\"cause\":\"expired\"}"), "{json}");
+        assert!(json.contains("\"cause\":\"expired\","), "{json}");
     }
 }

@@ -56,6 +56,7 @@ mod tests {
             at: UNIX_EPOCH + Duration::from_secs(1_790_000_000),
             without_ms,
             cause,
+            loss: Default::default(),
         };
         let mut history = ClusterHistory {
             cluster: "main".into(),

@@ -46,6 +46,9 @@ pub fn judge(cluster: &mut ClusterOverview, last: &mut LastAnswers, now: Instant
     }
     cluster.failover = last.give("", worst(cluster, now), PATIENCE, now);
     last.retain(|path| path.is_empty() || cluster.postgresql.iter().any(|it| it.path == path));
+    cluster.periods = last
+        .1
+        .record(cluster.failover.answer, cluster.writes.answer, now);
     let note = votes::without_vote(raft, &cluster.failover);
     cluster.notes.extend(note);
     // A remedy is shown once.

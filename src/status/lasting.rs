@@ -19,7 +19,10 @@ struct LastAnswer {
 
 /// The last answers about a Raft group, and about each PostgreSQL cluster in it by its path.
 #[derive(Debug, Default)]
-pub struct LastAnswers(BTreeMap<String, LastAnswer>);
+pub struct LastAnswers(
+    BTreeMap<String, LastAnswer>,
+    pub(super) super::periods::Periods,
+);
 
 impl LastAnswers {
     /// The verdict about `path` as it is given now. `patience`: how long it may be "not now".

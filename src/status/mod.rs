@@ -20,6 +20,7 @@
 
 mod candidacy;
 pub mod charm;
+mod check;
 mod failover;
 pub mod history;
 pub mod json;
@@ -31,6 +32,7 @@ pub mod nagios;
 mod notes;
 mod overview;
 pub mod patroni;
+mod periods;
 mod probe;
 pub mod quiet;
 mod risk;
@@ -41,16 +43,20 @@ pub mod table;
 mod verdict;
 pub mod what_if;
 pub mod words;
+mod writes;
 
 pub use crate::reason::{Level, Remedy};
-pub use failover::{Failover, FailoverCause};
+pub use check::{AtRisk, Check, CheckName, CheckState};
+pub use failover::{Failover, FailoverCause, Loss, LossKind};
 pub use overview::{
     ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, Note, NotificationOverview,
     Overview, Raft, RaftMember, RefusalCause, Watcher,
 };
+pub use periods::Period;
 pub use probe::ProbeOverview;
 pub use risk::{LineRisk, MachineRisk, WhatIf};
 pub use scope::{Candidacy, PgMember, Scope, Sync, SyncMode};
 pub use seen::Seen;
 pub use verdict::{FailoverAnswer, Verdict};
 pub use words::shown;
+pub use writes::{Writes, WritesAnswer};

@@ -114,7 +114,7 @@ mod tests {
                 members: members.into(),
                 ..Scope::default()
             }],
-            notes: Vec::new(),
+            ..ClusterOverview::default()
         };
         let overview = Overview {
             watcher: Watcher::default(),

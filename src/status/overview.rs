@@ -3,8 +3,10 @@
 
 use serde::Serialize;
 
+use super::periods::Period;
 use super::scope::Scope;
 use super::verdict::Verdict;
+use super::writes::Writes;
 use crate::config::RemedyAction;
 use crate::histogram::DurationHistogram;
 use crate::machine::start::StartCause;
@@ -67,7 +69,7 @@ pub struct NotificationOverview {
 }
 
 /// One Raft group and the PostgreSQL clusters whose keys it holds.
-#[derive(Debug, Clone, Serialize)]
+#[derive(Debug, Clone, Default, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct ClusterOverview {
     /// Its configured name.
@@ -75,6 +77,10 @@ pub struct ClusterOverview {
     /// Whether a failover would work now; of several PostgreSQL clusters the
     /// worst.
     pub failover: Verdict,
+    /// Whether its databases accept writes now; of several the worst.
+    pub writes: Writes,
+    /// Both answers during the last 24 hours, or since the start; oldest first.
+    pub periods: Vec<Period>,
     /// The Raft group.
     pub raft: Raft,
     /// What Patroni keeps in it, by scope.
@@ -95,8 +101,7 @@ impl ClusterOverview {
                 reason: Some("not-started"),
                 ..Raft::default()
             },
-            postgresql: Vec::new(),
-            notes: Vec::new(),
+            ..Self::default()
         }
     }
 }
@@ -258,6 +263,8 @@ pub struct DiskOverview {
 pub struct RaftMember {
     /// The address by which the members know it.
     pub address: String,
+    /// Patroni's name of the PostgreSQL server on its host, if there is one.
+    pub name: Option<String>,
     /// Whether it is this witness.
     pub this: bool,
     /// Whether it is known to lead.

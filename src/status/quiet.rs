@@ -96,7 +96,7 @@ mod tests {
                 ..Raft::default()
             },
             postgresql: Vec::new(),
-            notes: Vec::new(),
+            ..ClusterOverview::default()
         }
     }
 

@@ -10,6 +10,7 @@ use super::probe::ProbeOverview;
 use super::risk::{LineRisk, MachineRisk};
 use super::seen::Seen;
 use super::verdict::Verdict;
+use super::writes::Writes;
 use crate::probe::rest_api::PatroniAnswer;
 
 /// One PostgreSQL cluster as Patroni describes it. The fields are together because they are the
@@ -28,6 +29,8 @@ pub struct Scope {
     pub abandoned: bool,
     /// Whether a failover would work now.
     pub failover: Verdict,
+    /// Whether it accepts writes now.
+    pub writes: Writes,
     /// What follows if a machine fails, the primary's first; empty where that is not told.
     pub machines: Vec<MachineRisk>,
     /// The same for the lines between them, if the machines are three.
@@ -172,9 +175,19 @@ pub struct PgMember {
     pub timeline: Option<u64>,
     /// Its position in the write-ahead log.
     pub lsn: Option<u64>,
-    /// How far behind what the primary last reported, in bytes; not of the
-    /// primary.
+    /// The receive lag of a standby in bytes: WAL that the primary had reported before the standby
+    /// reported `lsn`.
     pub lag_bytes: Option<u64>,
+    /// The receive lag in milliseconds: the age of the oldest such WAL.
+    pub lag_ms: Option<u64>,
+    /// The position up to which a standby has replayed the WAL.
+    pub replay_lsn: Option<u64>,
+    /// The replay lag in bytes, including the receive lag.
+    pub replay_lag_bytes: Option<u64>,
+    /// The replay lag in milliseconds.
+    pub replay_lag_ms: Option<u64>,
+    /// The time since its Patroni last wrote to the DCS, in milliseconds; also after its key is gone.
+    pub last_seen_ms: u64,
     /// Its own key.
     pub key: KeyLife,
     /// Whether it is late to refresh its key.

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::Remedy;
+use super::{AtRisk, Check, Remedy};
 use crate::config::RemedyAction;
 
 /// Whether a failover would work now.
@@ -54,8 +54,12 @@ pub struct Verdict {
     pub remedy: Option<Remedy>,
     /// The command in that remedy.
     pub action: Option<RemedyAction>,
-    /// What a yes assumes, because it cannot be seen from here.
+    /// The checks that a Yes could not make, in words. A Yes is marked if there are any.
     pub unchecked: Vec<String>,
+    /// The checks from which the verdict is derived.
+    pub checks: Vec<Check>,
+    /// The commits that the failover could lose; none with synchronous replication, or if unknown.
+    pub at_risk: Option<AtRisk>,
     /// For how long the answer has been the same, in milliseconds; at most since the start.
     pub since_ms: Option<u64>,
     /// What it becomes if it does not pass by itself in time.

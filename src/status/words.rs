@@ -36,6 +36,11 @@ pub fn bytes(count: u64) -> String {
     }
 }
 
+/// Formats a WAL position as PostgreSQL does: `0/3000060`.
+pub fn lsn(position: u64) -> String {
+    format!("{:X}/{:X}", position >> 32, position & 0xFFFF_FFFF)
+}
+
 /// With a capital letter in front: of our own words, never of a name.
 pub fn capital(text: &str) -> String {
     let mut chars = text.chars();

@@ -199,7 +199,7 @@ impl Case {
             failover: Verdict::default(),
             raft: self.raft,
             postgresql,
-            notes: Vec::new(),
+            ..ClusterOverview::default()
         };
         judge(&mut cluster, last, now);
         cluster

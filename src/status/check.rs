@@ -1,0 +1,90 @@
+//! The named checks from which a verdict is derived. `judge` performs them.
+
+use serde::Serialize;
+
+/// The condition that a check examines.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckName {
+    /// The members that would remain form a quorum and have current Raft logs.
+    Quorum,
+    /// The candidate has received the WAL that the primary had written a bounded time ago.
+    Receive,
+    /// The candidate replays the WAL that it receives.
+    Replay,
+    /// The candidate's postmaster responds to the probe.
+    Liveness,
+    /// The Patroni release that the candidate runs would promote it.
+    Eligibility,
+    /// Commits on the new primary would not wait for a standby that is down.
+    Commits,
+    /// The candidate has every acknowledged commit, or the amount at risk is known.
+    Durability,
+}
+
+impl CheckName {
+    /// Returns the name as it appears in JSON and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Quorum => "quorum",
+            Self::Receive => "receive",
+            Self::Replay => "replay",
+            Self::Liveness => "liveness",
+            Self::Eligibility => "eligibility",
+            Self::Commits => "commits",
+            Self::Durability => "durability",
+        }
+    }
+
+    /// Returns `true` if a Yes requires this check to pass. Any other check must only not fail.
+    pub fn is_required(self) -> bool {
+        matches!(self, Self::Quorum | Self::Receive)
+    }
+}
+
+/// The result of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum CheckState {
+    /// An observation shows that the condition holds.
+    Passed,
+    /// An observation shows that the condition does not hold.
+    Failed,
+    /// The observation is missing, or is not plausible.
+    NotChecked,
+}
+
+impl CheckState {
+    /// Returns the state as it appears in JSON and in metrics.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Passed => "passed",
+            Self::Failed => "failed",
+            Self::NotChecked => "not-checked",
+        }
+    }
+}
+
+/// One check, with the observation that decided it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Check {
+    /// The condition.
+    pub name: CheckName,
+    /// The result.
+    pub state: CheckState,
+    /// The observation, or the reason why there is none, as a sentence.
+    pub observation: String,
+    /// The age of the observation, in milliseconds.
+    pub age_ms: Option<u64>,
+}
+
+/// The commits that a failover could lose now.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct AtRisk {
+    /// WAL that the primary has reported and the candidate is not known to have, in bytes.
+    pub bytes: u64,
+    /// Time since the candidate was last known to have all WAL, in milliseconds.
+    pub ms: u64,
+}
