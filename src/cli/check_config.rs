@@ -162,6 +162,7 @@ fn write_cluster(cluster: &ClusterConfig, text: &mut String) -> std::fmt::Result
         ("zone", zone),
         ("allow_from", networks(cluster)),
         ("etcd3", store(cluster)),
+        ("patroni_config", cluster.commands.patroni_file().into()),
     ] {
         writeln!(text, "    {key:<24} {value}")?;
     }

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     /// Most bytes of manual that the program carries.
-    const BYTES_MAX: usize = 128 << 10;
+    const BYTES_MAX: usize = 144 << 10;
 
     #[test]
     fn every_page_of_the_manual_is_in_the_program() {

@@ -6,11 +6,14 @@ use std::path::{Path, PathBuf};
 use super::env::Env;
 use super::error::{ConfigError, Located};
 use super::section::Section;
-use super::{Bootstrap, ClusterConfig, Commands, Election, RepairOrder};
+use super::{Bootstrap, ClusterConfig, Commands, DEFAULT_PATRONI_FILE, Election, RepairOrder};
 use super::{Etcd3Config, PlacementConfig, Timing, address, file, network, variables};
 use crate::address::Address;
 use crate::limits::{CLUSTER_NAME_BYTES_MAX, PARTNERS_MAX};
 use crate::secret::Secret;
+
+/// Linux's `PATH_MAX`.
+const PATH_BYTES_MAX: usize = 4096;
 
 /// Whose rules hold where a value is missing.
 #[derive(Clone, Copy)]
@@ -73,6 +76,10 @@ pub fn read(
         placement,
         allow_from: network::networks(cluster.texts("allow_from"))?,
         etcd3,
+        patroni_config: cluster
+            .text("patroni_config")
+            .map(patroni_config)
+            .transpose()?,
         repair: RepairOrder {
             adopt: code("adopt"),
             reset: code("reset"),
@@ -149,6 +156,19 @@ fn data_dir(cluster: &Section, dialect: Dialect<'_>, name: &str) -> Result<PathB
              /var/lib/pg-witness",
         )),
     }
+}
+
+/// Validates the path of Patroni's configuration. It is printed in commands that are pasted on
+/// other hosts, so it must be absolute and fit on one line.
+fn patroni_config(said: &Located<String>) -> Result<String, ConfigError> {
+    let path = &said.value;
+    if path.starts_with('/') && path.len() <= PATH_BYTES_MAX && !path.contains(char::is_control) {
+        return Ok(path.clone());
+    }
+    Err(said.refuse(format!(
+        "give the absolute path of Patroni's configuration on the database servers, such as \
+         {DEFAULT_PATRONI_FILE}"
+    )))
 }
 
 /// The password, which may be empty in Patroni's file, or that of the file that is named for it.

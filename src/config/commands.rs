@@ -8,7 +8,7 @@ use std::path::Path;
 use super::action::{ActionKind, RemedyAction};
 use super::env::Env;
 use super::variables::ON_A_BOARD;
-use super::{ClusterConfig, DEFAULT_FILE, Source};
+use super::{ClusterConfig, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Source};
 use crate::machine;
 use crate::text::shell_word;
 
@@ -96,6 +96,7 @@ pub struct Commands {
     before: String,
     /// ` --config FILE`, or nothing.
     config: String,
+    patroni_config: Option<String>,
 }
 
 impl Commands {
@@ -144,7 +145,16 @@ impl Commands {
             config: config.map_or_else(String::new, |file| {
                 format!(" --config {}", shell_word(&file.display().to_string()))
             }),
+            patroni_config: cluster.patroni_config.clone(),
         }
+    }
+
+    /// Returns the path of Patroni's configuration on the database servers, for `patronictl -c`.
+    /// The path is not quoted.
+    pub fn patroni_file(&self) -> &str {
+        self.patroni_config
+            .as_deref()
+            .unwrap_or(DEFAULT_PATRONI_FILE)
     }
 
     /// Those of a program in the path with the package's file.
@@ -353,6 +363,37 @@ mod tests {
                  systemctl start pg-witness"
             )
         );
+    }
+
+    #[test]
+    fn patroni_file_comes_from_the_key_or_the_variable_or_is_debians() {
+        let folder = Folder::new();
+        let none = Env::default();
+        let path = |name, text: &str, env| {
+            let file = folder.write(name, 0o600, text);
+            commands(&file, env, None).patroni_file().to_owned()
+        };
+        let yaml = |more: &str| format!("raft: {{{RAFT}, data_dir: /d{more}}}");
+        assert_eq!(path("w.yml", &yaml(""), &none), "/etc/patroni/config.yml");
+        let named = yaml(", patroni_config: /srv/my patroni.yml");
+        assert_eq!(path("w.yml", &named, &none), "/srv/my patroni.yml");
+        let env = Env::default().with("PG_WITNESS_PATRONI_CONFIG", "/etc/patroni.yml");
+        assert_eq!(path("w.yml", &named, &env), "/etc/patroni.yml");
+        let json = r#"{"data_dir": "/d", "clusters": [{"name": "a", "self_addr": "a:1",
+            "partner_addrs": ["b:1"], "patroni_config": "/etc/patroni/15-main.yml"}]}"#;
+        assert_eq!(path("w.json", json, &none), "/etc/patroni/15-main.yml");
+    }
+
+    #[test]
+    fn patroni_file_that_cannot_be_pasted_is_rejected() {
+        let folder = Folder::new();
+        let too_long = "/a".repeat(3000);
+        for path in ["", "patroni.yml", "~/patroni.yml", "/a\\nb", &too_long] {
+            let text = format!("raft: {{{RAFT}, data_dir: /d, patroni_config: \"{path}\"}}");
+            let source = ConfigSource::named(Some(folder.write("w.yml", 0o600, &text)));
+            let error = load(&source, &Env::default()).unwrap_err().to_string();
+            assert!(error.contains("give the absolute path"), "{error}");
+        }
     }
 
     #[test]

@@ -46,6 +46,7 @@ pub(super) fn cluster(env: &Env) -> Result<ClusterConfig, ConfigError> {
         placement: PlacementConfig::default(),
         allow_from: Vec::new(),
         etcd3: None,
+        patroni_config: None,
         repair: RepairOrder::default(),
         commands: Commands::default(),
     })

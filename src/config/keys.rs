@@ -54,6 +54,7 @@ pub const CLUSTER: &[Setting] = &[
         .or_alone("PG_WITNESS_MEMBER_ZONES"),
     key("allow_from", Texts, r#"a list of networks: ["10.0.0.0/8"]"#).or("PG_WITNESS_ALLOW_FROM"),
     key("etcd3", Object(ETCD3), r#"{"listen": "127.0.0.1:2379"}"#),
+    text("patroni_config").raft(Folder).or("PG_WITNESS_PATRONI_CONFIG"),
     text("adopt"),
     text("reset"),
 ];

@@ -145,6 +145,8 @@ pub struct ClusterConfig {
     pub allow_from: Vec<Subnet>,
     /// Where the store is served to Patroni's `etcd3:`, if it is.
     pub etcd3: Option<Etcd3Config>,
+    /// The absolute path of Patroni's configuration on the database servers, if it is configured.
+    pub patroni_config: Option<String>,
     /// What is to be done with its state before it starts.
     pub repair: RepairOrder,
     /// The commands that an operator may need for this cluster.
@@ -295,6 +297,9 @@ impl std::fmt::Display for Source {
 /// Where a package keeps the configuration: what every command reads when no file
 /// is named.
 pub const DEFAULT_FILE: &str = "/etc/pg-witness/config";
+
+/// The location of Patroni's configuration in Debian's package and in a cluster from `new-cluster`.
+pub const DEFAULT_PATRONI_FILE: &str = "/etc/patroni/config.yml";
 
 /// What the command line says about the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

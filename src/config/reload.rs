@@ -110,6 +110,7 @@ fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
         ("zone or vote", old.placement != new.placement),
         ("allow_from", old.allow_from != new.allow_from),
         ("etcd3", old.etcd3 != new.etcd3),
+        ("patroni_config", old.patroni_config != new.patroni_config),
         ("adopt or reset", old.repair != new.repair),
         (
             "whether there is a password",
@@ -190,6 +191,10 @@ mod tests {
             (
                 vec![("a", PASSWORD), ("b", ", \"election\": \"equal\"")],
                 vec!["restart b: election"],
+            ),
+            (
+                vec![("a", PASSWORD), ("b", ", \"patroni_config\": \"/p.yml\"")],
+                vec!["restart b: patroni_config"],
             ),
         ] {
             let plan = reload(&config("", &both), &config("", &new)).unwrap();

@@ -121,6 +121,7 @@ impl Witness {
                 url: "http://127.0.0.1:2379".into(),
                 login: None,
             }),
+            patroni_config: None,
             repair: RepairOrder::default(),
             commands: Commands::of_a_test(name, me.as_str()),
         };

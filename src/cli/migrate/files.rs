@@ -8,7 +8,9 @@ use std::path::Path;
 use super::order::MigrationOrder;
 use super::plan::PatroniStore;
 use crate::cli::failure::Failure;
-use crate::config::{self, Bind, ClusterConfig, Config, ConfigSource, Env, PatroniFile};
+use crate::config::{
+    self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, PatroniFile,
+};
 use crate::driver::offline;
 use crate::status::json::encode;
 
@@ -103,7 +105,9 @@ impl Files {
         let address = self.listen().to_string();
         if self.own.is_none() {
             let source = ConfigSource::named(Some(order.config.clone()));
-            create(&order.config, &member_config(&self.raft, &address))
+            let patroni = std::path::absolute(&order.patroni);
+            let patroni = patroni.as_deref().unwrap_or(&order.patroni);
+            create(&order.config, &member_config(&self.raft, &address, patroni))
                 .map_err(|error| Failure::Failed(format!("{}: {error}", order.config.display())))?;
             self.own = Some(config::load(&source, env).inspect_err(|_| {
                 let _ = fs::remove_file(&order.config);
@@ -153,7 +157,7 @@ fn set_pysyncobj_aside(raft: &ClusterConfig) -> Result<(), Failure> {
 }
 
 /// The configuration of a member that serves the Patroni beside it.
-fn member_config(raft: &ClusterConfig, address: &str) -> String {
+fn member_config(raft: &ClusterConfig, address: &str, patroni: &Path) -> String {
     let json = |text: &str| encode(&text).unwrap_or_default();
     // A scope may be what a name, which is also a folder, may not.
     let name = raft.name.replace(|c: char| !c.is_ascii_alphanumeric(), "-");
@@ -176,6 +180,12 @@ fn member_config(raft: &ClusterConfig, address: &str) -> String {
     }
     for (key, time) in raft.timing.changed() {
         keys.push(format!("\"{key}\": {}", time.as_secs_f64()));
+    }
+    if patroni != Path::new(DEFAULT_PATRONI_FILE) {
+        keys.push(format!(
+            "\"patroni_config\": {}",
+            json(&patroni.to_string_lossy())
+        ));
     }
     keys.push(format!("\"etcd3\": {{\"listen\": {}}}", json(address)));
     format!(
@@ -234,8 +244,11 @@ mod tests {
             config.unwrap().clusters.remove(0)
         };
         let raft = load(&patroni);
-        create(&own, &member_config(&raft, "127.0.0.1:2379")).unwrap();
+        create(&own, &member_config(&raft, "127.0.0.1:2379", &patroni)).unwrap();
         let member = load(&own);
+        assert_eq!(Path::new(member.commands.patroni_file()), patroni);
+        let with_default = member_config(&raft, "127.0.0.1:2379", Path::new(DEFAULT_PATRONI_FILE));
+        assert!(!with_default.contains("patroni_config"), "{with_default}");
         assert_eq!(member.name, "orders-16");
         assert_eq!(
             member.etcd3.as_ref().unwrap().listen.to_string(),

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use zeroize::Zeroizing;
 
 use super::order::{NewCluster, NewMachine};
-use crate::config::{Commands, DEFAULT_FILE};
+use crate::config::{Commands, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
 
 /// The release of PostgreSQL that Debian 12 has.
 const POSTGRESQL: &str = "15";
@@ -104,7 +104,7 @@ pub(super) fn instructions(cluster: &NewCluster) -> String {
     apt install --no-install-recommends patroni python3-etcd postgresql-{POSTGRESQL} ./pg-witness_*.deb
     systemctl disable --now postgresql postgresql@{POSTGRESQL}-main   # Patroni runs its own
     {own}
-    install -b -o postgres -m 600 {name}/{PATRONI_FILE} /etc/patroni/config.yml
+    install -b -o postgres -m 600 {name}/{PATRONI_FILE} {DEFAULT_PATRONI_FILE}
     systemctl start pg-witness patroni
 "
             ),
