@@ -4,8 +4,8 @@
 //! that is alive promises that **every key written under it is still there**, and bears it
 //! (S19). A write of unknown outcome counts as one that was made. A lease ends for good when one
 //! of its keys does not bear it, whatever removed that, or when its time is over. Patroni then
-//! asks for another lease and writes its keys again, which is safe: it writes the leader key
-//! only if it still holds it, or nobody does.
+//! asks for another lease and writes its keys again, which is safe: the leader key is written
+//! only if Patroni still holds it, or nobody does (see [`super::leader_key`]).
 //!
 //! Leases are in memory only, for the same reason. After a restart of this witness Patroni
 //! asks for new ones. It may have moved to another store between asking for a lease and writing

@@ -10,6 +10,7 @@
 //! * [`request`]: what is asked; pure;
 //! * [`response`]: what is answered; pure;
 //! * [`command`]: a write as a command for the log; pure;
+//! * [`leader_key`]: the conditions that protect Patroni's leader key; pure;
 //! * [`leases`]: which leases live; pure;
 //! * [`service`]: carries out a request on the cluster's member;
 //! * [`response_memory`]: the memory of responses that clients have not read yet;
@@ -20,6 +21,7 @@
 pub mod command;
 pub mod connection;
 pub mod head;
+pub mod leader_key;
 pub mod leases;
 pub mod request;
 pub mod response;

@@ -23,6 +23,8 @@ pub enum Etcd3Error {
     LeaseNotFound,
     /// There is no leader, or it is not known in time what became of the write.
     Unavailable,
+    /// An unconditional put would replace another member's leader key (S19).
+    LeaderKeyHeld,
     /// The leader refuses the write: too many wait.
     TooManyRequests,
     /// The leader refuses the write: the store has reached its quota (S15).
@@ -56,6 +58,13 @@ impl Etcd3Error {
                 "503 Service Unavailable",
                 14,
                 "etcdserver: request timed out",
+            ),
+            // Patroni 3.0.2 retries this code until `retry_timeout`, and then demotes. It ignores an
+            // error that it does not retry, and acts as the leader.
+            Self::LeaderKeyHeld => (
+                "503 Service Unavailable",
+                14,
+                "another member holds the leader key",
             ),
             Self::TooManyRequests => ("429 Too Many Requests", 8, "etcdserver: too many requests"),
             Self::StoreFull { is_retried: false } => ("429 Too Many Requests", 8, NO_SPACE),

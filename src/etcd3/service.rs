@@ -9,6 +9,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::command::{self, Stamp};
 use super::head::Head;
+use super::leader_key::{self, Holder};
 use super::leases::{LeaseId, Leases};
 use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteCondition};
 use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
@@ -102,8 +103,14 @@ impl Etcd3Service {
                 counts.last_refusal = Some((cause, Instant::now()));
             }
         });
+        // Throttled separately, so that the timeouts of a network partition do not hide the others.
+        let kind = match (refusal, cause) {
+            (_, Some(_)) => "needed",
+            (Some(Etcd3Error::LeaderKeyHeld), _) => "leader key",
+            _ => "refused",
+        };
         if let Some(refusal) = refusal
-            && let Some(times) = self.tallies.count(cause.map_or("refused", |_| "needed"))
+            && let Some(times) = self.tallies.count(kind)
         {
             let (name, path) = (&self.member.name, text::escaped(&head.path));
             log::warn!("{name}: etcd3: {path} refused: {}{times}", refusal.text());
@@ -190,7 +197,11 @@ impl Etcd3Service {
                 self.view(|view| response::range(self.header(&view), pairs(&view, keys)))
             }
             Etcd3Request::Put(put) => {
-                let put = self.put(put, None).await?;
+                let put = if leader_key::is_claim(put) {
+                    self.claim_leader_key(put).await?
+                } else {
+                    self.put(put, None).await?
+                };
                 Ok(response::written(
                     self.header_at(put.index)?,
                     WriteEffect::Put,
@@ -337,6 +348,32 @@ impl Etcd3Service {
             Etcd3Error::StoreFull { .. } => Etcd3Error::StoreFull { is_retried: true },
             _ => Etcd3Error::Unavailable,
         })
+    }
+
+    /// Writes a leader key unless another member holds it (S19). The local store may be stale, so it
+    /// only selects the condition, which is evaluated when the log entry is applied.
+    async fn claim_leader_key(&self, put: &Put) -> Result<Committed, Etcd3Error> {
+        let holder = || self.view(|view| Holder::of(view.store.get(&put.key), put));
+        for _ in 0..RENEWALS_MAX {
+            match self.put(put, Some(&holder()?.condition(put))).await {
+                // The local store now includes the failed entry, so it is current.
+                Ok(Committed { changes: 0, .. }) if holder()? == Holder::Other => {
+                    return Err(Etcd3Error::LeaderKeyHeld);
+                }
+                Ok(Committed { changes: 0, .. }) => {}
+                // Patroni 3.0.2 ignores this error, which is safe only while the key has its name.
+                Err(Etcd3Error::LeaseNotFound) => {
+                    self.barrier().await.map_err(|_| Etcd3Error::Unavailable)?;
+                    return Err(match holder()? {
+                        Holder::Writer => Etcd3Error::LeaseNotFound,
+                        Holder::Other => Etcd3Error::LeaderKeyHeld,
+                        Holder::Nobody => Etcd3Error::Unavailable,
+                    });
+                }
+                result => return result,
+            }
+        }
+        Err(Etcd3Error::Unavailable)
     }
 
     async fn transact(&self, first: &Transaction) -> Result<String, Etcd3Error> {

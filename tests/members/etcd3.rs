@@ -29,7 +29,7 @@ use crate::hostile::linked;
 use crate::quorum::leading;
 use crate::rig::{Rig, Running, addresses, in_time, leader_of, run, until};
 
-fn config(witness: &Running) -> Etcd3Config {
+pub fn config(witness: &Running) -> Etcd3Config {
     config_at(&witness.address)
 }
 
@@ -46,7 +46,7 @@ fn config_at(address: &Address) -> Etcd3Config {
 }
 
 /// Asks the witness, which has just heard its leader.
-fn ask(
+pub fn ask(
     service: &Rc<Etcd3Service>,
     leader: &Fake,
     request: Etcd3Request,
@@ -57,20 +57,20 @@ fn ask(
 }
 
 /// A lease of 30 s, for which the witness must have heard a leader.
-async fn lease(service: &Etcd3Service, leader: &Fake) -> LeaseId {
+pub async fn lease(service: &Etcd3Service, leader: &Fake) -> LeaseId {
     leader.append(5, id(1, 0), &[], 1);
     leader.answer().await;
     grant(service).await
 }
 
-async fn grant(service: &Etcd3Service) -> LeaseId {
+pub async fn grant(service: &Etcd3Service) -> LeaseId {
     let granted = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
     let granted: serde_json::Value = serde_json::from_str(&granted.unwrap()).unwrap();
     LeaseId(granted["ID"].as_str().unwrap().parse().unwrap())
 }
 
 /// Answers commands that the witness forwards, once all of them have come.
-async fn answer(leader: &Fake, outcomes: &[ApplyOutcome]) -> Vec<Arc<[u8]>> {
+pub async fn answer(leader: &Fake, outcomes: &[ApplyOutcome]) -> Vec<Arc<[u8]>> {
     let mut commands = Vec::new();
     let mut requests = Vec::new();
     for _ in outcomes {

@@ -18,6 +18,7 @@ mod amnesia;
 mod anew;
 mod budget;
 mod etcd3;
+mod etcd3_leader_key;
 mod fake;
 mod forming;
 mod hostile;

@@ -1,8 +1,10 @@
 """pg-witness on all three machines, in place of an etcd server beside each Patroni."""
 
-from rig import paths
+from rig import clock, paths
 from rig.process import await_that
 
+from ..cluster import Stereo
+from ..node import Node
 from ..scenario import scenario
 
 ETCD3 = {"store": ("etcd3",), "only_ours": True}
@@ -121,6 +123,80 @@ def store_disk_full(s):
 def switchover_between_stores(s):
     # Patroni 3.0.2 gives up its leader key by a revision that it read before the last renewal.
     s.switch_over(s.primary(), s.standby())
+
+
+def _rejoin_during_lock_update(s: Stereo, old: Node) -> None:
+    """Ends the partition just after Patroni has read its stale store and begun to update the leader key."""
+    def cycles() -> int:
+        return old.log.read_text().count(f"Lock owner: {old}; I am {old}")
+
+    before = cycles()
+    await_that(lambda: cycles() > before, 60, s.describe)
+    old.rejoin()
+
+
+@scenario(**ETCD3, pysyncobj=("0.3.11",), timing=("20/2/9",), raft=("standby",), synchronous=(True, False),
+          fault=("partitioned", "frozen", "frozen with failsafe_mode"))
+def old_primary_returns_with_stale_store(s, fault):
+    # S19: Patroni 3.0.2 then writes the leader key without a condition. A store that has been the Raft leader
+    # may refuse reads without a quorum; after a restart it is a follower, and serves stale ones.
+    old = s.primary()
+    old.store.restart()
+    s.await_following(old)
+    await_that(lambda: s.view(old).get(old.name) == "leader", 60, s.describe)
+    s.endure(3 * s.timing["loop_wait"])
+    if "failsafe_mode" in fault:
+        _enable_failsafe_mode(s)
+    if fault != "partitioned":
+        # Without a watchdog, any thawed primary accepts local writes until Patroni demotes it.
+        old.application.stop()
+        old.pause()
+    old.isolate("reject")
+    new = s.await_failover(old)
+    if fault != "partitioned":
+        old.resume()
+    _rejoin_during_lock_update(s, old)
+    returned, logged = clock.now(), len(old.log.read_text())
+
+    def leaders() -> set[str]:
+        return {event["value"] for event in s.observer.events("key", returned, subject="leader")}
+
+    await_that(lambda: s.roles()[old.name] != "primary" or old.name in leaders(),
+               s.timing["retry_timeout"] + 3 * s.timing["loop_wait"], "the old primary to be demoted")
+    follows = f"Lock owner: {new}; I am {old}", f"I am ({old}), a secondary"
+    await_that(lambda: any(line in old.log.read_text()[logged:] for line in follows) or old.name in leaders(),
+               60, s.describe)
+    assert old.name not in leaders(), "the old primary overwrote the leader key"
+    assert s.await_well() is new, s.describe()
+    assert "promoted self to leader because" not in old.log.read_text(), "the old primary promoted itself"
+    assert new.demotions() == 0, "the new primary was demoted"
+    for log in (old.log, old.store.log):
+        assert "another member holds the leader key" in log.read_text(), f"{log.name} shows no refusal"
+
+
+def _enable_failsafe_mode(s: Stereo) -> None:
+    s.configure({"failsafe_mode": True})
+    s.failsafe = True
+    await_that(lambda: "/service/stereo/failsafe" in (s.store() or {"store": {}})["store"], 60, s.describe)
+
+
+@scenario(**ETCD3, pysyncobj=tuple(paths.PATRONI), timing=("20/2/9",))
+def leader_key_is_written_when_free_or_own(s):
+    # S19: after the bootstrap, under a new lease, after it has expired in failsafe mode, and in a switchover.
+    old = s.primary()
+    _enable_failsafe_mode(s)
+    old.store.restart()
+    s.await_following(old)
+    s.endure(2 * s.timing["loop_wait"])
+    old.store.stop()
+    s.observer.await_event("key", clock.now(), 3 * s.timing["ttl"], subject="leader", value=None)
+    old.store.start()
+    s.observer.await_event("key", s.steps[-1][0], 3 * s.timing["ttl"], subject="leader", value=old.name)
+    s.await_unchanged(old)
+    assert old.demotions() == 0, "the primary was demoted"
+    s.switch_over(old, s.other(old))
+    for node in s.nodes.values():
+        assert "another member holds the leader key" not in node.store.log.read_text()
 
 
 @scenario(only_ours=True, ci=("migrated_and_back",))
