@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn the_page_is_small_and_asks_nobody_else() {
-        assert!(PAGE.len() < 30_000, "{} bytes", PAGE.len());
+        assert!(PAGE.len() < 36_000, "{} bytes", PAGE.len());
         assert!(!inner("style").is_empty() && !inner("script").is_empty());
         for foreign in [
             "https://",

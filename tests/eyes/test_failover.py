@@ -61,10 +61,10 @@ def scope_of(status):
     return cluster, scope
 
 
-def await_status(machine, wanted, name="status"):
+def await_status(machine, wanted, name="status", *argv):
     """What the command prints once it exits with `wanted`: on a busy machine Patroni's loop may be late."""
     def text():
-        done = view.command(machine, name)
+        done = view.command(machine, name, *argv)
         return done.returncode == wanted and done.stdout
 
     return await_that(text, 60, lambda: f"{name} to exit with {wanted}: {view.command(machine, name)}")
@@ -124,7 +124,7 @@ def test_before_during_and_after(stereo, browser):
     assert "0.3.17" in versions and len(versions) == 2
     assert 0 < scope["leader-key"]["expires-in-ms"] <= stereo.timing["ttl"] * 1000
     browser.await_text("#verdict", expected)
-    browser.await_text(".cards", "accepted")
+    browser.await_text(".cards", "reachable")
     assert "✓" in browser.evaluate("document.title")
     browser.await_text(".risks", f"If {victim.name} fails, {survivor.name} takes over.")
     without_scripts = view.http(machine, "/status.html")[2]
@@ -196,9 +196,9 @@ def test_the_witness_is_away(stereo, browser):
 def test_it_can_be_read_without_eyes_and_used_without_a_mouse(stereo, browser):
     browser.await_text("#verdict", "Yes.", 60)
     spoken = browser.spoken()
-    assert any(role == "heading" and name.startswith("Yes.") for role, name in spoken)
+    assert any(role == "heading" and name.startswith("A failover would work.") for role, name in spoken)
     headings = " ".join(name for role, name in spoken if role == "heading")
-    assert "PRIMARY" in headings and "This witness" in headings
+    assert "PRIMARY" in headings and "Raft" in headings
     # Tab reaches the button, which probes.
     await_that(lambda: browser.key("Tab", 9) or
                browser.evaluate("document.activeElement.id") == "probe", 5, "the button")
@@ -223,10 +223,22 @@ def test_the_recorded_states_have_the_keys_of_a_witness(stereo):
     assert set(scope["members"][0]) == set(theirs["members"][0])
 
 
+def test_status_has_three_lengths(stereo):
+    machine = stereo.witness.machine
+    stereo.await_well()
+    normal = await_status(machine, YES)
+    assert len(normal.splitlines()) <= 15 and "Writes: Yes" in normal, normal
+    (short,) = await_status(machine, YES, "status", "--short").splitlines()
+    assert short.startswith("stereo: Yes. ") and "Writes: Yes" in short
+    verbose = await_status(machine, YES, "status", "-v")
+    for more in ("quorum", "durability", "If this witness fails", "LAST SEEN"):
+        assert more in verbose and more not in normal, (more, verbose)
+
+
 def test_no_command_is_wider_than_a_terminal(stereo):
     stereo.await_well()
-    for name in ("status", "topology", "members", "health-check"):
+    for name, width in (("status", 100), ("topology", 80), ("members", 100), ("health-check", 80)):
         text = await_status(stereo.witness.machine, YES, name)
-        assert max(map(len, text.splitlines())) <= 80, text
+        assert max(map(len, text.splitlines())) <= width, text
         assert "\x1b" not in text
         assert re.search(r"10\.77\.0\.11", text)

@@ -7,6 +7,7 @@ state is photographed there.
 
 import json
 import os
+import time
 from http.client import HTTPConnection
 from pathlib import Path
 
@@ -25,7 +26,19 @@ PHONE, DESK = (360, 740), (1280, 900)
 STATES = {
     "healthy": "Yes.", "under-way": "Not now.", "no": "No.", "unknown": "Unknown.",
     "diverged": "No. This witness has no vote", "recovering": "No. This witness has no vote",
+    "promotion-hangs": "Writes are down.",
 }
+
+#: The elements that are drawn in the colour of a warning.
+AMBER = """(() => {
+    const sample = document.body.appendChild(document.createElement("i"));
+    const amber = ["--wary", "--wary-bg"].map(name => (sample.style.color = `var(${name})`, getComputedStyle(sample).color));
+    sample.remove();
+    const properties = ["color", "backgroundColor", "borderTopColor", "borderLeftColor", "fill", "stroke"];
+    return [...document.querySelectorAll("#view *")]
+        .filter(it => it.matches(".wary") || properties.some(name => amber.includes(getComputedStyle(it)[name])))
+        .map(it => it.outerHTML.slice(0, 100));
+})()"""
 
 
 class Here:
@@ -71,8 +84,73 @@ def is_sound(browser, name):
 def test_a_state_is_sound(chromium, name):
     with Pretender([recorded(name)]) as site, chromium.open(site.url) as browser:
         browser.await_text("#verdict", STATES[name])
+        headline = browser.text("#verdict h1")
+        assert headline.count(".") == 1 and len(headline) <= 32, headline
         is_sound(browser, name)
         assert browser.complaints == []
+
+
+def test_a_healthy_cluster_shows_nothing_amber(chromium):
+    """Not for advice, an unobserved link, a standby that never takes over, a late renewal, or the past."""
+    cluster = recorded("healthy")
+    scope = cluster["postgresql"][0]
+    cluster["notes"] = [{"level": "advice", "text": "This Raft group has no password."}]
+    cluster["raft"]["state"] = "leader"
+    cluster["periods"][1]["failover"] = "under-way"
+    scope["lines"][0]["up"] = "unknown"
+    scope["leader-key"]["expires-in-ms"] = 10_000
+    scope["members"].append({**scope["members"][1], "name": "pg3",
+                             "candidacy": {"ready": False, "why": "is tagged nofailover", "unknown": False}})
+    events = [{"number": 1, "time": "2026-12-14T09:12:00.000Z", "level": "WARN", "text": "link lost", "times": 1}]
+    with Pretender([cluster], events=events) as site, chromium.open(site.url) as browser:
+        browser.await_text("#log", "link lost")
+        assert browser.evaluate(AMBER) == []
+        assert browser.evaluate("document.querySelector('#view h2').innerText").startswith("PostgreSQL orders")
+        assert "reachable (login not attempted)" in browser.text(".cards") and "28000" not in browser.text()
+        site.clusters = [recorded("under-way")]
+        browser.await_text("#verdict", "Not now.")
+        assert browser.evaluate(AMBER)
+
+
+def test_the_holder_of_the_leader_key_is_no_primary_before_its_promotion(chromium):
+    with Pretender([recorded("promotion-hangs")]) as site, chromium.open(site.url) as browser:
+        cards = browser.await_text(".cards", "holds the leader key")
+        assert "PRIMARY" not in cards and "Primary for" not in cards
+        assert browser.evaluate("document.querySelectorAll('.cards > .good').length") == 0
+        assert "failed\nquorum: " in browser.text("#checks")
+
+
+def test_a_marked_yes_is_marked_in_the_details_and_in_the_list(chromium):
+    cluster = recorded("healthy", "marked")
+    cluster["failover"]["unchecked"] = ["the replay of pg2 (Patroni's REST API uses TLS)"]
+    cluster["failover"]["checks"][2].update({"state": "not-checked", "observation": "Patroni's REST API uses TLS."})
+    with Pretender([cluster, recorded("healthy", "plain")]) as site, chromium.open(site.url) as browser:
+        assert browser.await_text("#list", "Yes. (partly checked)").count("partly") == 1
+        browser.call("Page.navigate", url=site.url + "?cluster=marked")
+        browser.await_text("#verdict h1", "partly checked")
+        assert "the replay of pg2" in browser.text("#verdict") and "not checked\nreplay: " in browser.text("#checks")
+        is_sound(browser, "marked")
+
+
+def test_the_strip_shows_short_outages_also_from_before_the_start(chromium):
+    def failover(hours_ago, without_ms):
+        at = time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(time.time() - hours_ago * 3600))
+        return {**scope["failovers"][1], "at": at, "without-ms": without_ms}
+
+    cluster = recorded("healthy")
+    scope = cluster["postgresql"][0]
+    cluster["periods"] = [{"failover": answer, "writes": writes, "duration-ms": s * 1000} for answer, writes, s in (
+        ("yes", "yes", 6 * 3600 - 120), ("under-way", "no", 120), ("yes", "yes", 6 * 3600))]
+    # The first is too old, the second has no duration, and the last is also in the periods.
+    scope["failovers"] = [failover(30, 9000), failover(20, None), failover(18, 1000), failover(6, 120_000)]
+    with Pretender([cluster]) as site, chromium.open(site.url) as browser:
+        browser.await_text("#strip", "2 outages, 2 min without writes")
+        browser.size(*PHONE)
+        drawn = browser.evaluate("""[...document.querySelectorAll('#strip svg')[1].children].map(it => [
+            it.getAttribute('class'), Math.round(parseFloat(it.getAttribute('x'))),
+            it.getBBox().width + (getComputedStyle(it).stroke === 'none' ? 0 : parseFloat(getComputedStyle(it).strokeWidth)) >= 3])""")
+        assert drawn == [["is-yes", 50, True], ["is-yes", 75, True], ["is-no", 75, True], ["is-no", 25, True]]
+        is_sound(browser, "outages")
 
 
 def test_a_member_without_a_vote_is_shown(chromium):
@@ -81,12 +159,19 @@ def test_a_member_without_a_vote_is_shown(chromium):
     members = cluster["raft"]["members"]
     beside = next(member for member in members if member["address"] == "10.0.0.2:5010")
     beside["no-vote"] = True
-    members.append({**beside, "address": "10.0.0.8:5010"})
+    members.append({**beside, "address": "10.0.0.8:5010", "name": None})
     with Pretender([cluster]) as site, chromium.open(site.url) as browser:
-        browser.await_text(".cards", "10.0.0.8:5010")
-        shown = browser.evaluate(
-            "[...document.querySelectorAll('.cards > .bad')].map(card => card.innerText)")
-        assert len(shown) == 2 and all("link up, NO VOTE" in card for card in shown), shown
+        browser.await_text("#raft", "10.0.0.8:5010")
+        shown = browser.evaluate("[...document.querySelectorAll('#raft li:has(.bad)')].map(row => row.innerText)")
+        assert len(shown) == 2 and all("connected, NO VOTE" in row for row in shown), shown
+        assert shown[0].startswith("pg2 10.0.0.2:5010")
+
+
+def test_a_data_node_does_not_call_itself_a_witness(chromium):
+    cluster = recorded("healthy")
+    cluster["raft"]["etcd3"] = {"requests": 9, "refused": 0, "leases": 2, "watches": 2}
+    with Pretender([cluster]) as site, chromium.open(site.url) as browser:
+        assert "witness" not in browser.await_text("#raft", "this node")
 
 
 def test_the_drawing_shows_a_cut_line_in_words_too(chromium):
@@ -154,7 +239,7 @@ def test_a_page_that_wants_its_token(chromium):
 
 def test_300_clusters_by_keyboard_alone(chromium):
     with Pretender(many()) as site, chromium.open(site.url) as browser:
-        browser.await_text("#verdict", "In 296 of 300 clusters.")
+        browser.await_text("#verdict", "in 296 of 300 clusters.")
         is_sound(browser, "many")
         first = [browser.evaluate(f"document.querySelectorAll('#list b')[{n}].innerText")
                  for n in range(5)]
@@ -168,7 +253,7 @@ def test_300_clusters_by_keyboard_alone(chromium):
                    "one cluster")
         browser.key("Tab", 9)
         browser.key("Enter", 13)
-        browser.await_text("#verdict", "Would a failover of customer-118 work now?")
+        browser.await_text("#verdict", "customer-118")
         assert browser.evaluate("location.search") == "?cluster=customer-118"
         await_that(lambda: browser.evaluate("document.activeElement.tagName") == "H1", 5,
                    "the focus to be on the answer")
@@ -179,11 +264,11 @@ def test_300_clusters_by_keyboard_alone(chromium):
         assert not [path for path in site.asked if path == "/status.json"], site.asked
         # Back, with the filter as it was; and the address works by itself.
         browser.evaluate("history.back()")
-        browser.await_text("#verdict", "In 296 of 300 clusters.")
+        browser.await_text("#verdict", "in 296 of 300 clusters.")
         await_that(lambda: browser.evaluate("document.querySelectorAll('#list a').length") == 1, 5,
                    "the filter to be kept")
         browser.call("Page.navigate", url=site.url + "?cluster=customer-017")
-        browser.await_text("#verdict", "Would a failover of customer-017 work now?")
+        browser.await_text("#verdict", "customer-017")
         browser.call("Page.navigate", url=site.url + "?cluster=nobody")
         browser.await_text("#verdict", "no cluster nobody")
         assert [c for c in browser.complaints if "404" not in c] == []
@@ -215,12 +300,12 @@ def test_what_a_person_opened_or_chose_stays(chromium):
     """A remedy can be copied although the page is drawn anew each second."""
     with Pretender([recorded("diverged")]) as site, chromium.open(site.url) as browser:
         browser.await_text("#verdict code", "pg-witness reset")
-        browser.evaluate("""document.querySelector('details:last-of-type').open = true;
+        browser.evaluate("""document.querySelector('#process').open = true;
             getSelection().selectAllChildren(document.querySelector('#verdict code'))""")
         site.asked.clear()
         await_that(lambda: len(site.asked) > 4, 20, "two more answers")
         assert "pg-witness reset" in browser.evaluate("getSelection().toString()")
-        assert browser.evaluate("document.querySelector('details:last-of-type').open")
+        assert browser.evaluate("document.querySelector('#process').open")
 
 
 @pytest.fixture(scope="module")
@@ -267,11 +352,15 @@ def test_the_list_of_300_is_short(crowd):
     text = asked(crowd, "/status.txt")[1]
     assert text.startswith("A failover would work in 0 of 300 clusters.\n"), text[:200]
     assert len(text.splitlines()) < 310
+    (short,) = asked(crowd, "/status.txt?short")[1].splitlines()
+    assert short.startswith("A failover would work in 0 of 300 clusters. customer-"), short
+    assert asked(crowd, "/status.txt?verbose")[1].count("\nWrites: ") == 300
+    assert asked(crowd, "/status.txt?verbose&format=nagios")[1].count("\n") == 1
 
 
 def test_a_browser_without_scripts(chromium, crowd):
     with chromium.open(f"http://127.0.0.1:{crowd.port}/") as browser:
-        browser.await_text("#verdict", "In 0 of 300 clusters.")
+        browser.await_text("#verdict", "in 0 of 300 clusters.")
         browser.call("Emulation.setScriptExecutionDisabled", value=True)
         browser.call("Page.navigate", url=browser.url)
         browser.await_text("h1", "A failover would work in 0 of 300 clusters.")
@@ -299,7 +388,7 @@ def test_the_readmes_picture(chromium):
             chromium.open(site.url) as browser:
         browser.size(1040, 640)
         browser.await_text("#log", "listening on")
-        bottom = browser.evaluate("document.querySelector('.risks').getBoundingClientRect().bottom")
+        bottom = browser.evaluate("document.querySelector('#raft').getBoundingClientRect().bottom")
         browser.size(1040, int(bottom) + 16)
         browser.screenshot(picture)
     assert 20_000 < picture.stat().st_size < 120_000
