@@ -5,8 +5,8 @@
 
 use super::options::{
     ACCEPT_LOSS, BACK, CLUSTER, CONFIG, CommandOption, FORMAT, JSON, LOG_FORMAT, MIGRATE_CONFIG,
-    NAGIOS, ONLINE, OUTPUT, PASSWORD_FILE, RAFT_CONFIG, TEST, TOKEN_FILE, URL, WATCH, WRITE,
-    ignored,
+    NAGIOS, ONLINE, OUTPUT, PASSWORD_FILE, RAFT_CONFIG, SHORT, TEST, TOKEN_FILE, URL, VERBOSE,
+    WATCH, WRITE, ignored,
 };
 
 /// The command was tried and failed.
@@ -76,6 +76,9 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "Tell whether a failover would work now.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[
+            "Prints the verdict, whether the database accepts writes, the servers, the checks that \
+             did not pass, and the Raft members. With several clusters it prints one line for \
+             each; --verbose then prints all of them in full, and --short the worst.",
             ASKS,
             WORD,
             "With --nagios the exit codes are those of a Nagios plugin:",
@@ -85,7 +88,7 @@ pub const COMMANDS: &[CliCommand] = &[
              3   UNKNOWN   the witness cannot tell, or the command line is wrong",
         ],
         options: &[
-            JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+            VERBOSE, SHORT, JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
         ],
         exit_codes: &[
             (EXIT_NO, "no failover would work now"),

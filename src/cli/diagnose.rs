@@ -20,7 +20,7 @@ const ABOUT: &str = "/diagnose.txt";
 
 /// The other parts of the running witness's answer.
 const PARTS: [&str; 7] = [
-    "/status.txt",
+    "/status.txt?verbose=1",
     "/members.txt",
     "/status.json",
     "/topology.json",

@@ -14,6 +14,7 @@ use crate::config::{self, ConfigSource, Env, HttpConfig, Source, file_token};
 use crate::http::client::{self, PagePlace, Response};
 use crate::http::request::{INTENDED_MAX, encoded};
 use crate::status::nagios;
+use crate::status::table::Detail;
 
 /// What a command asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +65,8 @@ impl Format {
 pub struct LookArguments {
     /// What is printed.
     pub format: Format,
+    /// Length of the text of `status`.
+    pub detail: Detail,
     /// Again and again.
     pub watch: bool,
     /// Of one cluster.
@@ -109,7 +112,7 @@ fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fail
         let answer = ask(&place, method, &path);
         if !look.watch {
             let answer = answer?;
-            print(&String::from_utf8_lossy(&answer.body));
+            print(&printed(&answer, look.detail));
             return Ok(match look.format {
                 Format::Nagios => {
                     nagios::exit_status(answer.verdict.as_deref().unwrap_or_default()).into()
@@ -118,7 +121,7 @@ fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fail
             });
         }
         let text = match answer {
-            Ok(answer) => String::from_utf8_lossy(&answer.body).into_owned(),
+            Ok(answer) => printed(&answer, look.detail),
             Err(failure) => format!("{failure}\n"),
         };
         // Home and clear below, so that nothing flickers.
@@ -131,6 +134,18 @@ fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fail
         }
         std::thread::sleep(WATCH_PAUSE);
     }
+}
+
+/// Returns the text to print. An older witness ignores the query `short` and sends its whole
+/// status, so the verdict is taken from that: the lines before the first empty or indented one.
+fn printed(answer: &Response, detail: Detail) -> String {
+    let text = String::from_utf8_lossy(&answer.body);
+    if detail != Detail::Short {
+        return text.into_owned();
+    }
+    let is_verdict = |line: &&str| !line.is_empty() && !line.starts_with(' ');
+    let verdict: Vec<&str> = text.lines().take_while(is_verdict).collect();
+    verdict.join(" ") + "\n"
 }
 
 fn request(view: View, look: &LookArguments, colour: bool) -> (&'static str, String) {
@@ -153,6 +168,11 @@ fn request(view: View, look: &LookArguments, colour: bool) -> (&'static str, Str
         Format::Charm => query.push("format=charm".to_owned()),
         Format::Nagios => query.push("format=nagios".to_owned()),
         _ => {}
+    }
+    match look.detail {
+        Detail::Short => query.push("short=1".to_owned()),
+        Detail::Verbose => query.push("verbose=1".to_owned()),
+        Detail::Normal => {}
     }
     if colour {
         query.push("colour=1".to_owned());
@@ -285,6 +305,40 @@ mod tests {
             };
             let found = shown(exit_code(view, &answer));
             assert_eq!(found, shown(expected), "{view:?} {code} {verdict:?}");
+        }
+    }
+
+    #[test]
+    fn short_prints_one_line_also_from_a_witness_that_ignores_the_query() {
+        for (body, expected) in [
+            ("a: Yes. Writes: Yes.\n", "a: Yes. Writes: Yes.\n"),
+            ("a: No. Too\nlong.\n    Remedy.\nx\n", "a: No. Too long.\n"),
+            ("In 1 of 2.\n\n  a  No.\n", "In 1 of 2.\n"),
+        ] {
+            let answer = Response {
+                code: 200,
+                verdict: None,
+                healthy: false,
+                body: body.into(),
+            };
+            assert_eq!(printed(&answer, Detail::Short), expected);
+            assert_eq!(printed(&answer, Detail::Normal), body);
+        }
+    }
+
+    #[test]
+    fn the_detail_is_sent_as_a_query() {
+        for (detail, path) in [
+            (Detail::Normal, "/status.txt?cluster=a"),
+            (Detail::Short, "/status.txt?short=1&cluster=a"),
+            (Detail::Verbose, "/status.txt?verbose=1&cluster=a"),
+        ] {
+            let look = LookArguments {
+                detail,
+                cluster: Some("a".into()),
+                ..LookArguments::default()
+            };
+            assert_eq!(request(View::Status, &look, false).1, path);
         }
     }
 

@@ -18,6 +18,7 @@ use self::manual::ManualPage;
 use self::output::{complain, print};
 use crate::config::{self, ConfigSource, Env};
 use crate::logging::LogFormat;
+use crate::status::table::Detail;
 
 pub mod adopt;
 pub mod arguments;
@@ -322,6 +323,10 @@ fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError>
     if look.format == Format::Nagios && view != View::Status {
         return Err(UsageError::new("only status has the format nagios"));
     }
+    if look.format != Format::Text && look.detail != Detail::Normal {
+        let why = "--verbose and --short apply only to the text format";
+        return Err(UsageError::new(why));
+    }
     Ok(Invocation::Look(view, look))
 }
 
@@ -332,6 +337,12 @@ fn look_arguments(arguments: &mut Arguments) -> Result<LookArguments, UsageError
             None if arguments.wants_json()? => Format::Json,
             None if arguments.has(options::NAGIOS) => Format::Nagios,
             None => Format::Text,
+        },
+        detail: match [options::VERBOSE, options::SHORT].map(|option| arguments.has(option)) {
+            [true, true] => return Err(UsageError::new("give --verbose or --short, not both")),
+            [true, false] => Detail::Verbose,
+            [false, true] => Detail::Short,
+            [false, false] => Detail::Normal,
         },
         watch: arguments.has(options::WATCH),
         cluster: arguments.text(options::CLUSTER)?,

@@ -82,6 +82,19 @@ pub const FORMAT: CommandOption = flag(
 /// `--nagios`
 pub const NAGIOS: CommandOption = flag("--nagios", "The same as --format nagios.");
 
+/// `--verbose`
+pub const VERBOSE: CommandOption = flag(
+    "--verbose",
+    "Also print every check, the effect of each further failure, and all advice.",
+)
+.short('v');
+
+/// `--short`
+pub const SHORT: CommandOption = flag(
+    "--short",
+    "Print one line: the verdict, and whether the database accepts writes.",
+);
+
 /// `--watch`
 pub const WATCH: CommandOption = flag("--watch", "Ask again every two seconds.");
 

@@ -107,6 +107,21 @@ fn a_format_is_chosen_by_name() {
 }
 
 #[test]
+fn status_takes_a_level_of_detail() {
+    for (line, detail) in [
+        ("status", Detail::Normal),
+        ("status -v", Detail::Verbose),
+        ("status orders --verbose --watch", Detail::Verbose),
+        ("status --short -o text", Detail::Short),
+    ] {
+        let Ok(Invocation::Look(View::Status, look)) = parsed("pg-witness", line) else {
+            panic!("{line}");
+        };
+        assert_eq!(look.detail, detail, "{line}");
+    }
+}
+
+#[test]
 fn a_word_is_a_configuration_or_else_a_cluster() {
     for (line, file, cluster) in [
         ("status Cargo.toml", "Cargo.toml", None),
@@ -183,7 +198,19 @@ fn refuses_with_a_remedy() {
             "list -o yaml",
             "--output yaml: must be text or json (see pg-witness members --help)",
         ),
-        ("run --verbose", "unknown option --verbose (see --help)"),
+        ("run --quiet", "unknown option --quiet (see --help)"),
+        (
+            "run -v",
+            "run has no option --verbose; it belongs to status (see pg-witness run --help)",
+        ),
+        (
+            "status -v --short",
+            "give --verbose or --short, not both (see pg-witness status --help)",
+        ),
+        (
+            "status --short --json",
+            "--verbose and --short apply only to the text format (see pg-witness status --help)",
+        ),
         (
             "status --jsn",
             "unknown option --jsn; did you mean --json? (see --help)",

@@ -16,6 +16,7 @@ use crate::driver::Driver;
 use crate::reactor::TcpStream;
 use crate::status::history::{self, ClusterHistory};
 use crate::status::summary::Summary;
+use crate::status::table::Detail;
 use crate::status::{Overview, charm, json, metrics, nagios, shown, table};
 
 /// Answers a request for one of its paths; `?cluster=` asks for one cluster.
@@ -36,7 +37,8 @@ pub(super) async fn answer(
         return send(stream, request, String::new(), body).await;
     }
     let for_people = matches!(request.path.as_str(), "/status.txt" | "/status.html");
-    let many = for_people && cluster.is_none() && site.has_several();
+    let is_list = for_people && detail(request) != Detail::Verbose;
+    let many = is_list && cluster.is_none() && site.has_several();
     if many || request.path == "/clusters.json" {
         let summary = site.summary(&asked).await;
         let more = format!("{VERDICT_HEADER}: {}\r\n", summary.worst().answer);
@@ -62,7 +64,7 @@ fn details<'a>(request: &HttpRequest, overview: &'a Overview) -> Body<'a> {
     let format = request.parameter("format").unwrap_or_default();
     match (request.path.as_str(), format.as_str()) {
         ("/status.txt", "nagios") => Body::new(TEXT, once(nagios::status(overview))),
-        ("/status.txt", _) => Body::new(TEXT, table::status(overview, style)),
+        ("/status.txt", _) => Body::new(TEXT, table::status(overview, detail(request), style)),
         ("/status.html", _) => Body::new(page::CONTENT_TYPE, plain::details(overview)),
         ("/topology.txt", _) => Body::new(TEXT, table::topology(overview, style)),
         ("/topology.json", "charm") => Body::new(JSON, charm::topology(overview)),
@@ -89,7 +91,10 @@ fn lines<'a>(request: &HttpRequest, summary: &'a Summary) -> Body<'a> {
     let format = request.parameter("format").unwrap_or_default();
     match (request.path.as_str(), format.as_str()) {
         ("/status.txt", "nagios") => Body::new(TEXT, once(nagios::summary(summary))),
-        ("/status.txt", _) => Body::new(TEXT, table::summary(summary, style(request))),
+        ("/status.txt", _) => Body::new(
+            TEXT,
+            table::summary(summary, detail(request), style(request)),
+        ),
         ("/status.html", _) => Body::new(page::CONTENT_TYPE, plain::list(summary)),
         _ => {
             let Summary { watcher, clusters } = summary;
@@ -108,6 +113,19 @@ fn history<'a>(request: &HttpRequest, members: &'a [Rc<Driver>]) -> Body<'a> {
     match request.path.as_str() {
         "/history.txt" => Body::new(TEXT, clusters.map(text)),
         _ => Body::new(JSON, json::history(clusters)),
+    }
+}
+
+/// Returns the length of text that a request for `/status.txt` asks for.
+fn detail(request: &HttpRequest) -> Detail {
+    let is_text = request.path == "/status.txt" && request.parameter("format").is_none();
+    let is_set = |name| is_text && request.parameter(name).is_some_and(|value| value != "0");
+    if is_set("short") {
+        Detail::Short
+    } else if is_set("verbose") {
+        Detail::Verbose
+    } else {
+        Detail::Normal
     }
 }
 

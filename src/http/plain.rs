@@ -7,12 +7,14 @@ use super::page;
 use super::request::encoded;
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::status::words::seconds;
-use crate::status::{FailoverAnswer, Overview, Scope, WhatIf, table};
+use crate::status::{
+    FailoverAnswer, Level, Overview, Scope, Verdict, WhatIf, Writes, WritesAnswer, table,
+};
 
 /// The clusters, the worst first, each with a link to its details.
 pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
     let answer = summary.worst().answer;
-    let head = head(&summary.sentence(), answer, &summary.sentence(), &[]);
+    let head = head(&summary.sentence(), tone(answer), &summary.sentence(), &[]);
     let rows = summary.clusters.iter().map(row);
     once(head + "<ul id=\"list\">")
         .chain(rows)
@@ -29,7 +31,7 @@ fn row(line: &ClusterSummary) -> String {
         },
         encoded(&line.cluster),
         escaped(&line.cluster),
-        escaped(&line.sentence()),
+        escaped(&table::listed(line)),
         line.failover
             .since_ms
             .map(|since| format!("for {}", seconds(since)))
@@ -37,30 +39,46 @@ fn row(line: &ClusterSummary) -> String {
     )
 }
 
-/// One cluster: the answer, then the tables as text.
+/// Returns the page of one cluster: the headline, the text of `status --verbose`, and the drawing.
 pub(super) fn details(overview: &Overview) -> impl Iterator<Item = String> {
     let worst = overview.worst();
-    let remedy = worst.remedy.iter().map(ToString::to_string);
-    let below: Vec<String> = remedy.chain([table::provisos(&worst)]).collect();
-    let name = overview.clusters.first().map_or("", |c| &c.cluster);
-    let head = head(
-        &format!("{name}: {}", worst.sentence),
-        worst.answer,
-        &worst.sentence,
-        &below,
-    );
-    let text = table::status(overview, table::Style::default());
-    let scopes = overview
-        .clusters
-        .iter()
-        .flat_map(|cluster| &cluster.postgresql);
-    once(head)
-        .chain(scopes.filter(|scope| !scope.machines.is_empty()).map(risks))
+    let cluster = overview.clusters.first();
+    let writes = cluster.map(|cluster| &cluster.writes);
+    let (tone, headline) = headline(&worst, writes);
+    let below: Vec<String> = once(format!("Failover: {}", worst.sentence))
+        .chain(writes.map(|writes| format!("Writes: {}", writes.sentence)))
+        .collect();
+    let title = format!("{}: {headline}", cluster.map_or("", |it| &it.cluster));
+    let text = table::status(overview, table::Detail::Verbose, table::Style::default());
+    let scopes = overview.clusters.iter().flat_map(|it| &it.postgresql);
+    once(head(&title, tone, &headline, &below))
         .chain(once(
             "<pre tabindex=\"0\" role=\"region\" aria-label=\"Details\">".into(),
         ))
         .chain(text.map(|piece| escaped(&piece)))
-        .chain(once(format!("</pre>{END}")))
+        .chain(once("</pre>".into()))
+        .chain(scopes.filter(|scope| !scope.machines.is_empty()).map(risks))
+        .chain(once(END.into()))
+}
+
+/// Returns the class and the text of the headline, as the script of `page.html` chooses them.
+fn headline(verdict: &Verdict, writes: Option<&Writes>) -> (&'static str, String) {
+    let outage = writes.filter(|it| it.answer == WritesAnswer::No);
+    if let Some(level) = outage.and_then(|it| it.level) {
+        let is_bad = level == Level::Alarm || verdict.answer == FailoverAnswer::No;
+        return (
+            if is_bad { "bad" } else { "wary" },
+            "Writes are down.".into(),
+        );
+    }
+    let text = match verdict.answer {
+        _ if table::marked(verdict) => format!("A failover would work ({}).", table::MARK),
+        FailoverAnswer::Yes => "A failover would work.".into(),
+        FailoverAnswer::Unknown => "The failover status is unknown.".into(),
+        FailoverAnswer::UnderWay => "A failover would not work yet.".into(),
+        FailoverAnswer::No => "A failover would not work.".into(),
+    };
+    (tone(verdict.answer), text)
 }
 
 /// Longest name in the drawing, in characters.
@@ -99,7 +117,7 @@ fn risks(scope: &Scope) -> String {
     )
 }
 
-fn head(title: &str, answer: FailoverAnswer, sentence: &str, below: &[String]) -> String {
+fn head(title: &str, tone: &str, sentence: &str, below: &[String]) -> String {
     let below: String = below
         .iter()
         .map(|text| format!("<p>{}</p>", escaped(text)))
@@ -112,7 +130,7 @@ fn head(title: &str, answer: FailoverAnswer, sentence: &str, below: &[String]) -
          <main>\n<section id=\"verdict\" class=\"{}\"><div><h1>{}</h1>{below}</div></section>\n",
         escaped(title),
         page::style(),
-        tone(answer),
+        tone,
         escaped(sentence)
     )
 }
@@ -148,7 +166,26 @@ fn escaped(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::{Verdict, Watcher};
+    use crate::status::Watcher;
+
+    #[test]
+    fn the_headline_is_that_of_the_page_with_scripts() {
+        use FailoverAnswer::{No, UnderWay, Unknown, Yes};
+        let down = Writes::no("no-primary", "There is no primary.");
+        for (answer, writes, tone) in [
+            (Yes, None, "good"),
+            (Unknown, None, "none"),
+            (UnderWay, None, "wary"),
+            (No, None, "bad"),
+            (UnderWay, Some(&down), "wary"),
+            (No, Some(&down), "bad"),
+        ] {
+            let (found, text) = headline(&Verdict::new(answer, "x", ""), writes);
+            assert_eq!(found, tone);
+            assert_eq!(text == "Writes are down.", writes.is_some());
+            assert!(page::PAGE.contains(&format!("\"{text}\"")), "{text}");
+        }
+    }
 
     #[test]
     fn what_comes_from_a_network_is_never_markup() {

@@ -28,7 +28,7 @@ FORMS = [
     "raft status -c witness.yml", "raft members -c witness.yml",
 ]
 OPTIONS = [
-    "--json", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
+    "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
     "--config witness.yml", "--url http://10.77.0.11:1", "--token-file missing",
     "--password-file missing", *(f"--format {name}" for name in ("text", "json", "charm", "nagios")),
     *(f"--log-format {name}" for name in ("text", "json", "logfmt")),

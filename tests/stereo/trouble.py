@@ -84,7 +84,7 @@ def offers(told: dict[str, Any]) -> list[dict[str, Any]]:
 def await_answer(s: Stereo, answer: str, says: str = "", harmless: Iterable[str | None] = ()) -> None:
     """Meanwhile no other command is offered than the `harmless` ones, and no password is blamed."""
     def is_said() -> bool:
-        told, text = cluster(s), " ".join(page(s, "status.txt").split())
+        told, text = cluster(s), " ".join(page(s, "status.txt?verbose").split())
         assert all(offer["name"] in harmless for offer in offers(told)), text
         assert "password" in says or "password mismatch" not in text, text
         return bool(told) and "{answer}/{reason}".format(**told["failover"]) == answer and says in text
@@ -95,7 +95,7 @@ def await_answer(s: Stereo, answer: str, says: str = "", harmless: Iterable[str 
 def paste(s: Stereo, name: str) -> str:
     """Runs the command of this name as the text of `status` has it, where its advice says. Returns it."""
     def offered() -> re.Match[str] | None:
-        return re.search(rf"^((?: {{4}}\S.*\n)+) {{6}}(.*\b{name}\b.*)$", page(s, "status.txt"), re.M)
+        return re.search(rf"^((?: {{4}}\S.*\n)+) {{6}}(.*\b{name}\b.*)$", page(s, "status.txt?verbose"), re.M)
 
     advice, command = await_that(offered, NOTICE_S, lambda: f"{name}:\n{page(s, 'status.txt')}", every_s=1).groups()
     s.step(f"operator: {command}")
@@ -136,7 +136,7 @@ def run(s: Stereo, trouble: Trouble) -> None:
     if trouble.pastes_before:
         pasted = paste(s, trouble.pastes_before)
         s.application.await_writes(3)
-        await_that(lambda: not offers(cluster(s)) and pasted not in page(s, "status.txt"), 30,
+        await_that(lambda: not offers(cluster(s)) and pasted not in page(s, "status.txt?verbose"), 30,
                    lambda: f"nothing more to be offered:\n{page(s, 'status.txt')}", every_s=1)
     if trouble.then:
         if old.running:

@@ -2,10 +2,13 @@
 
 use std::fmt::Write as _;
 
-use crate::status::verdict::FailoverAnswer;
+use crate::status::{FailoverAnswer, Level};
 
-/// The widest line, in characters, but for sentences and notes.
+/// The width of running text, in characters.
 pub const WIDTH: usize = 80;
+
+/// The width of the tables of `status` and of their captions.
+pub const TABLE_WIDTH: usize = 100;
 
 /// Whether to colour.
 #[derive(Debug, Clone, Copy, Default)]
@@ -15,10 +18,11 @@ pub struct Style {
 }
 
 impl Style {
-    pub(super) fn paint(self, code: &str, text: &str) -> String {
-        match self.colour {
-            true => format!("\u{1b}[{code}m{text}\u{1b}[0m"),
-            false => text.into(),
+    fn paint(self, code: &str, text: &str) -> String {
+        if self.colour {
+            format!("\u{1b}[{code}m{text}\u{1b}[0m")
+        } else {
+            text.into()
         }
     }
 
@@ -29,6 +33,14 @@ impl Style {
             FailoverAnswer::No => "1;31",
         };
         self.paint(code, text)
+    }
+
+    pub(super) fn level(self, level: Option<Level>, text: &str) -> String {
+        match level {
+            Some(Level::Alarm) => self.paint("1;31", text),
+            Some(Level::Warning) => self.paint("33", text),
+            Some(Level::Advice) | None => text.into(),
+        }
     }
 
     pub(super) fn heading(self, text: &str) -> String {
@@ -60,7 +72,17 @@ impl Columns {
         self.rows.push(cells.into());
     }
 
-    pub(super) fn widths(&self) -> Vec<usize> {
+    /// Removes all columns but the first `count`.
+    pub(super) fn truncate(&mut self, count: usize) {
+        self.rows.iter_mut().for_each(|row| row.truncate(count));
+    }
+
+    /// Returns `true` if the table fits in `limit` characters without cutting a cell.
+    pub(super) fn fits(&self, limit: usize) -> bool {
+        self.widths(limit) == self.widths(usize::MAX)
+    }
+
+    fn widths(&self, limit: usize) -> Vec<usize> {
         let columns = self.rows.first().map_or(0, Vec::len);
         let width = |column: usize| {
             let cells = self.rows.iter().filter_map(|row| row.get(column));
@@ -69,7 +91,7 @@ impl Columns {
         let mut widths: Vec<usize> = (0..columns).map(width).collect();
         let gaps = columns.saturating_sub(1) * 2 + 2;
         // The widest gives way until the line fits.
-        while widths.iter().sum::<usize>() + gaps > WIDTH {
+        while widths.iter().sum::<usize>() + gaps > limit {
             match widths.iter_mut().max_by_key(|width| **width) {
                 Some(widest) if *widest > 4 => *widest -= 1,
                 _ => break,
@@ -78,8 +100,8 @@ impl Columns {
         widths
     }
 
-    pub(super) fn print(&self, style: Style, out: &mut String) {
-        let widths = self.widths();
+    pub(super) fn print(&self, limit: usize, style: Style, out: &mut String) {
+        let widths = self.widths(limit);
         for (number, row) in self.rows.iter().enumerate() {
             let mut line = String::from("  ");
             for (column, (cell, width)) in row.iter().zip(&widths).enumerate() {
@@ -110,13 +132,23 @@ pub fn cut(text: &str, width: usize) -> String {
     short
 }
 
-/// A text in lines of at most [`WIDTH`], each behind `indent`.
+/// Prints running text after `indent`.
 pub(super) fn wrap(indent: &str, text: &str, out: &mut String) {
+    wrap_to(WIDTH, indent, text, out);
+}
+
+/// Prints a line that may be as wide as a table.
+pub(super) fn caption(text: &str, out: &mut String) {
+    wrap_to(TABLE_WIDTH, "", text, out);
+}
+
+/// Prints a text in lines of at most `limit` characters. Further lines are aligned with the first.
+pub(super) fn wrap_to(limit: usize, indent: &str, text: &str, out: &mut String) {
     let mut line = String::from(indent);
     let mut empty = true;
     for word in text.split(' ') {
         let width = line.chars().count() + 1 + word.chars().count();
-        if !empty && width > WIDTH {
+        if !empty && width > limit {
             out.push_str(line.trim_end());
             out.push('\n');
             line = " ".repeat(indent.chars().count());

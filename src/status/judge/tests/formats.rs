@@ -60,11 +60,14 @@ fn nightmare() -> crate::status::Overview {
 
 #[test]
 fn no_line_is_wider_than_a_terminal() {
-    use crate::status::table::{Style, WIDTH, health, members, status, topology};
+    use crate::status::table::{
+        Detail, Style, TABLE_WIDTH, WIDTH, health, members, status, topology,
+    };
     let overview = nightmare();
     let plain = Style::default();
     for text in [
-        status(&overview, plain).collect::<String>(),
+        status(&overview, Detail::Normal, plain).collect::<String>(),
+        status(&overview, Detail::Verbose, plain).collect(),
         topology(&overview, plain).collect(),
         members(&overview, plain).collect(),
         health(&overview, plain).collect(),
@@ -73,10 +76,10 @@ fn no_line_is_wider_than_a_terminal() {
         for line in text.lines() {
             // A word of somebody else's that is longer than a line stays whole.
             let long = line.split(' ').any(|word| word.chars().count() > WIDTH - 4);
-            assert!(long || line.chars().count() <= WIDTH, "{line}");
+            assert!(long || line.chars().count() <= TABLE_WIDTH, "{line}");
         }
     }
-    let coloured: String = status(&overview, Style { colour: true }).collect();
+    let coloured: String = status(&overview, Detail::Normal, Style { colour: true }).collect();
     assert!(coloured.contains("\u{1b}[1;31m"));
 }
 
@@ -115,12 +118,12 @@ fn every_json_can_be_read_and_has_the_promised_keys() {
 
 #[test]
 fn the_reason_and_the_remedy_of_a_vote_that_is_withheld_are_on_every_face() {
-    use crate::status::table::{Style, status};
+    use crate::status::table::{Detail, Style, status};
     // (members that are spared, where the remedy stands)
     for (spare, in_verdict) in [(0, true), (2, false)] {
         let overview = without_vote(spare);
         let command = "\n      pg-witness reset orders\n";
-        let text: String = status(&overview, Style::default()).collect();
+        let text: String = status(&overview, Detail::Normal, Style::default()).collect();
         assert_eq!(text.matches(command).count(), 1, "{text}");
         assert!(text.contains("(diverged)"), "{text}");
         let json = crate::status::json::encode(&overview.clusters[0]).unwrap();
@@ -238,7 +241,7 @@ fn a_witness_that_withdrew_is_no_fault() {
 fn of_many_clusters_there_is_a_line_for_each_the_worst_first() {
     use crate::status::ClusterOverview;
     use crate::status::summary::{ClusterSummary, Summary};
-    use crate::status::table::{Style, WIDTH, summary};
+    use crate::status::table::{Detail, Style, WIDTH, summary};
     let mut clusters: Vec<ClusterSummary> = Vec::new();
     for number in 0..300 {
         let mut case = Case::healthy();
@@ -251,7 +254,7 @@ fn of_many_clusters_there_is_a_line_for_each_the_worst_first() {
     }
     clusters.push(ClusterOverview::not_started("new", "W:2222").into());
     let list = Summary::new(crate::status::Watcher::default(), clusters);
-    let text: String = summary(&list, Style::default()).collect();
+    let text: String = summary(&list, Detail::Normal, Style::default()).collect();
     let lines: Vec<&str> = text.lines().collect();
     assert_eq!(lines[0], "A failover would work in 299 of 301 clusters.");
     assert!(
@@ -335,10 +338,10 @@ fn a_charm_can_pass_on_what_is_printed() {
 fn why_a_board_has_started_is_told() {
     use crate::machine::start::StartCause;
     use crate::status::json::encode;
-    use crate::status::table::{Style, status};
+    use crate::status::table::{Detail, Style, status};
     let mut overview = nightmare();
     overview.watcher.start_cause = Some(StartCause::Watchdog);
-    let text: String = status(&overview, Style::default()).collect();
+    let text: String = status(&overview, Detail::Normal, Style::default()).collect();
     let line = "\nThis board started because the watchdog had reset it.\n";
     assert!(text.ends_with(line), "{text}");
     let json = encode(&overview.watcher).unwrap();

@@ -1,0 +1,76 @@
+//! The first lines of `status`: the verdict with its remedy, and whether writes are accepted.
+
+use super::layout::{Style, TABLE_WIDTH, wrap};
+use super::notes::remedy;
+use crate::status::words::seconds;
+use crate::status::{ClusterOverview, FailoverAnswer, Level, Verdict, WritesAnswer};
+
+/// The words that mark a Yes for which a check could not be made.
+pub const MARK: &str = "partly checked";
+
+/// Returns `true` for a Yes for which a check could not be made.
+pub fn marked(verdict: &Verdict) -> bool {
+    verdict.answer == FailoverAnswer::Yes && !verdict.unchecked.is_empty()
+}
+
+pub(super) fn text(cluster: &ClusterOverview, style: Style) -> String {
+    let (verdict, writes) = (&cluster.failover, &cluster.writes);
+    let sentence = format!("{}: {}", cluster.cluster, verdict.sentence);
+    let first = paragraph(&sentence, &aside(verdict.since_ms, marked(verdict)));
+    let mut out = style.answer(verdict.answer, &first) + "\n";
+    if let Some(found) = &verdict.remedy {
+        remedy(found, &mut out);
+    }
+    let sentence = format!("Writes: {}", writes.sentence);
+    let second = paragraph(&sentence, &aside(outage_ms(cluster), false));
+    out + &style.level(writes.level, &second) + "\n"
+}
+
+/// Returns the line of `status --short`.
+pub(super) fn short(cluster: &ClusterOverview, style: Style) -> String {
+    let (verdict, writes) = (&cluster.failover, &cluster.writes);
+    let mark = aside(None, marked(verdict));
+    let first = format!("{}: {}{mark}", cluster.cluster, verdict.sentence);
+    let outage = aside(outage_ms(cluster), false);
+    let second = format!("Writes: {}{outage}", writes.sentence);
+    let alarm = cluster.notes.iter().find(|it| it.level == Level::Alarm);
+    let alarm = alarm.filter(|_| verdict.answer == FailoverAnswer::Yes);
+    let alarm = alarm.map(|it| style.level(Some(it.level), &format!(" Alarm: {}", it.text)));
+    format!(
+        "{} {}{}\n",
+        style.answer(verdict.answer, &first),
+        style.level(writes.level, &second),
+        alarm.unwrap_or_default()
+    )
+}
+
+/// Returns the time for which writes have not been known to be accepted.
+fn outage_ms(cluster: &ClusterOverview) -> Option<u64> {
+    let writes = &cluster.writes;
+    writes
+        .since_ms
+        .filter(|_| writes.answer != WritesAnswer::Yes)
+}
+
+/// Returns the parenthesis that follows an answer, with a leading space, or nothing.
+fn aside(since_ms: Option<u64>, is_marked: bool) -> String {
+    match (since_ms.map(seconds), is_marked) {
+        (Some(since), true) => format!(" ({MARK}; for {since})"),
+        (Some(since), false) => format!(" (for {since})"),
+        (None, true) => format!(" ({MARK})"),
+        (None, false) => String::new(),
+    }
+}
+
+/// Wraps a sentence and appends the aside, which is never split. There is no final line break.
+fn paragraph(sentence: &str, aside: &str) -> String {
+    let mut text = String::new();
+    wrap("", sentence, &mut text);
+    let text = text.trim_end();
+    let last = text.lines().last().map_or(0, |line| line.chars().count());
+    if aside.is_empty() || last + aside.len() <= TABLE_WIDTH {
+        format!("{text}{aside}")
+    } else {
+        format!("{text}\n{}", aside.trim_start())
+    }
+}
