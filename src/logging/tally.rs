@@ -13,6 +13,8 @@ use crate::reactor::Instant;
 #[derive(Debug, Default)]
 pub struct Tally {
     count: u64,
+    /// The count at the last line that was logged.
+    logged: u64,
     last: Option<Instant>,
 }
 
@@ -23,15 +25,19 @@ impl Tally {
     pub fn count(&mut self, now: Instant, quiet: Duration, free: u64) -> Option<Times> {
         let since = self.last.replace(now);
         if since.is_none_or(|last| now.saturating_duration_since(last) >= quiet) {
-            self.count = 0;
+            (self.count, self.logged) = (0, 0);
         }
         self.count = self.count.saturating_add(1);
         let said = self.count <= free || self.count.is_power_of_two();
-        said.then_some(Times(self.count))
+        said.then(|| {
+            let before = std::mem::replace(&mut self.logged, self.count);
+            Times(self.count.saturating_sub(before))
+        })
     }
 }
 
-/// How often something has happened, as the end of a line: nothing the first time.
+/// The number of events that one log line represents. It is displayed at the end of the line, and
+/// only if lines were suppressed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Times(u64);
 
@@ -39,7 +45,7 @@ impl fmt::Display for Times {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             0 | 1 => Ok(()),
-            count => write!(f, " ({count} of this kind)"),
+            count => write!(f, " (repeated {count} times)"),
         }
     }
 }
@@ -83,8 +89,8 @@ mod tests {
             .map(|times| times.to_string())
             .collect();
         assert_eq!(said.len(), 20);
-        assert_eq!(said[..3], ["", " (2 of this kind)", " (4 of this kind)"]);
-        assert_eq!(said[19], " (524288 of this kind)");
+        assert_eq!(said[..3], ["", "", " (repeated 2 times)"]);
+        assert_eq!(said[19], " (repeated 262144 times)");
     }
 
     #[test]
@@ -92,11 +98,11 @@ mod tests {
         let (mut now, mut tally) = (Instant::now(), Tally::default());
         for _ in 0..2 {
             assert_eq!(tally.count(now, QUIET, 1), Some(Times(1)));
-            assert_eq!(tally.count(now, QUIET, 1), Some(Times(2)));
+            assert_eq!(tally.count(now, QUIET, 1), Some(Times(1)));
             assert_eq!(tally.count(now, QUIET, 1), None);
             // Each one is heard of: the time runs from the last.
             now += QUIET / 2;
-            assert_eq!(tally.count(now, QUIET, 1), Some(Times(4)));
+            assert_eq!(tally.count(now, QUIET, 1), Some(Times(2)));
             now += QUIET;
         }
     }
@@ -104,9 +110,12 @@ mod tests {
     #[test]
     fn the_first_lines_are_free_where_that_is_said() {
         let (now, mut tally) = (Instant::now(), Tally::default());
-        let said = (0..1_000).filter(|_| tally.count(now, QUIET, 20).is_some());
+        let said: Vec<Times> = (0..1_000)
+            .filter_map(|_| tally.count(now, QUIET, 20))
+            .collect();
         // 1 to 20, then 32, 64, 128, 256 and 512.
-        assert_eq!(said.count(), 25);
+        assert_eq!(said[20..], [12, 32, 64, 128, 256].map(Times));
+        assert!(said[..20].iter().all(|times| times.to_string().is_empty()));
     }
 
     #[test]
@@ -116,6 +125,6 @@ mod tests {
             tallies.count("one");
         }
         assert_eq!(tallies.count("other"), Some(Times(1)));
-        assert_eq!(tallies.count("one"), Some(Times(8)));
+        assert_eq!(tallies.count("one"), Some(Times(4)));
     }
 }

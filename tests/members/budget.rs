@@ -337,6 +337,6 @@ fn a_flood_of_hellos_is_counted() {
         // The 1st, 2nd, 4th, 8th, 16th and 32nd.
         let said = witness.logged("which is no member");
         assert_eq!(said.len(), 6, "{said:#?}");
-        assert!(said[5].ends_with("(32 of this kind)"));
+        assert!(said[5].ends_with("(repeated 16 times)"));
     });
 }
