@@ -8,8 +8,11 @@ impl fmt::Display for ProbeAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Accepting(Acceptance::Authentication(method)) => write!(f, "asked for {method}"),
-            Self::Accepting(Acceptance::Error(error))
-            | Self::TooManyConnections(error)
+            // The server runs. Its error only means that the probe has no account there.
+            Self::Accepting(Acceptance::Error(error)) => {
+                write!(f, "reachable, login not attempted: {error}")
+            }
+            Self::TooManyConnections(error)
             | Self::StartingUp(error)
             | Self::ShuttingDown(error)
             | Self::NotAccepting(error) => error.fmt(f),
@@ -37,13 +40,41 @@ impl fmt::Display for AuthMethod {
 
 impl fmt::Display for ServerError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if !self.sqlstate.is_empty() {
-            write!(f, "{} ", self.sqlstate)?;
-        }
         f.write_str(&self.message)?;
-        match &self.detail {
-            Some(detail) => write!(f, " {detail}"),
-            None => Ok(()),
+        if let Some(detail) = &self.detail {
+            write!(f, " {detail}")?;
         }
+        if self.sqlstate.is_empty() {
+            return Ok(());
+        }
+        write!(f, " (SQLSTATE {})", self.sqlstate)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn error(sqlstate: &str, message: &str) -> ServerError {
+        ServerError {
+            severity: "FATAL".into(),
+            sqlstate: sqlstate.into(),
+            message: message.into(),
+            detail: None,
+        }
+    }
+
+    #[test]
+    fn sqlstate_is_labelled_and_a_running_server_is_called_reachable() {
+        let refusal = Acceptance::Error(error("28000", "no pg_hba.conf entry"));
+        assert_eq!(
+            ProbeAnswer::Accepting(refusal).to_string(),
+            "reachable, login not attempted: no pg_hba.conf entry (SQLSTATE 28000)"
+        );
+        assert_eq!(
+            ProbeAnswer::StartingUp(error("57P03", "starting up")).to_string(),
+            "starting up (SQLSTATE 57P03)"
+        );
+        assert_eq!(error("", "cannot fork").to_string(), "cannot fork");
     }
 }

@@ -79,4 +79,4 @@ def test_its_own_complaints_prove_nothing(bouncer, ask, tmp_path):
     password = tmp_path / "password"
     password.write_text("pass word")
     said = ask(url, timeout=10, password_file=password)
-    assert said["login"].startswith(("refused: 08P01", "failed:")), said
+    assert said["login"].startswith("failed:") or said["login"].endswith("(SQLSTATE 08P01)"), said

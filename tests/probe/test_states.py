@@ -148,12 +148,12 @@ def test_a_hot_standby_tells_that_it_is_one(server, ask, tmp_path):
     for user in ("md5er", "scrammer"):
         said = ask(server.url(), user=user, password_file=wrong)
         assert said["answer"] == "accepting"
-        assert said["login"].startswith("refused: 28P01"), user
+        assert said["login"].endswith("(SQLSTATE 28P01)"), user
     # Never in clear text.
     said = ask(server.url(), user="plain", password_file=password)
     assert said["login"].startswith("failed: the server requests the password in clear text")
     said = ask(server.url(), user="scrammer", database="nowhere", password_file=password)
-    assert said["answer"] == "accepting" and said["login"].startswith("refused: 3D000")
+    assert said["answer"] == "accepting" and said["login"].endswith("(SQLSTATE 3D000)")
     server.stop(signal.SIGINT)
     server.recover(hot_standby="on", restore_command="'/bin/false'")
     server.start()
@@ -172,5 +172,5 @@ def test_reserved_connections_show_at_login(server, ask, tmp_path):
     held = [server.session() for _ in range(2)]
     said = ask(server.url(), user="scrammer", password_file=password)
     assert said["answer"] == "too-many-connections"
-    assert said["login"].startswith("refused: 53300")
+    assert said["login"].endswith("(SQLSTATE 53300)")
     assert held

@@ -35,8 +35,8 @@ const NOTES: &[Row3] = &[
             };
             c.probes = vec![("b", ProbeOverview::of(&report, Duration::ZERO, now))];
         },
-        "The probe cannot log in to b, and does not see whether that is a primary: 28P01 password \
-         authentication failed.",
+        "The probe cannot log in to b, and does not see whether that is a primary: password \
+         authentication failed (SQLSTATE 28P01).",
     ),
     (
         "the primary is in recovery",
