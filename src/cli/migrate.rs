@@ -28,6 +28,7 @@ mod files;
 pub mod order;
 mod patroni;
 pub mod plan;
+mod template;
 
 /// Longest that the group may take to elect a leader, and the pause between two looks.
 const ELECTION_TIME: Duration = Duration::from_secs(15);
@@ -69,6 +70,12 @@ pub(super) fn main(order: &MigrationOrder, env: &Env) -> Result<ExitCode, Failur
             print("\nNothing was changed. Repair what failed, and run this command again.\n");
             return Ok(commands::EXIT_FAILED.into());
         }
+        let listen = files.listen().to_string();
+        print(&template::warning(
+            order.target,
+            &listen,
+            files.patroni.header(),
+        ));
         if order.writes && next == Some(MigrationStep::Write) {
             files.write(order, env)?;
             findings.situation.is_written = true;
@@ -96,7 +103,7 @@ fn advice(order: &MigrationOrder, findings: &Findings, env: &Env) -> String {
     if findings.lacks_failsafe_mode {
         let file = shell_word(&order.patroni.to_string_lossy());
         text += &format!(
-            "\n{FAILSAFE_MODE}\n\n    patronictl -c {file} edit-config --force -s failsafe_mode=true\n"
+            "\n{FAILSAFE_MODE}\n\n    patronictl -c {file} edit-config --force --quiet -s failsafe_mode=true\n"
         );
     }
     text

@@ -16,7 +16,9 @@ use super::patroni::{self, Patroni};
 use super::section::{Section, Written};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, Config, ConfigSource, LogConfig, NotifyConfig, ProbeConfig, Source};
-use super::{clusters, demo, doubts, file, http, json, keys, level, service, slips, variables};
+use super::{
+    clusters, demo, doubts, file, http, json, keys, level, raft_conflict, service, slips, variables,
+};
 use crate::logging::LogFormat;
 use crate::{limits, reactor};
 
@@ -51,6 +53,7 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     let process = Process::this(env);
     for cluster in &mut config.clusters {
         cluster.commands = Commands::new(cluster, &config.source, env, &process);
+        config.warnings.extend(raft_conflict::warning(cluster));
     }
     Ok(config)
 }

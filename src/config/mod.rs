@@ -44,6 +44,7 @@ mod patroni;
 mod patroni_file;
 mod placement;
 mod probe;
+mod raft_conflict;
 mod reload;
 mod remote;
 mod scalar;

@@ -62,6 +62,21 @@ impl PatroniFile {
         has(&self.sections, "etcd3")
     }
 
+    /// Returns `raft.self_addr`.
+    pub(super) fn raft_address(&self) -> Option<&str> {
+        let raft = self.sections.get(&YamlKey::text("raft"))?;
+        raft.get("self_addr")?.as_str()
+    }
+
+    /// Returns the comments that precede the first section.
+    pub fn header(&self) -> impl Iterator<Item = &str> {
+        let lines = self.text.lines().map(str::trim);
+        let lines = lines.filter(|line| !matches!(*line, "" | "---"));
+        lines
+            .map_while(|line| line.strip_prefix('#'))
+            .map(str::trim)
+    }
+
     /// Where Patroni's REST API is, as `host:port`.
     pub fn rest_api(&self) -> Option<&str> {
         let api = self.sections.get(&YamlKey::text("restapi"))?;

@@ -40,6 +40,7 @@ def test_waits_for_an_election(cluster):
         told = migrate.communicate(timeout=60)[0]
     assert migrate.returncode == 0, told
     assert "\nnext  pg-witness migrate --write" in told
+    assert "add this section to the template too" in told
 
 
 @pytest.mark.sets("0.3.17")

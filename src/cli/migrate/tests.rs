@@ -106,3 +106,30 @@ fn what_could_not_be_written_is_refused_at_the_first_look() {
         assert_says(&refusal(target, &text, None), wanted, &text);
     }
 }
+
+#[test]
+fn template_warning_quotes_a_managed_header_and_is_general_otherwise() {
+    for (header, quoted) in [
+        ("# Managed by Ansible\n", Some("Managed by Ansible")),
+        ("---\n\n# orders\n#DO NOT EDIT\n", Some("DO NOT EDIT")),
+        ("# Written by pg-witness new-cluster.\n", None),
+        ("scope: orders\n# managed by the DBA team\n", None),
+        ("", None),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("patroni.yml");
+        fs::write(&path, format!("{header}{RAFT}")).unwrap();
+        let file = crate::config::PatroniFile::read(&path).unwrap();
+        for (target, change) in [
+            (PatroniStore::Etcd3, "etcd3:\n      hosts: 127.0.0.1:2379\n"),
+            (
+                PatroniStore::Raft,
+                "remove the section etcd3 from the template",
+            ),
+        ] {
+            let warning = template::warning(target, "127.0.0.1:2379", file.header());
+            assert!(warning.contains(change), "{warning}");
+            assert_eq!(warning.split('"').nth(1), quoted, "{warning}");
+        }
+    }
+}
