@@ -18,6 +18,9 @@ mod vote_state;
 /// The remedy for a board whose card is too slow: nothing else uses that.
 const NEW_CARD: &str = "While all data nodes are up, replace the card: write the image to a new one, with the same pg-witness.json";
 
+/// The remedy while members are unreachable for an unknown reason.
+pub const START_ALL: &str = "Bring up all data nodes, and check the network between the members";
+
 /// How severe something is.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -53,7 +56,7 @@ pub struct Remedy {
 impl Remedy {
     /// `advice`, followed by the step that it leads to, if there is one.
     pub fn new(advice: &str, step: Option<RemedyStep>) -> Self {
-        let how = step.as_ref().map_or("", |step| step.how);
+        let how = step.as_ref().map_or("", |step| &step.how);
         Self {
             advice: format!("{advice}{how}"),
             action: step.and_then(|step| step.action),
@@ -271,6 +274,8 @@ impl Reason {
     pub fn remedy(self, context: &RemedyContext<'_>) -> Remedy {
         let commands = context.commands;
         let repair = commands.repair_card();
+        let subject = commands.subject();
+        let restart = format!("Restart {subject}, which then asks to be added");
         let (advice, step) = match self {
             // The address may be that of the other machine alone: then this one cannot take its place.
             Self::AddressTaken if commands.are_for_a_board() => (
@@ -322,20 +327,16 @@ impl Reason {
                 None,
             ),
             Self::NoMember => match context.member {
-                Some(member) => (
-                    "Restart this witness, which then asks to be added, or ",
-                    Some(commands.add_to(member)),
-                ),
-                None => ("Restart this witness, which then asks to be added", None),
+                Some(member) => {
+                    return Remedy::new(&format!("{restart}, or "), Some(commands.add_to(member)));
+                }
+                None => (&*restart, None),
             },
             Self::Recovering if context.may_adopt => (
                 "Bring up all data nodes; if one will never come back, ",
                 Some(commands.adopt()),
             ),
-            Self::Recovering => (
-                "Bring up all data nodes and the lines between them and this witness",
-                None,
-            ),
+            Self::Recovering => (START_ALL, None),
             Self::Restarting => ("Nothing; this takes a moment", None),
         };
         Remedy::new(advice, step)

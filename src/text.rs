@@ -27,6 +27,14 @@ pub fn escaped(text: &str) -> String {
     line
 }
 
+/// Capitalizes the first letter. Use it for fixed text only, never for a name.
+pub fn capital(text: &str) -> String {
+    let mut chars = text.chars();
+    chars.next().map_or_else(String::new, |first| {
+        first.to_uppercase().chain(chars).collect()
+    })
+}
+
 /// Quotes a text as one word for a shell.
 pub fn shell_word(text: &str) -> String {
     let plain = |b: u8| b.is_ascii_alphanumeric() || b"_./:=,@%+-".contains(&b);

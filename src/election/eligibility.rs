@@ -339,6 +339,12 @@ impl Eligibility {
         )
     }
 
+    /// Returns `true` if nothing indicates that the cluster has existed before: no member has
+    /// reported data, no state was lost here, and `bootstrap` is not `join`.
+    pub fn looks_like_first_deployment(&self) -> bool {
+        self.recovering && !self.peer_evidence.saw_data && self.founding != Founding::WithAll
+    }
+
     fn saw_data(&mut self) {
         self.peer_evidence.saw_data = true;
         self.round = Round::default();
@@ -391,13 +397,13 @@ pub enum Awaits {
 impl fmt::Display for Awaits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let unheard = match self {
-            Self::Membership => return f.write_str("the group is to add this witness first"),
+            Self::Membership => return f.write_str("the group must add it first"),
             Self::Commit { unheard } => {
-                f.write_str("the data nodes are to commit an entry without this witness")?;
+                f.write_str("the other members must commit an entry without it")?;
                 unheard
             }
             Self::Members { unheard } => {
-                f.write_str("every member is to show what it holds")?;
+                f.write_str("every member must report its Raft state")?;
                 unheard
             }
         };

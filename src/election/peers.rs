@@ -68,6 +68,10 @@ pub struct LastStatus {
     pub etcd3: Option<Box<ClientUrl>>,
     /// The members to which it is not connected.
     pub misses: Box<[Address]>,
+    /// True if the peer lists this member in its Raft group.
+    pub lists_us: bool,
+    /// True if the peer is connected to a quorum of its group.
+    pub has_quorum: bool,
     /// When it said so.
     pub at: Instant,
 }

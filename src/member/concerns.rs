@@ -79,6 +79,9 @@ impl Member {
         if let Some(about) = self.slow_write().filter(|_| !self.is_disk_out()) {
             add(Concern::SlowDisk, &about, None);
         }
+        if let Some(listen) = self.unused_store() {
+            add(Concern::StoreUnused, &listen, None);
+        }
         if self.is_open() {
             let about = reach(&self.me, &self.config.allow_from);
             add(Concern::NoPassword, &about, None);
@@ -116,9 +119,10 @@ impl Member {
     pub(super) fn note(&self, concern: Concern, about: &str, peer: Option<&Address>) -> Note {
         let about = harmless(about.chars());
         let remedy = self.with_remedy_context(peer, |context| concern.remedy(&about, context));
+        let sentence = concern.sentence(&self.named(&about), self.config.commands.subject());
         Note {
             reason: Some(concern.name()),
-            ..Note::new(concern.level(), concern.sentence(&about)).with_remedy(remedy)
+            ..Note::new(concern.level(), sentence).with_remedy(remedy)
         }
     }
 
@@ -199,7 +203,7 @@ mod tests {
         ] {
             let networks = allow_from.split_whitespace();
             let networks: Vec<Subnet> = networks.map(|n| n.parse().unwrap()).collect();
-            let sentence = Concern::NoPassword.sentence(&reach(&me, &networks));
+            let sentence = Concern::NoPassword.sentence(&reach(&me, &networks), "this witness");
             let wanted = format!(
                 "This Raft group has no password: whoever reaches {open_to} can write and change \
                  the members."

@@ -188,7 +188,9 @@ impl Member {
             ..
         } = self.lead_taken.as_ref().filter(|it| it.has_begun(since))?;
         Some(format!(
-            "{one} did not hear {other} {} ago",
+            "{} did not hear {} {} ago",
+            self.named(one.as_str()),
+            self.named(other.as_str()),
             seconds(ms(self.since(*at)))
         ))
     }
@@ -217,6 +219,7 @@ impl Member {
             true => Vec::from_iter(self.last_cut_line()),
             false => cut
                 .iter()
+                .map(|[one, other]| [self.named(one), self.named(other)])
                 .map(|[one, other]| format!("{one} and {other} do not hear each other"))
                 .collect(),
         }

@@ -81,6 +81,9 @@ pub enum JoinObstacle {
 pub fn obstacle(group: &GroupStatus, me: &Address, acknowledges: bool) -> Option<JoinObstacle> {
     let leader = group.leader.clone();
     if let Some((member, other)) = &group.silent {
+        if other.is_none() && !could_commit_removal(group) {
+            return Some(JoinObstacle::NotCommitting { leader });
+        }
         return Some(JoinObstacle::Silent {
             member: member.clone(),
             ourselves: other.as_ref() == Some(me),
@@ -95,6 +98,16 @@ pub fn obstacle(group: &GroupStatus, me: &Address, acknowledges: bool) -> Option
     let with_us = group.members.len().saturating_add(1);
     let needs_us = group.members.len() < majority_of(with_us);
     (needs_us && !acknowledges).then_some(JoinObstacle::NeedsUs { leader })
+}
+
+/// Returns `false` if the leader reports too few connected members to commit the removal of one.
+fn could_commit_removal(group: &GroupStatus) -> bool {
+    let needed = majority_of(group.members.len().saturating_sub(1));
+    let is_leader = |status: &&StatusReply| status.this.as_ref() == Some(&group.leader);
+    group.statuses.iter().find(is_leader).is_none_or(|status| {
+        let connected = status.partners.iter().filter(|partner| partner.connected);
+        status.has_quorum || connected.count().saturating_add(1) >= needed
+    })
 }
 
 /// Why a witness does not ask to be added although all is well: the data nodes have one already, and
@@ -113,7 +126,7 @@ impl fmt::Display for JoinObstacle {
                 member,
                 ourselves: true,
                 ..
-            } => write!(f, "the group expects {member}, which leads to this witness"),
+            } => write!(f, "the group expects {member}, which leads to this host"),
             Self::Silent {
                 member,
                 other: Some(other),
@@ -131,7 +144,7 @@ impl fmt::Display for JoinObstacle {
             Self::NotCommitting { leader } => write!(f, "{leader} leads and does not commit"),
             Self::NeedsUs { leader } => write!(
                 f,
-                "{leader} could not commit without this witness, which may not acknowledge yet"
+                "{leader} could not commit without this member, which may not acknowledge yet"
             ),
         }
     }
@@ -140,18 +153,19 @@ impl fmt::Display for JoinObstacle {
 impl JoinObstacle {
     /// What ends it.
     pub fn remedy(&self, commands: &Commands) -> Remedy {
+        let subject = commands.subject();
         let (advice, step) = match self {
             Self::Silent {
                 member,
                 ourselves: true,
                 ..
             } => (
-                format!("Set self_addr to {member} and restart this witness"),
+                format!("Set self_addr to {member} and restart {subject}"),
                 None,
             ),
             Self::Silent { member, leader, .. } => (
                 format!(
-                    "If this witness is meant to be {member}, set self_addr to it and restart; if {member} is down, start it; if it is gone for good, "
+                    "If {subject} is meant to be {member}, set self_addr to it and restart; if {member} is down, start it; if it is lost permanently, "
                 ),
                 Some(commands.remove_from(leader.as_str(), member.as_str())),
             ),
@@ -398,7 +412,7 @@ mod tests {
             (
                 group("A", None, true),
                 false,
-                "A could not commit without this witness, which may not acknowledge yet",
+                "A could not commit without this member, which may not acknowledge yet",
             ),
             (
                 group("A B", None, false),
@@ -418,12 +432,28 @@ mod tests {
             (
                 group("A B V", Some(("V", Some("W"))), true),
                 true,
-                "the group expects V, which leads to this witness",
+                "the group expects V, which leads to this host",
             ),
         ] {
             let found = obstacle(&group, &address("W"), acknowledges);
             let said = found.map(|o| o.to_string().replace(":2222", ""));
             assert_eq!(said.unwrap_or_default(), wanted, "{group:?}");
+        }
+    }
+
+    #[test]
+    fn removal_is_offered_only_if_the_leader_could_commit_it() {
+        for (members, partners, offered) in [("A V", "V", true), ("A B V", "B V", false)] {
+            let mut group = group(members, Some(("V", None)), true);
+            let mut leader = status("A", partners, 9, 9, 9);
+            leader.has_quorum = false;
+            for partner in &mut leader.partners {
+                partner.connected = false;
+            }
+            group.statuses = vec![leader];
+            let found = obstacle(&group, &address("W"), true).unwrap();
+            let remedy = found.remedy(&Commands::of_a_test("orders", "W:2222"));
+            assert_eq!(remedy.action.is_some(), offered, "{members}");
         }
     }
 
@@ -474,7 +504,7 @@ mod tests {
                 .remedy(&Commands::of_a_test("orders", "W:2222"))
                 .to_string(),
             "If this witness is meant to be V:2222, set self_addr to it and restart; if V:2222 is \
-             down, start it; if it is gone for good, run: pg-witness raft remove A:2222 V:2222"
+             down, start it; if it is lost permanently, run: pg-witness raft remove A:2222 V:2222"
         );
     }
 

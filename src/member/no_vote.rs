@@ -48,10 +48,15 @@ impl Member {
 
     /// What ends it.
     pub(super) fn remedy(&self, reason: Reason) -> Remedy {
-        if let (Reason::NoMember, Some(obstacle)) = (reason, self.joining.obstacle()) {
-            return obstacle.remedy(&self.config.commands);
-        }
-        self.with_remedy_context(None, |context| reason.remedy(context))
+        let of_obstacle = || Some(self.joining.obstacle()?.remedy(&self.config.commands));
+        let specific = match reason {
+            Reason::NoMember => self.remedy_while_unlisted().or_else(of_obstacle),
+            Reason::Recovering => self
+                .remedy_while_unlisted()
+                .or_else(|| self.remedy_while_founding()),
+            _ => None,
+        };
+        specific.unwrap_or_else(|| self.with_remedy_context(None, |context| reason.remedy(context)))
     }
 
     /// Calls `tell` with what a remedy needs to know of this witness. The member that an operator
@@ -73,7 +78,9 @@ impl Member {
             commands: &self.config.commands,
             member: member.map(Address::as_str),
             are_all_there: presence.are_all_there(),
-            may_adopt: is_settled && presence.absent().next().is_some(),
+            may_adopt: is_settled
+                && presence.absent().next().is_some()
+                && self.peers_that_omit_us().is_empty(),
         })
     }
 

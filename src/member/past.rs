@@ -433,6 +433,8 @@ mod tests {
             let last_status = commit.map(|commit| LastStatus {
                 version: "".into(),
                 misses: Box::default(),
+                lists_us: true,
+                has_quorum: true,
                 commit,
                 term: term(5),
                 leader: None,
@@ -482,6 +484,8 @@ mod tests {
             let last_status = LastStatus {
                 version: "".into(),
                 misses: Box::default(),
+                lists_us: true,
+                has_quorum: true,
                 commit,
                 term: shown.raft_term,
                 leader: None,

@@ -16,7 +16,7 @@ use crate::status::shown;
 use crate::wire::utility::StatusReply;
 
 /// What is kept of a peer's answer.
-fn last_status(status: &StatusReply, at: Instant) -> LastStatus {
+fn last_status(status: &StatusReply, me: &Address, at: Instant) -> LastStatus {
     let missed = status.partners.iter().filter(|partner| !partner.connected);
     LastStatus {
         version: shown(&status.version).into(),
@@ -26,6 +26,8 @@ fn last_status(status: &StatusReply, at: Instant) -> LastStatus {
         has_vote: status.has_vote,
         etcd3: status.etcd3.clone().map(Box::new),
         misses: missed.map(|partner| partner.address.clone()).collect(),
+        lists_us: status.partners.iter().any(|partner| partner.address == *me),
+        has_quorum: status.has_quorum,
         at,
     }
 }
@@ -90,7 +92,7 @@ impl Member {
                 .cloned()
         };
         let status = status
-            .map(|it| last_status(it, self.now))
+            .map(|it| last_status(it, &self.me, self.now))
             .or_else(as_before);
         self.peers.end_refresh(peer, status);
         self.wakers.refreshed.notify(usize::MAX);
@@ -199,8 +201,12 @@ impl Member {
             return;
         }
         let (ours, may_be_succeeded) = (self.held_log(status.commit_idx), self.may_be_succeeded());
-        self.peers
-            .answered(peer, status, last_status(status, self.now), &self.me);
+        self.peers.answered(
+            peer,
+            status,
+            last_status(status, &self.me, self.now),
+            &self.me,
+        );
         self.peers.note_applying(peer, status, ours.commit);
         let verdict = self
             .peers

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{Level, NEW_CARD, Remedy, RemedyContext};
+use super::{Level, NEW_CARD, Remedy, RemedyContext, START_ALL};
+use crate::text::capital;
 
 /// How long a member may take to dial a witness that has had a power cut (H22), with a margin.
 const REDIAL_TIME_MAX: Duration = Duration::from_secs(150);
@@ -24,6 +25,8 @@ pub enum Concern {
     SecondWitness,
     /// `vote: auto`, and this witness's vote is not needed.
     VoteNotWanted,
+    /// No Patroni uses the `etcd3` store of this data node.
+    StoreUnused,
     /// A write has not ended for seconds, now or lately.
     SlowDisk,
     /// Two members that this witness hears do not hear each other.
@@ -49,6 +52,7 @@ impl Concern {
             Self::CannotApply => "cannot-apply",
             Self::SecondWitness => "second-witness",
             Self::VoteNotWanted => "vote-not-wanted",
+            Self::StoreUnused => "store-unused",
             Self::SlowDisk => "slow-disk",
             Self::CutLine => "cut-line",
             Self::DeadMember => "dead-member",
@@ -66,6 +70,7 @@ impl Concern {
             | Self::NotListed
             | Self::NotStanding
             | Self::CannotApply
+            | Self::StoreUnused
             | Self::SecondWitness
             | Self::SlowDisk
             | Self::CutLine
@@ -89,14 +94,16 @@ impl Concern {
     /// our port and who may reach it; what speaks against an election; that member; the other
     /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write;
     /// who does not hear whom; for the rest, that member.
-    pub fn sentence(self, about: &str) -> String {
+    /// `subject` is [`Commands::subject`](crate::config::Commands::subject).
+    pub fn sentence(self, about: &str, subject: &str) -> String {
+        let opening = capital(subject);
         match self {
-            Self::PortUnusable => format!("Members cannot connect to this witness: {about}."),
+            Self::PortUnusable => format!("Members cannot connect to {subject}: {about}."),
             Self::PasswordMismatch => about.into(),
             Self::NoPassword => format!(
                 "This Raft group has no password: whoever reaches {about} can write and change the members."
             ),
-            Self::NotStanding => format!("This witness starts no election: {about}."),
+            Self::NotStanding => format!("{opening} starts no election: {about}."),
             Self::CannotApply => format!(
                 "{about} cannot apply what is committed: its Raft dump is lost or damaged, and Patroni waits there."
             ),
@@ -105,20 +112,21 @@ impl Concern {
             ),
             Self::VoteNotWanted => format!("This witness's vote is not needed: {about}."),
             Self::CutLine => format!(
-                "{about}. This witness hears both, and the Raft group depends on it while their line is cut."
+                "{about}. {opening} reaches both, and the Raft group depends on it during this partial network partition."
             ),
             Self::DeadMember => {
                 format!("No member hears {about}, and it still counts towards the majority.")
             }
             Self::NotDialled => {
-                format!("{about} answers this witness, but does not connect to it.")
+                format!("{about} answers {subject}, but does not connect to it.")
             }
             Self::NotListed => {
-                format!("{about} answers this witness, but does not know it as a member.")
+                format!("{about} answers {subject}, but does not know it as a member.")
             }
             Self::OwnAddress => format!(
-                "The partner {about} is this witness itself: its configuration may be a data node's."
+                "The partner {about} is {subject} itself: its configuration may be a data node's."
             ),
+            Self::StoreUnused => format!("No Patroni is connected to the etcd3 store at {about}."),
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
             ),
@@ -128,10 +136,17 @@ impl Concern {
     /// What ends it. `about`: as in [`Self::sentence`].
     pub fn remedy(self, about: &str, context: &RemedyContext<'_>) -> Remedy {
         let is_board = context.commands.are_for_a_board();
+        let file = context.commands.patroni_file();
         let advice = match self {
             Self::PortUnusable if is_board => {
                 "Correct bind_addr or the port of self_addr in pg-witness.json on this board's card"
             }
+            Self::PortUnusable if context.commands.are_for_a_data_node() => &format!(
+                "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second. If that program is Patroni, it uses the section raft: add the section etcd3 to {file}, and restart Patroni"
+            ),
+            Self::StoreUnused => &format!(
+                "Start Patroni on this server. If it is running, check that {file} has the section etcd3 with hosts: {about}; configuration management may have removed it. Without it, Patroni uses the section raft and waits forever for the port that pg-witness holds. Restore the section, in the template too, and restart Patroni"
+            ),
             Self::NotDialled if is_board => {
                 "Check that self_addr in pg-witness.json on the card is this board's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
             }
@@ -145,10 +160,13 @@ impl Concern {
             Self::NoPassword => {
                 "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
             }
-            Self::NotStanding => "Bring up all data nodes and the lines between them",
+            Self::NotStanding => START_ALL,
             Self::CannotApply => {
                 return Remedy::new(
-                    "This witness tries to lead and to restore it. If this stays, stop Patroni on that node, delete the node's files in its raft data_dir, and start it again, but only while another data node is well. If none is, do so on all of them, and Patroni writes its keys again; to start empty here too, ",
+                    &format!(
+                        "{} tries to lead and to restore it. If this stays, stop Patroni on that node, delete the node's files in its raft data_dir, and start it again, but only while another data node is well. If none is, do so on all of them, and Patroni writes its keys again; to start empty here too, ",
+                        capital(context.commands.subject())
+                    ),
                     Some(context.commands.reset()),
                 );
             }
@@ -169,17 +187,17 @@ impl Concern {
                 return Remedy::new("Bring it back; if it is gone for good, ", step);
             }
             Self::NotDialled => {
-                "Open this witness's Raft port to the data nodes, and list its self_addr in their partner_addrs"
+                "Open the Raft port of this host to the other members, and list its self_addr in their partner_addrs"
             }
             Self::NotListed => {
-                "Write this witness's self_addr exactly as it is in the partner_addrs of the data nodes"
+                "Write self_addr on this host exactly as it is in the partner_addrs of the other members"
             }
             Self::OwnAddress => {
                 "Set self_addr to this machine's address, list the data nodes in partner_addrs, and restart"
             }
             Self::VoteNotWanted => "Nothing; it asks to be removed from the Raft group by itself",
             Self::CutLine => {
-                "Repair the line between the two, or open their Raft ports to each other"
+                "Repair the network between the two, or open their Raft ports to each other"
             }
             Self::SlowDisk => "Replace the medium, or stop what keeps it busy",
         };

@@ -177,7 +177,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 13] = [
+const CONCERNS: [(Concern, [bool; 2]); 14] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -185,6 +185,7 @@ const CONCERNS: [(Concern, [bool; 2]); 13] = [
     (Concern::CannotApply, [false, false]),
     (Concern::SecondWitness, [false, false]),
     (Concern::VoteNotWanted, [false, false]),
+    (Concern::StoreUnused, [false, false]),
     (Concern::SlowDisk, [false, false]),
     (Concern::CutLine, [false, false]),
     (Concern::DeadMember, [false, false]),
@@ -225,7 +226,7 @@ fn no_remedy_on_a_board_needs_a_shell_there() {
         "in data_dir",
         "top the program",
         "top this witness and run",
-        "Open this witness",
+        "Open the Raft port",
     ];
     for code in [None, Some("k7fm3x".into())] {
         let mut commands = Commands::of_a_test("orders", "10.0.3.9:2222").on_a_board();
@@ -254,4 +255,54 @@ fn no_remedy_on_a_board_needs_a_shell_there() {
         let full = Reason::DiskUnusable.remedy(&context).advice;
         assert!(full.contains("\"factory_reset\": \""), "{full}");
     }
+}
+
+#[test]
+fn remedies_and_concerns_on_a_data_node_do_not_say_this_witness_or_line() {
+    let commands = Commands::of_a_test("orders", "10.0.1.1:2222").on_a_data_node();
+    // A data node always votes, and has no zone of its own.
+    let reasons = Reason::ALL
+        .into_iter()
+        .filter(|it| *it != Reason::SharedZone);
+    let concerns = CONCERNS.map(|(concern, _)| concern).into_iter();
+    let concerns = concerns.filter(|it| *it != Concern::VoteNotWanted);
+    for (member, may_adopt) in [(None, false), (Some("10.0.2.1:2222"), true)] {
+        let context = RemedyContext {
+            commands: &commands,
+            member,
+            are_all_there: true,
+            may_adopt,
+        };
+        let of_reasons = reasons.clone().map(|it| it.remedy(&context).to_string());
+        let of_concerns = concerns.clone().map(|it| {
+            format!(
+                "{} {}",
+                it.sentence("X", commands.subject()),
+                it.remedy("X", &context)
+            )
+        });
+        for text in of_reasons.chain(of_concerns) {
+            let lower = text.to_lowercase();
+            assert!(
+                !lower.contains("this witness") && !lower.contains(" line"),
+                "{text}"
+            );
+        }
+    }
+}
+
+#[test]
+fn raft_port_conflict_on_a_data_node_names_patronis_file() {
+    let commands = Commands::of_a_test("orders", "10.0.1.1:2222").on_a_data_node();
+    let context = RemedyContext {
+        commands: &commands,
+        member: None,
+        are_all_there: true,
+        may_adopt: false,
+    };
+    let advice = Concern::PortUnusable.remedy("", &context).advice;
+    assert!(
+        advice.contains("section etcd3 to /etc/patroni/config.yml"),
+        "{advice}"
+    );
 }

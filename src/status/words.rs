@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::limits::STATUS_TEXT_MAX;
+pub use crate::text::capital;
 use crate::text::is_harmful;
 
 /// Whole milliseconds, as the model has them.
@@ -39,14 +40,6 @@ pub fn bytes(count: u64) -> String {
 /// Formats a WAL position as PostgreSQL does: `0/3000060`.
 pub fn lsn(position: u64) -> String {
     format!("{:X}/{:X}", position >> 32, position & 0xFFFF_FFFF)
-}
-
-/// With a capital letter in front: of our own words, never of a name.
-pub fn capital(text: &str) -> String {
-    let mut chars = text.chars();
-    chars.next().map_or_else(String::new, |first| {
-        first.to_uppercase().chain(chars).collect()
-    })
 }
 
 /// A probe's answer, or that there is none.

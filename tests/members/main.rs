@@ -4,7 +4,7 @@
 //!
 //! Time and network are simulated (`rig::run`), so a test may wait for minutes. What only
 //! real sockets and CPU time can show runs on loopback (`rig::run_on_sockets`): `budget`,
-//! `hostile`, `liveness` and `unidentified`.
+//! `hostile`, `liveness`, `pasted` and `unidentified`.
 
 // A test fails by panicking.
 #![allow(
@@ -29,12 +29,14 @@ mod low_water;
 mod memory;
 mod newcomers;
 mod orphaned;
+mod pasted;
 mod placement;
 mod plain;
 mod pre_vote;
 mod proposals;
 mod quorum;
 mod quota;
+mod recovery_steps;
 mod remedies;
 mod removal;
 mod rig;

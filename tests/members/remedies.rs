@@ -4,14 +4,17 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use pg_witness::address::Address;
-use pg_witness::config::{LoginHost, ProbeConfig};
+use pg_witness::config::{Bind, ClusterConfig, Etcd3Config, LoginHost, ProbeConfig};
 use pg_witness::driver::offline;
 use pg_witness::limits::{PROBES_AT_ONCE, REST_API_TIME_MAX};
 use pg_witness::probe::{Prober, Target};
 use pg_witness::reactor::{self, Instant, TcpListener, Timer};
 use pg_witness::status::ClusterOverview;
+use pg_witness::wire::Value;
+use pg_witness::wire::utility::PartnerStatus;
 
-use crate::fake::Fake;
+use crate::fake::{Fake, set, set_to};
+use crate::quorum::leading_with;
 use crate::rig::{Rig, Running, addresses, during, run, until};
 
 async fn look(witness: &Running) -> ClusterOverview {
@@ -88,6 +91,83 @@ fn a_port_that_the_nodes_cannot_dial_is_named_and_nothing_is_adopted() {
         }
         until("the note to go", async || {
             !has_note(&look(&witness).await, "not-dialled")
+        })
+        .await;
+    });
+}
+
+#[test]
+fn store_without_a_patroni_names_the_reverted_file() {
+    run(async {
+        let (rig, all) = (Rig::new(), addresses());
+        let on_a_data_node = |config| ClusterConfig {
+            etcd3: Some(Etcd3Config {
+                listen: Bind {
+                    host: "127.0.0.1".into(),
+                    port: 2379,
+                },
+                url: "http://127.0.0.1:2379".into(),
+                login: None,
+            }),
+            ..config
+        };
+        let (member, _followers) = leading_with(&rig, &all, on_a_data_node).await;
+        let is_reported = async || has_note(&look(&member).await, "store-unused");
+        let stays_silent = async || {
+            during(Duration::from_secs(40), async || {
+                assert!(!is_reported().await)
+            })
+            .await;
+        };
+        // A new cluster has no keys yet.
+        stays_silent().await;
+        let client = Fake::client(&member.address).await;
+        client.write(set("/service/orders/config", 3_000.0)).await;
+        until("the note", is_reported).await;
+
+        member.member.count_clients(|counts| counts.watches = 1);
+        until("the note to go", async || !is_reported().await).await;
+        stays_silent().await;
+        let before = member.logged("No Patroni is connected").len();
+        member.member.count_clients(|counts| counts.watches = 0);
+        until("the note", is_reported).await;
+        during(Duration::from_secs(40), async || {
+            assert!(is_reported().await)
+        })
+        .await;
+        let lines = member.logged("/etc/patroni/config.yml has the section etcd3");
+        assert_eq!(lines.len(), before + 1, "{lines:?}");
+    });
+}
+
+#[test]
+fn partitioned_members_are_called_by_their_patroni_names() {
+    run(async {
+        let (rig, all) = (Rig::new(), addresses());
+        let (witness, [a, b]) = leading_with(&rig, &all, |config| config).await;
+        let client = Fake::client(&witness.address).await;
+        for (name, node, other) in [("pg1", &a, &b), ("pg2", &b, &a)] {
+            let json = format!(
+                r#"{{"conn_url":"postgres://{}:5432/db"}}"#,
+                node.address.host()
+            );
+            let key = format!("/service/orders/members/{name}");
+            client.write(set_to(&key, Value::str(&json), 600.0)).await;
+            let partner = |address: &Address, connected| PartnerStatus {
+                address: address.clone(),
+                connected,
+                next: None,
+                matched: None,
+            };
+            node.status.borrow_mut().as_mut().unwrap().partners = vec![
+                partner(&witness.address, true),
+                partner(&other.address, false),
+            ];
+        }
+        let expected = format!("pg1 ({}) and pg2 ({}) do not hear", a.address, b.address);
+        until(&expected, async || {
+            let notes = look(&witness).await.notes;
+            notes.iter().any(|note| note.text.starts_with(&expected))
         })
         .await;
     });

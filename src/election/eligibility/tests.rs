@@ -375,13 +375,13 @@ fn says_what_it_waits_for() {
     for (line, wanted) in [
         (
             "0 B silent",
-            "every member is to show what it holds; no answer from B:2222",
+            "every member must report its Raft state; no answer from B:2222",
         ),
         (
             "1 A data",
-            "the data nodes are to commit an entry without this witness; no answer from B:2222",
+            "the other members must commit an entry without it; no answer from B:2222",
         ),
-        ("2 A unlisted 7", "the group is to add this witness first"),
+        ("2 A unlisted 7", "the group must add it first"),
     ] {
         table.decide(line);
         assert_eq!(table.eligibility.awaits().to_string(), wanted);

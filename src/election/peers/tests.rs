@@ -9,6 +9,8 @@ fn last_status(at: Instant) -> LastStatus {
     LastStatus {
         version: "0.3.17".into(),
         misses: Box::default(),
+        lists_us: true,
+        has_quorum: true,
         commit: 9,
         term: Term::ZERO,
         leader: None,

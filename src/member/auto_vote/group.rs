@@ -9,7 +9,7 @@ use crate::config::Commands;
 use crate::election::peers::PeerTable;
 use crate::ids::Term;
 use crate::member::joining::{self, GroupStatus};
-use crate::reason::Remedy;
+use crate::reason::{Remedy, START_ALL};
 use crate::wire::utility::StatusReply;
 
 /// The group as its leader shows it, which may be us.
@@ -148,9 +148,7 @@ impl Obstacle {
     pub(super) fn remedy(&self, commands: &Commands) -> Remedy {
         let advice = match self {
             Self::Group(obstacle) => return obstacle.remedy(commands),
-            Self::NotConnected(_) | Self::NotFollowing(_) | Self::NoLeader => {
-                "Bring up all data nodes and the lines between them"
-            }
+            Self::NotConnected(_) | Self::NotFollowing(_) | Self::NoLeader => START_ALL,
             Self::Leads | Self::Changing | Self::NotDone(_) => {
                 "Nothing; this witness tries again by itself"
             }
