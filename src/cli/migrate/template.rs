@@ -40,13 +40,13 @@ pub(super) fn warning<'a>(
     };
     let change = match target {
         PatroniStore::Etcd3 => format!(
-            "add this section to the template too. Otherwise the next run removes it, and at its\n\
-             next start Patroni uses raft and waits forever for the port that pg-witness holds.\n\n    \
+            "add this section to the template too. Otherwise the next run removes it. After a\n\
+             restart, Patroni then uses raft and waits forever for the port of pg-witness.\n\n    \
              etcd3:\n      hosts: {listen}"
         ),
         PatroniStore::Raft => {
-            "remove the section etcd3 from the template too. Otherwise the next run restores it,\n\
-             and at its next start Patroni finds no store."
+            "remove the section etcd3 from the template too. Otherwise the next run restores\n\
+             it. After a restart, Patroni then finds no store."
                 .into()
         }
     };

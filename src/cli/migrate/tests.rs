@@ -129,6 +129,8 @@ fn template_warning_quotes_a_managed_header_and_is_general_otherwise() {
         ] {
             let warning = template::warning(target, "127.0.0.1:2379", file.header());
             assert!(warning.contains(change), "{warning}");
+            // Scripts run the line that begins with this word.
+            assert!(!warning.contains("\nnext"), "{warning}");
             assert_eq!(warning.split('"').nth(1), quoted, "{warning}");
         }
     }
