@@ -7,12 +7,31 @@ use std::process::ExitCode;
 use super::commands;
 use super::output::print;
 use crate::config::{
-    Channel, ClusterConfig, Config, HttpConfig, NotifyConfig, NotifyTarget, PlacementConfig,
-    ProbeConfig, VotePolicy, shown,
+    self, Channel, ClusterConfig, Config, ConfigError, ConfigSource, Env, HttpConfig, NotifyConfig,
+    NotifyTarget, PlacementConfig, ProbeConfig, VotePolicy, etcd_leftovers, shown,
 };
 use crate::reactor;
 
 pub mod online;
+mod path_mtu;
+pub mod ports;
+
+/// Loads the configuration. The file of a Patroni that uses `etcd3:` is rejected for lack of a section
+/// `raft`, so its leftovers from etcd are printed before the error is returned.
+///
+/// # Errors
+/// The configuration is invalid.
+pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+    config::load(source, env).inspect_err(|_| {
+        let file = source.file.as_deref();
+        for warning in file
+            .map(etcd_leftovers::warnings_of_file)
+            .unwrap_or_default()
+        {
+            print(&format!("warning: {warning}\n"));
+        }
+    })
+}
 
 /// Prints the report, and what is found online if that is wanted.
 pub fn main(config: &Config, is_online: bool) -> ExitCode {

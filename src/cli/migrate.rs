@@ -11,6 +11,7 @@ use self::files::Files;
 use self::order::MigrationOrder;
 use self::plan::{LocalMember, MigrationStep, PatroniStore, Situation};
 use super::check_config::online::{self, CheckResult};
+use super::check_config::ports;
 use super::commands;
 use super::failure::Failure;
 use super::output::print;
@@ -190,7 +191,7 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
     let (member, is_current) = local_member(files, &keys, &others, &mut checks).await;
     if target == PatroniStore::Etcd3 {
         let is_ours = member == LocalMember::PgWitness;
-        checks.push(online::port("etcd3", &files.listen(), is_ours).await);
+        checks.push(ports::store(&files.listen(), &raft.self_addr, is_ours).await);
     }
     let (patroni_runs, is_paused) = patroni::state(&files.patroni, &mut checks);
     let can_be_asked = target == PatroniStore::Etcd3 && is_paused.is_some();

@@ -161,7 +161,10 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Migrate(order) => return migrate::main(&order, env),
         Invocation::Run(source) => run::main(configured(&source, env)?, &source),
         Invocation::CheckConfig { config, online } => {
-            return Ok(check_config::main(&config::load(&config, env)?, online));
+            return Ok(check_config::main(
+                &check_config::load(&config, env)?,
+                online,
+            ));
         }
         Invocation::Adopt { cluster, config } => adopt::main(&configured(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&configured(&config, env)?, &cluster),

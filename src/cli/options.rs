@@ -60,7 +60,7 @@ pub const LOG_FORMAT: CommandOption = flag(
 /// `--online`
 pub const ONLINE: CommandOption = flag(
     "--online",
-    "Test ports, folders, the clock, and the partners with their password.",
+    "Test ports, directories, the clock, and the partners with their password and path MTU.",
 );
 
 /// `--json`

@@ -30,6 +30,7 @@ mod doubts;
 mod env;
 mod error;
 mod etcd3;
+pub mod etcd_leftovers;
 mod file;
 mod http;
 mod json;

@@ -11,7 +11,7 @@ use super::node::{YamlKey, YamlNode};
 use super::section::{Section, Written};
 use super::setting::{RaftKind, Setting};
 use super::suggest::{nearest, unknown};
-use super::{keys, level, slips, variables, yaml};
+use super::{etcd_leftovers, keys, level, slips, variables, yaml};
 
 /// Sections of our own JSON that somebody may look for in Patroni's YAML, and what
 /// says the same beside it.
@@ -71,6 +71,7 @@ pub fn read(
             ));
         }
     }
+    warnings.extend(etcd_leftovers::warnings(&root, place));
     let mut section = |name: &str| root.remove(&YamlKey::text(name));
     let mut cluster = Section::new(place.key("raft"), keys::CLUSTER);
     match section("raft") {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place, shown};
 use super::node::{YamlKey, YamlNode};
-use super::{Bind, file, patroni, yaml};
+use super::{Bind, etcd_leftovers, file, patroni, yaml};
 
 /// The stores, besides `etcd3`, that Patroni prefers to `raft`.
 const PREFERRED: [&str; 4] = ["consul", "etcd", "exhibitor", "kubernetes"];
@@ -108,6 +108,18 @@ impl PatroniFile {
             "names {named}, and pg-witness on this server has the address {listen}. Patroni uses \
              this section and not raft; correct it, or remove it if it is left over"
         )))
+    }
+
+    /// Rejects a section `etcd3` that selects TLS.
+    ///
+    /// # Errors
+    /// The section selects TLS, which pg-witness does not serve.
+    pub fn check_no_tls(&self) -> Result<(), ConfigError> {
+        let section = self.sections.get(&YamlKey::text("etcd3"));
+        match section.and_then(etcd_leftovers::tls_key) {
+            Some(key) => Err(self.place.key("etcd3").key(key).refuse(etcd_leftovers::TLS)),
+            None => Ok(()),
+        }
     }
 
     /// The file with a section `etcd3`. Nothing is written.
@@ -291,6 +303,17 @@ mod tests {
             changed.text,
             format!("# etcd3:\n#   hosts: {ADDRESS}\n\n#   protocol: http\n# Ours\n{TEXT}")
         );
+    }
+
+    #[test]
+    fn a_section_with_tls_is_rejected() {
+        let check = |protocol| {
+            let text = format!("{TEXT}etcd3: {{hosts: '{ADDRESS}', protocol: {protocol}}}\n");
+            file(&text).1.unwrap().check_no_tls()
+        };
+        assert!(check("http").is_ok());
+        let error = check("https").unwrap_err().to_string();
+        assert!(error.contains("etcd3.protocol: Patroni"), "{error}");
     }
 
     #[test]

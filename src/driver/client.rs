@@ -1,13 +1,16 @@
 //! The key-value store as clients on this machine use it, through the room `etcd3`.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use event_listener::EventListener;
 
 use super::Driver;
+use crate::address::Address;
 use crate::ids::{EntryId, LogIndex};
 use crate::member::client::StoreView;
+use crate::member::store_port::WrongProtocol;
 use crate::reactor::within;
 use crate::status::Etcd3Overview;
 use crate::wire::message::{ApplyError, ApplyOutcome};
@@ -44,6 +47,21 @@ impl Driver {
     /// Changes what the status says about clients.
     pub fn count_clients(&self, change: impl FnOnce(&mut Etcd3Overview)) {
         change(self.member.borrow_mut().client_counts());
+    }
+
+    /// Returns the member's address in its Raft group.
+    pub fn self_addr(&self) -> &Address {
+        &self.me
+    }
+
+    /// Reports why the port for clients cannot be opened, or that it is open.
+    pub fn note_store_listening(&self, error: Option<String>) {
+        self.tell(|it| it.note_store_listening(error));
+    }
+
+    /// Reports a client that speaks a protocol which the store does not serve.
+    pub fn note_wrong_protocol(&self, protocol: WrongProtocol, client: IpAddr) {
+        self.tell(|it| it.note_wrong_protocol(protocol, client));
     }
 
     /// The URLs of the other stores. None if this one has no leader and has not heard of them yet.

@@ -1,7 +1,7 @@
 //! One client's connection: request after request, each answered before the next is read.
 
 use std::io;
-use std::net::Shutdown;
+use std::net::{IpAddr, Shutdown};
 
 use super::head::{Head, HeadRefusal};
 use super::request::Etcd3Request;
@@ -17,10 +17,11 @@ use crate::limits::{
 };
 use crate::links::budget::memory::Reservation;
 use crate::links::budget::{Class, Meter};
+use crate::member::store_port::WrongProtocol;
 use crate::reactor::{self, TcpStream, Timer, within};
 
 /// Serves a client until it leaves, is silent for too long, or sends what is no request.
-pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
+pub async fn serve(service: &Etcd3Service, connection: &HttpConnection, client: IpAddr) {
     connection.stream().set_nodelay();
     let meter = Meter::new(Class::Member);
     meter.admit(Class::Member, service.account.clone());
@@ -34,11 +35,21 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
             // It has left, or was too slow: nothing is owed.
             Ok(None) => return,
             Err(refusal) => {
+                if refusal == HeadRefusal::Tls {
+                    service
+                        .member
+                        .note_wrong_protocol(WrongProtocol::Tls, client);
+                }
                 let refused = meter.measure(refuse(connection.stream(), refusal));
                 within(ETCD3_REQUEST_TIME_MAX, refused).await;
                 return;
             }
         };
+        if head.is_patroni_v2() {
+            service
+                .member
+                .note_wrong_protocol(WrongProtocol::V2Api, client);
+        }
         let Some(body) = received.body(&head).await else {
             return;
         };
@@ -54,7 +65,7 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection) {
 
 /// A client sends all of its request before it reads, and would see nothing but a broken connection.
 async fn refuse(stream: &TcpStream, refusal: HeadRefusal) -> io::Result<()> {
-    send(stream, refusal.status(), refusal.error().body()).await?;
+    send(stream, refusal.status(), "", refusal.error().body()).await?;
     stream.shutdown(Shutdown::Write);
     reactor::drain(stream).await
 }
@@ -72,8 +83,16 @@ async fn answer(
     body: &[u8],
 ) -> io::Result<Persistence> {
     let stream = connection.stream();
+    let mut headers = String::new();
     let response = match read(service, connection, head, body) {
-        Ok(None) => Ok(response::VERSION.to_owned()),
+        Ok(None) => {
+            headers = format!(
+                "{}: {}\r\n",
+                response::MEMBER_HEADER,
+                service.member.self_addr()
+            );
+            Ok(response::VERSION.to_owned())
+        }
         Ok(Some(Etcd3Request::Watch { keys, from })) => {
             service.report(head, None);
             // It may last for days, and there are few slots for answers.
@@ -95,7 +114,12 @@ async fn answer(
         Ok(body) => ("200 OK", body),
         Err(refusal) => (refusal.status(), refusal.body()),
     };
-    match within(ETCD3_RESPONSE_TIME_MAX, send(stream, status, body)).await {
+    match within(
+        ETCD3_RESPONSE_TIME_MAX,
+        send(stream, status, &headers, body),
+    )
+    .await
+    {
         Some(sent) => sent.map(|()| Persistence::KeepAlive),
         None => Ok(Persistence::Close),
     }
@@ -113,6 +137,7 @@ fn read(
     }
     match (head.method.as_str(), head.path.as_str()) {
         ("GET", "/version") => Ok(None),
+        _ if head.is_patroni_v2() => Err(Etcd3Error::V2Api),
         ("POST", path) => {
             let request = Etcd3Request::parse(path, body)?;
             service.admit(&request, head.token.as_deref())?;
@@ -122,10 +147,10 @@ fn read(
     }
 }
 
-async fn send(stream: &TcpStream, status: &str, mut body: String) -> io::Result<()> {
+async fn send(stream: &TcpStream, status: &str, headers: &str, mut body: String) -> io::Result<()> {
     let length = body.len();
     let head = format!(
-        "HTTP/1.1 {status}\r\nContent-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
+        "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
     );
     // In place: a client that reads slowly costs the memory of one copy.
     body.insert_str(0, &head);

@@ -33,13 +33,15 @@ pub enum HeadRefusal {
     TooLong,
     /// A browser sent it, for the page of some site (CSRF).
     Browser,
+    /// The client starts a TLS handshake.
+    Tls,
 }
 
 impl HeadRefusal {
     /// The status line's code and reason.
     pub const fn status(self) -> &'static str {
         match self {
-            Self::Malformed => "400 Bad Request",
+            Self::Malformed | Self::Tls => "400 Bad Request",
             Self::TooLong => "413 Content Too Large",
             Self::Browser => "403 Forbidden",
         }
@@ -51,16 +53,26 @@ impl HeadRefusal {
             Self::Malformed => "a request must be HTTP with one Content-Length",
             Self::TooLong => "etcdserver: request is too large",
             Self::Browser => "the store answers no browser",
+            Self::Tls => "the store does not serve TLS",
         })
     }
 }
 
 impl Head {
+    /// Returns `true` if this is a request of a Patroni whose configuration has a section `etcd`.
+    pub fn is_patroni_v2(&self) -> bool {
+        self.is_patroni && self.path.starts_with("/v2/")
+    }
+
     /// Reads the head at the beginning of `bytes`. None: it is not whole yet.
     ///
     /// # Errors
     /// It is refused, and the connection with it.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, HeadRefusal> {
+        // A TLS record of the type "handshake", with the major version 3.
+        if let [0x16] | [0x16, 0x03, ..] = bytes {
+            return Err(HeadRefusal::Tls);
+        }
         let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS_MAX];
         let mut parsed = httparse::Request::new(&mut headers);
         let length = match parsed.parse(bytes) {
@@ -141,6 +153,7 @@ mod tests {
         }
         let long = PATRONIS.replace("Content-Length: 7", "Content-Length: 1500001");
         assert_eq!(Head::parse(long.as_bytes()), Err(HeadRefusal::TooLong));
-        assert_eq!(Head::parse(b"\x16\x03\x01"), Err(HeadRefusal::Malformed));
+        assert_eq!(Head::parse(b"\x16\x03\x01"), Err(HeadRefusal::Tls));
+        assert_eq!(Head::parse(b"\x00\x03\x01"), Err(HeadRefusal::Malformed));
     }
 }

@@ -16,6 +16,10 @@ use crate::wire::value::Str;
 /// The release of etcd whose gateway we resemble, in the answer to `GET /version`.
 pub const VERSION: &str = r#"{"etcdserver":"3.5.0","etcdcluster":"3.5.0"}"#;
 
+/// The header of that response which contains the member's `self_addr`, so that `check-config` can
+/// distinguish this store from another program on its port.
+pub const MEMBER_HEADER: &str = "PG-Witness-Member";
+
 /// Why a request is not carried out. Patroni reacts to the text, else to the code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Etcd3Error {
@@ -38,6 +42,8 @@ pub enum Etcd3Error {
     Unsupported,
     /// A path that Patroni does not use.
     UnknownPath,
+    /// A request of etcd's v2 API, from a Patroni with a section `etcd`.
+    V2Api,
     /// No name and password are configured here.
     AuthNotEnabled,
     /// The name or password is wrong.
@@ -76,6 +82,11 @@ impl Etcd3Error {
                 "pg-witness answers only the requests that Patroni makes: see pg-witness help etcd3",
             ),
             Self::UnknownPath => ("404 Not Found", 5, "Not Found"),
+            Self::V2Api => (
+                "404 Not Found",
+                5,
+                "pg-witness does not serve the v2 API: replace Patroni's section etcd with etcd3",
+            ),
             Self::AuthNotEnabled => (
                 "400 Bad Request",
                 9,

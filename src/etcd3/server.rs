@@ -8,24 +8,38 @@ use super::service::Etcd3Service;
 use crate::config::Etcd3Config;
 use crate::driver::Driver;
 use crate::http::connections::{HttpConnection, HttpConnections};
-use crate::http::server::listen;
+use crate::http::server::try_listen;
 use crate::reactor::{self, Timer};
+
+/// The interval between attempts to open the port.
+const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves the store of this member's cluster until it is dropped.
 pub async fn serve(member: Rc<Driver>, config: Etcd3Config) {
     let name = member.name.clone();
     let service = Rc::new(Etcd3Service::new(member, &config));
-    let missing = format!("{name}: etcd3: Patroni on this machine has no store");
-    let (listener, at) = listen(&config.listen, &missing).await;
+    let (listener, at) = loop {
+        match try_listen(&config.listen).await {
+            Ok(listening) => break listening,
+            Err(error) => {
+                let error = format!("cannot listen on {}: {error}", config.listen);
+                service.member.note_store_listening(Some(error));
+                Timer::after(LISTEN_INTERVAL).await;
+            }
+        }
+    };
+    service.member.note_store_listening(None);
     log::info!("{name}: etcd3: serving Patroni at http://{at}");
     let connections = Serving(Rc::default());
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
+            Ok((stream, client)) => {
                 let connection = HttpConnection::accept(&connections.0, stream);
                 let service = service.clone();
-                reactor::spawn(async move { connection::serve(&service, &connection).await })
-                    .detach();
+                reactor::spawn(async move {
+                    connection::serve(&service, &connection, client.ip()).await
+                })
+                .detach();
             }
             Err(error) => {
                 service.report_accept(&error);

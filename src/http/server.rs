@@ -60,7 +60,7 @@ async fn accept(listener: &TcpListener, site: &Rc<Site>, connections: &Rc<HttpCo
 
 /// Listens, as soon as that is possible; with the address. `missing` says what is not there
 /// until then.
-pub async fn listen(bind: &Bind, missing: &str) -> (TcpListener, SocketAddr) {
+async fn listen(bind: &Bind, missing: &str) -> (TcpListener, SocketAddr) {
     let mut reported = false;
     loop {
         match try_listen(bind).await {

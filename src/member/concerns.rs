@@ -73,7 +73,7 @@ impl Member {
         if let Some(error) = &self.listen_error {
             add(Concern::PortUnusable, error, None);
         }
-        for (concern, about) in self.mismatched() {
+        for (concern, about) in self.store_port_concerns().chain(self.mismatched()) {
             add(concern, &about, None);
         }
         if let Some(about) = self.slow_write().filter(|_| !self.is_disk_out()) {

@@ -47,6 +47,8 @@ impl Member {
         let etcd3 = self.config.etcd3.as_ref()?;
         let idle = self.since(self.store_use.last_active.unwrap_or(self.started));
         let is_unused = idle >= UNUSED_TIME_MAX
+            // A problem at the port is the more specific explanation.
+            && self.store_port_concerns().next().is_none()
             // Patroni has never run in a cluster without keys.
             && !self.replica.borrow().store.is_empty()
             // With several stores in its `hosts`, Patroni uses only one.

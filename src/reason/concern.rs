@@ -39,6 +39,12 @@ pub enum Concern {
     NotListed,
     /// A partner's address leads to this witness itself.
     OwnAddress,
+    /// The port for Patroni's `etcd3:` cannot be opened.
+    StorePortUnusable,
+    /// A Patroni sends requests of etcd's v2 API to that port.
+    StoreV2Client,
+    /// A client starts a TLS handshake on that port.
+    StoreTlsClient,
 }
 
 impl Concern {
@@ -59,13 +65,18 @@ impl Concern {
             Self::NotDialled => "not-dialled",
             Self::NotListed => "not-listed",
             Self::OwnAddress => "own-address",
+            Self::StorePortUnusable => "store-port-unusable",
+            Self::StoreV2Client => "store-v2-client",
+            Self::StoreTlsClient => "store-tls-client",
         }
     }
 
     /// How severe it is.
     pub const fn level(self) -> Level {
         match self {
-            Self::PortUnusable | Self::NotDialled | Self::OwnAddress => Level::Alarm,
+            Self::PortUnusable | Self::NotDialled | Self::OwnAddress | Self::StorePortUnusable => {
+                Level::Alarm
+            }
             Self::PasswordMismatch
             | Self::NotListed
             | Self::NotStanding
@@ -74,6 +85,8 @@ impl Concern {
             | Self::SecondWitness
             | Self::SlowDisk
             | Self::CutLine
+            | Self::StoreV2Client
+            | Self::StoreTlsClient
             | Self::DeadMember => Level::Warning,
             Self::NoPassword | Self::VoteNotWanted => Level::Advice,
         }
@@ -99,6 +112,15 @@ impl Concern {
         let opening = capital(subject);
         match self {
             Self::PortUnusable => format!("Members cannot connect to {subject}: {about}."),
+            Self::StorePortUnusable => format!(
+                "Patroni on this machine has no store: {about}. If an etcd has that port, Patroni uses it instead, which can cause a split brain."
+            ),
+            Self::StoreV2Client => format!(
+                "Patroni at {about} uses etcd's v2 API, which pg-witness does not serve: its configuration has a section etcd."
+            ),
+            Self::StoreTlsClient => format!(
+                "A client at {about} connects to the etcd3 port with TLS, which pg-witness does not serve."
+            ),
             Self::PasswordMismatch => about.into(),
             Self::NoPassword => format!(
                 "This Raft group has no password: whoever reaches {about} can write and change the members."
@@ -151,6 +173,18 @@ impl Concern {
                 "Check that self_addr in pg-witness.json on the card is this board's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
             }
             Self::SlowDisk if is_board => NEW_CARD,
+            Self::StorePortUnusable if is_board => {
+                "Correct etcd3.listen in pg-witness.json on the SD card"
+            }
+            Self::StorePortUnusable => {
+                "Stop the program that uses the port (ss -ltnp shows it; for etcd: systemctl disable --now etcd), and pg-witness takes the port within a second. Otherwise set another address in etcd3.listen and in Patroni's etcd3.hosts, and restart both"
+            }
+            Self::StoreV2Client => {
+                "Remove the section etcd and any PATRONI_ETCD_ variables from Patroni's configuration, name this store in the section etcd3, and restart Patroni"
+            }
+            Self::StoreTlsClient => {
+                "In the section etcd3 of Patroni's configuration, remove protocol: https (or change https:// to http:// in url), and restart Patroni"
+            }
             Self::PortUnusable => {
                 "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second"
             }

@@ -1,26 +1,27 @@
 //! `check-config --online`: whether the configuration fits what is there now: ports,
-//! folders, partners with their password, and the clock. It asks and changes nothing, and
+//! directories, partners with their password and path MTU, and the clock. It asks and changes nothing, and
 //! it works beside the running witness.
 
-use std::io::{self, ErrorKind};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::Access;
 
+use super::path_mtu;
+use super::ports::{self, PortOwner};
 use crate::address::Address;
-use crate::config::{Bind, ClusterConfig, Config, HttpConfig};
+use crate::config::{Config, HttpConfig};
 use crate::disk;
 use crate::driver::derive_keys;
-use crate::http::client::{self, PagePlace};
-use crate::http::server::try_listen;
-use crate::links::utility_client::{ask_or_why, ask_status};
+use crate::http::client::PagePlace;
+use crate::links::utility_client::ask_status;
 use crate::logging;
 use crate::reactor;
 use crate::text::authority;
 use crate::wire::Key;
-use crate::wire::utility::{PG_WITNESS, StatusReply, UtilityRequest};
+use crate::wire::utility::StatusReply;
 
 /// Longest that a node may take to answer.
 pub const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -61,7 +62,7 @@ impl CheckResult {
 pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
     report(clock());
     if let Some(http) = &config.http {
-        report(page(http).await);
+        report(ports::page(http, &config.clusters).await);
     }
     for cluster in &config.clusters {
         let name = &cluster.name;
@@ -73,25 +74,40 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
         };
         say(folder(&cluster.data_dir));
         let keys = derive_keys(cluster.password.clone()).await;
-        let is_running = is_running(cluster, &keys).await;
-        say(port("port", &cluster.bind(), is_running).await);
+        let listener = ports::raft_listener(cluster, &keys, config.http.as_ref()).await;
+        say(ports::raft(&cluster.bind(), listener).await);
         if let Some(etcd3) = &cluster.etcd3 {
-            say(port("etcd3", &etcd3.listen, is_running).await);
+            let is_running = listener != PortOwner::Other || disk::is_in_use(&cluster.data_dir);
+            say(ports::store(&etcd3.listen, &cluster.self_addr, is_running).await);
         }
         let partners = cluster.partner_addrs.iter().cloned();
         // All at once: one that is down takes its time.
         let asked: Vec<_> = partners
-            .map(|partner_addr| reactor::spawn(partner(partner_addr, keys.clone())))
+            .map(|address| reactor::spawn(partner_and_path(address, keys.clone())))
             .collect();
         for answer in asked {
-            let (finding, status) = answer.await;
-            say(finding);
-            let status = status.filter(|_| is_running);
+            let (findings, status) = answer.await;
+            findings.into_iter().for_each(&mut say);
+            let status = status.filter(|_| listener != PortOwner::Other);
             if let Some(finding) = status.and_then(|it| not_dialling(&it, &cluster.self_addr)) {
                 say(finding);
             }
         }
     }
+}
+
+/// Tests a partner and, if it replies, the network path to it.
+async fn partner_and_path(
+    address: Address,
+    keys: Vec<Arc<Key>>,
+) -> (Vec<CheckResult>, Option<StatusReply>) {
+    let key = keys.first().cloned();
+    let (finding, status) = partner(address.clone(), keys).await;
+    let mut findings = vec![finding];
+    if status.is_some() {
+        findings.push(path_mtu::check(address, key).await);
+    }
+    (findings, status)
 }
 
 /// That a partner answers shows nothing of the way back. Of two members, the one with the greater
@@ -118,50 +134,8 @@ fn clock() -> CheckResult {
     }
 }
 
-/// What to say of a port on which nobody can listen, unless a witness already does.
-fn unusable(bind: &Bind, error: &io::Error) -> CheckResult {
-    let remedy = match error.kind() {
-        ErrorKind::AddrInUse => "another program has it; stop that, or give another port".into(),
-        ErrorKind::AddrNotAvailable => "not an address of this machine; correct it".into(),
-        ErrorKind::PermissionDenied => "permission denied; give a port from 1024 on".into(),
-        _ => error.to_string(),
-    };
-    CheckResult::bad(format!("port {bind}: {remedy}"))
-}
-
-/// Whether the witness of this cluster is running already. One with `allow_from` may not answer
-/// us, but it holds its folder.
-async fn is_running(cluster: &ClusterConfig, keys: &[Arc<Key>]) -> bool {
-    if disk::is_in_use(&cluster.data_dir) {
-        return true;
-    }
-    let bind = cluster.bind();
-    let here: Result<Address, _> = format!("{}:{}", local(&bind.host), bind.port).parse();
-    let Ok(here) = here else {
-        return false;
-    };
-    let reply = ask_or_why(&here, keys, UtilityRequest::Status, ANSWER_TIME).await;
-    let status = reply
-        .ok()
-        .and_then(|reply| StatusReply::decode(&reply).ok());
-    status.is_some_and(|status| {
-        status.version.starts_with(PG_WITNESS) && status.this.as_ref() == Some(&cluster.self_addr)
-    })
-}
-
-/// Whether a port is free, or used by the witness that is running.
-pub async fn port(what: &str, bind: &Bind, is_running: bool) -> CheckResult {
-    match try_listen(bind).await {
-        Ok(_) => CheckResult::good(format!("{what} {bind}: free")),
-        Err(error) if error.kind() == ErrorKind::AddrInUse && is_running => CheckResult::good(
-            format!("{what} {bind}: in use by this witness, which is running"),
-        ),
-        Err(error) => unusable(bind, &error),
-    }
-}
-
 /// Where a program on this machine reaches what listens at `host`.
-fn local(host: &str) -> &str {
+pub(super) fn local(host: &str) -> &str {
     match host {
         "0.0.0.0" => "127.0.0.1",
         "::" => "::1",
@@ -176,23 +150,6 @@ pub fn place(http: &HttpConfig) -> PagePlace {
         token: http.token.clone(),
         intended_for: Vec::new(),
     }
-}
-
-async fn page(http: &HttpConfig) -> CheckResult {
-    let bind = &http.listen;
-    let Err(error) = try_listen(bind).await else {
-        return CheckResult::good(format!("http {bind}: free"));
-    };
-    let place = place(http);
-    // Any answer of a witness will do.
-    let answer = smol::unblock(move || client::ask(&place, "GET", "/livez").is_ok());
-    if error.kind() == ErrorKind::AddrInUse && answer.await {
-        return CheckResult::good(format!(
-            "http {bind}: in use by a witness, which is running"
-        ));
-    }
-    let CheckResult { text, .. } = unusable(bind, &error);
-    CheckResult::bad(format!("http: {text}"))
 }
 
 /// Whether this user may write the folder, or create it.

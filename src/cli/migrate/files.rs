@@ -43,6 +43,9 @@ impl Files {
         let listen = files.listen();
         let is_ours = |server: &Bind| is_our_store(server, &listen, &files.raft);
         files.patroni.check_etcd3(&listen, is_ours)?;
+        if order.target == PatroniStore::Etcd3 {
+            files.patroni.check_no_tls()?;
+        }
         files.changed_patroni(order.target)?;
         Ok(files)
     }

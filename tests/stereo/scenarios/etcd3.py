@@ -143,8 +143,8 @@ def old_primary_returns_with_stale_store(s, fault):
     old = s.primary()
     old.store.restart()
     s.await_following(old)
-    await_that(lambda: s.view(old).get(old.name) == "leader", 60, s.describe)
-    s.endure(3 * s.timing["loop_wait"])
+    restarted = len(old.log.read_text())
+    await_that(lambda: "the leader with the lock" in old.log.read_text()[restarted:], 60, s.describe)
     if "failsafe_mode" in fault:
         _enable_failsafe_mode(s)
     if fault != "partitioned":

@@ -1,0 +1,198 @@
+//! Tests whether each configured port is free or belongs to this witness. A running witness does not
+//! prove the latter: it keeps running, and retries, while another program has one of its ports.
+
+use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::sync::Arc;
+
+use super::online::{ANSWER_TIME, CheckResult, local, place};
+use crate::address::Address;
+use crate::config::{Bind, ClusterConfig, HttpConfig};
+use crate::disk;
+use crate::etcd3::response::{MEMBER_HEADER, VERSION};
+use crate::http::client;
+use crate::http::request::{INTENDED_MAX, encoded};
+use crate::http::server::try_listen;
+use crate::limits::HTTP_HEAD_BYTES_MAX;
+use crate::links::connection::Closed;
+use crate::links::utility_client::{NoReply, ask_or_why};
+use crate::reason::Concern;
+use crate::text::authority;
+use crate::wire::Key;
+use crate::wire::utility::{PG_WITNESS, StatusReply, UtilityRequest};
+
+/// The HTTP status with which a witness rejects a request that is intended for another.
+const MISDIRECTED: u16 = 421;
+
+/// The process that listens on a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum PortOwner {
+    /// The witness of this configuration, which has identified itself.
+    ThisWitness,
+    /// The witness is running, and the listener closes the connection, as the witness does for a
+    /// client outside `allow_from` or with another password.
+    Unconfirmed,
+    /// Another program, or none.
+    Other,
+}
+
+/// Identifies the listener on the Raft port of `cluster`.
+pub async fn raft_listener(
+    cluster: &ClusterConfig,
+    keys: &[Arc<Key>],
+    http: Option<&HttpConfig>,
+) -> PortOwner {
+    let bind = cluster.bind();
+    let Ok(here) = format!("{}:{}", local(&bind.host), bind.port).parse::<Address>() else {
+        return PortOwner::Other;
+    };
+    let reply = ask_or_why(&here, keys, UtilityRequest::Status, ANSWER_TIME).await;
+    match reply.map(|reply| StatusReply::decode(&reply)) {
+        Ok(Ok(status))
+            if status.version.starts_with(PG_WITNESS)
+                && status.this.as_ref() == Some(&cluster.self_addr) =>
+        {
+            PortOwner::ThisWitness
+        }
+        Err(NoReply::Ended(Closed::Lost(_)))
+            if disk::is_in_use(&cluster.data_dir)
+                && !reports_port_unusable(cluster, http).await =>
+        {
+            PortOwner::Unconfirmed
+        }
+        _ => PortOwner::Other,
+    }
+}
+
+/// Returns `true` if the status of the running witness reports that it cannot open its Raft port.
+async fn reports_port_unusable(cluster: &ClusterConfig, http: Option<&HttpConfig>) -> bool {
+    let Some(place) = http.map(place) else {
+        return false;
+    };
+    let path = format!("/status.json?cluster={}", encoded(&cluster.name));
+    let response = smol::unblock(move || client::ask(&place, "GET", &path)).await;
+    // Quotation marks inside a JSON string are escaped, so no other text can match.
+    let note = format!(r#""reason":"{}""#, Concern::PortUnusable.name());
+    response.is_ok_and(|response| String::from_utf8_lossy(&response.body).contains(&note))
+}
+
+/// Tests the Raft port, whose listener [`raft_listener`] has identified.
+pub async fn raft(bind: &Bind, listener: PortOwner) -> CheckResult {
+    check("port", bind, async { listener }).await
+}
+
+/// Tests the `etcd3` port of the member `self_addr`. `is_running`: whether that member is running.
+pub async fn store(bind: &Bind, self_addr: &Address, is_running: bool) -> CheckResult {
+    let listener = async {
+        let authority = authority(local(&bind.host), bind.port);
+        let response = smol::unblock(move || version_response(&authority)).await;
+        if is_running && response.is_ok_and(|response| is_store_of(&response, self_addr)) {
+            PortOwner::ThisWitness
+        } else {
+            PortOwner::Other
+        }
+    };
+    check("etcd3", bind, listener).await
+}
+
+/// Requests `/version`, which needs no login and which the store does not log.
+fn version_response(authority: &str) -> io::Result<String> {
+    let mut stream = client::connect(authority)?;
+    stream.set_read_timeout(Some(ANSWER_TIME))?;
+    let request =
+        format!("GET /version HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
+    stream.write_all(request.as_bytes())?;
+    let mut response = String::new();
+    let mut limited = stream.take(HTTP_HEAD_BYTES_MAX as u64);
+    limited.read_to_string(&mut response)?;
+    Ok(response)
+}
+
+/// Returns `true` if the store of the member `self_addr` sent this response to `/version`.
+fn is_store_of(response: &str, self_addr: &Address) -> bool {
+    let header = |name| {
+        let mut lines = response.lines();
+        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
+    };
+    match header(MEMBER_HEADER) {
+        Some(member) => member == self_addr.as_str(),
+        // An earlier release is still running. It differs from etcd 3.5.0 by the missing date.
+        None => response.ends_with(VERSION) && header("Date").is_none(),
+    }
+}
+
+/// Tests the port of the status page, which serves `clusters`.
+pub async fn page(http: &HttpConfig, clusters: &[ClusterConfig]) -> CheckResult {
+    let bind = &http.listen;
+    let Err(error) = try_listen(bind).await else {
+        return CheckResult::good(format!("http {bind}: free"));
+    };
+    let mut place = place(http);
+    let clusters = clusters.iter().take(INTENDED_MAX);
+    place.intended_for = clusters.map(|it| it.self_addr.to_string()).collect();
+    if error.kind() != ErrorKind::AddrInUse {
+        return unusable("http: port", bind, &error);
+    }
+    match smol::unblock(move || client::ask(&place, "GET", "/livez")).await {
+        Ok(response) if response.code == MISDIRECTED => CheckResult::bad(format!(
+            "http: port {bind}: a witness with another self_addr has it; stop that, or give another port"
+        )),
+        Ok(_) => CheckResult::good(format!(
+            "http {bind}: in use by a witness, which is running"
+        )),
+        Err(_) => unusable("http: port", bind, &error),
+    }
+}
+
+/// Tests a port. `listener` is awaited only if the port is in use.
+async fn check(what: &str, bind: &Bind, listener: impl Future<Output = PortOwner>) -> CheckResult {
+    let error = match try_listen(bind).await {
+        Ok(_) => return CheckResult::good(format!("{what} {bind}: free")),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => error,
+        Err(error) => return unusable(what, bind, &error),
+    };
+    match listener.await {
+        PortOwner::ThisWitness => CheckResult::good(format!(
+            "{what} {bind}: in use by this witness, which is running"
+        )),
+        PortOwner::Unconfirmed => CheckResult::good(format!(
+            "{what} {bind}: in use, and this witness is running; the listener rejects this test, as \
+             the witness does with allow_from or another password"
+        )),
+        PortOwner::Other => unusable(what, bind, &error),
+    }
+}
+
+/// Describes a port that cannot be opened, with the remedy.
+fn unusable(what: &str, bind: &Bind, error: &io::Error) -> CheckResult {
+    let remedy = match error.kind() {
+        ErrorKind::AddrInUse => format!(
+            "another program has it; stop that, or give another port. To find it, run as root: \
+             ss -ltnp sport = :{}",
+            bind.port
+        ),
+        ErrorKind::AddrNotAvailable => "not an address of this machine; correct it".into(),
+        ErrorKind::PermissionDenied => "permission denied; give a port from 1024 on".into(),
+        _ => error.to_string(),
+    };
+    CheckResult::bad(format!("{what} {bind}: {remedy}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_store_is_distinguished_from_etcd_and_from_another_member() {
+        let self_addr: Address = "10.0.1.1:2222".parse().unwrap();
+        for (header, body, expected) in [
+            ("PG-Witness-Member: 10.0.1.1:2222\r\n", VERSION, true),
+            ("PG-Witness-Member: 10.0.1.1:2223\r\n", VERSION, false),
+            ("", VERSION, true),
+            ("Date: Mon, 05 Jan 2026 10:00:00 GMT\r\n", VERSION, false),
+            ("", "hello", false),
+        ] {
+            let response = format!("HTTP/1.1 200 OK\r\n{header}\r\n{body}");
+            assert_eq!(is_store_of(&response, &self_addr), expected, "{response}");
+        }
+    }
+}
