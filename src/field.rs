@@ -88,15 +88,7 @@ impl<'a> Object<'a> {
 
     /// The objects of the list in a field, as far as it is one.
     pub fn objects(&self, name: &str) -> impl Iterator<Item = Object<'a>> {
-        let list = self.value(name).and_then(|list| list.strip_prefix('['));
-        let (list, mut nesting, mut start) = (list.unwrap_or_default(), Nesting::default(), 0);
-        let ends = list.bytes().enumerate().filter_map(move |(at, byte)| {
-            let depth = nesting.depth;
-            (matches!(nesting.step(byte), Some(b',' | b']')) && depth == 0).then_some(at)
-        });
-        ends.filter_map(move |end| {
-            Object::parse(list.get(std::mem::replace(&mut start, end + 1)..end)?)
-        })
+        elements(self.value(name).unwrap_or_default()).filter_map(Object::parse)
     }
 
     /// The names of its fields, at most `max` of them.
@@ -114,6 +106,22 @@ impl<'a> Object<'a> {
         let mut fields = self.fields.iter().rev();
         fields.find(|(key, _)| is_it(key)).map(|(_, value)| *value)
     }
+}
+
+/// Returns the text of each element of the list in `json`, as far as it is a list.
+pub fn elements(json: &str) -> impl Iterator<Item = &str> {
+    let list = json.trim().strip_prefix('[').unwrap_or_default();
+    let (mut nesting, mut start) = (Nesting::default(), 0);
+    let ends = list.bytes().enumerate().filter_map(move |(at, byte)| {
+        let depth = nesting.depth;
+        (matches!(nesting.step(byte), Some(b',' | b']')) && depth == 0).then_some(at)
+    });
+    ends.filter_map(move |end| {
+        Some(
+            list.get(std::mem::replace(&mut start, end + 1)..end)?
+                .trim(),
+        )
+    })
 }
 
 /// How many elements the list in `json` has.

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use pg_witness::probe::rest_api::PatroniAnswer;
 use pg_witness::reactor::Instant;
-use pg_witness::status::judge::{LastAnswers, judge};
+use pg_witness::status::judge::{Memory, judge};
 use pg_witness::status::patroni::{StoreRow, scopes};
 use pg_witness::status::{ClusterOverview, FailoverAnswer, ProbeOverview, RaftMember, Scope};
 
@@ -42,13 +42,29 @@ fn races() -> Vec<Race> {
     lines.map(Result::unwrap).collect()
 }
 
-/// The cluster as a witness judges it whose Raft group is well.
+/// The cluster as a witness with a healthy Raft group judges it. All servers were at the same position
+/// until the keys of the race were written, a little more than one loop ago.
 fn judged(race: &Race) -> Scope {
+    let (mut memory, start) = (Memory::default(), Instant::now());
+    let mut before = snapshot(race);
+    before.postgresql[0].lsn = Some(1);
+    for server in &mut before.postgresql[0].members {
+        server.lsn = Some(1);
+    }
+    judge(&mut before, &mut memory, start);
+    judge(&mut snapshot(race), &mut memory, start);
+    let mut cluster = snapshot(race);
+    judge(&mut cluster, &mut memory, start + Duration::from_secs(13));
+    cluster.postgresql.remove(0)
+}
+
+fn snapshot(race: &Race) -> ClusterOverview {
     let mut cluster = ClusterOverview::not_started("orders", "w:1");
     let member = |name: &str| RaftMember {
         address: format!("{name}:1"),
         this: name == "w",
         connected: true,
+        commit_index: Some(1),
         ..RaftMember::default()
     };
     let raft = &mut cluster.raft;
@@ -76,8 +92,7 @@ fn judged(race: &Race) -> Scope {
             ..ProbeOverview::default()
         });
     }
-    judge(&mut cluster, &mut LastAnswers::default(), Instant::now());
-    cluster.postgresql.remove(0)
+    cluster
 }
 
 /// One difference is meant: Patroni promotes a replica of an older timeline, and the answer is that

@@ -100,7 +100,7 @@ pub fn main(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fai
 pub fn misused(why: &dyn std::fmt::Display) -> ExitCode {
     let why = why.to_string().replace('|', "/");
     print(&format!("PG-WITNESS UNKNOWN - {why}\n"));
-    nagios::exit_status("unknown").into()
+    nagios::UNKNOWN.into()
 }
 
 fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Failure> {
@@ -112,11 +112,10 @@ fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fail
         let answer = ask(&place, method, &path);
         if !look.watch {
             let answer = answer?;
-            print(&printed(&answer, look.detail));
+            let body = printed(&answer, look.detail);
+            print(&body);
             return Ok(match look.format {
-                Format::Nagios => {
-                    nagios::exit_status(answer.verdict.as_deref().unwrap_or_default()).into()
-                }
+                Format::Nagios => nagios::exit_status(&body).into(),
                 _ => exit_code(view, &answer),
             });
         }

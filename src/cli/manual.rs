@@ -37,6 +37,7 @@ pub const PAGES: &[ManualPage] = pages![
     "card-machines",
     "card-publishing",
     "card-updates",
+    "checks",
     "commands",
     "configuration",
     "containers",

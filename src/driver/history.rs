@@ -15,7 +15,7 @@ use crate::member::Member;
 use crate::servers::primaries::Primaries;
 use crate::status::patroni::name_of;
 use crate::status::words::ms;
-use crate::status::{Failover, FailoverCause, json};
+use crate::status::{Failover, FailoverCause, Loss, LossKind, json};
 
 /// The file of the records, beside the state.
 const FILE: &str = "history";
@@ -72,6 +72,9 @@ struct SavedFailover<'a> {
     at_ms: u64,
     without_ms: Option<u64>,
     cause: &'static str,
+    synchronous: bool,
+    old_lsn: Option<u64>,
+    new_lsn: Option<u64>,
 }
 
 impl<'a> SavedFailover<'a> {
@@ -86,6 +89,9 @@ impl<'a> SavedFailover<'a> {
             at_ms: at.map_or(0, ms),
             without_ms: failover.without_ms,
             cause: failover.cause.as_str(),
+            synchronous: failover.loss.kind == LossKind::Synchronous,
+            old_lsn: failover.loss.old_lsn,
+            new_lsn: failover.loss.new_lsn,
         }
     }
 }
@@ -111,7 +117,11 @@ fn failover(record: &[u8]) -> Option<Failover> {
         at: SystemTime::UNIX_EPOCH.checked_add(at)?,
         without_ms: json.get(&["without-ms"]),
         cause,
-        loss: Default::default(),
+        loss: Loss::new(
+            json.get(&["synchronous"]).unwrap_or(false),
+            json.get(&["old-lsn"]),
+            json.get(&["new-lsn"]),
+        ),
     })
 }
 
@@ -131,7 +141,7 @@ mod tests {
             at: SystemTime::UNIX_EPOCH + Duration::from_millis(1_790_000_000_123),
             without_ms: Some(18_000),
             cause: FailoverCause::Expired,
-            loss: Default::default(),
+            loss: Loss::new(false, Some(u64::MAX), Some(96)),
         };
         let first = Failover {
             from: None,
@@ -140,7 +150,18 @@ mod tests {
             cause: FailoverCause::Unknown,
             ..whole.clone()
         };
-        for saved in [whole, first] {
+        let synchronous = Failover {
+            loss: Loss::new(true, Some(96), Some(96)),
+            ..whole.clone()
+        };
+        let of_an_older_version = br#"{"number":7,"path":"/service/orders","from":"pg1","to":"pg2",
+            "timeline":2,"at-ms":1790000000123,"without-ms":18000,"cause":"expired"}"#;
+        let old = failover(of_an_older_version).unwrap();
+        assert_eq!(
+            (old.without_ms, old.loss.kind),
+            (Some(18_000), LossKind::Unknown)
+        );
+        for saved in [whole, first, synchronous] {
             let record = json::encode(&SavedFailover::of(&saved)).unwrap();
             assert_eq!(failover(record.as_bytes()), Some(saved));
         }

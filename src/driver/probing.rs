@@ -7,9 +7,10 @@ use std::time::Duration;
 use futures_lite::future;
 
 use super::Driver;
+use crate::limits::LOG_REPORT_PERIOD;
 use crate::member::Member;
 use crate::probe::Prober;
-use crate::reactor::Timer;
+use crate::reactor::{Instant, Timer};
 use crate::status::FailoverAnswer;
 
 /// From one look at the answer to the next, unless a server changes.
@@ -18,7 +19,7 @@ const ANSWER_PERIOD: Duration = Duration::from_secs(10);
 impl Driver {
     /// Runs as long as the member does.
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
-        let (mut probed, mut was_well) = (None, true);
+        let (mut probed, mut was_well, mut asked) = (None, true, Instant::now());
         loop {
             let changed = self.wakers.servers_changed.listen();
             let targets = self.ask(Member::probe_targets);
@@ -37,9 +38,13 @@ impl Driver {
                 false
             };
             if future::or(is_due, has_changed).await && may_change {
-                // After a yes only those are asked that were missing. Boxed, because this task
-                // nearly always sleeps.
-                Box::pin(self.await_refresh(!was_well)).await;
+                // After a Yes, peers that were not missing are asked only as often as the check of
+                // their logs needs. Boxed, because this task nearly always sleeps.
+                let asks_all = !was_well || asked.elapsed() >= LOG_REPORT_PERIOD;
+                if asks_all {
+                    asked = Instant::now();
+                }
+                Box::pin(self.await_refresh(asks_all)).await;
                 let cluster = self.condition(&prober.reports(&self.name), prober.fresh());
                 was_well = cluster.failover.answer == FailoverAnswer::Yes;
             }

@@ -190,6 +190,7 @@ mod tests {
     #[test]
     fn what_comes_from_a_network_is_never_markup() {
         let line = |name: &str, answer, sentence: &str| ClusterSummary {
+            writes: Default::default(),
             cluster: name.into(),
             failover: Verdict::new(answer, "x", sentence),
             primaries: Vec::new(),

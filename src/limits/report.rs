@@ -73,6 +73,28 @@ pub const ABANDONED_TIME: Duration = Duration::from_secs(3600);
 /// Changes of primary that the status shows of each PostgreSQL cluster.
 pub const FAILOVERS_SHOWN: usize = 10;
 
+/// Most samples that are kept of one WAL position or Raft index.
+pub const PROGRESS_SAMPLES_MAX: usize = 24;
+
+/// The time that these samples span. A greater lag is shown as at least this.
+pub const PROGRESS_TIME: Duration = Duration::from_secs(3600);
+
+/// The interval at which each peer is asked for its commit index, if nobody requests the status.
+pub const LOG_REPORT_PERIOD: Duration = Duration::from_secs(60);
+
+/// The age at which such a report no longer shows that the peer's log is current.
+pub const LOG_REPORT_AGE_MAX: Duration = Duration::from_secs(180);
+
+/// The time for which a standby may receive nothing of the WAL that the primary has reported.
+pub const RECEIVE_STALL_TIME: Duration = Duration::from_secs(5);
+
+/// The time for which a standby may replay nothing of the WAL that it has received. A query conflict
+/// holds replay for up to 30 s with the default `max_standby_streaming_delay`.
+pub const REPLAY_STALL_TIME: Duration = Duration::from_secs(35);
+
+/// The replay lag, beyond one `loop_wait`, at which the duration of a promotion becomes uncertain.
+pub const REPLAY_LAG_TIME: Duration = Duration::from_secs(10);
+
 /// The time for which the status shows past verdicts and outages.
 pub const PERIODS_TIME: Duration = Duration::from_secs(86_400);
 
@@ -92,10 +114,6 @@ pub const UNREADABLE_NEWS_TIME: Duration = Duration::from_secs(60);
 
 /// Changes of primary that are kept of each Raft group, in memory and on disk.
 pub const FAILOVERS_MAX: usize = 100;
-
-/// How long a server that took the leader key may take to report a new timeline,
-/// until its promotion is no longer waited for.
-pub const PROMOTION_TIME: Duration = Duration::from_secs(30);
 
 /// Longest text of somebody else's that is shown, in characters.
 pub const STATUS_TEXT_MAX: usize = 128;

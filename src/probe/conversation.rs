@@ -154,7 +154,7 @@ impl<'a> Conversation<'a> {
             match verdict::read_old(&self.received) {
                 Some(error) => self.set_answer(verdict::of_error(error)),
                 // A proxy without a server, or a server that is just terminating.
-                None if self.total == 0 => self.set_answer(ProbeAnswer::Silent { connected: true }),
+                None if self.total == 0 => self.set_answer(ProbeAnswer::Closed),
                 None => self.give_up("it closed the connection in its first message"),
             }
         } else {

@@ -75,6 +75,9 @@ pub struct Report {
     pub login: Option<Login>,
     /// What Patroni's REST API said meanwhile; none before the first probe.
     pub patroni: Option<rest_api::PatroniReport>,
+    /// Whether a connection was accepted and not answered, and every probe since has timed out too.
+    /// The kernel accepts connections for a stopped postmaster only until its backlog is full.
+    pub is_unresponsive: bool,
     /// Consecutive probes that failed; 0 while it accepts connections.
     pub tries: u32,
     /// The health that results.
@@ -128,8 +131,9 @@ pub enum ProbeAnswer {
     /// Unreachable: the name has no address, or the network reports an error. The text
     /// is ours or the system's.
     Unreachable(Rc<str>),
-    /// No complete response before the timeout, or the server closed the connection
-    /// without sending anything.
+    /// The peer closed the connection without sending anything, as a proxy may.
+    Closed,
+    /// No complete response before the timeout.
     Silent {
         /// True if the connection was established, so something listens.
         connected: bool,
@@ -215,7 +219,7 @@ impl ProbeAnswer {
             Self::NotAccepting(_) => "not-accepting",
             Self::Refused => "refused",
             Self::Unreachable(_) => "unreachable",
-            Self::Silent { .. } => "silent",
+            Self::Closed | Self::Silent { .. } => "silent",
             Self::NotPostgres(_) => "not-postgresql",
             Self::NoTarget(_) => "no-target",
         }
@@ -244,6 +248,7 @@ impl Report {
             answer: None,
             login: None,
             patroni: None,
+            is_unresponsive: false,
             tries: 0,
             health: Health::Unknown,
             since: None,

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use super::conn_url::{self, Host};
 use crate::field::Object;
-use crate::limits::STATUS_MEMBERS_MAX;
+use crate::limits::{STATUS_MEMBERS_MAX, STATUS_TEXT_MAX};
 
 /// Most headers of a response.
 const HEADERS_MAX: usize = 32;
@@ -22,12 +22,46 @@ pub const STANDBY_NAME_BYTES_MAX: usize = 63;
 pub struct PatroniAnswer {
     /// Whether PostgreSQL runs and answers Patroni.
     pub is_running: bool,
+    /// Whether Patroni reports that PostgreSQL is not running. It may also be unable to tell.
+    pub is_stopped: bool,
     /// Whether it runs as a primary.
     pub is_primary: bool,
     /// Whether Patroni requires a watchdog that it cannot use. It then takes no leader key.
     pub watchdog_failed: bool,
-    /// The servers that replicate from it, by name.
-    pub standbys: Vec<String>,
+    /// Patroni's name of the server, in releases that report it.
+    pub name: Option<String>,
+    /// PostgreSQL's `server_version_num`.
+    pub server_version: Option<u32>,
+    /// The position up to which a standby has received the WAL.
+    pub received: Option<u64>,
+    /// The position up to which a standby has replayed it.
+    pub replayed: Option<u64>,
+    /// Whether replay is paused.
+    pub is_replay_paused: bool,
+    /// The standbys that replicate from this server.
+    pub senders: Vec<WalSender>,
+}
+
+/// One row of `pg_stat_replication`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct WalSender {
+    /// `application_name`, which Patroni sets to the standby's name.
+    pub name: String,
+    /// Whether `state` is `streaming`.
+    pub is_streaming: bool,
+    /// Whether `synchronous_standby_names` covers the standby.
+    pub is_synchronous: bool,
+}
+
+impl WalSender {
+    fn read(row: &Object<'_>) -> Option<Self> {
+        let text = |name| row.get::<String>(&[name]);
+        Some(Self {
+            name: text("application_name").filter(|it| it.len() <= STANDBY_NAME_BYTES_MAX)?,
+            is_streaming: text("state")? == "streaming",
+            is_synchronous: text("sync_state")? != "async",
+        })
+    }
 }
 
 /// What Patroni says, or why that is not known.
@@ -79,16 +113,27 @@ pub fn answer(response: &[u8]) -> PatroniReport {
     let text = |name| json.get::<String>(&[name]);
     let state = text("state").ok_or("the response is not Patroni's")?;
     let is_running = state == "running";
-    let standbys = json.objects("replication").take(STATUS_MEMBERS_MAX);
-    let standbys = standbys.filter_map(|standby| standby.get::<String>(&["application_name"]));
+    let senders = json.objects("replication").take(STATUS_MEMBERS_MAX);
+    let xlog = json.object("xlog").unwrap_or_default();
     Ok(Rc::new(PatroniAnswer {
         is_running,
+        is_stopped: !is_running && state != "unknown",
         is_primary: is_running && matches!(text("role").as_deref(), Some("primary" | "master")),
         watchdog_failed: json.get(&["watchdog_failed"]).unwrap_or(false),
-        standbys: standbys
-            .filter(|name| name.len() <= STANDBY_NAME_BYTES_MAX)
-            .collect(),
+        name: json
+            .get::<String>(&["patroni", "name"])
+            .map(|it| shortened(&it)),
+        server_version: json.get(&["server_version"]),
+        received: xlog.get(&["received_location"]),
+        replayed: xlog.get(&["replayed_location"]),
+        is_replay_paused: xlog.get(&["paused"]).unwrap_or(false),
+        senders: senders.filter_map(|row| WalSender::read(&row)).collect(),
     }))
+}
+
+/// Keeps one character more than is shown, so that a long name is still shown as shortened.
+fn shortened(name: &str) -> String {
+    name.chars().take(STATUS_TEXT_MAX + 1).collect()
 }
 
 #[cfg(test)]
@@ -121,9 +166,20 @@ mod tests {
             answer(format!("HTTP/1.0 {code} X\r\nLocation: /\r\n\r\n{body}").as_bytes())
         };
         let primary = r#"{"state": "running", "role": "master", "replication": [
-            {"usename": "replicator", "application_name": "pg2", "state": "streaming"}, 7]}"#;
+            {"usename": "replicator", "application_name": "pg2", "state": "streaming",
+             "sync_state": "async"}, 7]}"#;
         let primary = read(200, primary).unwrap();
-        assert!(primary.is_primary && primary.standbys == ["pg2"]);
+        let sender = WalSender {
+            name: "pg2".into(),
+            is_streaming: true,
+            is_synchronous: false,
+        };
+        assert!(primary.is_primary && primary.senders == [sender]);
+        let standby = r#"{"state": "running", "role": "replica", "patroni": {"name": "pg2"},
+            "xlog": {"received_location": "0/60", "replayed_location": 96, "paused": true}}"#;
+        let standby = read(200, standby).unwrap();
+        assert_eq!((standby.received, standby.replayed), (None, Some(96)));
+        assert!(standby.is_replay_paused && standby.name.as_deref() == Some("pg2"));
         let stopped = r#"{"state": "stopped", "role": "primary", "watchdog_failed": true}"#;
         let stopped = read(200, stopped).unwrap();
         assert!(!stopped.is_primary && stopped.watchdog_failed);

@@ -19,7 +19,9 @@ impl fmt::Display for ProbeAnswer {
             Self::Refused => f.write_str("connection refused"),
             Self::Unreachable(why) => write!(f, "unreachable: {why}"),
             Self::Silent { connected: false } => f.write_str("connection timed out"),
-            Self::Silent { connected: true } => f.write_str("connected, but no answer"),
+            Self::Closed | Self::Silent { connected: true } => {
+                f.write_str("connected, but no answer")
+            }
             Self::NotPostgres(why) => write!(f, "not PostgreSQL: {why}"),
             Self::NoTarget(why) => f.write_str(why),
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::field::Object;
 use crate::kv::Store;
 use crate::limits::{CONN_URL_BYTES_MAX, ZONE_BYTES_MAX};
-use crate::status::patroni::{name_of, replicates, says_primary};
+use crate::status::patroni::{is_promoted, name_of, replicates, says_primary};
 use crate::wire::Value;
 
 /// Patroni's `loop_wait` unless configured, in seconds.
@@ -42,6 +42,20 @@ pub struct PostgresServer {
     pub zone: Option<Rc<str>>,
     /// The timeline that it reports, if any.
     pub timeline: Option<u64>,
+    /// Whether it says that it is a primary or a standby leader.
+    pub is_promoted: bool,
+    /// The WAL position that it reports, if any.
+    pub lsn: Option<u64>,
+}
+
+impl PostgresServer {
+    /// Returns this server without its WAL position, which changes in every loop.
+    fn without_position(&self) -> Self {
+        Self {
+            lsn: None,
+            ..self.clone()
+        }
+    }
 }
 
 /// The servers of a store, in its order.
@@ -60,6 +74,8 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<
             is_unreplicated: replicates(&json) == Some(false),
             zone: zone(&json).map(Into::into),
             timeline: json.get(&["timeline"]),
+            is_promoted: is_promoted(&json),
+            lsn: json.get(&["xlog_location"]),
         })
     };
     pairs.filter_map(server).collect()
@@ -112,7 +128,8 @@ impl ServerList {
         &self.found
     }
 
-    /// Looks again if the store's servers may have changed. Whether they have.
+    /// Reads the servers again if their keys may have changed. Returns `true` if more than a WAL
+    /// position has changed.
     pub fn look(&mut self, store: &Store) -> bool {
         let mark = store.servers_mark();
         if self
@@ -124,10 +141,9 @@ impl ServerList {
         }
         self.as_of = Some(mark.clone());
         let found = of_store(store.iter());
-        let changed = *self.found != *found;
-        if changed {
-            self.found = found.into();
-        }
+        let before = self.found.iter().map(PostgresServer::without_position);
+        let changed = before.ne(found.iter().map(PostgresServer::without_position));
+        self.found = found.into();
         changed
     }
 }

@@ -8,16 +8,19 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::SystemTime;
 
+use self::primary::{Primary, failover, taken_at};
 use super::list::PostgresServer;
 use crate::limits::{
-    CATCH_UP_TIME, FAILOVERS_MAX, FAILOVERS_SHOWN, GONE_SERVER_TIME, PROMOTION_TIME,
-    STATUS_MEMBERS_MAX, STATUS_SCOPES_MAX, STATUS_SERVERS_MAX,
+    CATCH_UP_TIME, FAILOVERS_MAX, FAILOVERS_SHOWN, GONE_SERVER_TIME, STATUS_MEMBERS_MAX,
+    STATUS_SCOPES_MAX, STATUS_SERVERS_MAX,
 };
 use crate::raft::replica::Freed;
 use crate::reactor::Instant;
-use crate::status::patroni::{self, name_of};
+use crate::status::patroni;
 use crate::status::words::ms;
-use crate::status::{Failover, FailoverCause, PgMember, Scope, shown};
+use crate::status::{Failover, PgMember, Scope, shown};
+
+mod primary;
 
 /// A leader key that somebody holds, as the store has it now.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -30,6 +33,19 @@ pub struct LeaderKey<'a> {
     pub created: Option<SystemTime>,
     /// The timeline that the holder reports.
     pub timeline: Option<u64>,
+    /// The WAL position that the holder reports.
+    pub lsn: Option<u64>,
+    /// Whether the holder reports that its promotion has completed.
+    pub is_promoted: bool,
+}
+
+/// The records from which the data loss of a failover is evaluated.
+pub trait LossRecords {
+    /// Returns the position at which a timeline ended, according to Patroni's `history` key.
+    fn switchpoint(&self, path: &str, timeline: u64) -> Option<u64>;
+
+    /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
+    fn was_synchronous(&self, path: &str, primary: &str, standby: &str) -> bool;
 }
 
 /// When the store was read, and whether it was up to date then.
@@ -41,46 +57,6 @@ pub struct Moment {
     pub wall: SystemTime,
     /// Whether this witness hears of changes as they happen: a peer is connected.
     pub connected: bool,
-}
-
-/// The leader key of one PostgreSQL cluster: who holds it, and who held it.
-#[derive(Debug, Clone)]
-struct Primary {
-    /// Who holds the key; none while it is free.
-    holder: Option<Rc<str>>,
-    /// Who held it last.
-    last: Rc<str>,
-    /// Who held it before `last`.
-    before: Option<Rc<str>>,
-    /// Since when `last` has held it; none if it did when this witness started.
-    since: Option<Instant>,
-    /// How often another server has taken the key since this witness started.
-    changes: u64,
-    /// Known from an earlier run only, and not seen in the store yet.
-    recalled: bool,
-    /// [`LeaderKey::updated`] at the last look.
-    updated: f64,
-    /// When `last` was last seen to refresh the key.
-    refreshed: Option<Instant>,
-    /// How the key was freed, and when.
-    freed: Option<(Freed, Instant)>,
-    /// The last timeline that `last` reported.
-    timeline: Option<u64>,
-    /// The change that is not complete yet.
-    takeover: Option<Takeover>,
-}
-
-/// Another server holds the leader key, and may still have to be promoted.
-#[derive(Debug, Clone)]
-struct Takeover {
-    from: Rc<str>,
-    cause: FailoverCause,
-    /// The last sign of `from`, if this witness was there.
-    lost: Option<Instant>,
-    taken: Instant,
-    at: SystemTime,
-    /// The timeline of `from`.
-    old_timeline: Option<u64>,
 }
 
 /// What changed for one PostgreSQL cluster.
@@ -99,8 +75,8 @@ pub enum PrimaryChange {
         /// The former holder.
         from: Rc<str>,
     },
-    /// The new holder is promoted, or had its time: this goes into the history.
-    Complete(Failover),
+    /// The promotion of the new holder was observed: this goes into the history.
+    Complete(Box<Failover>),
 }
 
 /// A server that the store names, or named lately.
@@ -133,14 +109,8 @@ impl Primaries {
     pub fn recall(failovers: Vec<Failover>) -> Self {
         let mut primaries = Self::default();
         for failover in failovers {
-            let primary = Primary {
-                before: failover.from.as_deref().map(Into::into),
-                timeline: failover.timeline,
-                recalled: true,
-                ..Primary::new(failover.to.as_str().into())
-            };
             let path = failover.path.as_str().into();
-            primaries.scopes.insert(path, primary);
+            primaries.scopes.insert(path, Primary::recalled(&failover));
             primaries.keep(failover);
         }
         primaries
@@ -165,6 +135,7 @@ impl Primaries {
         keys: &BTreeMap<&str, LeaderKey<'_>>,
         freed: &[(Rc<str>, Freed)],
         moment: Moment,
+        records: &dyn LossRecords,
     ) -> Vec<(Rc<str>, PrimaryChange)> {
         if !moment.connected || self.current_from.is_none() {
             self.current_from = moment.now.checked_add(CATCH_UP_TIME);
@@ -178,13 +149,11 @@ impl Primaries {
         let mut changes = Vec::new();
         for (path, known) in &mut self.scopes {
             let key = keys.get(&**path);
-            // A change that ends the one before comes behind it.
-            let complete = known.complete(path, key, moment);
             let change = known.compare(key, current, moment);
-            let both = complete
-                .map(PrimaryChange::Complete)
+            let complete = key.and_then(|key| known.complete(path, key, moment.now, records));
+            let both = change
                 .into_iter()
-                .chain(change);
+                .chain(complete.map(|it| PrimaryChange::Complete(it.into())));
             changes.extend(both.map(|change| (path.clone(), change)));
         }
         for (path, key) in keys {
@@ -192,12 +161,7 @@ impl Primaries {
                 continue;
             }
             let (path, holder): (Rc<str>, Rc<str>) = ((*path).into(), key.holder.into());
-            let found = Primary {
-                holder: Some(holder.clone()),
-                updated: key.updated,
-                timeline: key.timeline,
-                ..Primary::new(holder.clone())
-            };
+            let found = Primary::found(key);
             let first = Failover {
                 timeline: key.timeline,
                 at: taken_at(key, false, moment),
@@ -205,7 +169,7 @@ impl Primaries {
             };
             self.scopes.insert(path.clone(), found);
             changes.push((path.clone(), PrimaryChange::Found(holder)));
-            changes.push((path, PrimaryChange::Complete(first)));
+            changes.push((path, PrimaryChange::Complete(first.into())));
         }
         for (_, change) in &mut changes {
             if let PrimaryChange::Complete(failover) = change {
@@ -213,7 +177,7 @@ impl Primaries {
                     .failovers
                     .back()
                     .map_or(1, |last| last.number.saturating_add(1));
-                self.keep(failover.clone());
+                self.keep(Failover::clone(failover));
             }
         }
         changes
@@ -238,6 +202,16 @@ impl Primaries {
 
     /// Remembers the servers that the store names now.
     pub fn notice(&mut self, servers: &[PostgresServer], now: Instant) {
+        // A renamed server is at the same address, and must not be probed under its old name.
+        let is_renamed = |old: &PostgresServer| {
+            let mut named = servers.iter().filter(|it| it.path == old.path);
+            named.any(|it| {
+                it.conn_url.is_some()
+                    && (&it.conn_url, &it.api_url) == (&old.conn_url, &old.api_url)
+            })
+        };
+        self.servers
+            .retain(|_, server| server.gone.is_none() || !is_renamed(&server.latest));
         let is_known = |gone: Instant| now.saturating_duration_since(gone) < GONE_SERVER_TIME;
         self.servers
             .retain(|_, server| server.gone.is_none_or(is_known));
@@ -316,141 +290,6 @@ impl Primaries {
     fn of(&self, path: &str) -> Option<&Primary> {
         let found = self.scopes.iter().find(|(known, _)| shown(known) == path);
         found.map(|(_, primary)| primary)
-    }
-}
-
-impl Primary {
-    fn new(last: Rc<str>) -> Self {
-        Self {
-            holder: None,
-            last,
-            before: None,
-            since: None,
-            changes: 0,
-            recalled: false,
-            updated: 0.0,
-            refreshed: None,
-            freed: None,
-            timeline: None,
-            takeover: None,
-        }
-    }
-
-    /// Compares the key with the last look. `current`: whether this witness hears
-    /// of changes as they happen.
-    fn compare(
-        &mut self,
-        key: Option<&LeaderKey<'_>>,
-        current: bool,
-        moment: Moment,
-    ) -> Option<PrimaryChange> {
-        let holder = key.map(|key| key.holder);
-        let changed = holder != self.holder.as_deref();
-        let Some(key) = key else {
-            self.holder = None;
-            let how = self.freed.map(|(how, _)| how);
-            return changed.then(|| PrimaryChange::Lost(self.last.clone(), how));
-        };
-        let same = *key.holder == *self.last;
-        let recalled = std::mem::take(&mut self.recalled);
-        let (freed, refreshed) = (self.freed.take(), self.refreshed);
-        if !same || self.updated.to_bits() != key.updated.to_bits() {
-            // The first write found after a start may be old.
-            self.refreshed = (current && !recalled).then_some(moment.now);
-        }
-        self.updated = key.updated;
-        if same {
-            self.timeline = key.timeline.or(self.timeline);
-        }
-        if !changed {
-            return None;
-        }
-        let by: Rc<str> = key.holder.into();
-        self.holder = Some(by.clone());
-        if same && recalled {
-            return Some(PrimaryChange::Found(by));
-        }
-        self.since = Some(moment.now);
-        if same {
-            return Some(PrimaryChange::Back(by));
-        }
-        self.changes = self.changes.saturating_add(1);
-        let from = std::mem::replace(&mut self.last, by.clone());
-        self.before = Some(from.clone());
-        let (cause, lost) = match freed {
-            Some((Freed::Expired, _)) => (FailoverCause::Expired, refreshed),
-            Some((Freed::Released, at)) => (FailoverCause::Released, Some(at)),
-            None => (FailoverCause::Unknown, None),
-        };
-        self.takeover = Some(Takeover {
-            from: from.clone(),
-            cause,
-            lost: lost.filter(|_| current && !recalled),
-            taken: moment.now,
-            at: taken_at(key, current && !recalled, moment),
-            old_timeline: self.timeline.take(),
-        });
-        Some(PrimaryChange::Taken { by, from })
-    }
-
-    /// The change of primary, once the new one is promoted, has lost the key, or
-    /// had its time.
-    fn complete(
-        &mut self,
-        path: &str,
-        key: Option<&LeaderKey<'_>>,
-        moment: Moment,
-    ) -> Option<Failover> {
-        let takeover = self.takeover.as_ref()?;
-        let key = key.filter(|key| *key.holder == *self.last);
-        // Each promotion begins a timeline.
-        let promoted = key
-            .and_then(|key| key.timeline)
-            .filter(|timeline| takeover.old_timeline.is_some_and(|old| *timeline > old));
-        let reported = key.is_some_and(|key| key.timeline.or(takeover.old_timeline).is_some());
-        let waited = moment.now.saturating_duration_since(takeover.taken);
-        if promoted.is_none() && reported && waited < PROMOTION_TIME {
-            return None;
-        }
-        let until = match promoted {
-            Some(_) => moment.now,
-            None => takeover.taken,
-        };
-        let without = takeover
-            .lost
-            .map(|lost| until.saturating_duration_since(lost));
-        let complete = Failover {
-            timeline: promoted.or_else(|| key?.timeline),
-            at: takeover.at,
-            without_ms: without.map(ms),
-            cause: takeover.cause,
-            ..failover(path, Some(&takeover.from), &self.last)
-        };
-        self.timeline = complete.timeline;
-        self.takeover = None;
-        Some(complete)
-    }
-}
-
-/// When the holder took the key: now if that was just seen, else what its own clock
-/// says, unless that is in the future.
-fn taken_at(key: &LeaderKey<'_>, seen: bool, moment: Moment) -> SystemTime {
-    let created = key.created.filter(|at| !seen && *at < moment.wall);
-    created.unwrap_or(moment.wall)
-}
-
-fn failover(path: &str, from: Option<&str>, to: &str) -> Failover {
-    Failover {
-        number: 0,
-        scope: shown(name_of(path)),
-        path: shown(path),
-        from: from.map(shown),
-        to: shown(to),
-        timeline: None,
-        at: SystemTime::UNIX_EPOCH,
-        without_ms: None,
-        cause: FailoverCause::Unknown,
-        loss: Default::default(),
     }
 }
 

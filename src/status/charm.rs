@@ -13,8 +13,8 @@ use std::iter::once;
 use serde::Serialize;
 
 use super::json::{encode, endpoints, healthy_of_all, list};
-use super::scope::{PgMember, Scope};
 use super::{ClusterOverview, FailoverAnswer, Overview, Raft};
+use super::{PgMember, Scope};
 
 /// This witness among the nodes of a cluster.
 const WATCHER: &str = "watcher";

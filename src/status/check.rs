@@ -2,6 +2,8 @@
 
 use serde::Serialize;
 
+use super::Remedy;
+
 /// The condition that a check examines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -23,6 +25,17 @@ pub enum CheckName {
 }
 
 impl CheckName {
+    /// All checks, in the order in which they are shown.
+    pub const ALL: [Self; 7] = [
+        Self::Quorum,
+        Self::Receive,
+        Self::Replay,
+        Self::Liveness,
+        Self::Eligibility,
+        Self::Commits,
+        Self::Durability,
+    ];
+
     /// Returns the name as it appears in JSON and in metrics.
     pub fn as_str(self) -> &'static str {
         match self {
@@ -87,4 +100,79 @@ pub struct AtRisk {
     pub bytes: u64,
     /// Time since the candidate was last known to have all WAL, in milliseconds.
     pub ms: u64,
+}
+
+/// A check, and its consequences for the verdict.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Finding {
+    /// The check as it is shown.
+    pub check: Check,
+    /// For a failed check, the words that follow the server's name in the verdict. For one that was
+    /// not made, the entry of `unchecked`.
+    pub phrase: String,
+    /// The next step, if the check did not pass.
+    pub remedy: Option<Remedy>,
+}
+
+impl Finding {
+    /// Returns a finding whose observation is a complete sentence.
+    pub fn new(name: CheckName, state: CheckState, observation: String) -> Self {
+        Self {
+            check: Check {
+                name,
+                state,
+                observation,
+                age_ms: None,
+            },
+            phrase: String::new(),
+            remedy: None,
+        }
+    }
+
+    /// Returns a passed check. `predicate` follows the name of `server`.
+    pub fn passed(name: CheckName, server: &str, predicate: &str) -> Self {
+        Self::new(name, CheckState::Passed, format!("{server} {predicate}."))
+    }
+
+    /// Returns a failed check. `predicate` follows the name of `server`.
+    pub fn failed(name: CheckName, server: &str, predicate: &str) -> Self {
+        Self {
+            phrase: predicate.into(),
+            ..Self::new(name, CheckState::Failed, format!("{server} {predicate}."))
+        }
+    }
+
+    /// Returns a check of `subject` that could not be made.
+    pub fn not_checked(name: CheckName, subject: &str, cause: &str) -> Self {
+        let phrase = format!("{subject} ({cause})");
+        let observation = format!("Cannot check {phrase}.");
+        Self {
+            phrase,
+            ..Self::new(name, CheckState::NotChecked, observation)
+        }
+    }
+
+    /// Sets the age of the observation.
+    #[must_use]
+    pub fn aged(mut self, age_ms: u64) -> Self {
+        self.check.age_ms = Some(age_ms);
+        self
+    }
+
+    /// Sets a remedy without a command.
+    #[must_use]
+    pub fn advising(mut self, advice: &str) -> Self {
+        self.remedy = Some(Remedy::new(advice, None));
+        self
+    }
+
+    /// Returns `true` if the check failed.
+    pub fn has_failed(&self) -> bool {
+        self.check.state == CheckState::Failed
+    }
+
+    /// Returns `true` if the check failed, or is required and was not made.
+    pub fn prevents_yes(&self) -> bool {
+        self.has_failed() || self.check.name.is_required() && self.check.state != CheckState::Passed
+    }
 }

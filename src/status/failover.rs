@@ -77,7 +77,7 @@ impl Loss {
             Some((old, new)) => {
                 let lost = old.saturating_sub(new);
                 let amount = match lost {
-                    0 => "none known, but replication was asynchronous".into(),
+                    0 => "any commits after the last report".into(),
                     lost => format!("at least {} of WAL", bytes(lost)),
                 };
                 let (old, new) = (lsn(old), lsn(new));
@@ -126,7 +126,7 @@ impl FailoverCause {
     }
 }
 
-/// The one line: `PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without`.
+/// The one line: `PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without a primary`.
 impl fmt::Display for Failover {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "PRIMARY of {}: ", title(&self.path))?;
@@ -138,7 +138,7 @@ impl fmt::Display for Failover {
             write!(f, ", timeline {timeline}")?;
         }
         match self.without_ms {
-            Some(without) => write!(f, ", {} without", seconds(without)),
+            Some(without) => write!(f, ", {} without a primary", seconds(without)),
             None => Ok(()),
         }
     }
@@ -168,7 +168,7 @@ mod tests {
             cause: FailoverCause::Expired,
             loss: Default::default(),
         };
-        let line = "PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without";
+        let line = "PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without a primary";
         assert_eq!(whole.to_string(), line);
         let unseen = Failover {
             path: "/db/orders".into(),

@@ -34,6 +34,9 @@ pub fn text(history: &ClusterHistory, several: bool) -> String {
             (_, FailoverCause::Unknown) => "this witness was away",
         };
         text.push_str(&format!("{day} {second} UTC  {failover} ({how})\n"));
+        if failover.from.is_some() {
+            text.push_str(&format!("    data lost: {}\n", failover.loss.text));
+        }
     }
     text
 }
@@ -43,10 +46,11 @@ mod tests {
     use std::time::{Duration, UNIX_EPOCH};
 
     use super::*;
+    use crate::status::Loss;
 
     #[test]
     fn the_history_has_dates_durations_and_causes() {
-        let failover = |from: Option<&str>, without_ms, cause| Failover {
+        let failover = |from: Option<&str>, without_ms: Option<u64>, cause| Failover {
             number: 1,
             scope: "orders".into(),
             path: "/service/orders".into(),
@@ -56,7 +60,7 @@ mod tests {
             at: UNIX_EPOCH + Duration::from_secs(1_790_000_000),
             without_ms,
             cause,
-            loss: Default::default(),
+            loss: Loss::new(false, without_ms.map(|_| 0x302_0000), Some(0x300_0000)),
         };
         let mut history = ClusterHistory {
             cluster: "main".into(),
@@ -69,8 +73,10 @@ mod tests {
         let expected = "\
 Cluster main
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg2, timeline 2 (first seen)
-2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without (leader key expired)
+2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without a primary (leader key expired)
+    data lost: at least 131 kB of WAL (last reported 0/3020000, promoted at 0/3000000)
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2 (this witness was away)
+    data lost: unknown
 ";
         assert_eq!(text(&history, true), expected);
         history.failovers.clear();

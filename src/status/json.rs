@@ -5,8 +5,7 @@ use std::iter::once;
 use serde::Serialize;
 
 use super::history::ClusterHistory;
-use super::scope::PgMember;
-use super::{Overview, Raft, RaftMember, Verdict, Watcher};
+use super::{Overview, PgMember, Raft, RaftMember, Verdict, Watcher};
 use crate::limits::{JSON_BYTES_FIRST, JSON_BYTES_MAX};
 
 /// The version of the JSON answers, as `schema-version`. It is raised when a key is

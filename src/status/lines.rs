@@ -1,9 +1,8 @@
 //! The lines between the members of the Raft group, and who could commit if one of them, or a
 //! member, were lost. Members are named by their place in [`Raft::members`].
 
-use super::scope::{PgMember, Scope};
 use super::seen::Seen;
-use super::{Raft, RaftMember};
+use super::{PgMember, Raft, RaftMember, Scope};
 use crate::ids::majority_of;
 use crate::wire::utility::{PG_WITNESS, closes_silent_links, is_of_witness};
 
@@ -66,7 +65,8 @@ impl RaftMember {
         }
     }
 
-    fn is_on(&self, server: &PgMember) -> bool {
+    /// Returns `true` if its address is on the host of this server.
+    pub fn is_on(&self, server: &PgMember) -> bool {
         let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);
         let host = host.trim_matches(['[', ']']);
         let mut hosts = [&server.host, &server.api_host].into_iter().flatten();

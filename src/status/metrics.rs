@@ -8,7 +8,7 @@ mod postgresql;
 
 pub use self::exposition::MetricsFormat;
 use self::exposition::{Families, millionths, thousandths};
-use self::postgresql::{SCOPE, SERVER, failovers, of_scopes, of_servers, primaries};
+use self::postgresql::{SCOPE, SERVER, checks, failovers, of_scopes, of_servers, primaries};
 
 /// The text in pieces of one family, or of one cluster's part of a histogram. They are made
 /// as they are taken, so that others can run in between.
@@ -21,8 +21,8 @@ pub fn text(overview: &Overview, format: MetricsFormat) -> impl Iterator<Item = 
         }
         out.text
     });
-    let others: [fn(&Overview, &mut Families); 6] =
-        [process, silence, links, etcd3, primaries, failovers];
+    let others: [fn(&Overview, &mut Families); 7] =
+        [process, silence, links, etcd3, primaries, failovers, checks];
     let others = others.into_iter().map(move |family| {
         let mut out = Families::new(format);
         family(overview, &mut out);
@@ -116,6 +116,12 @@ const CLUSTER: &[(&str, &str, &str, OfCluster)] = &[
         "gauge",
         "1 if a failover would work now; 0 if not, or if it cannot be known.",
         |c| u8::from(c.failover.answer == FailoverAnswer::Yes).to_string(),
+    ),
+    (
+        "pg_witness_failover_unchecked",
+        "gauge",
+        "The number of checks that a Yes could not make; 0 for a plain Yes and for any other verdict.",
+        |c| c.failover.unchecked.len().to_string(),
     ),
     (
         "pg_witness_failover_answer_age_seconds",

@@ -5,10 +5,13 @@
 //! itself, does I/O or reads a clock. Below `member` and `http`, which fill and
 //! serve it. The types are the JSON face: a field's name is its key.
 //!
-//! * `overview`, `scope`, `probe`, `verdict`, `risk`, `seen`: the model;
-//! * [`patroni`]: what Patroni wrote into the replicated store;
-//! * [`judge`]: the one sentence, from who could take over (`candidacy`) and who hears whom (`lines`),
-//!   with since when it holds (`lasting`) and what does not fit together (`notes`);
+//! * `overview`, `scope`, `server`, `probe`, `replication`, `check`, `verdict`, `writes`, `risk`, `seen`:
+//!   the model;
+//! * [`patroni`]: the keys that Patroni wrote into the DCS; `release`: the differences between its releases;
+//! * `observations`: the progress of Raft logs and of WAL, from a short history;
+//! * [`judge`]: the checks, the verdict that follows from them, and whether writes are accepted;
+//! * `lines`: which members reach each other; `lasting`, `periods`: the history of the answers;
+//!   `notes`: warnings and advice;
 //! * [`what_if`]: what follows from the next failure;
 //! * [`words`]: how a person says figures, and somebody else's text made harmless;
 //! * [`summary`]: a line for each of many clusters;
@@ -18,7 +21,6 @@
 //! Names, states and messages come from the network: [`shown`] bounds them, and
 //! every face escapes them.
 
-mod candidacy;
 pub mod charm;
 mod check;
 mod failover;
@@ -30,14 +32,18 @@ mod lines;
 pub mod metrics;
 pub mod nagios;
 mod notes;
+mod observations;
 mod overview;
 pub mod patroni;
 mod periods;
 mod probe;
 pub mod quiet;
+mod release;
+mod replication;
 mod risk;
 mod scope;
 mod seen;
+mod server;
 pub mod summary;
 pub mod table;
 mod verdict;
@@ -49,14 +55,16 @@ pub use crate::reason::{Level, Remedy};
 pub use check::{AtRisk, Check, CheckName, CheckState};
 pub use failover::{Failover, FailoverCause, Loss, LossKind};
 pub use overview::{
-    ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, Note, NotificationOverview,
-    Overview, Raft, RaftMember, RefusalCause, Watcher,
+    ClusterOverview, CountersOverview, DiskOverview, Etcd3Overview, LogState, Note,
+    NotificationOverview, Overview, Raft, RaftMember, RefusalCause, Watcher,
 };
 pub use periods::Period;
 pub use probe::ProbeOverview;
+pub use replication::{Receiving, Replaying, Sending};
 pub use risk::{LineRisk, MachineRisk, WhatIf};
-pub use scope::{Candidacy, PgMember, Scope, Sync, SyncMode};
+pub use scope::{Scope, Sync, SyncMode};
 pub use seen::Seen;
+pub use server::{Candidacy, PgMember};
 pub use verdict::{FailoverAnswer, Verdict};
 pub use words::shown;
 pub use writes::{Writes, WritesAnswer};

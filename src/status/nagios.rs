@@ -2,15 +2,13 @@
 
 use super::summary::Summary;
 use super::words::seconds;
-use super::{FailoverAnswer, Overview, Verdict};
+use super::{CheckState, FailoverAnswer, Level, Overview, Verdict, Writes};
 
-/// The state for each answer. Its index is the exit status of the plugin.
-const STATES: [(FailoverAnswer, &str); 4] = [
-    (FailoverAnswer::Yes, "OK"),
-    (FailoverAnswer::UnderWay, "WARNING"),
-    (FailoverAnswer::No, "CRITICAL"),
-    (FailoverAnswer::Unknown, "UNKNOWN"),
-];
+/// The states of a plugin. The index of each is its exit status.
+const STATES: [&str; 4] = ["OK", "WARNING", "CRITICAL", "UNKNOWN"];
+
+/// The exit status if nothing is known.
+pub const UNKNOWN: u8 = 3;
 
 /// The exit status if no witness answers: CRITICAL, because the third vote may be missing.
 pub const NO_WITNESS: u8 = 2;
@@ -20,45 +18,105 @@ pub fn no_witness(why: &str) -> String {
     format!("PG-WITNESS CRITICAL - {}\n", text(why))
 }
 
-/// The exit status for an answer, named as in JSON.
-pub fn exit_status(answer: &str) -> u8 {
-    let mut states = (0..).zip(&STATES);
-    let found = states.find(|(_, (known, _))| known.as_str() == answer);
-    found.map_or(3, |(status, _)| status)
+/// Returns the exit status that belongs to a line of this plugin.
+pub fn exit_status(line: &str) -> u8 {
+    let state = line
+        .strip_prefix("PG-WITNESS ")
+        .and_then(|it| it.split(' ').next());
+    let found = (0..).zip(STATES).find(|(_, known)| state == Some(known));
+    found.map_or(UNKNOWN, |(status, _)| status)
 }
 
 /// The line for one cluster.
 pub fn status(overview: &Overview) -> String {
     let clusters = overview.clusters.iter();
-    let ready = clusters.filter(|it| it.failover.answer == FailoverAnswer::Yes);
-    let mut line = line(&overview.worst(), ready.count(), overview.clusters.len());
+    let answers = clusters.map(|it| (&*it.cluster, &it.failover, &it.writes));
+    let mut line = line(&overview.worst(), &answers.collect::<Vec<_>>());
     if let [only] = &overview.clusters[..] {
         let members = only.raft.members.len();
         line += &format!(" members_reachable={};;;0;{members}", only.raft.reachable);
-        let servers = only.postgresql.iter().flat_map(|scope| &scope.members);
-        if let Some(lag) = servers.filter_map(|server| server.lag_bytes).max() {
+        let servers = || only.postgresql.iter().flat_map(|scope| &scope.members);
+        if let Some(lag) = servers().filter_map(|server| server.lag_bytes).max() {
             line += &format!(" lag={lag}B;;;0");
         }
+        if let Some(lag) = servers().filter_map(|it| it.replay_lag_bytes).max() {
+            line += &format!(" replay_lag={lag}B;;;0");
+        }
     }
-    line + "\n"
+    line + &additions(
+        overview
+            .clusters
+            .iter()
+            .map(|it| (&it.failover, &it.writes)),
+    )
 }
 
 /// The line for several clusters.
 pub fn summary(summary: &Summary) -> String {
-    let ready = summary.count(FailoverAnswer::Yes);
-    line(&summary.worst(), ready, summary.clusters.len()) + "\n"
+    let clusters = || summary.clusters.iter();
+    let answers = clusters().map(|it| (&*it.cluster, &it.failover, &it.writes));
+    line(&summary.worst(), &answers.collect::<Vec<_>>())
+        + &additions(clusters().map(|it| (&it.failover, &it.writes)))
 }
 
-fn line(worst: &Verdict, ready: usize, clusters: usize) -> String {
-    let mut states = STATES.iter();
-    let state = states.find(|(answer, _)| *answer == worst.answer);
-    let state = state.map_or("UNKNOWN", |(_, state)| state);
-    let sentence = text(&worst.sentence);
-    let since = worst
-        .since_ms
-        .map(|since| format!(" (for {})", seconds(since)));
-    let since = since.unwrap_or_default();
-    format!("PG-WITNESS {state} - {sentence}{since} | failover_possible={ready};;;0;{clusters}")
+/// An outage is WARNING until the deadline for a failover, and CRITICAL after it.
+fn state(answer: FailoverAnswer, outage: Option<Level>) -> &'static str {
+    let [ok, warning, critical, unknown] = STATES;
+    match (answer, outage) {
+        (FailoverAnswer::No, _) | (_, Some(Level::Alarm)) => critical,
+        (FailoverAnswer::UnderWay, _) | (_, Some(_)) => warning,
+        (FailoverAnswer::Unknown, None) => unknown,
+        (FailoverAnswer::Yes, None) => ok,
+    }
+}
+
+fn line(worst: &Verdict, clusters: &[(&str, &Verdict, &Writes)]) -> String {
+    let outages = clusters
+        .iter()
+        .filter(|(.., writes)| writes.level.is_some());
+    let outage = outages.max_by_key(|(.., writes)| (writes.level, writes.since_ms));
+    let state = state(worst.answer, outage.and_then(|(.., writes)| writes.level));
+    let duration = |ms: Option<u64>| {
+        ms.map(|ms| format!(" (for {})", seconds(ms)))
+            .unwrap_or_default()
+    };
+    let mut sentence = format!("{}{}", worst.sentence, duration(worst.since_ms));
+    if !worst.unchecked.is_empty() {
+        let unchecked = worst
+            .checks
+            .iter()
+            .filter(|it| it.state == CheckState::NotChecked);
+        let names: Vec<&str> = unchecked.map(|check| check.name.as_str()).collect();
+        sentence += &format!(" Not checked: {}.", names.join(", "));
+    }
+    if let Some((name, _, writes)) = outage {
+        let of = (clusters.len() > 1)
+            .then(|| format!(" to {name}"))
+            .unwrap_or_default();
+        sentence += &format!(
+            " Writes{of}: {}{}",
+            writes.sentence,
+            duration(writes.since_ms)
+        );
+    }
+    let ready = clusters
+        .iter()
+        .filter(|(_, it, _)| it.answer == FailoverAnswer::Yes);
+    let (sentence, ready, all) = (text(&sentence), ready.count(), clusters.len());
+    format!("PG-WITNESS {state} - {sentence} | failover_possible={ready};;;0;{all}")
+}
+
+/// Returns the end of the line: the checks that a Yes could not make, and the longest outage.
+fn additions<'a>(clusters: impl Iterator<Item = (&'a Verdict, &'a Writes)>) -> String {
+    let (mut unchecked, mut outage_ms) = (0, 0);
+    for (verdict, writes) in clusters {
+        unchecked += verdict.unchecked.len();
+        outage_ms = outage_ms.max(writes.level.and(writes.since_ms).unwrap_or(0));
+    }
+    format!(
+        " unchecked={unchecked};;;0 outage={}s;;;0\n",
+        outage_ms / 1_000
+    )
 }
 
 /// Text before the performance data, which begins at the first bar.
@@ -83,15 +141,17 @@ mod tests {
             let clusters = ["a", "b"].map(|name| ClusterSummary {
                 cluster: name.into(),
                 failover: Verdict::new(answer, "x", "Of c|d."),
+                writes: Writes::on("a"),
                 primaries: Vec::new(),
                 alarm: None,
             });
             let summary = Summary::new(Watcher::default(), clusters.into());
             let ready = if status == 0 { 2 } else { 0 };
-            let expected =
-                format!("PG-WITNESS {state} - a: Of c/d. | failover_possible={ready};;;0;2\n");
+            let expected = format!(
+                "PG-WITNESS {state} - a: Of c/d. | failover_possible={ready};;;0;2 unchecked=0;;;0 outage=0s;;;0\n"
+            );
             assert_eq!(super::summary(&summary), expected);
-            assert_eq!(exit_status(answer.as_str()), status);
+            assert_eq!(exit_status(&expected), status);
         }
         assert_eq!(exit_status("perhaps"), 3);
     }
@@ -122,7 +182,8 @@ mod tests {
         };
         assert_eq!(
             status(&overview),
-            "PG-WITNESS OK - Yes. | failover_possible=1;;;0;1 members_reachable=2;;;0;0 lag=7B;;;0\n"
+            "PG-WITNESS OK - Yes. | failover_possible=1;;;0;1 members_reachable=2;;;0;0 lag=7B;;;0 \
+             unchecked=0;;;0 outage=0s;;;0\n"
         );
     }
 }

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
-use super::scope::{PgMember, Scope, SyncMode};
+use super::patroni::SynchronousCommit;
+use super::release::Release;
 use super::seen::Seen;
-use super::{Level, Note, Raft, words};
-use crate::config::RemedyAction;
+use super::{Level, Note, PgMember, Raft, Scope, SyncMode, words};
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
 use crate::reason::Remedy;
 use crate::wire::utility::keeps_its_term;
@@ -25,18 +25,17 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     if raft.store_outdated {
         // Neither key nor clock is as it says.
         let text = format!(
-            "The status of {} is old: this witness has stopped following the leader.",
-            scope.scope
+            "The status of {} is old: {} has stopped following the leader.",
+            scope.scope,
+            raft.subject()
         );
         return vec![Note::new(Level::Warning, text)];
     }
     if scope.abandoned {
-        let text = format!(
-            "This PostgreSQL cluster has had neither a primary nor a member for an hour. If it was \
-             removed, \"patronictl remove {}\" deletes the keys that are left.",
-            scope.scope
-        );
-        return vec![Note::new(Level::Advice, text)];
+        let text = "This PostgreSQL cluster has had neither a primary nor a member for an hour.";
+        let advice = "If it was removed, delete its remaining keys on a server";
+        let remedy = Remedy::running(advice, scope.patronictl().remove());
+        return vec![Note::new(Level::Advice, text).with_remedy(remedy)];
     }
     for member in &scope.members {
         probe_against_key(scope, member, &mut notes);
@@ -45,6 +44,8 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     of_primary(scope, &mut notes);
     notes.extend(of_wal_sender_timeout(scope));
     notes.extend(of_strict_mode(scope));
+    notes.extend(of_synchronous_commit(scope));
+    notes.extend(of_old_releases(scope));
     notes.extend(of_failsafe_mode(raft, scope));
     if scope.members.len() > 1 && scope.members.iter().all(is_closed_to_us) {
         notes.push(Note::new(
@@ -114,9 +115,10 @@ pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
 /// With synchronous replication a cut line between the servers costs no failover (S22), and so stops
 /// commits until the primary gives up its standby.
 fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
-    let timeout = scope.wal_sender_timeout;
+    let timeout = scope.settings.wal_sender_timeout;
     let is_short = !timeout.is_zero() && timeout <= WAL_SENDER_TIMEOUT_MAX;
-    if scope.synchronous_mode == SyncMode::Off || is_short {
+    let waits = scope.settings.synchronous_commit != SynchronousCommit::None;
+    if scope.synchronous_mode == SyncMode::Off || !waits || is_short {
         return None;
     }
     let time = match timeout.is_zero() {
@@ -124,16 +126,48 @@ fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
         false => format!("for {}", words::seconds(words::ms(timeout))),
     };
     let text = format!(
-        "If the line between the servers is cut, commits wait {time} (wal_sender_timeout)."
+        "If the network between the servers fails, commits wait {time} (wal_sender_timeout)."
     );
     let advice = "Unless the servers set a shorter time themselves, run on one of them";
-    let remedy = Remedy::running(
-        advice,
-        RemedyAction::shorten_wal_sender_timeout(&scope.scope),
-    );
+    let remedy = Remedy::running(advice, scope.patronictl().shorten_wal_sender_timeout());
     Some(Note {
         reason: Some("wal-sender-timeout"),
         ..Note::new(Level::Advice, text).with_remedy(remedy)
+    })
+}
+
+/// `synchronous_mode` protects no commit that does not wait for the standby.
+fn of_synchronous_commit(scope: &Scope) -> Option<Note> {
+    let waits = scope.settings.synchronous_commit != SynchronousCommit::None;
+    (scope.synchronous_mode != SyncMode::Off && !waits).then(|| {
+        let text = "Commits do not wait for the synchronous standby (synchronous_commit), so a \
+                    failover can lose acknowledged commits.";
+        let action = scope.patronictl().begin_synchronous_commit();
+        let remedy = Remedy::running("Unless that is intended, run on a server", action);
+        Note {
+            reason: Some("synchronous-commit-off"),
+            ..Note::new(Level::Warning, text).with_remedy(remedy)
+        }
+    })
+}
+
+/// Warns of the releases of Patroni that are known to lose synchronous commits.
+fn of_old_releases(scope: &Scope) -> Option<Note> {
+    let fixed = Release::KEEPS_SYNCHRONOUS_COMMITS;
+    let old = scope.members.iter().filter_map(|member| {
+        let release = member.release.filter(|release| *release < fixed)?;
+        Some(format!("{release} on {}", member.name))
+    });
+    let old = old.collect::<Vec<_>>().join(", ");
+    (scope.synchronous_mode != SyncMode::Off && !old.is_empty()).then(|| {
+        let text =
+            format!("Patroni before {fixed} can lose acknowledged synchronous commits: {old}.");
+        let advice =
+            "Upgrade to Patroni 4.0.6 or later, the standby first: see pg-witness help installing";
+        Note {
+            reason: Some("old-patroni"),
+            ..Note::new(Level::Warning, text).with_remedy(Remedy::new(advice, None))
+        }
     })
 }
 
@@ -143,10 +177,7 @@ fn of_failsafe_mode(raft: &Raft, scope: &Scope) -> Option<Note> {
     (is_only_store && !scope.failsafe_mode && scope.primary.is_some()).then(|| {
         let text = "If pg-witness stops on the primary's server for longer than retry_timeout, the \
                     primary is demoted: failsafe_mode is off.";
-        let remedy = Remedy::running(
-            "Run on a server",
-            RemedyAction::begin_failsafe_mode(&scope.scope),
-        );
+        let remedy = Remedy::running("Run on a server", scope.patronictl().begin_failsafe_mode());
         Note {
             reason: Some("no-failsafe-mode"),
             ..Note::new(Level::Advice, text).with_remedy(remedy)
@@ -162,7 +193,7 @@ fn of_strict_mode(scope: &Scope) -> Option<Note> {
     (scope.is_strict() && scope.primary.is_some() && !has_standby).then(|| {
         let text = "All writes wait now: synchronous_mode_strict is on, and there is no standby.";
         let advice = "Bring a standby back; or, if one copy of a commit is enough meanwhile, run on a server";
-        let remedy = Remedy::running(advice, RemedyAction::end_strict_mode(&scope.scope));
+        let remedy = Remedy::running(advice, scope.patronictl().end_strict_mode());
         Note {
             reason: Some("strict-without-standby"),
             ..Note::new(Level::Alarm, text).with_remedy(remedy)

@@ -282,6 +282,12 @@ pub struct RaftMember {
     pub commit_index: Option<u64>,
     /// How long ago it reported, in milliseconds.
     pub told_ms: Option<u64>,
+    /// The age of `commit_index`, in milliseconds.
+    #[serde(skip)]
+    pub reported_ms: u64,
+    /// Whether its log is current.
+    #[serde(skip)]
+    pub log: LogState,
     /// How often it has been connected since this witness started: a line that comes and goes shows
     /// here. Not for this witness itself.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -295,6 +301,23 @@ pub struct RaftMember {
     /// How it is removed, if it seems dead and the group can do without it.
     #[serde(skip)]
     pub removal: Option<Remedy>,
+}
+
+/// The state of a member's Raft log.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum LogState {
+    /// The member has not reported its commit index lately.
+    #[default]
+    Unknown,
+    /// It has the entries that were committed some seconds before its report.
+    Current,
+    /// It lacks older entries.
+    Behind {
+        /// The age of the oldest, in milliseconds.
+        ms: u64,
+        /// Whether its commit index has not advanced for some time.
+        is_stalled: bool,
+    },
 }
 
 /// Something that an operator should know.
@@ -341,6 +364,17 @@ impl Raft {
         self.reason == Some(Reason::NotWanted.name())
     }
 
+    /// Returns the term for this process. On a database server it is not called a witness.
+    pub fn subject(&self) -> &'static str {
+        self.etcd3
+            .map_or("this witness", |_| "the local pg-witness")
+    }
+
+    /// Returns `true` if the group has other members, and none of them is connected.
+    pub fn is_isolated(&self) -> bool {
+        self.members.len() > 1 && self.connected_others() == 0
+    }
+
     /// Members other than ourselves that we have a link to.
     pub fn connected_others(&self) -> usize {
         let others = self.members.iter().filter(|member| !member.this);
@@ -360,6 +394,11 @@ impl Raft {
 }
 
 impl RaftMember {
+    /// Returns the name of the server on its host, or else its address.
+    pub fn label(&self) -> &str {
+        self.name.as_deref().unwrap_or(&self.address)
+    }
+
     /// Whether another member is there with its vote.
     pub fn counts(&self) -> bool {
         self.connected && !self.no_vote

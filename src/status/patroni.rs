@@ -5,17 +5,18 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::scope::{KeyLife, PgMember, Requested, Scope, Sync, SyncMode, is_late};
+pub use self::settings::{PostgresSettings, SynchronousCommit};
+use self::values::{integer, is_on, truth};
+use super::release::{Release, has};
+use super::scope::{Requested, Scope, Sync, SyncMode};
+use super::server::{KeyLife, PgMember};
 use super::words::{ms, shown};
-use crate::field::{Object, count};
+use crate::field::{Object, count, elements};
 use crate::limits::{ABANDONED_TIME, STATUS_MEMBERS_MAX, STATUS_SCOPES_MAX, STATUS_SERVERS_MAX};
 use crate::probe::conn_url;
 
-/// PostgreSQL's default of `wal_sender_timeout`.
-const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// The first release of Patroni that writes `replication_state`.
-const TELLS_REPLICATION: [u32; 3] = [3, 0, 4];
+mod settings;
+mod values;
 
 /// One row of the store.
 #[derive(Debug, Clone, Copy)]
@@ -137,6 +138,10 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
     let lag_max = integer(config, &["maximum_lag_on_failover"]);
     let standby_cluster = is_standby(config);
     let leader = keys.leader();
+    // The primary's release decides whether commits wait.
+    let primary = leader.and_then(|leader| keys.members.get(leader.value));
+    let deciding = primary.or(keys.members.values().next());
+    let mode = sync_mode(config, || release(&Object::parse(deciding?.value)?));
     let mut scope = Scope {
         scope: shown(name_of(path)),
         namespace: shown(path.strip_suffix(name_of(path)).unwrap_or_default())
@@ -156,14 +161,16 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         failsafe_members: object("failsafe")
             .map(|members| members.names(STATUS_MEMBERS_MAX))
             .unwrap_or_default(),
-        synchronous_mode: sync_mode(config, standby_cluster),
-        counts_quorum: sync_mode(config, false) == SyncMode::Quorum,
+        // A cluster that follows another one leaves the old `sync` key as it is.
+        synchronous_mode: if standby_cluster { SyncMode::Off } else { mode },
+        counts_quorum: mode == SyncMode::Quorum,
         synchronous_mode_strict: is_on(config, "synchronous_mode_strict"),
-        sync: object("sync").and_then(|it| sync(&it)),
-        wal_sender_timeout: config
-            .object("postgresql")
-            .and_then(|it| milliseconds(&it.object("parameters")?, &["wal_sender_timeout"]))
-            .unwrap_or(WAL_SENDER_TIMEOUT),
+        sync: keys.words.get("sync").and_then(sync),
+        settings: PostgresSettings::read(config),
+        config_age: keys
+            .words
+            .get("config")
+            .map_or(Duration::ZERO, |row| row.age),
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),
@@ -198,7 +205,9 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
     let url = json.get::<String>(&["conn_url"]).unwrap_or_default();
     let (host, port) = host_and_port(&url);
     let lsn = json.get::<u64>(&["xlog_location"]);
-    let behind = |lsn: u64| scope.lsn.map(|end| end.saturating_sub(lsn));
+    let release = release(json);
+    let priority = |tag, since| integer(json, &["tags", tag]).filter(|_| has(release, since));
+    let failover_priority = priority("failover_priority", Release::FAILOVER_PRIORITY);
     PgMember {
         role,
         says,
@@ -208,20 +217,26 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
         port,
         timeline: json.get(&["timeline"]),
         lsn,
-        lag_bytes: lsn.filter(|_| !is_leader).and_then(behind),
+        replay_lsn: json.get(&["replay_lsn"]).filter(|_| !is_leader),
         last_seen_ms: ms(row.age),
         key: row.life(),
-        stale: is_late(scope, row.age),
+        stale: row.age > scope.renewal_time(release),
+        release,
         clock_ahead_ms: row.clock_ahead_ms,
         patroni: text("version"),
         pending_restart: truth(json, &["pending_restart"]).unwrap_or(false),
-        nofailover: is_tagged(json, "nofailover", "failover_priority"),
-        nosync: is_tagged(json, "nosync", "sync_priority"),
-        failover_priority: integer(json, &["tags", "failover_priority"]).unwrap_or(1),
+        nofailover: is_tagged(json, "nofailover", failover_priority),
+        nosync: is_tagged(
+            json,
+            "nosync",
+            priority("sync_priority", Release::SYNC_PRIORITY),
+        ),
+        failover_priority: failover_priority.unwrap_or(1),
         api_host: json
             .get::<String>(&["api_url"])
             .and_then(|url| api_host(&url)),
         says_primary: says_primary(json),
+        is_promoted: is_promoted(json),
         replicates: replicates(json),
         zone: json
             .get::<String>(&["tags", "zone"])
@@ -238,19 +253,34 @@ pub fn says_primary(json: &Object<'_>) -> bool {
     matches!(role.as_deref(), Some("master" | "primary"))
 }
 
-/// Whether it gets the write-ahead log, by streaming or from the archive. None if it is no replica that
-/// runs, or its Patroni does not tell.
+/// Returns `true` if the member with this key has completed its promotion.
+pub fn is_promoted(json: &Object<'_>) -> bool {
+    says_primary(json) || json.get::<String>(&["role"]).as_deref() == Some("standby_leader")
+}
+
+/// Returns whether a standby reports that it streams. None if it is not a running standby, or its
+/// release does not report that. `in archive recovery` does not count: a standby with a
+/// `restore_command` reports it whenever it cannot stream.
 pub fn replicates(json: &Object<'_>) -> Option<bool> {
     let text = |key| json.get::<String>(&[key]);
     if text("role")? != "replica" || text("state")? != "running" {
         return None;
     }
-    let replicates = text("replication_state").is_some();
-    let release = text("version").unwrap_or_default();
-    let release = release
-        .split('.')
-        .map_while(|number| number.parse::<u32>().ok());
-    (replicates || release.ge(TELLS_REPLICATION)).then_some(replicates)
+    let state = text("replication_state");
+    let is_reported = state.is_some() || release(json) >= Some(Release::REPLICATION_STATE);
+    is_reported.then(|| state.as_deref() == Some("streaming"))
+}
+
+fn release(json: &Object<'_>) -> Option<Release> {
+    Release::parse(&json.get::<String>(&["version"])?)
+}
+
+/// Returns the position at which `timeline` ended, from the value of the `history` key.
+pub fn switchpoint(history: &str, timeline: u64) -> Option<u64> {
+    elements(history).find_map(|entry| {
+        let mut numbers = elements(entry).map(|number| number.parse::<u64>().ok());
+        (numbers.next()? == Some(timeline)).then(|| numbers.next().flatten())?
+    })
 }
 
 /// The host of an `api_url`.
@@ -305,33 +335,6 @@ fn agrees(role: &str, says: &str) -> bool {
     }
 }
 
-/// Whether a mode is on, as Patroni reads its configuration (`parse_bool`).
-fn is_on(config: &Object<'_>, mode: &str) -> bool {
-    config.get::<bool>(&[mode]).unwrap_or_else(|| {
-        let number = || Some(config.get::<u64>(&[mode])?.to_string());
-        let word = config.get::<String>(&[mode]).or_else(number);
-        let word = word.unwrap_or_default().to_lowercase();
-        matches!(&*word, "on" | "true" | "yes" | "1")
-    })
-}
-
-/// A time as PostgreSQL reads a parameter whose own unit is the millisecond.
-fn milliseconds(config: &Object<'_>, path: &[&str]) -> Option<Duration> {
-    let number = || Some(config.get::<f64>(path)?.to_string());
-    let text = config.get::<String>(path).or_else(number)?;
-    let number = text.trim_end().trim_end_matches(char::is_alphabetic);
-    let unit_s = match text.trim_end().strip_prefix(number)? {
-        "us" => 1e-6,
-        "" | "ms" => 1e-3,
-        "s" => 1.0,
-        "min" => 60.0,
-        "h" => 3_600.0,
-        "d" => 86_400.0,
-        _ => return None,
-    };
-    Duration::try_from_secs_f64(number.trim().parse::<f64>().ok()? * unit_s).ok()
-}
-
 /// Whether it follows another cluster, as Patroni sees it (`is_standby_cluster`).
 fn is_standby(config: &Object<'_>) -> bool {
     let section = config.object("standby_cluster").unwrap_or_default();
@@ -339,53 +342,28 @@ fn is_standby(config: &Object<'_>) -> bool {
     keys.any(|key| truth(&section, &[key]) == Some(true))
 }
 
-/// A truth as Python sees it, in any of the shapes that YAML gives it.
-fn truth(json: &Object<'_>, path: &[&str]) -> Option<bool> {
-    json.get::<bool>(path)
-        .or_else(|| json.get::<f64>(path).map(|number| number != 0.0))
-        .or_else(|| json.get::<String>(path).map(|text| !text.is_empty()))
-}
-
-/// A whole number as Patroni reads one (`parse_int`): it may be a text, and have a fraction.
-fn integer(json: &Object<'_>, path: &[&str]) -> Option<i64> {
-    let rounded = |number: f64| format!("{number:.0}").parse().ok();
-    let text = || {
-        let text = json.get::<String>(path)?;
-        let text = text.trim();
-        let octal = text
-            .strip_prefix('0')
-            .and_then(|it| i64::from_str_radix(it, 8).ok());
-        match text.strip_prefix("0x") {
-            Some(digits) => i64::from_str_radix(digits, 16).ok(),
-            None => octal.or_else(|| rounded(text.parse().ok()?)),
-        }
-    };
-    // A log position may have more digits than a float.
-    let whole = json
-        .get::<i64>(path)
-        .filter(|it| it.unsigned_abs() > 1 << 53);
-    whole.or_else(|| rounded(json.get(path)?)).or_else(text)
-}
-
 /// Patroni's `nofailover` or `nosync`: the tag of that name, else a priority of 0 or less.
-fn is_tagged(json: &Object<'_>, tag: &str, priority: &str) -> bool {
-    let has_none = || integer(json, &["tags", priority]).is_some_and(|it| it <= 0);
-    truth(json, &["tags", tag]).unwrap_or_else(has_none)
+fn is_tagged(json: &Object<'_>, tag: &str, priority: Option<i64>) -> bool {
+    truth(json, &["tags", tag]).unwrap_or(priority.is_some_and(|it| it <= 0))
 }
 
-fn sync_mode(config: &Object<'_>, standby_cluster: bool) -> SyncMode {
+/// `release` is needed only for quorum mode, which older releases read as "off".
+fn sync_mode(config: &Object<'_>, release: impl Fn() -> Option<Release>) -> SyncMode {
     let mode = config.get::<String>(&["synchronous_mode"]);
-    match mode {
-        // A cluster that follows another one leaves the old `sync` key as it is.
-        _ if standby_cluster => SyncMode::Off,
-        Some(mode) if mode.eq_ignore_ascii_case("quorum") => SyncMode::Quorum,
-        _ if is_on(config, "synchronous_mode") => SyncMode::On,
-        _ => SyncMode::Off,
+    if mode.is_some_and(|it| it.eq_ignore_ascii_case("quorum"))
+        && has(release(), Release::QUORUM_MODE)
+    {
+        SyncMode::Quorum
+    } else if is_on(config, "synchronous_mode") {
+        SyncMode::On
+    } else {
+        SyncMode::Off
     }
 }
 
 /// The `sync` key; none while nobody is named as its leader, as Patroni has it.
-fn sync(json: &Object<'_>) -> Option<Sync> {
+fn sync(row: &StoreRow<'_>) -> Option<Sync> {
+    let json = &Object::parse(row.value)?;
     let leader: String = json.get(&["leader"])?;
     let standbys: String = json.get(&["sync_standby"]).unwrap_or_default();
     let each = standbys.split(',').map(str::trim);
@@ -399,6 +377,7 @@ fn sync(json: &Object<'_>) -> Option<Sync> {
         quorum: integer(json, &["quorum"])
             .and_then(|it| it.try_into().ok())
             .unwrap_or(0),
+        age: row.age,
     })
     .filter(|sync| !sync.leader.is_empty())
 }
@@ -425,6 +404,13 @@ pub fn host_and_port(url: &str) -> (Option<String>, Option<u16>) {
 mod tests {
     use super::*;
     use crate::field::PARSED_BYTES;
+
+    #[test]
+    fn switchpoint_is_found_by_its_timeline() {
+        let history = r#"[[1, 96, "no, ] target", "2026"], 7, [2, "x"], [3,200]]"#;
+        let found = [1, 2, 3, 4].map(|timeline| switchpoint(history, timeline));
+        assert_eq!(found, [Some(96), None, Some(200), None]);
+    }
 
     #[test]
     fn a_large_value_is_gone_through_once() {

@@ -22,7 +22,7 @@ pub struct Period {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Change {
+struct PeriodStart {
     at: Instant,
     failover: FailoverAnswer,
     writes: WritesAnswer,
@@ -30,7 +30,7 @@ struct Change {
 
 /// The changes of both answers, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Periods(VecDeque<Change>);
+pub(super) struct Periods(VecDeque<PeriodStart>);
 
 impl Periods {
     /// Records the current answers. Returns the periods, oldest first; the last one ends at `now`.
@@ -42,13 +42,13 @@ impl Periods {
     ) -> Vec<Period> {
         let last = self.0.back();
         if last.is_none_or(|last| (last.failover, last.writes) != (failover, writes)) {
-            self.0.push_back(Change {
+            self.0.push_back(PeriodStart {
                 at: now,
                 failover,
                 writes,
             });
         }
-        let age = |change: &Change| now.saturating_duration_since(change.at).min(PERIODS_TIME);
+        let age = |change: &PeriodStart| now.saturating_duration_since(change.at).min(PERIODS_TIME);
         while self.0.get(1).is_some_and(|next| age(next) >= PERIODS_TIME) {
             self.0.pop_front();
         }

@@ -32,6 +32,10 @@ pub struct ProbeOverview {
     pub message: Option<String>,
     /// Whether it is in recovery, if the probe may log in.
     pub in_recovery: Option<bool>,
+    /// Whether the TCP connection was accepted and nothing answered on it. The kernel does that for a
+    /// postmaster that is stopped or blocked; a firewall does not.
+    #[serde(skip)]
+    pub is_unresponsive: bool,
     /// Why the probe could not log in, if it should.
     #[serde(skip)]
     pub login_failure: Option<String>,
@@ -70,6 +74,7 @@ impl ProbeOverview {
                 Some(Login::Queried { in_recovery }) => Some(*in_recovery),
                 _ => None,
             },
+            is_unresponsive: report.is_unresponsive,
             login_failure: match &report.login {
                 Some(Login::Refused(error)) => Some(error.to_string()),
                 Some(Login::Failed(why)) => Some(why.to_string()),

@@ -6,12 +6,14 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::failover::Failover;
-use super::probe::ProbeOverview;
+use super::patroni::{PostgresSettings, SynchronousCommit};
+use super::release::Release;
 use super::risk::{LineRisk, MachineRisk};
 use super::seen::Seen;
+use super::server::{KeyLife, PgMember};
 use super::verdict::Verdict;
 use super::writes::Writes;
-use crate::probe::rest_api::PatroniAnswer;
+use crate::config::Patronictl;
 
 /// One PostgreSQL cluster as Patroni describes it. The fields are together because they are the
 /// keys of its object in `/status.json`; those left out there help to judge a failover.
@@ -64,10 +66,15 @@ pub struct Scope {
     pub counts_quorum: bool,
     /// Who has every commit, if a commit waits.
     pub sync: Option<Sync>,
-    /// After how long the primary gives up a standby that it does not hear, by Patroni's dynamic
-    /// configuration or PostgreSQL's default; zero: never.
+    /// The PostgreSQL settings in the dynamic configuration.
     #[serde(skip)]
-    pub wal_sender_timeout: Duration,
+    pub settings: PostgresSettings,
+    /// The time since the dynamic configuration was written.
+    #[serde(skip)]
+    pub config_age: Duration,
+    /// The path of Patroni's configuration on the servers, unless it is the default.
+    #[serde(skip)]
+    pub patroni_file: Option<String>,
     /// A replica that is further behind is not promoted, in bytes.
     pub maximum_lag_on_failover: u64,
     /// Whether that setting is negative. It is then 0 here.
@@ -106,16 +113,6 @@ pub struct Scope {
     pub scopes_hidden: usize,
 }
 
-/// A key's life.
-#[derive(Debug, Clone, Copy, Default, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct KeyLife {
-    /// How long ago it was written, in milliseconds.
-    pub age_ms: u64,
-    /// How long it still lives, in milliseconds.
-    pub expires_in_ms: Option<u64>,
-}
-
 /// Whether a commit waits for a standby.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -139,6 +136,9 @@ pub struct Sync {
     pub standbys: Vec<String>,
     /// Of those, how many must be seen in quorum mode.
     pub quorum: u64,
+    /// The time since the key was written.
+    #[serde(skip)]
+    pub age: Duration,
 }
 
 /// Patroni's `failover` key.
@@ -151,106 +151,6 @@ pub struct Requested {
     pub to: Option<String>,
     /// When; at once if not given.
     pub scheduled_at: Option<String>,
-}
-
-/// One PostgreSQL server. The fields are together because they are the keys of its object in
-/// `/status.json`; those left out there help to judge whether it could take over.
-#[derive(Debug, Clone, Default, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct PgMember {
-    /// Patroni's name of it.
-    pub name: String,
-    /// As `patronictl list` has it: `leader`, `standby_leader`, `sync_standby`,
-    /// `quorum_standby` or `replica`.
-    pub role: &'static str,
-    /// The role that it reports, if another.
-    pub says: Option<String>,
-    /// As `patronictl list` has it: `running`, `streaming`, `stopped` ...
-    pub state: String,
-    /// The host of its `conn_url`.
-    pub host: Option<String>,
-    /// The port of its `conn_url`.
-    pub port: Option<u16>,
-    /// Its timeline.
-    pub timeline: Option<u64>,
-    /// Its position in the write-ahead log.
-    pub lsn: Option<u64>,
-    /// The receive lag of a standby in bytes: WAL that the primary had reported before the standby
-    /// reported `lsn`.
-    pub lag_bytes: Option<u64>,
-    /// The receive lag in milliseconds: the age of the oldest such WAL.
-    pub lag_ms: Option<u64>,
-    /// The position up to which a standby has replayed the WAL.
-    pub replay_lsn: Option<u64>,
-    /// The replay lag in bytes, including the receive lag.
-    pub replay_lag_bytes: Option<u64>,
-    /// The replay lag in milliseconds.
-    pub replay_lag_ms: Option<u64>,
-    /// The time since its Patroni last wrote to the DCS, in milliseconds; also after its key is gone.
-    pub last_seen_ms: u64,
-    /// Its own key.
-    pub key: KeyLife,
-    /// Whether it is late to refresh its key.
-    pub stale: bool,
-    /// Whether its key is gone: it expired, or was deleted. `key` then counts from
-    /// that moment.
-    pub gone: bool,
-    /// How far its wall clock is ahead of this witness's, in milliseconds.
-    pub clock_ahead_ms: Option<i64>,
-    /// Patroni's version.
-    pub patroni: Option<String>,
-    /// Whether PostgreSQL has to be restarted for its settings.
-    pub pending_restart: bool,
-    /// Whether it is never to be promoted.
-    pub nofailover: bool,
-    /// Its zone, by its tags.
-    pub zone: Option<String>,
-    /// Whether it could take over now.
-    pub candidacy: Candidacy,
-    /// The last probe of its PostgreSQL.
-    pub probe: Option<ProbeOverview>,
-    /// Whether what it wrote can be read.
-    #[serde(skip)]
-    pub readable: bool,
-    /// What it writes as `state`, replication apart.
-    #[serde(skip)]
-    pub raw_state: String,
-    /// The host of its `api_url`.
-    #[serde(skip)]
-    pub api_host: Option<String>,
-    /// Whether it last wrote that it is a primary.
-    #[serde(skip)]
-    pub says_primary: bool,
-    /// Whether it gets the write-ahead log, if its Patroni tells that.
-    #[serde(skip)]
-    pub replicates: Option<bool>,
-    /// For how long it has not, in milliseconds.
-    #[serde(skip)]
-    pub unreplicated_ms: Option<u64>,
-    /// Of replicas that are equally far, the one with the highest is promoted.
-    #[serde(skip)]
-    pub failover_priority: i64,
-    /// Whether it is never to be a synchronous standby.
-    #[serde(skip)]
-    pub nosync: bool,
-}
-
-/// Whether a server could take over now.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub struct Candidacy {
-    /// Whether it could.
-    pub ready: bool,
-    /// What speaks against it, for a replica that could not.
-    pub why: Option<String>,
-    /// Whether it cannot be told from here. It is not `ready` then.
-    pub unknown: bool,
-    /// Whether Patroni would promote a server, even one that lacks commits.
-    #[serde(skip)]
-    pub is_promoted: bool,
-    /// What makes it ready, where that is known.
-    #[serde(skip)]
-    pub advice: Option<String>,
 }
 
 impl Scope {
@@ -280,9 +180,47 @@ impl Scope {
             .join(" or ")
     }
 
+    /// Returns `patronictl` for this cluster.
+    pub fn patronictl(&self) -> Patronictl<'_> {
+        Patronictl {
+            file: self.patroni_file.as_deref(),
+            scope: &self.scope,
+        }
+    }
+
+    /// Returns Patroni's `loop_wait`.
+    pub fn loop_wait(&self) -> Duration {
+        Duration::from_secs(self.loop_wait_s.min(3600))
+    }
+
+    /// Returns the age at which the leader key is late.
+    pub fn refresh_time(&self) -> Duration {
+        self.loop_wait() * 3 / 2 + Duration::from_secs(1)
+    }
+
+    /// Returns the age at which the member key of a server with this release is late.
+    pub fn renewal_time(&self, release: Option<Release>) -> Duration {
+        let skipped = release.filter(|it| it.may_skip_renewal());
+        self.refresh_time() + skipped.map_or(Duration::ZERO, |_| self.loop_wait())
+    }
+
+    /// Returns the time that a failover may take: `ttl` and two `loop_wait`.
+    pub fn failover_time(&self) -> Duration {
+        Duration::from_secs(self.ttl_s.min(86_400)) + self.loop_wait() * 2
+    }
+
+    /// Returns `true` if each acknowledged commit has waited for this standby, as far as is known.
+    pub fn has_every_commit(&self, standby: &PgMember) -> bool {
+        standby.is_in_sync()
+            && self.settings.synchronous_commit != SynchronousCommit::None
+            && !standby.wal.sender.contradicts_sync_key
+    }
+
     /// Whether commits wait even while there is no standby.
     pub fn is_strict(&self) -> bool {
-        self.synchronous_mode_strict && self.synchronous_mode != SyncMode::Off
+        self.synchronous_mode_strict
+            && self.synchronous_mode != SyncMode::Off
+            && self.settings.synchronous_commit != SynchronousCommit::None
     }
 
     /// The `sync` key, if it counts (Patroni's `sync_mode_is_active`).
@@ -295,7 +233,11 @@ impl Scope {
     /// Whether a server takes writes although another holds the leader key. Unknown: it did when it last
     /// wrote its key, and still accepts connections.
     pub fn is_second_primary(&self, member: &PgMember) -> Seen {
-        let is_led_by_another = self.primary.is_some() && !self.is_primary(member);
+        // At the primary's address the probe reaches the primary.
+        let is_alias = self
+            .primary_member()
+            .is_some_and(|it| it.has_address_of(member));
+        let is_led_by_another = self.primary.is_some() && !self.is_primary(member) && !is_alias;
         let probe = member.probe_within(self.primary_since_ms.unwrap_or(u64::MAX));
         let Some(probe) = probe.filter(|_| is_led_by_another) else {
             return Seen::No;
@@ -318,65 +260,4 @@ impl Sync {
         let mut named = self.standbys.iter().chain([&self.leader]);
         named.any(|named| named.eq_ignore_ascii_case(name))
     }
-}
-
-impl PgMember {
-    /// Whether its key says that PostgreSQL runs.
-    pub fn is_running(&self) -> bool {
-        matches!(self.raw_state.as_str(), "running" | "streaming")
-    }
-
-    /// Whether the probe found it accepting connections.
-    pub fn is_healthy(&self) -> bool {
-        self.probe.as_ref().is_some_and(|it| it.health == "healthy")
-    }
-
-    /// Whether commits wait for it.
-    pub fn is_in_sync(&self) -> bool {
-        matches!(self.role, "sync_standby" | "quorum_standby")
-    }
-
-    /// Whether Patroni could make it a synchronous standby.
-    pub fn could_be_in_sync(&self) -> bool {
-        self.is_running() && !self.stale && !self.nosync
-    }
-
-    /// Its last probe, unless that is old, or older than so many milliseconds.
-    fn probe_within(&self, ms: u64) -> Option<&ProbeOverview> {
-        let probe = self.probe.as_ref().filter(|probe| !probe.stale);
-        probe.filter(|probe| probe.age_ms.unwrap_or(0) < ms)
-    }
-
-    /// Its last probe, if it has accepted no connection several times in a row.
-    pub fn failed_probe(&self) -> Option<&ProbeOverview> {
-        self.probe_within(u64::MAX)
-            .filter(|probe| probe.health == "unhealthy")
-    }
-
-    /// Whether its PostgreSQL accepted the last probe.
-    pub fn accepts_connections(&self) -> bool {
-        self.probe_within(u64::MAX)
-            .is_some_and(|probe| probe.health == "healthy")
-    }
-
-    /// What its Patroni has said within so many milliseconds.
-    pub fn patroni_within(&self, ms: u64) -> Option<&PatroniAnswer> {
-        self.probe_within(ms)?.rest_api.as_deref()
-    }
-
-    /// What its Patroni has said lately.
-    pub fn rest_api(&self) -> Option<&PatroniAnswer> {
-        self.patroni_within(u64::MAX)
-    }
-
-    /// Whether its Patroni says that it cannot use the watchdog that it requires.
-    pub fn watchdog_failed(&self) -> bool {
-        self.rest_api().is_some_and(|told| told.watchdog_failed)
-    }
-}
-
-/// Whether a key that is refreshed in every loop should have been by now.
-pub fn is_late(scope: &Scope, age: Duration) -> bool {
-    let usual = Duration::from_secs(scope.loop_wait_s.min(3600));
-    age > usual + usual / 2 + Duration::from_secs(1)
 }

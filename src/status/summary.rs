@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher};
+use super::{ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher, Writes};
 
 /// One cluster in one line.
 #[derive(Debug, Clone, Serialize)]
@@ -12,6 +12,8 @@ pub struct ClusterSummary {
     pub cluster: String,
     /// Whether a failover would work now.
     pub failover: Verdict,
+    /// Whether its databases accept writes now.
+    pub writes: Writes,
     /// The primary of each of its PostgreSQL clusters that has one.
     pub primaries: Vec<String>,
     /// Its first note that is an alarm.
@@ -29,6 +31,7 @@ impl From<ClusterOverview> for ClusterSummary {
             alarm: alarm.map(|note| note.text),
             cluster: cluster.cluster,
             failover: cluster.failover,
+            writes: cluster.writes,
             primaries: scopes.filter_map(|scope| scope.primary).collect(),
         }
     }
@@ -62,7 +65,10 @@ impl Summary {
     /// Puts the worst first.
     pub fn new(watcher: Watcher, mut clusters: Vec<ClusterSummary>) -> Self {
         clusters.sort_by(|a, b| {
-            let rank = |line: &ClusterSummary| (line.failover.answer, line.alarm.is_some());
+            let rank = |line: &ClusterSummary| {
+                let (answer, is_marked) = line.failover.severity();
+                (answer, line.writes.level, line.alarm.is_some(), is_marked)
+            };
             let worse = rank(b).cmp(&rank(a));
             worse.then_with(|| a.cluster.cmp(&b.cluster))
         });
@@ -98,7 +104,7 @@ impl Overview {
     /// The worst of all clusters' verdicts, with the cluster's name if there are several.
     pub fn worst(&self) -> Verdict {
         let clusters = self.clusters.iter();
-        let worst = clusters.max_by_key(|cluster| cluster.failover.answer);
+        let worst = clusters.max_by_key(|cluster| cluster.failover.severity());
         worst_of(
             worst.map(|cluster| (&*cluster.cluster, &cluster.failover)),
             self.clusters.len(),

@@ -4,7 +4,8 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::{AtRisk, Check, Remedy};
+use super::check::Finding;
+use super::{AtRisk, Check, CheckName, CheckState, Remedy};
 use crate::config::RemedyAction;
 
 /// Whether a failover would work now.
@@ -109,9 +110,26 @@ impl Verdict {
         self
     }
 
+    /// Returns a key by which the worse of two verdicts is the greater. A marked Yes is worse than a
+    /// plain one.
+    pub fn severity(&self) -> (FailoverAnswer, bool) {
+        (self.answer, !self.unchecked.is_empty())
+    }
+
+    /// Returns the result of the check that led to this verdict, which is not a Yes.
+    pub(super) fn as_finding(&self, name: CheckName) -> Finding {
+        let state = match self.answer {
+            FailoverAnswer::Unknown => CheckState::NotChecked,
+            _ => CheckState::Failed,
+        };
+        let why = self.sentence.split_once(". ").map_or("", |(_, why)| why);
+        Finding::new(name, state, why.into()).aged(0)
+    }
+
     /// That of a cluster that is configured, and for which this witness has not started.
     pub fn not_started() -> Self {
         let why = "No. This witness has not started for this cluster; its log says why.";
-        Self::new(FailoverAnswer::No, "not-started", why)
+        let advice = "Correct the error in that log, and reload pg-witness";
+        Self::new(FailoverAnswer::No, "not-started", why).advising(advice.into())
     }
 }

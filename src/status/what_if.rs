@@ -1,12 +1,12 @@
 //! What follows if one more machine or line of a PostgreSQL cluster fails, by the same facts as the
 //! answer.
 
+use super::judge::wait_for_named_standby;
 use super::lines::Failed;
 use super::risk::{LineRisk, MachineRisk, WhatIf};
-use super::scope::{PgMember, Scope};
 use super::seen::Seen;
 use super::words::{ms, seconds};
-use super::{ClusterOverview, FailoverAnswer, Raft};
+use super::{ClusterOverview, FailoverAnswer, PgMember, Raft, Scope};
 
 /// Most machines of which it is told; their lines are told of three.
 const MACHINES_MAX: usize = 7;
@@ -61,7 +61,7 @@ impl<'a> ClusterHosts<'a> {
     fn of(raft: &'a Raft, scope: &'a Scope) -> Option<Self> {
         let primary = scope
             .primary_member()
-            .filter(|it| !it.stale && !scope.paused)?;
+            .filter(|it| !it.stale && !it.awaits_promotion() && !scope.paused)?;
         let is_seen = raft.quorum && !raft.store_outdated && !scope.config_is_unreadable;
         if !is_seen || raft.members.len() > MACHINES_MAX {
             return None;
@@ -141,7 +141,7 @@ impl<'a> ClusterHosts<'a> {
     fn machine(&self, host: ClusterHost<'_>) -> MachineRisk {
         let (name, up) = (host.name, self.is_up(host));
         let what_if = match up {
-            Seen::No => has_failed(format!("{name} is not there.")),
+            Seen::No => has_failed(format!("{name} is down.")),
             _ if self.is_primary(host) => what_if(&format!("{name} fails"), self.failover()),
             _ => {
                 let failed = self.down().and(host.member);
@@ -179,7 +179,7 @@ impl<'a> ClusterHosts<'a> {
                 false => self.raft.line(line),
             }
         });
-        let event = format!("the line between {} and {} is cut", one.name, other.name);
+        let event = format!("the network between {} and {} fails", one.name, other.name);
         let failed = self.down().and_line(line);
         let standby = other.server.filter(|_| self.is_primary(one));
         LineRisk {
@@ -187,7 +187,7 @@ impl<'a> ClusterHosts<'a> {
             up,
             what_if: match up {
                 Seen::No => has_failed(format!(
-                    "{} and {} do not hear each other.",
+                    "{} and {} cannot reach each other.",
                     one.name, other.name
                 )),
                 _ => what_if(&event, self.service(failed, standby, false)),
@@ -198,11 +198,17 @@ impl<'a> ClusterHosts<'a> {
     /// The primary's machine fails: the answer.
     fn failover(&self) -> Then {
         let (verdict, names) = (&self.scope.failover, self.scope.candidates());
+        let standbys = || self.scope.replicas().map(|it| &it.candidacy);
+        let is_promoted = standbys().any(|it| it.is_promoted);
         match (verdict.answer, verdict.reason) {
             (FailoverAnswer::Yes, _) => ("failover", format!("{names} takes over")),
             (FailoverAnswer::Unknown, _) | (_, "second-primary") => unknown(),
-            (_, "writes-lost") => ("writes-lost", "its latest writes are lost".into()),
-            (_, "strict-without-standby") => (
+            (_, "writes-lost" | "failed-over") if is_promoted => {
+                ("writes-lost", "its latest writes are lost".into())
+            }
+            (_, "failed-over") if standbys().any(|it| it.unknown) => unknown(),
+            (_, "replay-stalled") => ("outage", "the promotion hangs".into()),
+            (_, "strict-without-standby" | "standby-names-without-standby") => (
                 "outage",
                 format!("{names} is promoted, and all writes wait"),
             ),
@@ -241,10 +247,12 @@ impl<'a> ClusterHosts<'a> {
                 let reserve = if has_reserve {
                     ""
                 } else {
-                    ", without a reserve"
+                    ", without redundancy"
                 };
                 let waits = standby.and_then(|standby| self.commits_wait(standby, is_dead));
-                waits.unwrap_or_else(|| ("goes-on", format!("the service goes on{reserve}")))
+                waits.unwrap_or_else(|| {
+                    ("goes-on", format!("the database stays available{reserve}"))
+                })
             }
         }
     }
@@ -256,7 +264,11 @@ impl<'a> ClusterHosts<'a> {
         let confirming = others().filter(|it| it.role == "quorum_standby" && !it.stale);
         let has_spare =
             scope.sync.as_ref().is_some_and(|it| it.quorum > 0) && confirming.count() > 0;
-        if !lost.is_in_sync() || has_spare {
+        if wait_for_named_standby(scope, others()) {
+            let then = "all writes wait for it (synchronous_standby_names)";
+            return Some(("outage", then.into()));
+        }
+        if !scope.has_every_commit(lost) || has_spare {
             return None;
         }
         if scope.synchronous_mode_strict && !others().any(PgMember::could_be_in_sync) {
@@ -265,7 +277,7 @@ impl<'a> ClusterHosts<'a> {
                 "all writes wait for it (synchronous_mode_strict)".into(),
             ));
         }
-        let timeout = Some(ms(scope.wal_sender_timeout)).filter(|timeout| *timeout > 0);
+        let timeout = Some(ms(scope.settings.wal_sender_timeout)).filter(|timeout| *timeout > 0);
         let timeout = timeout.map(|timeout| (timeout, "wal_sender_timeout"));
         let ttl = is_dead.then_some((scope.ttl_s.saturating_mul(1_000), "ttl"));
         Some(match timeout.into_iter().chain(ttl).min() {

@@ -81,6 +81,13 @@ impl Writes {
         Self::new(WritesAnswer::Unknown, reason, format!("Unknown. {why}"))
     }
 
+    /// Sets `since_ms`.
+    #[must_use]
+    pub fn since(mut self, ms: u64) -> Self {
+        self.since_ms = Some(ms);
+        self
+    }
+
     /// Returns a key by which the worse of two answers is the greater.
     pub fn severity(&self) -> (Option<Level>, WritesAnswer) {
         (self.level, self.answer)

@@ -41,9 +41,22 @@ pub struct Server {
     pub watchdog_failed: bool,
     pub nofailover: bool,
     pub is_unreplicated: bool,
+    /// The position at which it has stopped receiving WAL, and replaying it. It still reports `streaming`.
+    pub receive_stall: Option<u64>,
+    pub replay_stall: Option<u64>,
+    /// Whether its postmaster accepts connections and answers none.
+    pub is_postmaster_frozen: bool,
     /// Whether the witness gets no answer from its REST API, and from PostgreSQL.
     pub is_rest_api_closed: bool,
     pub is_postgres_closed: bool,
+}
+
+impl Server {
+    /// Whether its promotion would complete, with all commits.
+    pub fn can_take_over(&self) -> bool {
+        let is_stalled = self.receive_stall.or(self.replay_stall).is_some();
+        !(self.is_unreplicated || is_stalled || self.is_postmaster_frozen)
+    }
 }
 
 /// The truth about the PostgreSQL cluster.
@@ -56,6 +69,8 @@ pub struct Ha {
     pub is_strict: Cell<bool>,
     /// Whether their writes fail, for nobody is to write.
     pub is_silent: Cell<bool>,
+    /// Since when a megabyte of WAL is written each second; before, a hundred bytes are.
+    pub busy_since: Cell<Option<Duration>>,
     /// Those of the witnesses, while they run.
     pub probers: RefCell<BTreeMap<IpAddr, Weak<Prober>>>,
     /// Whether there has been a primary.
@@ -68,6 +83,13 @@ impl Ha {
         RefMut::map(self.servers.borrow_mut(), |all| {
             all.entry(host).or_default()
         })
+    }
+
+    /// The end of the WAL.
+    pub fn written(&self) -> u64 {
+        let now = simulated::passed();
+        let busy = self.busy_since.get().map_or(Duration::ZERO, |it| now - it);
+        u64::try_from(now.as_millis() / 10 + busy.as_micros()).unwrap()
     }
 
     fn config(&self) -> String {
@@ -83,6 +105,12 @@ impl Ha {
             "version": "4.1.5",
             "tags": {"nofailover": server.nofailover},
         });
+        let received = server.receive_stall.filter(|_| !server.is_primary);
+        let received = received.unwrap_or_else(|| self.written());
+        status["xlog_location"] = received.into();
+        if !server.is_primary {
+            status["replay_lsn"] = received.min(server.replay_stall.unwrap_or(received)).into();
+        }
         if !server.is_primary && !server.is_unreplicated {
             status["replication_state"] = "streaming".into();
         }
@@ -97,7 +125,11 @@ pub fn name(host: IpAddr) -> String {
 
 /// The PostgreSQL of one host, for ever.
 pub async fn postgres(ha: Rc<Ha>, host: IpAddr) {
-    let answer = move || (!ha.server(host).is_postgres_closed).then(|| ASKS_FOR_PASSWORD.to_vec());
+    let answer = move || match *ha.server(host) {
+        server if server.is_postmaster_frozen => None,
+        server if server.is_postgres_closed => Some(Vec::new()),
+        _ => Some(ASKS_FOR_PASSWORD.to_vec()),
+    };
     serve(host, 5432, answer).await;
 }
 

@@ -72,7 +72,11 @@ fn of_twins_one_votes() {
 /// between the servers, a member that was replaced, a copied file, and a data node that was stopped.
 #[test]
 fn the_answer_is_true_and_its_remedy_harmless() {
-    play(Script::Answer, [21, 1, 2, 24, 4, 5, 6], |_| {});
+    play(
+        Script::Answer,
+        [25, 1, 2, 28, 4, 5, 6, 16, 17, 18, 19],
+        |_| {},
+    );
 }
 
 /// S25: refreshes that are applied late, and a link that waits for a snapshot to be written.

@@ -177,10 +177,7 @@ fn what_is_no_postgresql_is_told_without_its_words() {
         assert!(why.starts_with(expected), "{why}");
     }
     // A connection closed without data: a terminating server does this too.
-    assert_eq!(
-        answer(b"", true),
-        Some(ProbeAnswer::Silent { connected: true })
-    );
+    assert_eq!(answer(b"", true), Some(ProbeAnswer::Closed));
     // An incomplete message counts as silence in the end.
     assert_eq!(answer(b"R\0\0\0\x08\0\0", false), None);
     assert_eq!(answer(b"", false), None);

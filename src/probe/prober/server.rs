@@ -123,6 +123,7 @@ impl Server {
             answer: Some(asked.answer.clone()),
             login: asked.login.clone(),
             patroni: Some(patroni),
+            is_unresponsive: matches!(asked.answer, ProbeAnswer::Silent { connected } if connected || report.is_unresponsive),
             tries: tally.tries,
             health: tally.health,
             since: report.since,

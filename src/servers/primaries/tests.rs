@@ -4,6 +4,9 @@ use std::time::Duration;
 
 use super::*;
 use crate::raft::replica::leader_path;
+use crate::servers::list::of_store;
+use crate::status::LossKind;
+use crate::wire::Value;
 
 const PATH: &str = "/service/main";
 
@@ -12,6 +15,29 @@ struct Watch {
     primaries: Primaries,
     start: Instant,
     connected: bool,
+    /// The position that the holder reports.
+    lsn: u64,
+    /// Whether the holder is still in recovery.
+    is_replica: bool,
+    records: FixedRecords,
+}
+
+#[derive(Default)]
+struct FixedRecords {
+    /// The end of each timeline, from the first on.
+    switchpoints: Vec<u64>,
+    is_synchronous: bool,
+}
+
+impl LossRecords for FixedRecords {
+    fn switchpoint(&self, _: &str, timeline: u64) -> Option<u64> {
+        let index = usize::try_from(timeline).unwrap().checked_sub(1)?;
+        self.switchpoints.get(index).copied()
+    }
+
+    fn was_synchronous(&self, _: &str, _: &str, _: &str) -> bool {
+        self.is_synchronous
+    }
 }
 
 /// Seconds after which all is seen as it happens.
@@ -31,6 +57,9 @@ impl Watch {
             primaries: Primaries::recall(failovers),
             start: Instant::now(),
             connected: true,
+            lsn: 1_000,
+            is_replica: false,
+            records: FixedRecords::default(),
         }
     }
 
@@ -48,6 +77,8 @@ impl Watch {
             updated: Duration::from_secs(s).as_secs_f64(),
             created: Some(wall(s) - Duration::from_secs(100)),
             timeline,
+            lsn: Some(self.lsn),
+            is_promoted: !self.is_replica,
         };
         let keys = match holder {
             "" => BTreeMap::new(),
@@ -59,7 +90,7 @@ impl Watch {
             wall: wall(s),
             connected: self.connected,
         };
-        let changes = self.primaries.observe(&keys, &freed, moment);
+        let changes = self.primaries.observe(&keys, &freed, moment, &self.records);
         changes.into_iter().map(|(_, change)| change).collect()
     }
 
@@ -92,9 +123,11 @@ fn a_failover_is_told_step_by_step() {
         from: pg1,
     };
     // It holds the key, and still replays.
+    watch.is_replica = true;
     assert_eq!(watch.see(CURRENT + 32, "pg2", Some(1), None), [taken]);
     assert_eq!(watch.see(CURRENT + 33, "pg2", Some(1), None), []);
     assert!(watch.primaries.are_changing());
+    watch.is_replica = false;
     let complete = watch.see(CURRENT + 35, "pg2", Some(2), None);
     let [PrimaryChange::Complete(failover)] = &complete[..] else {
         panic!("{complete:?}");
@@ -102,7 +135,7 @@ fn a_failover_is_told_step_by_step() {
     assert_eq!(failover.at, wall(CURRENT + 32));
     assert!(!watch.primaries.are_changing());
     // Since its last sign, not since its key expired.
-    let line = "2 PRIMARY of main: pg1 -> pg2, timeline 2, 35 s without, expired";
+    let line = "2 PRIMARY of main: pg1 -> pg2, timeline 2, 35 s without a primary, expired";
     assert_eq!(watch.history()[1..], [line]);
     // A restart of the primary: it releases the key and takes it again.
     let released = Some(Freed::Released);
@@ -121,9 +154,11 @@ fn a_switchover_between_two_looks() {
     let mut watch = Watch::new();
     watch.see(0, "pg1", Some(7), None);
     watch.see(CURRENT, "pg1", Some(7), None);
+    watch.is_replica = true;
     watch.see(CURRENT + 1, "pg2", Some(7), Some(Freed::Released));
+    watch.is_replica = false;
     watch.see(CURRENT + 2, "pg2", Some(8), None);
-    let line = "2 PRIMARY of main: pg1 -> pg2, timeline 8, 1 s without, released";
+    let line = "2 PRIMARY of main: pg1 -> pg2, timeline 8, 1 s without a primary, released";
     assert_eq!(watch.history()[1..], [line]);
 }
 
@@ -153,8 +188,6 @@ fn what_happened_while_this_witness_was_away_has_no_duration() {
     // The PostgreSQL cluster may not exist any more.
     assert!(!again.primaries.are_changing());
     again.see(1, "pg1", Some(3), None);
-    assert!(again.primaries.are_changing());
-    again.see(2, "pg1", Some(3), None);
     let line = "3 PRIMARY of main: pg2 -> pg1, timeline 3, unknown";
     assert_eq!(again.history()[2..], [line]);
 
@@ -165,19 +198,109 @@ fn what_happened_while_this_witness_was_away_has_no_duration() {
     assert_eq!(again.history().len(), 2);
 }
 
+/// Returns a witness that has seen pg1 fail at position 1,000 of timeline 2, and pg2 take the key on
+/// `timeline`.
+fn promoting(timeline: u64, switchpoints: &[u64]) -> Watch {
+    let mut watch = Watch::new();
+    watch.records.switchpoints = switchpoints.into();
+    watch.see(0, "pg1", Some(2), None);
+    watch.see(CURRENT, "pg1", Some(2), None);
+    watch.is_replica = true;
+    watch.see(CURRENT + 30, "pg2", Some(timeline), Some(Freed::Expired));
+    watch
+}
+
 #[test]
-fn a_promotion_is_not_waited_for_without_end() {
-    for (timeline, later, lost) in [(Some(1), 29, false), (Some(1), 30, true), (None, 1, true)] {
-        let mut watch = Watch::new();
-        watch.see(0, "pg1", timeline, None);
-        watch.see(CURRENT, "pg1", timeline, None);
-        watch.see(CURRENT + 1, "pg2", timeline, Some(Freed::Released));
-        watch.see(CURRENT + 1 + later, "pg2", timeline, None);
-        assert_eq!(watch.history().len() == 2, lost, "{timeline:?} {later}");
-        // It gives the key up, and pg1 goes on.
-        watch.see(CURRENT + 50, "pg1", timeline, Some(Freed::Released));
-        assert!(watch.history()[1].contains("pg1 -> pg2, "));
+fn hung_promotion_is_not_a_failover() {
+    for (next, expected) in [
+        ("pg1", None),
+        (
+            "pg2",
+            Some("2 PRIMARY of main: pg1 -> pg2, timeline 3, 10 min without a primary, expired"),
+        ),
+        (
+            "pg3",
+            Some("2 PRIMARY of main: pg1 -> pg3, timeline 3, 10 min without a primary, expired"),
+        ),
+    ] {
+        let mut watch = promoting(2, &[]);
+        watch.see(CURRENT + 599, "pg2", Some(2), None);
+        assert_eq!(watch.history().len(), 1);
+        watch.is_replica = false;
+        let freed = (next != "pg2").then_some(Freed::Released);
+        watch.see(CURRENT + 600, next, Some(3), freed);
+        assert_eq!(
+            watch.history().get(1).map(String::as_str),
+            expected,
+            "{next}"
+        );
+        assert!(!watch.primaries.are_changing());
     }
+}
+
+#[test]
+fn failover_records_its_data_loss() {
+    // The timeline of pg2, the history before and after its promotion, and the position that it then reports.
+    for (what, is_synchronous, timeline, after, lsn, expected) in [
+        (
+            "synchronous",
+            true,
+            2,
+            &[100, 1_000][..],
+            1_200,
+            (LossKind::Synchronous, 0),
+        ),
+        (
+            "behind",
+            false,
+            2,
+            &[100, 700],
+            1_200,
+            (LossKind::Estimated, 300),
+        ),
+        (
+            "without a history key",
+            false,
+            2,
+            &[],
+            900,
+            (LossKind::Estimated, 100),
+        ),
+        (
+            "diverged",
+            false,
+            1,
+            &[5_000],
+            5_100,
+            (LossKind::Estimated, 900),
+        ),
+    ] {
+        let mut watch = promoting(timeline, &[100]);
+        watch.records = FixedRecords {
+            switchpoints: after.into(),
+            is_synchronous,
+        };
+        (watch.is_replica, watch.lsn) = (false, lsn);
+        watch.see(CURRENT + 31, "pg2", Some(3), None);
+        let loss = &watch.primaries.failovers().last().unwrap().loss;
+        assert_eq!((loss.kind, loss.bytes.unwrap()), expected, "{what}");
+    }
+}
+
+#[test]
+fn renamed_server_is_not_remembered_under_its_old_name() {
+    let server = |name: &str, host: &str| {
+        let key = Value::str(&format!("{PATH}/members/{name}"));
+        let json = format!(r#"{{"conn_url": "postgres://{host}/postgres"}}"#);
+        let stored = Value::dict([("value", Value::str(&json))]);
+        of_store([(&key, &stored)].into_iter()).remove(0)
+    };
+    let (mut primaries, now) = (Primaries::default(), Instant::now());
+    primaries.notice(&[server("pg1", "a"), server("pg2", "b")], now);
+    primaries.notice(&[], now);
+    primaries.notice(&[server("db1", "a")], now);
+    let gone: Vec<_> = primaries.gone_servers().map(|it| &*it.name).collect();
+    assert_eq!(gone, ["pg2"]);
 }
 
 #[test]
@@ -201,6 +324,8 @@ fn scopes_and_failovers_are_bounded() {
         updated: 0.0,
         created: None,
         timeline: None,
+        lsn: None,
+        is_promoted: true,
     };
     let moment = Moment {
         now: Instant::now(),
@@ -209,7 +334,7 @@ fn scopes_and_failovers_are_bounded() {
     };
     for holder in ["a", "b"].repeat(50) {
         let keys = paths.iter().map(|path| (path.as_str(), key(holder)));
-        primaries.observe(&keys.collect(), &[], moment);
+        primaries.observe(&keys.collect(), &[], moment, &FixedRecords::default());
         assert_eq!(primaries.scopes.len(), STATUS_SCOPES_MAX);
     }
     assert_eq!(primaries.failovers().count(), FAILOVERS_MAX);
@@ -217,7 +342,7 @@ fn scopes_and_failovers_are_bounded() {
     assert!(numbers.is_sorted() && numbers[0] > 1);
     // A scope that is gone makes room for another.
     let keys = BTreeMap::from([("/service/new", key("a"))]);
-    primaries.observe(&BTreeMap::new(), &[], moment);
-    primaries.observe(&keys, &[], moment);
+    primaries.observe(&BTreeMap::new(), &[], moment, &FixedRecords::default());
+    primaries.observe(&keys, &[], moment, &FixedRecords::default());
     assert!(primaries.of("/service/new").is_some());
 }

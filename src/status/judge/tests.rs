@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::*;
 use crate::config::Commands;
-use crate::probe::rest_api::PatroniAnswer;
+use crate::probe::rest_api::{PatroniAnswer, WalSender};
 use crate::reason::{Level, Reason, RemedyContext};
 use crate::status::metrics;
 use crate::status::patroni::{StoreRow, scopes};
@@ -13,20 +13,26 @@ use crate::status::{CountersOverview, DiskOverview, RaftMember};
 
 mod after_failover;
 mod answers;
+mod durability;
 mod formats;
 mod notes;
+mod progress;
 mod promises;
 mod schema;
 mod several_scopes;
 mod what_if;
+mod writes;
 
 /// A store as two data nodes write it, and what the probes got.
+#[derive(Clone)]
 struct Case {
     keys: Vec<(String, String, u64, Option<u64>)>,
     raft: Raft,
     probes: Vec<(&'static str, ProbeOverview)>,
     /// Adds what the witness remembers beyond the store.
     remembered: fn(&mut Scope),
+    /// The seconds for which the cluster has been like this, after it was healthy.
+    lasted_s: u64,
 }
 
 const CONFIG: &str = r#"{"ttl": 30, "loop_wait": 10, "retry_timeout": 10,
@@ -46,8 +52,18 @@ fn member(address: &str, this: bool) -> RaftMember {
         address: address.into(),
         this,
         connected: true,
+        commit_index: Some(100),
         ..RaftMember::default()
     }
+}
+
+/// Returns a primary's list with one standby that streams.
+fn sender(name: &str, is_synchronous: bool) -> Vec<WalSender> {
+    vec![WalSender {
+        name: name.into(),
+        is_streaming: true,
+        is_synchronous,
+    }]
 }
 
 impl Case {
@@ -95,6 +111,7 @@ impl Case {
             },
             probes: Vec::new(),
             remembered: |_| (),
+            lasted_s: 0,
         };
         case.probe("a", "healthy", "accepting");
         case.probe("b", "healthy", "accepting");
@@ -116,6 +133,16 @@ impl Case {
         let name = format!("/service/orders/{name}");
         for key in self.keys.iter_mut().filter(|(key, ..)| *key == name) {
             (key.2, key.3) = (age_s, Some(left_s));
+        }
+    }
+
+    /// Replaces the WAL position in a member key.
+    fn position(&mut self, server: &str, lsn: u64) {
+        let name = format!("/service/orders/members/{server}");
+        for (_, value, ..) in self.keys.iter_mut().filter(|(key, ..)| *key == name) {
+            let (before, rest) = value.split_once("\"xlog_location\": ").unwrap();
+            let after = rest.trim_start_matches(|c: char| c.is_ascii_digit());
+            *value = format!("{before}\"xlog_location\": {lsn}{after}");
         }
     }
 
@@ -161,7 +188,7 @@ impl Case {
     }
 
     /// Patroni's REST API on that server answers, of a server that runs.
-    fn rest_api(&mut self, name: &'static str, change: fn(&mut PatroniAnswer)) {
+    fn rest_api(&mut self, name: &'static str, change: impl FnOnce(&mut PatroniAnswer)) {
         let mut told = PatroniAnswer {
             is_running: true,
             ..PatroniAnswer::default()
@@ -176,10 +203,16 @@ impl Case {
     }
 
     fn judged(self) -> ClusterOverview {
-        self.judged_at(&mut LastAnswers::default(), Instant::now())
+        let (mut memory, start) = (Memory::default(), Instant::now());
+        if self.lasted_s > 0 {
+            Self::healthy().judged_at(&mut memory, start);
+            self.clone().judged_at(&mut memory, start);
+        }
+        let now = start + Duration::from_secs(self.lasted_s);
+        self.judged_at(&mut memory, now)
     }
 
-    fn judged_at(mut self, last: &mut LastAnswers, now: Instant) -> ClusterOverview {
+    fn judged_at(mut self, last: &mut Memory, now: Instant) -> ClusterOverview {
         self.raft.count();
         let rows = self.keys.iter().map(|(key, value, age, left)| StoreRow {
             key,
@@ -202,6 +235,9 @@ impl Case {
             ..ClusterOverview::default()
         };
         judge(&mut cluster, last, now);
+        let verdict = &cluster.failover;
+        let has_next_step = verdict.answer != FailoverAnswer::No || verdict.remedy.is_some();
+        assert!(has_next_step, "{}", verdict.sentence);
         cluster
     }
 }

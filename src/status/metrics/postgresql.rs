@@ -1,8 +1,7 @@
 //! The PostgreSQL clusters and their servers.
 
 use super::exposition::{Families, MetricsFormat, millionths, thousandths};
-use crate::status::scope::{PgMember, Scope};
-use crate::status::{ClusterOverview, FailoverAnswer, Overview};
+use crate::status::{ClusterOverview, FailoverAnswer, Overview, PgMember, Scope, WritesAnswer};
 
 pub(super) type OfScope = fn(&Scope) -> Option<String>;
 
@@ -12,6 +11,38 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
         "pg_witness_patroni_failover_possible",
         "1 if a failover of this PostgreSQL cluster would work now.",
         |s| Some(u8::from(s.failover.answer == FailoverAnswer::Yes).to_string()),
+    ),
+    (
+        "pg_witness_patroni_accepts_writes",
+        "1 if the database accepts writes, 0 if not; no sample if that is unknown.",
+        |s| {
+            (s.writes.answer != WritesAnswer::Unknown)
+                .then(|| u8::from(s.writes.answer == WritesAnswer::Yes).to_string())
+        },
+    ),
+    (
+        "pg_witness_patroni_outage_seconds",
+        "The duration of the current outage for writes; 0 if none is observed.",
+        |s| {
+            Some(thousandths(
+                s.writes.level.and(s.writes.since_ms).unwrap_or(0),
+            ))
+        },
+    ),
+    (
+        "pg_witness_patroni_failover_deadline_seconds",
+        "The time that a failover may take: ttl plus two loop_wait.",
+        |s| Some(s.failover_time().as_secs().to_string()),
+    ),
+    (
+        "pg_witness_patroni_at_risk_bytes",
+        "Reported WAL that an asynchronous failover could lose now.",
+        |s| Some(s.failover.at_risk?.bytes.to_string()),
+    ),
+    (
+        "pg_witness_patroni_at_risk_seconds",
+        "The time whose commits an asynchronous failover could lose now.",
+        |s| Some(thousandths(s.failover.at_risk?.ms)),
     ),
     (
         "pg_witness_patroni_leader_key_held",
@@ -85,6 +116,32 @@ pub(super) fn failovers(overview: &Overview, out: &mut Families) {
             out.sample(&labels, thousandths(without));
         }
     }
+    out.family(
+        "pg_witness_patroni_last_failover_lost_bytes",
+        "gauge",
+        "The WAL that was lost then, if it is known; a lower bound with asynchronous replication.",
+    );
+    for (labels, failover) in last() {
+        if let Some(lost) = failover.loss.bytes {
+            out.sample(&labels, lost);
+        }
+    }
+}
+
+/// The state of each check, as a label.
+pub(super) fn checks(overview: &Overview, out: &mut Families) {
+    out.family(
+        "pg_witness_patroni_check",
+        "gauge",
+        "1 for the state of each check: passed, failed or not-checked.",
+    );
+    for (cluster, scope) in scopes(overview) {
+        let [a, b, c] = labels(cluster, scope);
+        for check in &scope.failover.checks {
+            let (name, state) = (check.name.as_str(), check.state.as_str());
+            out.sample(&[a, b, c, ("check", name), ("state", state)], 1);
+        }
+    }
 }
 
 pub(super) type OfServer = fn(&PgMember) -> Option<String>;
@@ -127,8 +184,23 @@ pub(super) const SERVER: &[(&str, &str, OfServer)] = &[
     ),
     (
         "pg_witness_postgresql_lag_bytes",
-        "How far behind what the primary last reported.",
+        "The receive lag: WAL that the primary had reported before the standby reported its position.",
         |m| Some(m.lag_bytes?.to_string()),
+    ),
+    (
+        "pg_witness_postgresql_lag_seconds",
+        "The age of the oldest WAL in the receive lag.",
+        |m| Some(thousandths(m.lag_ms?)),
+    ),
+    (
+        "pg_witness_postgresql_replay_lag_bytes",
+        "The replay lag, including the receive lag.",
+        |m| Some(m.replay_lag_bytes?.to_string()),
+    ),
+    (
+        "pg_witness_postgresql_replay_lag_seconds",
+        "The age of the oldest WAL in the replay lag.",
+        |m| Some(thousandths(m.replay_lag_ms?)),
     ),
     (
         "pg_witness_postgresql_key_expires_seconds",

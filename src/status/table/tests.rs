@@ -1,7 +1,7 @@
 //! The text of `status` for given models.
 
 use super::*;
-use crate::status::scope::KeyLife;
+use crate::status::server::KeyLife;
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::status::*;
 

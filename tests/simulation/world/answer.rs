@@ -41,6 +41,14 @@ impl Told {
         self.scope()["failover"]["reason"].as_str().unwrap()
     }
 
+    fn has_not_checked(&self, name: &str) -> bool {
+        let mut checks = self.scope()["failover"]["checks"]
+            .as_array()
+            .into_iter()
+            .flatten();
+        checks.any(|it| it["name"] == name && it["state"] == "not-checked")
+    }
+
     /// The answer and the notes.
     fn statements(&self) -> impl Iterator<Item = &Json> {
         let notes = self.0["notes"].as_array().unwrap().iter();
@@ -191,6 +199,19 @@ impl World {
                 "a server is gone",
                 self.servers().any(|n| self.is_heard(n) && is_gone(n)),
             ),
+            (
+                "writes are down",
+                told.scope()["writes"]["reason"] == "no-primary"
+                    && self
+                        .primary()
+                        .is_some_and(|n| is_refreshed(n) && is_settled(n) && self.is_heard(n)),
+            ),
+            (
+                "writes are accepted",
+                told.scope()["writes"]["answer"] == "yes"
+                    && (0..witness)
+                        .all(|n| !self.server(n).is_primary && is_settled(n) && self.is_heard(n)),
+            ),
             ("a password is wrong", told.says("password mismatch")),
             (
                 "the key is not refreshed",
@@ -238,11 +259,13 @@ impl World {
                 .filter(|n| world.server(*n).refreshed > died)
         };
         let time = self.time_until(TTL + GRACE, |world| heir(world).is_some())?;
-        let has_all = heir(self).is_some_and(|new| !self.server(new).is_unreplicated);
+        let has_all = heir(self).is_some_and(|new| self.server(new).can_take_over());
         let works = has_all && !self.registry.ha.is_strict.get();
-        let hides_watchdog =
-            told.says("the watchdog of") && self.servers().any(|n| self.server(n).watchdog_failed);
-        ensure_data(answer != "yes" || works || hides_watchdog, || {
+        let any = |is_so: fn(ha::Server) -> bool| self.servers().any(|n| is_so(self.server(n)));
+        let is_marked = told.has_not_checked("eligibility") && any(|it| it.watchdog_failed)
+            || told.has_not_checked("liveness") && any(|it| it.is_postmaster_frozen)
+            || told.has_not_checked("replay") && any(|it| it.replay_stall.is_some());
+        ensure_data(answer != "yes" || works || is_marked, || {
             format!("S25: {row}: a wrong yes: {sentence}")
         })?;
         ensure(answer != "no" || !works, || {
@@ -250,9 +273,10 @@ impl World {
         })?;
         Ok(match works {
             true => outcome("the failover works", time),
-            false if answer == "yes" => {
-                outcome("a watchdog that is not checked fails", Duration::ZERO)
-            }
+            false if answer == "yes" => outcome(
+                "a check that was not made would have failed",
+                Duration::ZERO,
+            ),
             false => outcome("the failover does not work", Duration::ZERO),
         })
     }

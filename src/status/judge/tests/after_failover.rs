@@ -10,7 +10,7 @@ fn after(seconds: u64, change: fn(&mut Case)) -> Verdict {
     let scope = &mut cluster.postgresql[0];
     scope.previous_primary = Some("b".into());
     scope.primary_since_ms = Some(seconds * 1_000);
-    judge(&mut cluster, &mut LastAnswers::default(), Instant::now());
+    judge(&mut cluster, &mut Memory::default(), Instant::now());
     cluster.failover
 }
 
@@ -52,4 +52,28 @@ fn the_new_primary_is_named_and_the_risk() {
     }
     assert_eq!(after(20, gone).answer, FailoverAnswer::UnderWay);
     assert_eq!(after(3_600, gone).answer, FailoverAnswer::No);
+}
+
+#[test]
+fn diverged_former_primary_would_be_promoted_with_loss() {
+    let mut case = Case::healthy();
+    case.config("\"x\": 1");
+    case.set(
+        "members/b",
+        replica("").replace("\"timeline\": 3", "\"timeline\": 2"),
+    );
+    case.remembered = |scope| {
+        (scope.previous_primary, scope.primary_since_ms) = (Some("b".into()), Some(20_000));
+    };
+    let mut cluster = case.judged();
+    crate::status::what_if::foresee(&mut cluster);
+    let scope = &cluster.postgresql[0];
+    assert!(
+        scope
+            .failover
+            .sentence
+            .contains("the next failure would lose writes")
+    );
+    assert_eq!(scope.machines[0].what_if.outcome, "writes-lost");
+    assert_eq!(scope.members[1].lag_bytes, None);
 }

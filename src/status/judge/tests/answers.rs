@@ -61,8 +61,7 @@ const TABLE: &[Row3] = &[
     (
         "the replica's Raft node is gone",
         |c| c.unlink("10.0.0.2:5010"),
-        "No. Without a only 1 of 3 Raft votes would be left, and 2 are needed; not there: \
-         10.0.0.2:5010.",
+        "No. Without a only 1 of 3 Raft votes would be left, and 2 are needed; unreachable: b.",
     ),
     (
         "the primary's Raft node is gone, its key is fresh",
@@ -72,8 +71,7 @@ const TABLE: &[Row3] = &[
     (
         "the replica's Raft node has no vote",
         |c| c.raft.members[1].no_vote = true,
-        "No. Without a only 1 of 3 Raft votes would be left, and 2 are needed; without a vote: \
-         10.0.0.2:5010.",
+        "No. Without a only 1 of 3 Raft votes would be left, and 2 are needed; without a vote: b.",
     ),
     (
         "the primary's Raft node has no vote",
@@ -86,8 +84,7 @@ const TABLE: &[Row3] = &[
             c.raft.members[0].no_vote = true;
             c.raft.members[1].no_vote = true;
         },
-        "No. Only 1 of 3 Raft votes are there, and 2 are needed; without a vote: 10.0.0.1:5010, \
-         10.0.0.2:5010.",
+        "No. Only 1 of 3 Raft votes are there, and 2 are needed; without a vote: a, b.",
     ),
     (
         "Raft addresses that do not tell whose they are",
@@ -106,8 +103,8 @@ const TABLE: &[Row3] = &[
                 member.address = name.into();
             }
         },
-        "Unknown. It cannot be told from here whether a majority would be left without a; not \
-         there: db2:1.",
+        "Unknown. It cannot be told from here whether a majority would be left without a; \
+         unreachable: db2:1.",
     ),
     (
         "the witness is cut off",
@@ -144,7 +141,7 @@ const TABLE: &[Row3] = &[
             }
             c.unlink("10.0.0.2:5010");
         },
-        "No. Only 2 of 5 Raft votes are there, and 3 are needed; not there: 10.0.0.2:5010, \
+        "No. Only 2 of 5 Raft votes are there, and 3 are needed; unreachable: b, \
          10.0.0.3:5010, 10.0.0.4:5010.",
     ),
     (
@@ -208,7 +205,7 @@ const TABLE: &[Row3] = &[
             c.age("members/b", 20, 10);
             c.raft.leader_since_ms = Some(15_000);
         },
-        "Not now. a has not refreshed its leader key for 21 s; it runs out in 9 s, then b can \
+        "Not now. a has not refreshed its leader key for 21 s; it expires in 9 s, then b can \
          take over.",
     ),
     (
@@ -255,6 +252,38 @@ const TABLE: &[Row3] = &[
             )
         },
         "No. The only replica, b, is tagged never to be promoted. \
+         If a fails now, nobody takes over.",
+    ),
+    (
+        "failover_priority 0, which this release ignores",
+        |c| {
+            let key = replica(r#", "tags": {"failover_priority": 0}"#);
+            c.set("members/b", key.replace("4.1.5", "3.1.2"));
+        },
+        "Yes. If a fails now, b (in sync) takes over.",
+    ),
+    (
+        "quorum mode, which this release reads as off",
+        |c| {
+            c.config("\"synchronous_mode\": \"quorum\"");
+            for (_, value, ..) in &mut c.keys {
+                *value = value.replace("4.1.5", "3.3.7");
+            }
+        },
+        "Yes. If a fails now, b takes over.",
+    ),
+    (
+        "a replica that failed to start",
+        |c| c.set("members/b", replica("").replace("running", "start failed")),
+        "No. The only replica, b, failed to start. If a fails now, nobody takes over.",
+    ),
+    (
+        "a replica whose postmaster is stopped",
+        |c| {
+            c.probe("b", "unhealthy", "silent");
+            c.probes[1].1.is_unresponsive = true;
+        },
+        "No. The only replica, b, has a postmaster that does not respond. \
          If a fails now, nobody takes over.",
     ),
     (
@@ -322,6 +351,7 @@ const TABLE: &[Row3] = &[
         |c| {
             c.config("\"x\": 1");
             c.set("status", r#"{"optime": 87108960}"#);
+            c.lasted_s = 14;
         },
         "No. The only replica, b, is 20 MB behind, and 1048 kB are allowed. \
          If a fails now, nobody takes over.",
@@ -341,6 +371,7 @@ const TABLE: &[Row3] = &[
         |c| {
             c.config("\"x\": 1");
             c.set("status", r#"{"optime": 67608960}"#);
+            c.lasted_s = 14;
         },
         "Yes. If a fails now, b (500 kB behind) takes over.",
     ),
@@ -370,8 +401,8 @@ const TABLE: &[Row3] = &[
     (
         "no position in the log",
         |c| c.set("members/b", replica("").replace("xlog_location", "x")),
-        "No. The only replica, b, shows no position in the log. \
-         If a fails now, nobody takes over.",
+        "Unknown. The only replica, b, is not confirmed as ready: cannot check whether it receives WAL \
+         (it reports no WAL position).",
     ),
     (
         "failsafe_mode does not know it",
@@ -411,7 +442,7 @@ const TABLE: &[Row3] = &[
     (
         "the primary is silent",
         |c| c.age("leader", 20, 10),
-        "Not now. a has not refreshed its leader key for 20 s; it runs out in 10 s, then b can \
+        "Not now. a has not refreshed its leader key for 20 s; it expires in 10 s, then b can \
          take over.",
     ),
     (
@@ -420,7 +451,7 @@ const TABLE: &[Row3] = &[
             c.age("leader", 20, 10);
             c.remove("members/b");
         },
-        "No. a has not refreshed its leader key for 20 s; it runs out in 10 s, but there is no \
+        "No. a has not refreshed its leader key for 20 s; it expires in 10 s, but there is no \
          replica.",
     ),
     (

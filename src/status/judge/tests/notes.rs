@@ -143,7 +143,9 @@ fn synchronous_commits_need_a_short_wal_sender_timeout() {
             .and_then(|it| Some(&*it.action.as_ref()?.command));
         assert_eq!(
             command,
-            Some("patronictl edit-config orders --force -p wal_sender_timeout=4s")
+            Some(
+                "patronictl -c /etc/patroni/config.yml edit-config orders --force --quiet -p wal_sender_timeout=4s"
+            )
         );
     }
 }
@@ -165,7 +167,7 @@ fn a_primary_with_one_store_needs_failsafe_mode() {
             .iter()
             .filter_map(|it| Some(&*it.remedy.as_ref()?.action.as_ref()?.command));
         let advice =
-            is_advised.then_some("patronictl edit-config orders --force -s failsafe_mode=true");
+            is_advised.then_some("patronictl -c /etc/patroni/config.yml edit-config orders --force --quiet -s failsafe_mode=true");
         assert_eq!(Vec::from_iter(commands), Vec::from_iter(advice));
     }
 }

@@ -118,6 +118,27 @@ const TABLE: &[Row3] = &[
         "no/writes-lost",
     ),
     (
+        "the standby falls back to its restore_command",
+        |c| {
+            asynchronous(c);
+            c.set(
+                "members/b",
+                replica("").replace("streaming", "in archive recovery"),
+            );
+            c.remembered = |it| it.members[1].unreplicated_ms = Some(13_000);
+        },
+        "no/writes-lost",
+    ),
+    (
+        "a server has been renamed, and its old key is still there",
+        |c| {
+            c.set("members/old", c.keys[2].1.clone());
+            c.probe("old", "healthy", "accepting");
+            c.rest_api("old", |it| it.is_primary = true);
+        },
+        "yes/ready",
+    ),
+    (
         "it may have ended with the primary",
         |c| {
             unreplicated(c, "4.1.5");
@@ -131,6 +152,7 @@ const TABLE: &[Row3] = &[
         |c| {
             unreplicated(c, "3.0.2");
             c.rest_api("a", |it| it.is_primary = true);
+            c.lasted_s = 10;
         },
         "no/writes-lost",
     ),
@@ -139,7 +161,7 @@ const TABLE: &[Row3] = &[
         |c| {
             unreplicated(c, "3.0.2");
             c.rest_api("a", |it| {
-                (it.is_primary, it.standbys) = (true, vec!["b".into()])
+                (it.is_primary, it.senders) = (true, sender("b", false))
             });
         },
         "yes/ready",
@@ -333,19 +355,50 @@ fn a_yes_says_what_it_assumes() {
     case.probe("b", "unhealthy", "silent");
     case.probes[1].1.rest_api_failure = Some("it uses TLS".into());
     let expected = [
-        "the watchdog of b (Patroni's REST API: it uses TLS)",
+        "WAL replay on b (Patroni's REST API: it uses TLS)",
         "PostgreSQL on b (no answer)",
-        "whether b replicates",
+        "the watchdog of b (Patroni's REST API: it uses TLS)",
     ];
     assert_eq!(case.judged().failover.unchecked, expected);
     let mut case = Case::healthy();
-    case.rest_api("b", |_| ());
+    case.rest_api("a", |it| {
+        (it.is_primary, it.senders) = (true, sender("b", true))
+    });
+    case.rest_api("b", |it| it.replayed = Some(67_108_960));
     assert_eq!(case.judged().failover.unchecked, [""; 0]);
 }
 
 #[test]
+fn standby_without_its_pg_witness_is_advised_to_start_it() {
+    let mut case = Case::healthy();
+    case.age("members/b", 20, 10);
+    case.rest_api("b", |_| ());
+    case.unlink("10.0.0.2:5010");
+    let remedy = case.judged().failover.remedy.unwrap();
+    assert!(
+        remedy.advice.starts_with("Start pg-witness on b"),
+        "{remedy}"
+    );
+}
+
+#[test]
+fn foreign_process_on_the_store_port_is_a_no() {
+    let mut cluster = Case::healthy().judged();
+    cluster.notes.push(Note {
+        reason: Some(STORE_PORT_UNUSABLE),
+        ..Note::new(Level::Alarm, "in use")
+    });
+    judge(&mut cluster, &mut Memory::default(), Instant::now());
+    let verdict = cluster.failover;
+    assert_eq!(
+        (verdict.answer, verdict.reason),
+        (FailoverAnswer::No, STORE_PORT_UNUSABLE)
+    );
+}
+
+#[test]
 fn under_way_ends_and_each_answer_has_its_age() {
-    let (mut last, start) = (LastAnswers::default(), Instant::now());
+    let (mut last, start) = (Memory::default(), Instant::now());
     let [well, silent, vacant]: [fn(&mut Case); 3] =
         [|_| (), |c| c.age("leader", 20, 10), |c| c.remove("leader")];
     for (at_s, change, expected) in [
@@ -383,7 +436,7 @@ fn a_refusal_of_the_store_is_a_no_for_the_ttl_and_two_loops() {
             ..Etcd3Overview::default()
         });
         let now = at + Duration::from_secs(later_s);
-        case.judged_at(&mut LastAnswers::default(), now).failover
+        case.judged_at(&mut Memory::default(), now).failover
     };
     for (cause, end) in [
         (RefusalCause::Unknown, "does not understand it."),

@@ -35,10 +35,10 @@ fn each_machine_and_line_has_a_sentence() {
     let expected = [
         "If a fails, b takes over.",
         "If b fails, writes stop for up to 15 s (wal_sender_timeout and loop_wait).",
-        "If this witness fails, the service goes on, without a reserve.",
-        "If the line between a and b is cut, writes stop for up to 15 s (wal_sender_timeout and loop_wait).",
-        "If the line between a and this witness is cut, the service goes on.",
-        "If the line between b and this witness is cut, the service goes on, without a reserve.",
+        "If this witness fails, the database stays available, without redundancy.",
+        "If the network between a and b fails, writes stop for up to 15 s (wal_sender_timeout and loop_wait).",
+        "If the network between a and this witness fails, the database stays available.",
+        "If the network between b and this witness fails, the database stays available, without redundancy.",
     ];
     assert_eq!(sentences, expected);
 }

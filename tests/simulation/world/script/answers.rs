@@ -126,7 +126,8 @@ impl World {
     fn paste(&mut self, command: &str) -> Result<(), String> {
         journal::write(&format!("WORLD the operator runs: {command}"));
         let (witness, ha) = (self.witness(), self.registry.ha.clone());
-        match *command.split(' ').collect::<Vec<_>>() {
+        let words = command.replace("patronictl -c /etc/patroni/config.yml", "patronictl");
+        match *words.split(' ').collect::<Vec<_>>() {
             ["pg-witness", "raft", verb, asked, about] => {
                 let (asked, registry) = (asked.parse().unwrap(), self.registry.clone());
                 let about = MemberTarget::Address(about.parse().unwrap());
@@ -158,9 +159,12 @@ impl World {
                 "edit-config",
                 "orders",
                 "--force",
+                "--quiet",
                 "-s",
                 "synchronous_mode_strict=false",
             ] => ha.is_strict.set(false),
+            // The model promotes any standby that may race, so a forced failover adds nothing.
+            ["patronictl", "failover", "orders", "--force", _] if self.primary().is_none() => {}
             _ => return Err(format!("it offers {command}")),
         }
         Ok(())

@@ -11,6 +11,9 @@ use super::{Role, Roles, World};
 use crate::oracle::Violation;
 use crate::{ha, node};
 
+/// The time that the witness needs to measure a stall, beyond what it gets for any trouble.
+const STALL_DETECTION: Duration = Duration::from_secs(30);
+
 /// One trouble.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
@@ -33,6 +36,11 @@ pub(super) enum Trouble {
     RestApiClosed,
     PostgresClosed,
     Unreplicated,
+    ReceiveStalled,
+    ReplayStalled,
+    PostmasterFrozen,
+    /// No fault: the primary writes a megabyte of WAL each second.
+    HeavyLoad,
     Nofailover,
     Paused,
     Strict,
@@ -42,7 +50,7 @@ pub(super) enum Trouble {
 }
 
 impl Trouble {
-    pub(super) const ALL: [Self; 21] = [
+    pub(super) const ALL: [Self; 25] = [
         Self::PrimarysClockAhead,
         Self::NoWatchdog,
         Self::PrimaryCutFromWitness,
@@ -59,6 +67,10 @@ impl Trouble {
         Self::RestApiClosed,
         Self::PostgresClosed,
         Self::Unreplicated,
+        Self::ReceiveStalled,
+        Self::ReplayStalled,
+        Self::PostmasterFrozen,
+        Self::HeavyLoad,
         Self::Nofailover,
         Self::Paused,
         Self::Strict,
@@ -115,6 +127,16 @@ impl World {
             Trouble::RestApiClosed => ha.server(host).is_rest_api_closed = true,
             Trouble::PostgresClosed => ha.server(host).is_postgres_closed = true,
             Trouble::Unreplicated => ha.server(host).is_unreplicated = true,
+            Trouble::ReceiveStalled => {
+                ha.server(host).receive_stall = Some(ha.written());
+                self.pass(STALL_DETECTION)?;
+            }
+            Trouble::ReplayStalled => {
+                ha.server(host).replay_stall = Some(ha.written());
+                self.pass(STALL_DETECTION)?;
+            }
+            Trouble::PostmasterFrozen => ha.server(host).is_postmaster_frozen = true,
+            Trouble::HeavyLoad => ha.busy_since.update(|it| it.or(Some(simulated::passed()))),
             Trouble::Nofailover => ha.server(host).nofailover = true,
             Trouble::Paused => ha.is_paused.set(true),
             Trouble::Strict => ha.is_strict.set(true),

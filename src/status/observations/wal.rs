@@ -1,0 +1,273 @@
+//! Measures how each standby of one PostgreSQL cluster keeps up with the WAL of its primary.
+//!
+//! Each Patroni reports its position once in a loop, so the latest two reports are of different ages,
+//! and their difference means nothing. A standby's position is therefore compared only with positions
+//! that the primary had reported before the standby was sampled. Every lag is a lower bound, and is
+//! zero for a healthy standby at any write rate.
+//!
+//! Receiving is measured from the DCS alone. The REST API supplies only the replay position, where
+//! the DCS lacks it, and is not believed if it contradicts the DCS.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::ago;
+use super::progress::{Lead, Progress, Sample};
+use super::senders::SenderHistory;
+use crate::reactor::Instant;
+use crate::status::words::ms;
+use crate::status::{AtRisk, PgMember, Receiving, Replaying, Scope};
+
+/// The time that may pass between Patroni's query of a position and our observation of it.
+const REPORT_DELAY: Duration = Duration::from_secs(2);
+
+/// The same for the comparison of two sources, where an error would make the verdict flicker.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(10);
+
+/// The history of one PostgreSQL cluster.
+#[derive(Debug, Default)]
+pub(super) struct WalHistory {
+    /// The positions that the holder of the leader key has reported.
+    pub(super) written: Progress,
+    servers: BTreeMap<String, ServerHistory>,
+}
+
+#[derive(Debug, Default)]
+struct ServerHistory {
+    /// The time of its last write to the DCS.
+    last_seen: Option<Instant>,
+    received: Progress,
+    /// Its position while it does not advance, and since when the primary has been beyond it.
+    receive_wait: Option<Sample>,
+    /// Its replay position while it does not advance, and since when it has had more WAL to replay.
+    replay_wait: Option<Sample>,
+    ahead_of_primary: Lead,
+    rest_api_ahead: Lead,
+    sender: SenderHistory,
+    /// The primary whose synchronous standby it was when it last did not hold the leader key.
+    synchronous_with: Option<String>,
+}
+
+/// The WAL of the primary, as a standby is compared with it.
+#[derive(Clone, Copy)]
+struct Source<'a> {
+    written: &'a Progress,
+    /// The primary's position, and the earliest time of that sample; none unless it is running.
+    current: Option<Sample>,
+    /// The reason why its positions cannot be used.
+    doubt: Option<&'static str>,
+    loop_wait: Duration,
+    now: Instant,
+}
+
+impl WalHistory {
+    /// Records the current positions, and fills the lags and `wal` of each standby.
+    pub(super) fn observe(&mut self, scope: &mut Scope, now: Instant) {
+        let loop_wait = scope.loop_wait();
+        let primary = scope.primary_member().filter(|it| !it.gone);
+        let reported = ago(now, primary.map_or(Duration::ZERO, PgMember::key_age));
+        // The `status` key outlives the primary's member key.
+        if let Some(position) = primary.and_then(|it| it.lsn).max(scope.lsn) {
+            self.written.observe(position, reported);
+        }
+        let running = primary.filter(|it| it.is_running());
+        let doubt = if self.written.latest().is_none() || running.is_some_and(|it| it.lsn.is_none())
+        {
+            Some("the primary reports no WAL position")
+        } else {
+            let has_decreased = self
+                .written
+                .has_decreased_since(ago(reported, loop_wait / 2));
+            has_decreased.then_some("the primary's WAL position has decreased")
+        };
+        let source = Source {
+            written: &self.written,
+            current: running.and(self.written.latest()).map(|latest| Sample {
+                at: ago(reported, loop_wait + REPORT_DELAY_MAX),
+                ..latest
+            }),
+            doubt,
+            loop_wait,
+            now,
+        };
+        let members = &scope.members;
+        self.servers
+            .retain(|name, _| members.iter().any(|it| it.name == *name));
+        let measured = members.iter().cloned().map(|mut member| {
+            let history = self.servers.entry(member.name.clone()).or_default();
+            history.observe(scope, &mut member, source);
+            member
+        });
+        scope.members = measured.collect();
+    }
+
+    /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
+    pub(super) fn was_synchronous(&self, primary: &str, standby: &str) -> bool {
+        let history = self.servers.get(standby);
+        history.is_some_and(|it| it.synchronous_with.as_deref() == Some(primary))
+    }
+}
+
+impl ServerHistory {
+    fn observe(&mut self, scope: &Scope, member: &mut PgMember, source: Source<'_>) {
+        let reported = ago(source.now, member.key_age());
+        if member.gone {
+            let last_seen = self.last_seen.map_or(reported, |it| it.min(reported));
+            member.last_seen_ms = ms(source.now.saturating_duration_since(last_seen));
+        } else {
+            self.last_seen = Some(reported);
+        }
+        if scope.is_primary(member) {
+            *self = Self {
+                last_seen: self.last_seen,
+                synchronous_with: self.synchronous_with.take(),
+                ..Self::default()
+            };
+            return;
+        }
+        member.wal.receiving = match member.lsn {
+            Some(position) => self.receive(member, position, source),
+            None => Receiving::Unknown("it reports no WAL position"),
+        };
+        member.wal.replaying = self.replay(member, source);
+        // Positions on two timelines cannot be compared: a diverged standby may even be ahead.
+        let is_on_older_timeline = member
+            .timeline
+            .is_some_and(|own| Some(own) < scope.timeline);
+        if is_on_older_timeline && member.lag_bytes.unwrap_or(0) == 0 {
+            (member.lag_bytes, member.lag_ms, member.wal.at_risk) = (None, None, None);
+            (member.replay_lag_bytes, member.replay_lag_ms) = (None, None);
+        }
+        let advanced = self.received.latest().map(|it| it.at);
+        member.wal.sender = self.sender.observe(scope, member, advanced, source.now);
+        let sync = scope.sync_in_force();
+        self.synchronous_with = sync
+            .filter(|_| scope.has_every_commit(member))
+            .map(|sync| sync.leader.clone());
+    }
+
+    fn receive(&mut self, member: &mut PgMember, position: u64, source: Source<'_>) -> Receiving {
+        let (written, reported) = (source.written, ago(source.now, member.key_age()));
+        self.received.observe(position, reported);
+        let claim = Sample {
+            position,
+            at: reported,
+        };
+        let is_impossible = |it| self.ahead_of_primary.is_impossible(claim, it);
+        let is_ahead = source.current.is_some_and(is_impossible);
+        if let Some(doubt) = source.doubt {
+            return Receiving::Unknown(doubt);
+        }
+        if is_ahead {
+            return Receiving::Unknown("it reports a WAL position beyond the primary's");
+        }
+        if (self.received).has_decreased_since(ago(reported, source.loop_wait / 2)) {
+            return Receiving::Unknown("its WAL position has decreased");
+        }
+        // Patroni renews a lease before it writes its new position, so a key with an unchanged value
+        // proves only what held one loop earlier.
+        let unchanged_until = ago(reported, source.loop_wait + REPORT_DELAY);
+        let changed = self.received.latest().map_or(reported, |it| it.at);
+        let sampled = unchanged_until.max(ago(changed, REPORT_DELAY));
+        let missing = |position, at| {
+            written
+                .position_at(at)
+                .unwrap_or(0)
+                .saturating_sub(position)
+        };
+        // One delayed write to the DCS is not lag.
+        let last_two = self.received.newest_first().take(2);
+        let lasting = last_two.map(|it| missing(it.position, ago(it.at, REPORT_DELAY)));
+        let lag_bytes = missing(position, unchanged_until).max(lasting.min().unwrap_or(0));
+        let waiting = self.receive_wait.filter(|it| it.position == position);
+        self.receive_wait = waiting.or_else(|| {
+            let at = written.passed(position)?;
+            Some(Sample { position, at })
+        });
+        let passed = self.receive_wait.map(|it| it.at);
+        let since = |from: Option<Instant>, until: Instant| {
+            from.map_or(0, |from| ms(until.saturating_duration_since(from)))
+        };
+        member.lag_bytes = Some(lag_bytes);
+        member.lag_ms = Some(since(passed.filter(|_| lag_bytes > 0), sampled));
+        let latest = written.latest().map_or(0, |it| it.position);
+        member.wal.at_risk = Some(AtRisk {
+            bytes: latest.saturating_sub(position),
+            ms: since(
+                Some(passed.map_or(reported, |it| it.min(reported))),
+                source.now,
+            ),
+        });
+        Receiving::Measured {
+            is_bounded: written.covers(position),
+            stalled_ms: since(passed.map(|it| it.max(changed)), unchanged_until),
+        }
+    }
+
+    fn replay(&mut self, member: &mut PgMember, source: Source<'_>) -> Replaying {
+        let is_paused = member.rest_api().is_some_and(|it| it.is_replay_paused);
+        let (replayed, received) = match self.replay_sample(member, source) {
+            Ok(sample) => sample,
+            Err(why) => {
+                member.replay_lsn = None;
+                return Replaying::Unknown(why);
+            }
+        };
+        let waiting = self
+            .replay_wait
+            .filter(|it| it.position == replayed.position);
+        let has_work = replayed.position < received;
+        self.replay_wait = Some(waiting.unwrap_or(replayed)).filter(|_| has_work && !is_paused);
+        let since = |wait: Sample| ms(replayed.at.saturating_duration_since(wait.at));
+        let stalled_ms = self.replay_wait.map_or(0, since);
+        let lag = has_work.then(|| source.written.lag(replayed.position, replayed.at));
+        let lag_ms = lag.map_or(0, ms).max(stalled_ms);
+        let backlog = received.saturating_sub(replayed.position);
+        member.replay_lsn = Some(replayed.position);
+        member.replay_lag_bytes = Some(backlog.saturating_add(member.lag_bytes.unwrap_or(0)));
+        member.replay_lag_ms = Some(lag_ms.max(member.lag_ms.unwrap_or(0)));
+        Replaying::Measured {
+            lag_ms,
+            stalled_ms,
+            is_bounded: !has_work || source.written.covers(replayed.position),
+            is_paused,
+            age_ms: ms(source.now.saturating_duration_since(replayed.at)),
+        }
+    }
+
+    /// Returns the replay position, and the receive position that was sampled together with it.
+    fn replay_sample(
+        &mut self,
+        member: &PgMember,
+        source: Source<'_>,
+    ) -> Result<(Sample, u64), String> {
+        let reported = ago(source.now, member.key_age());
+        let in_dcs = member.lsn.ok_or("it reports no WAL position")?;
+        let (position, received, at) = if let Some(position) = member.replay_lsn {
+            (position, in_dcs, reported)
+        } else {
+            let answer = member.rest_api().ok_or_else(|| member.rest_api_failure())?;
+            let position = answer.replayed;
+            let position = position.ok_or("Patroni's REST API reports no replay position")?;
+            let claim = Sample {
+                position: answer.received.unwrap_or(0).max(position),
+                at: ago(source.now, Duration::from_millis(member.probe_age_ms())),
+            };
+            let later = Sample {
+                position: in_dcs,
+                at: ago(reported, source.loop_wait + REPORT_DELAY_MAX),
+            };
+            let earlier = self.received.position_at(ago(claim.at, REPORT_DELAY_MAX));
+            if self.rest_api_ahead.is_impossible(claim, later) || earlier > Some(claim.position) {
+                return Err("the WAL position in Patroni's REST API contradicts the DCS".into());
+            }
+            (position, claim.position, claim.at)
+        };
+        let has_decreased = self.replay_wait.is_some_and(|it| position < it.position);
+        if position > received || has_decreased {
+            self.replay_wait = None;
+            return Err("its replay position is not plausible".into());
+        }
+        Ok((Sample { position, at }, received))
+    }
+}
