@@ -46,8 +46,23 @@ groups:
         annotations:
           summary: "A failover of {{ $labels.cluster }} would not work now, or {{ $labels.instance }} cannot know; pg-witness status says why"
 
+      - alert: PgWitnessWritesDown
+        # The deadline is the time that a failover may take, so this needs no `for`.
+        expr: pg_witness_patroni_outage_seconds > pg_witness_patroni_failover_deadline_seconds
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.scope }} of {{ $labels.cluster }} accepts no writes; pg-witness status says why"
+
+      - alert: PgWitnessFailoverPartlyChecked
+        expr: pg_witness_failover_unchecked > 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "{{ $labels.instance }} cannot make every check for {{ $labels.cluster }}; pg-witness status says which"
+
       - alert: PgWitnessNoPrimary
-        expr: pg_witness_patroni_leader_key_held == 0
+        # With failsafe_mode a primary runs without the leader key.
+        expr: pg_witness_patroni_leader_key_held == 0 unless pg_witness_patroni_accepts_writes == 1
         for: 2m
         labels: {severity: critical}
         annotations:

@@ -86,6 +86,9 @@ fn labels(notification: &Notification) -> AlertLabels<'_> {
         NotificationEvent::FailoverImpossible | NotificationEvent::FailoverPossible => {
             ("PgWitnessFailoverImpossible", "warning")
         }
+        NotificationEvent::WritesDown | NotificationEvent::WritesResumed => {
+            ("PgWitnessWritesDown", "critical")
+        }
         NotificationEvent::Failover => ("PgWitnessFailover", "warning"),
         NotificationEvent::Diverged => ("PgWitnessDiverged", "warning"),
         NotificationEvent::UpdateOffered => ("PgWitnessUpdateOffered", "info"),

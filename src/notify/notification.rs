@@ -11,6 +11,10 @@ pub enum NotificationEvent {
     FailoverImpossible,
     /// A failover would work again.
     FailoverPossible,
+    /// The database has accepted no writes for longer than a failover may take.
+    WritesDown,
+    /// The database accepts writes again.
+    WritesResumed,
     /// Another server has become the primary.
     Failover,
     /// The Raft leader lacks committed entries.
@@ -33,6 +37,8 @@ impl NotificationEvent {
         match self {
             Self::FailoverImpossible => "failover-impossible",
             Self::FailoverPossible => "failover-possible",
+            Self::WritesDown => "writes-down",
+            Self::WritesResumed => "writes-resumed",
             Self::Failover => "failover",
             Self::Diverged => "diverged",
             Self::UpdateOffered => "update-offered",
@@ -43,11 +49,24 @@ impl NotificationEvent {
         }
     }
 
+    /// Returns the event that began the problem which this one ends, or else this event.
+    pub fn beginning(self) -> Self {
+        match self {
+            Self::FailoverPossible => Self::FailoverImpossible,
+            Self::WritesResumed => Self::WritesDown,
+            other => other,
+        }
+    }
+
     /// Whether an operator should look at it.
     pub fn is_warning(self) -> bool {
         matches!(
             self,
-            Self::FailoverImpossible | Self::Failover | Self::Diverged | Self::UpdateRefused
+            Self::FailoverImpossible
+                | Self::WritesDown
+                | Self::Failover
+                | Self::Diverged
+                | Self::UpdateRefused
         )
     }
 }
@@ -124,16 +143,13 @@ impl Notification {
 
     /// Whether it reports the end of a problem.
     pub fn is_end(&self) -> bool {
-        self.event == NotificationEvent::FailoverPossible
+        self.event != self.event.beginning()
     }
 
     /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster
     /// and witness).
     pub fn fingerprint(&self) -> u64 {
-        let event = match self.is_end() {
-            true => NotificationEvent::FailoverImpossible,
-            false => self.event,
-        };
+        let event = self.event.beginning();
         let words = [event.as_str(), "\n", &self.cluster, "\n", &self.witness];
         let bytes = words.iter().flat_map(|word| word.bytes());
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -22,7 +22,7 @@ use crate::logging::tally::Tallies;
 use crate::machine;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
-use crate::status::{NotificationOverview, Verdict};
+use crate::status::{NotificationOverview, Verdict, Writes};
 use crate::update::events::UpdateEvent;
 
 /// Longest and shortest time between two looks at the clusters.
@@ -183,24 +183,26 @@ impl NotifierState {
         let members = (self.sources.members)();
         for (name, folder) in &configured {
             if self.watch.borrow().is_new(name) {
-                let problem_since = saved::problem_since(folder.clone()).await;
+                let open = saved::open_problems(folder.clone()).await;
                 let mut watch = self.watch.borrow_mut();
-                watch.recall(name, problem_since, Instant::now());
+                watch.recall(name, open, Instant::now());
             }
             let member = members.iter().find(|member| *member.name == **name);
-            let verdict = match member {
+            let (verdict, writes) = match member {
                 Some(member) => {
                     member.refresh_peers(members.len()).await;
                     let prober = &self.sources.prober;
                     let reports = prober.reports(name);
-                    member.condition(&reports, prober.fresh()).failover
+                    let cluster = member.condition(&reports, prober.fresh());
+                    (cluster.failover, cluster.writes)
                 }
-                None => Verdict::not_started(),
+                None => (Verdict::not_started(), Writes::default()),
             };
             let failovers = member.map(|member| member.failovers());
             let state = ClusterState {
                 name,
                 verdict: &verdict,
+                writes: &writes,
                 failovers: failovers.as_deref(),
                 has_diverged: member.is_some_and(|member| member.has_diverged()),
             };

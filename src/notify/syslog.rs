@@ -1,7 +1,7 @@
 //! A notification as a syslog message (RFC 5424); over TCP with octet counting (RFC 6587,
 //! 3.4.1). Pure.
 
-use super::notification::Notification;
+use super::notification::{Notification, NotificationEvent};
 use crate::logging::utc;
 use crate::text::escaped;
 
@@ -16,10 +16,10 @@ const HOST_BYTES_MAX: usize = 255;
 
 /// The message. `process` is the ID of this process.
 pub fn message(notification: &Notification, process: u32) -> Vec<u8> {
-    let severity = if notification.event.is_warning() {
-        4
-    } else {
-        5
+    let severity = match notification.event {
+        NotificationEvent::WritesDown => 2,
+        event if event.is_warning() => 4,
+        _ => 5,
     };
     let mut host: String = notification.witness.clone();
     host.retain(|c| c.is_ascii_graphic());
@@ -49,7 +49,6 @@ mod tests {
     use std::time::UNIX_EPOCH;
 
     use super::*;
-    use crate::notify::notification::NotificationEvent;
 
     #[test]
     fn a_message_is_one_line_of_bounded_length() {

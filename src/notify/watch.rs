@@ -4,14 +4,15 @@
 //! A change of the answer to "would a failover work now?" is reported once it has lasted for
 //! `after`, so that neither a restart nor a switchover is reported. A problem that lasts is
 //! reported again every day. That committed entries were lost is reported at once: the witness
-//! may get over it sooner (S13).
+//! may get over it sooner (S13). An outage for writes is reported when it has outlasted the deadline
+//! for a failover.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use super::notification::{EVENT_TIME, Notification, NotificationEvent};
 use crate::reactor::Instant;
-use crate::status::{Failover, FailoverAnswer, Verdict};
+use crate::status::{Failover, FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
 use crate::update::events::UpdateEvent;
 
 /// Time between two notifications of the same problem.
@@ -53,10 +54,21 @@ pub struct ClusterState<'a> {
     pub name: &'a str,
     /// Whether a failover would work.
     pub verdict: &'a Verdict,
+    /// Whether writes are accepted.
+    pub writes: &'a Writes,
     /// Its last changes of primary, oldest first; none if it has not started.
     pub failovers: Option<&'a [Failover]>,
     /// The Raft leader lacks what is committed here.
     pub has_diverged: bool,
+}
+
+/// The beginning of each problem of a cluster that was reported, and whose end was not.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct OpenProblems {
+    /// A failover would not work.
+    pub failover: Option<SystemTime>,
+    /// The database accepts no writes.
+    pub writes: Option<SystemTime>,
 }
 
 /// What was reported of all clusters.
@@ -73,15 +85,22 @@ pub struct ClustersWatch {
 struct ClusterWatch {
     /// Whether a failover would have worked at some time since the start.
     was_ready: bool,
-    /// The reported problem, until its end is reported.
-    problem: Option<Problem>,
-    /// Since when the answer has differed from what was reported.
-    differs_since: Option<Instant>,
+    failover: ProblemWatch,
+    writes: ProblemWatch,
     /// The number of the last known change of primary. Those before the first look are not
     /// reported.
     last_failover: Option<u64>,
     /// [`ClusterState::has_diverged`] at the last look.
     has_diverged: bool,
+}
+
+/// The reports about one kind of problem.
+#[derive(Default)]
+struct ProblemWatch {
+    /// The reported problem, until its end is reported.
+    problem: Option<Problem>,
+    /// Since when the answer has differed from what was reported.
+    differs_since: Option<Instant>,
 }
 
 struct Problem {
@@ -142,7 +161,10 @@ impl ClustersWatch {
     /// is not well.
     pub fn is_well(&self) -> bool {
         let mut clusters = self.clusters.values();
-        !self.clusters.is_empty() && clusters.all(|it| it.was_ready && it.problem.is_none())
+        !self.clusters.is_empty()
+            && clusters.all(|it| {
+                it.was_ready && it.failover.problem.is_none() && it.writes.problem.is_none()
+            })
     }
 
     /// Whether a cluster is new here. It is to be introduced with [`ClustersWatch::recall`].
@@ -150,15 +172,18 @@ impl ClustersWatch {
         !self.clusters.contains_key(cluster)
     }
 
-    /// Adds a cluster. `problem_since`: the beginning of a problem that was reported before
-    /// this process started, and whose end was not.
-    pub fn recall(&mut self, cluster: &str, problem_since: Option<SystemTime>, now: Instant) {
-        let problem = problem_since.map(|since| Problem {
-            since,
-            reported: now,
-        });
+    /// Adds a cluster, with the problems that were reported before this process started.
+    pub fn recall(&mut self, cluster: &str, open: OpenProblems, now: Instant) {
+        let recalled = |since: Option<SystemTime>| ProblemWatch {
+            problem: since.map(|since| Problem {
+                since,
+                reported: now,
+            }),
+            differs_since: None,
+        };
         let watch = ClusterWatch {
-            problem,
+            failover: recalled(open.failover),
+            writes: recalled(open.writes),
             ..ClusterWatch::default()
         };
         self.clusters.insert(cluster.into(), watch);
@@ -187,7 +212,11 @@ impl ClustersWatch {
         let mut notifications: Vec<_> = failovers
             .map(|failover| Notification {
                 title: failover.to_string(),
-                text: format!("Would another failover work now? {}", text(state.verdict)),
+                text: format!(
+                    "Data lost: {}. Would another failover work now? {}",
+                    failover.loss.text,
+                    text(state.verdict)
+                ),
                 since: failover.at,
                 ..template.clone()
             })
@@ -202,7 +231,9 @@ impl ClustersWatch {
             });
         }
         let works = state.verdict.answer == FailoverAnswer::Yes;
-        let news = watch.compare(works, self.after, moment);
+        watch.was_ready |= works;
+        notifications.extend(watch.outage(state, &template, moment));
+        let news = watch.failover.compare(works, self.after, moment);
         notifications.extend(news.map(|news| {
             let unknown = state.verdict.answer == FailoverAnswer::Unknown;
             let what = match (news.ended, unknown, news.is_reminder) {
@@ -244,10 +275,44 @@ impl ClusterWatch {
         new.filter(|it| it.from.is_some()).collect()
     }
 
+    /// Returns the notification about writes, if one is due.
+    fn outage(
+        &mut self,
+        state: ClusterState<'_>,
+        template: &Notification,
+        moment: BothClocks,
+    ) -> Option<Notification> {
+        let writes = state.writes;
+        let is_over = writes.answer != WritesAnswer::Unknown && writes.level.is_none();
+        let is_decided = is_over || writes.level == Some(Level::Alarm);
+        if is_decided && is_over != self.writes.problem.is_none() {
+            let since = Duration::from_millis(writes.since_ms.unwrap_or(0));
+            self.writes.differs_since = moment.now.checked_sub(since);
+        }
+        let news = is_decided.then(|| self.writes.compare(is_over, Duration::ZERO, moment))??;
+        let (event, what) = match (news.ended, news.is_reminder) {
+            (Some(_), _) => (NotificationEvent::WritesResumed, "accepts writes again"),
+            (None, false) => (NotificationEvent::WritesDown, "accepts no writes"),
+            (None, true) => (NotificationEvent::WritesDown, "still accepts no writes"),
+        };
+        let (writes, verdict) = (&writes.sentence, text(state.verdict));
+        Some(Notification {
+            event,
+            title: format!("{}: the database {what}", state.name),
+            text: format!("Are writes accepted? {writes} Would a failover work now? {verdict}"),
+            since: news.since,
+            until: news
+                .ended
+                .unwrap_or_else(|| moment.wall_after(PROBLEM_TIME)),
+            ..template.clone()
+        })
+    }
+}
+
+impl ProblemWatch {
     /// Compares the answer with what was reported.
     fn compare(&mut self, works: bool, after: Duration, moment: BothClocks) -> Option<ProblemNews> {
         let now = moment.now;
-        self.was_ready |= works;
         if works == self.problem.is_none() {
             self.differs_since = None;
             let problem = self.problem.as_mut()?;

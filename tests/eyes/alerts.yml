@@ -76,6 +76,29 @@ tests:
               summary: "orders of main has another primary; pg-witness history says more"
       - {eval_time: 16m, alertname: PgWitnessPrimaryChanged}
 
+  # Another server holds the leader key from 00:01 on, and is never promoted.
+  - name: a promotion that hangs
+    interval: 30s
+    input_series:
+      - {series: 'pg_witness_patroni_outage_seconds{instance="w:8272", cluster="main", namespace="/service", scope="orders"}', values: "0 0 10+30x10"}
+      - {series: 'pg_witness_patroni_failover_deadline_seconds{instance="w:8272", cluster="main", namespace="/service", scope="orders"}', values: "50x12"}
+    alert_rule_test:
+      - {eval_time: 90s, alertname: PgWitnessWritesDown}
+      - eval_time: 2m
+        alertname: PgWitnessWritesDown
+        exp_alerts:
+          - exp_labels: {severity: critical, instance: "w:8272", cluster: main, namespace: /service, scope: orders}
+            exp_annotations:
+              summary: "orders of main accepts no writes; pg-witness status says why"
+
+  - name: a primary that failsafe_mode keeps running
+    interval: 30s
+    input_series:
+      - {series: 'pg_witness_patroni_leader_key_held{instance="w:8272", cluster="main", namespace="/service", scope="orders"}', values: "0x20"}
+      - {series: 'pg_witness_patroni_accepts_writes{instance="w:8272", cluster="main", namespace="/service", scope="orders"}', values: "1x20"}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: PgWitnessNoPrimary}
+
   - name: what lasts
     interval: 30s
     input_series:

@@ -42,6 +42,7 @@ fn reported(answers: &str, seconds: u64) -> Vec<String> {
         let state = ClusterState {
             name: "orders",
             verdict: &verdict(answer),
+            writes: &Writes::default(),
             failovers: Some(&[]),
             has_diverged: answer == '!',
         };
@@ -118,13 +119,18 @@ fn the_end_of_a_problem_is_reported_after_a_restart() {
         let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
         let (start, since) = (Instant::now(), UNIX_EPOCH + AFTER);
         assert!(watch.is_new("orders"));
-        watch.recall("orders", Some(since), start);
+        let open = OpenProblems {
+            failover: Some(since),
+            writes: None,
+        };
+        watch.recall("orders", open, start);
         assert!(!watch.is_new("orders") && !watch.is_well());
         let mut titles = String::new();
         for (minute, answer) in (0..).zip(answers.chars()) {
             let state = ClusterState {
                 name: "orders",
                 verdict: &verdict(answer),
+                writes: &Writes::default(),
                 failovers: None,
                 has_diverged: false,
             };
@@ -159,6 +165,7 @@ fn a_failover_is_reported_once_unless_it_is_older_than_the_watch() {
         let state = ClusterState {
             name,
             verdict: &verdict('+'),
+            writes: &Writes::default(),
             failovers: failovers.as_deref(),
             has_diverged: false,
         };
@@ -199,6 +206,7 @@ fn all_is_well_once_every_cluster_was_ready_and_while_no_problem_is_reported() {
         let state = ClusterState {
             name,
             verdict: &verdict(answer),
+            writes: &Writes::default(),
             failovers: None,
             has_diverged: false,
         };
@@ -213,6 +221,7 @@ fn all_is_well_once_every_cluster_was_ready_and_while_no_problem_is_reported() {
     let problem = ClusterState {
         name: "other",
         verdict: &verdict('-'),
+        writes: &Writes::default(),
         failovers: None,
         has_diverged: false,
     };
@@ -271,4 +280,48 @@ fn each_step_of_an_update_is_reported_once() {
             assert_eq!(reported.join(" "), *expected, "{steps:?}");
         }
     }
+}
+
+#[test]
+fn outage_is_reported_after_the_deadline_and_when_it_ends() {
+    let mut watch = ClustersWatch::new("w".into(), Duration::from_secs(3_600), Duration::ZERO);
+    let start = Instant::now();
+    let down = |level, since_s: u64| Writes {
+        level: Some(level),
+        ..Writes::no("promoting", "Stuck.").since(since_s * 1_000)
+    };
+    let mut reported = Vec::new();
+    for (second, writes) in [
+        (0, Writes::on("pg1")),
+        (30, down(Level::Warning, 20)),
+        (40, Writes::on("pg2")),
+        (100, down(Level::Warning, 10)),
+        (150, down(Level::Alarm, 60)),
+        (160, down(Level::Alarm, 70)),
+        (170, Writes::default()),
+        (180, Writes::on("pg1")),
+        (190, Writes::on("pg1")),
+    ] {
+        let time = Duration::from_secs(second);
+        let state = ClusterState {
+            name: "orders",
+            verdict: &verdict('+'),
+            writes: &writes,
+            failovers: None,
+            has_diverged: false,
+        };
+        let moment = BothClocks {
+            now: start + time,
+            wall: UNIX_EPOCH + time,
+        };
+        for notification in watch.observe(state, moment) {
+            let since = notification.since.duration_since(UNIX_EPOCH).unwrap();
+            reported.push((second, notification.event.as_str(), since.as_secs()));
+        }
+        assert_eq!(watch.is_well(), !(150..180).contains(&second), "{second}");
+    }
+    assert_eq!(
+        reported,
+        [(150, "writes-down", 90), (180, "writes-resumed", 90)]
+    );
 }
