@@ -13,7 +13,8 @@ use crate::status::{
 
 /// The clusters, the worst first, each with a link to its details.
 pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
-    let answer = summary.worst().answer;
+    let answers = summary.clusters.iter().map(table::listed_answer);
+    let answer = answers.max().unwrap_or(FailoverAnswer::No);
     let head = head(&summary.sentence(), tone(answer), &summary.sentence(), &[]);
     let rows = summary.clusters.iter().map(row);
     once(head + "<ul id=\"list\">")
@@ -24,11 +25,7 @@ pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
 fn row(line: &ClusterSummary) -> String {
     format!(
         "<li class=\"{}\"><a href=\"/status.html?cluster={}\"><b>{}</b> <span>{}</span> <span>{}</span></a></li>\n",
-        if line.is_alarming() {
-            "wary"
-        } else {
-            tone(line.failover.answer)
-        },
+        tone(table::listed_answer(line)),
         encoded(&line.cluster),
         escaped(&line.cluster),
         escaped(&table::listed(line)),

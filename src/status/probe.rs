@@ -37,7 +37,6 @@ pub struct ProbeOverview {
     #[serde(skip)]
     pub is_unresponsive: bool,
     /// Why the probe could not log in, if it should.
-    #[serde(skip)]
     pub login_failure: Option<String>,
     /// What Patroni's REST API said.
     #[serde(skip)]

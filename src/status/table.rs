@@ -6,7 +6,7 @@
 
 use self::layout::wrap;
 pub use self::layout::{Style, TABLE_WIDTH, WIDTH, cut};
-pub use self::list::{listed, summary};
+pub use self::list::{listed, listed_answer, summary};
 pub use self::verdict::{MARK, marked};
 pub use self::views::{health, members, topology};
 use super::{ClusterOverview, Overview};

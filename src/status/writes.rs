@@ -39,6 +39,8 @@ pub struct Writes {
     pub reason: &'static str,
     /// The answer and its cause, as sentences.
     pub sentence: String,
+    /// The server that accepts writes, if the answer is yes. It need not hold the leader key.
+    pub server: Option<String>,
     /// The duration of this answer, in milliseconds. An outage counts from the last sign of a primary.
     pub since_ms: Option<u64>,
     /// The severity of an outage: a warning until the deadline for a failover, then an alarm. None if
@@ -58,6 +60,7 @@ impl Writes {
             answer,
             reason,
             sentence,
+            server: None,
             since_ms: None,
             level: None,
         }
@@ -65,7 +68,10 @@ impl Writes {
 
     /// Returns the answer for a database whose primary is `server`.
     pub fn on(server: &str) -> Self {
-        Self::new(WritesAnswer::Yes, "primary", format!("Yes, on {server}."))
+        Self {
+            server: Some(server.into()),
+            ..Self::new(WritesAnswer::Yes, "primary", format!("Yes, on {server}."))
+        }
     }
 
     /// Returns the answer for an outage that has just begun.

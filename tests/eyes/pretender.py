@@ -94,7 +94,7 @@ class Pretender:
             if not found and cluster:
                 return self._send(request, 404, b"none\n")
             if url.path == "/clusters.json":
-                found = [{"cluster": c["cluster"], "failover": c["failover"],
+                found = [{"cluster": c["cluster"], "failover": c["failover"], "writes": c["writes"],
                           "alarm": next((n["text"] for n in c["notes"] if n["level"] == "alarm"), None),
                           "primaries": [s["primary"] for s in c["postgresql"] if s["primary"]]}
                          for c in found]

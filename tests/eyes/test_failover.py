@@ -153,7 +153,7 @@ def test_before_during_and_after(stereo, browser):
     assert "…" in browser.evaluate("document.title")
     after = view.command(machine, "status")
     assert after.returncode == NO
-    assert "DOWN" in after.stdout and f"{survivor.name} holds the leader key" in after.stdout
+    assert "DOWN" in after.stdout and "LAST SEEN" in after.stdout and f"{survivor.name} holds the leader key" in after.stdout
     same_as_patronictl(stereo)
     # The change is complete once the new primary reports its timeline, which may take a while.
     changed = f"PRIMARY of stereo: {victim.name} -> {survivor.name}, timeline 2, "

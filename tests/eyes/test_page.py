@@ -120,6 +120,16 @@ def test_the_holder_of_the_leader_key_is_no_primary_before_its_promotion(chromiu
         assert "failed\nquorum: " in browser.text("#checks")
 
 
+def test_the_primary_is_the_server_that_accepts_writes(chromium):
+    """With failsafe_mode it needs no leader key."""
+    cluster = recorded("healthy")
+    scope = cluster["postgresql"][0]
+    scope.update({"primary": None, "leader-key": None})
+    scope["members"][0]["role"] = "replica"
+    with Pretender([cluster]) as site, chromium.open(site.url) as browser:
+        browser.await_text(".cards > li", "PRIMARY")
+
+
 def test_a_marked_yes_is_marked_in_the_details_and_in_the_list(chromium):
     cluster = recorded("healthy", "marked")
     cluster["failover"]["unchecked"] = ["the replay of pg2 (Patroni's REST API uses TLS)"]
@@ -239,7 +249,7 @@ def test_a_page_that_wants_its_token(chromium):
 
 def test_300_clusters_by_keyboard_alone(chromium):
     with Pretender(many()) as site, chromium.open(site.url) as browser:
-        browser.await_text("#verdict", "in 296 of 300 clusters.")
+        browser.await_text("#verdict", "Writes are down in 1 of 300 clusters.")
         is_sound(browser, "many")
         first = [browser.evaluate(f"document.querySelectorAll('#list b')[{n}].innerText")
                  for n in range(5)]
@@ -251,6 +261,7 @@ def test_300_clusters_by_keyboard_alone(chromium):
         browser.call("Input.insertText", text="customer-118")
         await_that(lambda: browser.evaluate("document.querySelectorAll('#list a').length") == 1, 5,
                    "one cluster")
+        assert "Writes are down. Failover: Not now." in browser.text("#list")
         browser.key("Tab", 9)
         browser.key("Enter", 13)
         browser.await_text("#verdict", "customer-118")
@@ -264,7 +275,7 @@ def test_300_clusters_by_keyboard_alone(chromium):
         assert not [path for path in site.asked if path == "/status.json"], site.asked
         # Back, with the filter as it was; and the address works by itself.
         browser.evaluate("history.back()")
-        browser.await_text("#verdict", "in 296 of 300 clusters.")
+        browser.await_text("#verdict", "Writes are down in 1 of 300 clusters.")
         await_that(lambda: browser.evaluate("document.querySelectorAll('#list a').length") == 1, 5,
                    "the filter to be kept")
         browser.call("Page.navigate", url=site.url + "?cluster=customer-017")

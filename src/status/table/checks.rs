@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::Detail;
-use super::layout::{Style, caption, wrap_to};
+use super::layout::{Style, TABLE_WIDTH, caption, paragraph};
 use super::verdict::marked;
 use crate::status::words::seconds;
 use crate::status::{Check, CheckState, Verdict};
@@ -41,17 +41,10 @@ fn row(group: &[&Check], style: Style, out: &mut String) {
     let names: Vec<&str> = group.iter().map(|it| it.name.as_str()).collect();
     let age = check.age_ms.filter(|age| *age >= 1_000);
     let age = age.map_or_else(String::new, |age| format!(" ({} ago)", seconds(age)));
-    let text = format!("{}: {}{age}", names.join(", "), check.observation);
-    let mut lines = String::new();
-    wrap_to(
-        super::TABLE_WIDTH,
-        &format!("  {state:11}  "),
-        &text,
-        &mut lines,
-    );
+    let text = format!("{}: {}", names.join(", "), check.observation);
+    let mut lines = paragraph(TABLE_WIDTH, &format!("  {state:11}  "), &text, &age);
     if check.state == CheckState::Failed {
-        let _ = writeln!(out, "{}", style.bad(lines.trim_end()));
-    } else {
-        out.push_str(&lines);
+        lines = style.bad(&lines);
     }
+    let _ = writeln!(out, "{lines}");
 }

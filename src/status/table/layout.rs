@@ -143,7 +143,7 @@ pub(super) fn caption(text: &str, out: &mut String) {
 }
 
 /// Prints a text in lines of at most `limit` characters. Further lines are aligned with the first.
-pub(super) fn wrap_to(limit: usize, indent: &str, text: &str, out: &mut String) {
+fn wrap_to(limit: usize, indent: &str, text: &str, out: &mut String) {
     let mut line = String::from(indent);
     let mut empty = true;
     for word in text.split(' ') {
@@ -162,6 +162,23 @@ pub(super) fn wrap_to(limit: usize, indent: &str, text: &str, out: &mut String) 
     }
     out.push_str(line.trim_end());
     out.push('\n');
+}
+
+/// Wraps a text and appends an aside, which is never split. There is no final line break.
+pub(super) fn paragraph(limit: usize, indent: &str, text: &str, aside: &str) -> String {
+    let mut lines = String::new();
+    wrap_to(limit, indent, text, &mut lines);
+    let lines = lines.trim_end();
+    let last = lines.lines().last().map_or(0, |line| line.chars().count());
+    if aside.is_empty() || last + aside.len() <= TABLE_WIDTH {
+        format!("{lines}{aside}")
+    } else {
+        format!(
+            "{lines}\n{}{}",
+            " ".repeat(indent.len()),
+            aside.trim_start()
+        )
+    }
 }
 
 pub(super) fn some(text: Option<&str>) -> String {

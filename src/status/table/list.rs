@@ -5,9 +5,9 @@ use std::fmt::Write as _;
 use super::layout::{Style, WIDTH, cut};
 use super::verdict::{MARK, marked};
 use super::{Detail, process};
-use crate::status::FailoverAnswer;
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::status::words::seconds;
+use crate::status::{FailoverAnswer, Level};
 
 /// The width of a cluster's name, in characters.
 const NAME_WIDTH: usize = 24;
@@ -34,10 +34,12 @@ pub fn summary(summary: &Summary, detail: Detail, style: Style) -> impl Iterator
         .chain(last)
 }
 
-/// Returns a cluster's verdict for a list. The mark comes first, because the line may be cut.
+/// Returns a cluster's verdict for a list. An outage and the mark come first, because the line may
+/// be cut.
 pub fn listed(line: &ClusterSummary) -> String {
     let sentence = line.sentence();
     match sentence.strip_prefix("Yes.") {
+        _ if line.writes.level.is_some() => format!("Writes are down. Failover: {sentence}"),
         Some(rest) if marked(&line.failover) => format!("Yes. ({MARK}){rest}"),
         _ => sentence,
     }
@@ -45,11 +47,15 @@ pub fn listed(line: &ClusterSummary) -> String {
 
 /// Returns the count of clusters, followed by the worst one unless all have a plain Yes.
 fn short(summary: &Summary, style: Style) -> String {
-    let is_notable =
-        |line: &&ClusterSummary| answer(line) != FailoverAnswer::Yes || marked(&line.failover);
+    let is_notable = |line: &&ClusterSummary| {
+        listed_answer(line) != FailoverAnswer::Yes || marked(&line.failover)
+    };
     match summary.clusters.iter().find(is_notable) {
         Some(line) => {
-            let worst = style.answer(answer(line), &format!("{}: {}", line.cluster, listed(line)));
+            let worst = style.answer(
+                listed_answer(line),
+                &format!("{}: {}", line.cluster, listed(line)),
+            );
             format!("{} {worst}\n", summary.sentence())
         }
         None => style.answer(FailoverAnswer::Yes, &summary.sentence()) + "\n",
@@ -61,17 +67,19 @@ fn row(line: &ClusterSummary, width: usize, style: Style) -> String {
     let since = line.failover.since_ms.map_or_else(|| "-".into(), seconds);
     let room = WIDTH - width - SINCE_WIDTH - 6;
     let sentence = format!("{:room$}", cut(&listed(line), room));
-    let sentence = style.answer(answer(line), &sentence);
+    let sentence = style.answer(listed_answer(line), &sentence);
     format!("  {name:width$}  {sentence}  {since:>SINCE_WIDTH$}\n")
 }
 
-/// Returns the answer that gives a line its colour.
-fn answer(line: &ClusterSummary) -> FailoverAnswer {
-    if line.is_alarming() {
-        FailoverAnswer::UnderWay
-    } else {
-        line.failover.answer
-    }
+/// Returns the answer that gives a line its colour: the verdict, unless an outage or an alarm is worse.
+pub fn listed_answer(line: &ClusterSummary) -> FailoverAnswer {
+    let least = match line.writes.level {
+        Some(Level::Alarm) => FailoverAnswer::No,
+        Some(_) => FailoverAnswer::UnderWay,
+        None if line.is_alarming() => FailoverAnswer::UnderWay,
+        None => FailoverAnswer::Yes,
+    };
+    least.max(line.failover.answer)
 }
 
 fn footer(summary: &Summary) -> String {

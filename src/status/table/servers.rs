@@ -6,7 +6,7 @@
 use super::Detail;
 use super::layout::{Columns, Style, TABLE_WIDTH, caption, number, yes};
 use crate::status::words::{self, bytes, seconds};
-use crate::status::{PgMember, Scope, SyncMode, WritesAnswer};
+use crate::status::{PgMember, Scope, SyncMode};
 use crate::text::authority;
 
 /// The port that the table omits, as `patronictl list` does.
@@ -118,8 +118,7 @@ fn positions(scope: &Scope) -> Columns {
 /// Returns `true` if the server accepts writes. Holding the leader key is not sufficient, and with
 /// `failsafe_mode` it is not necessary.
 fn is_writable(scope: &Scope, member: &PgMember) -> bool {
-    let is_chosen = scope.is_primary(member) || scope.primary.is_none() && member.says_primary;
-    is_chosen && scope.writes.answer == WritesAnswer::Yes
+    scope.writes.server.as_ref() == Some(&member.name)
 }
 
 fn is_standby(scope: &Scope, member: &PgMember) -> bool {

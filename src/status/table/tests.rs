@@ -261,7 +261,7 @@ fn a_primary_without_the_leader_key_is_shown_while_it_accepts_writes() {
     let mut cluster = healthy();
     let scope = &mut cluster.postgresql[0];
     (scope.primary, scope.leader_key) = (None, None);
-    (scope.members[0].role, scope.members[0].says_primary) = ("replica", true);
+    scope.members[0].role = "replica";
     let lines = squeezed(&text(&cluster, Detail::Normal));
     assert!(
         lines
@@ -308,6 +308,21 @@ fn short_is_one_line_that_hides_neither_an_alarm_nor_the_worst_cluster() {
         "{line}"
     );
     assert_eq!(line.lines().count(), 1);
+}
+
+#[test]
+fn a_list_shows_an_outage_before_the_verdict() {
+    let mut cluster = healthy();
+    cluster.writes = Writes::no("read-only", "It is read-only.");
+    let list = Summary::new(Watcher::default(), vec![healthy().into(), cluster.into()]);
+    for detail in [Detail::Short, Detail::Normal] {
+        let text: String = summary(&list, detail, Style::default()).collect();
+        assert_eq!(
+            text.matches("Writes are down. Failover: Yes.").count(),
+            1,
+            "{text}"
+        );
+    }
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The first lines of `status`: the verdict with its remedy, and whether writes are accepted.
 
-use super::layout::{Style, TABLE_WIDTH, wrap};
+use super::layout::{Style, WIDTH, paragraph};
 use super::notes::remedy;
 use crate::status::words::seconds;
 use crate::status::{ClusterOverview, FailoverAnswer, Level, Verdict, WritesAnswer};
@@ -16,13 +16,18 @@ pub fn marked(verdict: &Verdict) -> bool {
 pub(super) fn text(cluster: &ClusterOverview, style: Style) -> String {
     let (verdict, writes) = (&cluster.failover, &cluster.writes);
     let sentence = format!("{}: {}", cluster.cluster, verdict.sentence);
-    let first = paragraph(&sentence, &aside(verdict.since_ms, marked(verdict)));
+    let first = paragraph(
+        WIDTH,
+        "",
+        &sentence,
+        &aside(verdict.since_ms, marked(verdict)),
+    );
     let mut out = style.answer(verdict.answer, &first) + "\n";
     if let Some(found) = &verdict.remedy {
         remedy(found, &mut out);
     }
     let sentence = format!("Writes: {}", writes.sentence);
-    let second = paragraph(&sentence, &aside(outage_ms(cluster), false));
+    let second = paragraph(WIDTH, "", &sentence, &aside(outage_ms(cluster), false));
     out + &style.level(writes.level, &second) + "\n"
 }
 
@@ -59,18 +64,5 @@ fn aside(since_ms: Option<u64>, is_marked: bool) -> String {
         (Some(since), false) => format!(" (for {since})"),
         (None, true) => format!(" ({MARK})"),
         (None, false) => String::new(),
-    }
-}
-
-/// Wraps a sentence and appends the aside, which is never split. There is no final line break.
-fn paragraph(sentence: &str, aside: &str) -> String {
-    let mut text = String::new();
-    wrap("", sentence, &mut text);
-    let text = text.trim_end();
-    let last = text.lines().last().map_or(0, |line| line.chars().count());
-    if aside.is_empty() || last + aside.len() <= TABLE_WIDTH {
-        format!("{text}{aside}")
-    } else {
-        format!("{text}\n{}", aside.trim_start())
     }
 }
