@@ -160,11 +160,14 @@ def test_before_during_and_after(stereo, browser):
     await_that(lambda: changed in log_of(browser), 60, lambda: f"{changed!r} in the log: {log_of(browser)}",
                every_s=0.2)
     history = view.command(machine, "history").stdout.splitlines()
-    assert changed in history[-1] and history[-1].endswith(" without (leader key expired)"), history
+    assert changed in history[-2] and history[-2].endswith(" without a primary (leader key expired)"), history
+    assert history[-1].strip() == "data lost: none: synchronous"
     (cluster,) = view.show(machine, "history")["clusters"]
     assert (cluster["failovers"][-1]["from"], cluster["failovers"][-1]["to"]) == \
         (victim.name, survivor.name)
     browser.await_text("#changes", f"{victim.name} → {survivor.name}, {victim.name} failed, ", 10)
+    assert "Data lost: none: synchronous" in browser.text("#changes")
+    browser.await_text("#strip", "without writes", 10)
     assert "key expired" in log_of(browser) or "leads, term" in log_of(browser)
     shoot(browser, "3-after")
 

@@ -151,10 +151,10 @@ def test_the_strip_shows_short_outages_also_from_before_the_start(chromium):
     scope = cluster["postgresql"][0]
     cluster["periods"] = [{"failover": answer, "writes": writes, "duration-ms": s * 1000} for answer, writes, s in (
         ("yes", "yes", 6 * 3600 - 120), ("under-way", "no", 120), ("yes", "yes", 6 * 3600))]
-    # The first is too old, the second has no duration, and the last is also in the periods.
-    scope["failovers"] = [failover(30, 9000), failover(20, None), failover(18, 1000), failover(6, 120_000)]
+    # The first is too old, the second has no duration, and the periods have a part of the last.
+    scope["failovers"] = [failover(30, 9000), failover(20, None), failover(18, 1000), failover(6, 200_000)]
     with Pretender([cluster]) as site, chromium.open(site.url) as browser:
-        browser.await_text("#strip", "2 outages, 2 min without writes")
+        browser.await_text("#strip", "2 outages, 3 min without writes")
         browser.size(*PHONE)
         drawn = browser.evaluate("""[...document.querySelectorAll('#strip svg')[1].children].map(it => [
             it.getAttribute('class'), Math.round(parseFloat(it.getAttribute('x'))),
