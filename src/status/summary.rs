@@ -2,7 +2,9 @@
 
 use serde::Serialize;
 
-use super::{ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher, Writes};
+use super::{
+    CheckState, ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher, Writes,
+};
 
 /// One cluster in one line.
 #[derive(Debug, Clone, Serialize)]
@@ -10,7 +12,7 @@ use super::{ClusterOverview, FailoverAnswer, Level, Overview, Verdict, Watcher, 
 pub struct ClusterSummary {
     /// Its configured name.
     pub cluster: String,
-    /// Whether a failover would work now.
+    /// The verdict, without the checks that passed: the page requests this for hundreds of clusters.
     pub failover: Verdict,
     /// Whether its databases accept writes now.
     pub writes: Writes,
@@ -21,7 +23,9 @@ pub struct ClusterSummary {
 }
 
 impl From<ClusterOverview> for ClusterSummary {
-    fn from(cluster: ClusterOverview) -> Self {
+    fn from(mut cluster: ClusterOverview) -> Self {
+        let checks = &mut cluster.failover.checks;
+        checks.retain(|check| check.state != CheckState::Passed);
         let scopes = cluster.postgresql.into_iter();
         let alarm = cluster
             .notes

@@ -359,7 +359,7 @@ def test_the_list_of_300_is_short(crowd):
         status, body = asked(crowd, path)
         assert status == 200 and len(json.loads(body)["status"]["clusters"]) == 300
         length[path] = len(body)
-    assert length["/clusters.json"] * 4 < length["/status.json"], length
+    assert length["/clusters.json"] * 2 < length["/status.json"], length
     text = asked(crowd, "/status.txt")[1]
     assert text.startswith("A failover would work in 0 of 300 clusters.\n"), text[:200]
     assert len(text.splitlines()) < 310

@@ -326,6 +326,14 @@ fn a_list_shows_an_outage_before_the_verdict() {
 }
 
 #[test]
+fn a_list_omits_the_checks_that_passed() {
+    let mut cluster = healthy();
+    let open = check(CheckName::Replay, CheckState::NotChecked, "TLS.");
+    cluster.failover.checks.push(open.clone());
+    assert_eq!(ClusterSummary::from(cluster).failover.checks, [open]);
+}
+
+#[test]
 fn a_stalled_process_is_reported_without_verbose() {
     let mut overview = overview(&healthy());
     overview.watcher.stalled = Some("orders".into());
