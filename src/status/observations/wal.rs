@@ -50,7 +50,7 @@ struct ServerHistory {
 
 /// The WAL of the primary, as a standby is compared with it.
 #[derive(Clone, Copy)]
-struct Source<'a> {
+struct PrimaryWal<'a> {
     written: &'a Progress,
     /// The primary's position, and the earliest time of that sample; none unless it is running.
     current: Option<Sample>,
@@ -80,7 +80,7 @@ impl WalHistory {
                 .has_decreased_since(ago(reported, loop_wait / 2));
             has_decreased.then_some("the primary's WAL position has decreased")
         };
-        let source = Source {
+        let source = PrimaryWal {
             written: &self.written,
             current: running.and(self.written.latest()).map(|latest| Sample {
                 at: ago(reported, loop_wait + REPORT_DELAY_MAX),
@@ -109,7 +109,7 @@ impl WalHistory {
 }
 
 impl ServerHistory {
-    fn observe(&mut self, scope: &Scope, member: &mut PgMember, source: Source<'_>) {
+    fn observe(&mut self, scope: &Scope, member: &mut PgMember, source: PrimaryWal<'_>) {
         let reported = ago(source.now, member.key_age());
         if member.gone {
             let last_seen = self.last_seen.map_or(reported, |it| it.min(reported));
@@ -146,7 +146,12 @@ impl ServerHistory {
             .map(|sync| sync.leader.clone());
     }
 
-    fn receive(&mut self, member: &mut PgMember, position: u64, source: Source<'_>) -> Receiving {
+    fn receive(
+        &mut self,
+        member: &mut PgMember,
+        position: u64,
+        source: PrimaryWal<'_>,
+    ) -> Receiving {
         let (written, reported) = (source.written, ago(source.now, member.key_age()));
         self.received.observe(position, reported);
         let claim = Sample {
@@ -204,7 +209,7 @@ impl ServerHistory {
         }
     }
 
-    fn replay(&mut self, member: &mut PgMember, source: Source<'_>) -> Replaying {
+    fn replay(&mut self, member: &mut PgMember, source: PrimaryWal<'_>) -> Replaying {
         let is_paused = member.rest_api().is_some_and(|it| it.is_replay_paused);
         let (replayed, received) = match self.replay_sample(member, source) {
             Ok(sample) => sample,
@@ -239,7 +244,7 @@ impl ServerHistory {
     fn replay_sample(
         &mut self,
         member: &PgMember,
-        source: Source<'_>,
+        source: PrimaryWal<'_>,
     ) -> Result<(Sample, u64), String> {
         let reported = ago(source.now, member.key_age());
         let in_dcs = member.lsn.ok_or("it reports no WAL position")?;
