@@ -61,8 +61,8 @@ enum ConversationStage {
     AwaitingProof(ScramSha256),
     /// Authenticated; the server is preparing the session.
     Preparing,
-    /// The query was sent. Holds the row once it has arrived.
-    Querying(Option<bool>),
+    /// The query was sent. Holds the result once its first row has arrived.
+    Querying(Option<Login>),
     /// The exchange is complete.
     Closing {
         /// True if the server expects a `Terminate`.
@@ -90,8 +90,13 @@ pub struct Conversation<'a> {
     login: Option<Login>,
 }
 
-/// Returns one row, which proves that queries work and shows whether this is a standby.
-const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery()";
+/// The first row proves that queries work, and shows whether this is a standby. The second has the
+/// server's settings that affect a failover, except those that the probe's own role or database sets.
+const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery(); \
+    SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
+    WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
+    'synchronous_standby_names', 'wal_sender_timeout') \
+    AND source IN ('default', 'configuration file', 'command line')";
 
 /// Size of a message's header: tag and length.
 const HEADER: usize = 5;
@@ -313,6 +318,10 @@ impl<'a> Conversation<'a> {
         if let ConversationStage::Startup = self.stage {
             return self.set_answer(answer);
         }
+        // The role may lack the privilege to read `pg_settings`.
+        if let ConversationStage::Querying(Some(login)) = &self.stage {
+            return self.end_login(login.clone());
+        }
         // Reserved connection slots and a shutdown are reported only after
         // authentication. Then the server does not accept us after all.
         if !answer.is_accepting() {
@@ -433,9 +442,7 @@ impl<'a> Conversation<'a> {
                     authenticated: true,
                 }
             }
-            ConversationStage::Querying(Some(in_recovery)) => {
-                self.end_login(Login::Queried { in_recovery });
-            }
+            ConversationStage::Querying(Some(ref login)) => self.end_login(login.clone()),
             ConversationStage::Querying(None) => self.give_up("its query returned no row"),
             _ => self.give_up("it sends what was not asked for"),
         }
@@ -447,13 +454,25 @@ impl<'a> Conversation<'a> {
             .map(|range| Ok(range.and_then(|range| row.buffer().get(range))))
             .collect()
             .ok();
+        if let ConversationStage::Querying(Some(Login::Queried {
+            settings: found @ None,
+            ..
+        })) = &mut self.stage
+            && let Some([json]) = values.as_deref()
+        {
+            *found = Some(String::from_utf8_lossy(json.unwrap_or_default()).into());
+            return;
+        }
         let in_recovery = match values.as_deref() {
             Some([Some(b"1"), Some(b"t")]) => true,
             Some([Some(b"1"), Some(b"f")]) => false,
             _ => return self.give_up("its query returned an unexpected row"),
         };
         if let ConversationStage::Querying(found @ None) = &mut self.stage {
-            *found = Some(in_recovery);
+            *found = Some(Login::Queried {
+                in_recovery,
+                settings: None,
+            });
         } else {
             self.give_up("it sends what was not asked for");
         }

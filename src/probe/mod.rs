@@ -191,6 +191,8 @@ pub enum Login {
         /// `pg_is_in_recovery()`: true on a standby and on a server that is starting
         /// up.
         in_recovery: bool,
+        /// Some of the server's settings, as a JSON object; untrusted.
+        settings: Option<Rc<str>>,
     },
     /// The server refused the login, or the query failed.
     Refused(ServerError),

@@ -279,6 +279,7 @@ impl Primaries {
                 let age = known.gone.map(ago).unwrap_or_default();
                 scope.members.push(PgMember {
                     says_primary: latest.says_primary,
+                    settings: scope.configured.clone(),
                     api_host: latest.api_url.as_deref().and_then(patroni::api_host),
                     ..patroni::gone(&name, latest.conn_url.as_deref(), age)
                 });

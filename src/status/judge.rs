@@ -17,7 +17,7 @@
 
 use std::time::Duration;
 
-pub(super) use self::commits::wait_for_named_standby;
+pub(super) use self::commits::{local_setting, wait_for_named_standby};
 use super::lasting::{LastAnswers, Outages};
 use super::observations::Observations;
 use super::periods::Periods;

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::judge::local_setting;
 use super::patroni::SynchronousCommit;
 use super::release::Release;
 use super::seen::Seen;
@@ -142,8 +143,12 @@ fn of_synchronous_commit(scope: &Scope) -> Option<Note> {
     (scope.synchronous_mode != SyncMode::Off && !waits).then(|| {
         let text = "Commits do not wait for the synchronous standby (synchronous_commit), so a \
                     failover can lose acknowledged commits.";
-        let action = scope.patronictl().begin_synchronous_commit();
-        let remedy = Remedy::running("Unless that is intended, run on a server", action);
+        let remedy = if scope.configured.synchronous_commit == SynchronousCommit::None {
+            let action = scope.patronictl().begin_synchronous_commit();
+            Remedy::running("Unless that is intended, run on a server", action)
+        } else {
+            local_setting(scope.primary.as_deref().unwrap_or("the primary"))
+        };
         Note {
             reason: Some("synchronous-commit-off"),
             ..Note::new(Level::Warning, text).with_remedy(remedy)

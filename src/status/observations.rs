@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::raft_logs::RaftLogs;
+use self::settings::ProbedSettings;
 use self::wal::WalHistory;
 use super::words::shown;
 use super::{ClusterOverview, PgMember, Raft, Scope};
@@ -13,35 +14,45 @@ use crate::reactor::Instant;
 mod progress;
 mod raft_logs;
 mod senders;
+mod settings;
 mod wal;
+
+/// The duration of a probe, and the time in which PostgreSQL reloads its settings.
+const SETTLING_TIME: Duration = Duration::from_secs(7);
 
 /// The history of one Raft group, and of each PostgreSQL cluster in it by its path.
 #[derive(Debug, Default)]
 pub struct Observations {
     raft: RaftLogs,
-    wal: BTreeMap<String, WalHistory>,
+    scopes: BTreeMap<String, ScopeHistory>,
+}
+
+#[derive(Debug, Default)]
+struct ScopeHistory {
+    wal: WalHistory,
+    settings: ProbedSettings,
 }
 
 impl Observations {
     /// Records the primary's position as soon as it is in the DCS, so that a measured lag does not
     /// depend on how often the status is requested.
     pub fn note_written(&mut self, path: &str, position: u64, now: Instant) {
-        if let Some(history) = self.wal.get_mut(path) {
-            history.written.advance(position, now);
+        if let Some(history) = self.scopes.get_mut(path) {
+            history.wal.written.advance(position, now);
         }
     }
 
     /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
     pub fn was_synchronous(&self, path: &str, primary: &str, standby: &str) -> bool {
-        let history = self.wal.get(&shown(path));
-        history.is_some_and(|it| it.was_synchronous(&shown(primary), &shown(standby)))
+        let history = self.scopes.get(&shown(path));
+        history.is_some_and(|it| it.wal.was_synchronous(&shown(primary), &shown(standby)))
     }
 
     /// Records a snapshot, and adds the measurements to it.
     pub(super) fn observe(&mut self, cluster: &mut ClusterOverview, now: Instant) {
         self.raft.observe(&mut cluster.raft, now);
         let scopes = &mut cluster.postgresql;
-        self.wal
+        self.scopes
             .retain(|path, _| scopes.iter().any(|scope| scope.path == *path));
         for scope in scopes {
             resolve_names(scope);
@@ -52,8 +63,9 @@ impl Observations {
                     member.stale = member.gone;
                 }
             } else {
-                let history = self.wal.entry(scope.path.clone()).or_default();
-                history.observe(scope, now);
+                let history = self.scopes.entry(scope.path.clone()).or_default();
+                history.settings.observe(scope);
+                history.wal.observe(scope, now);
             }
         }
     }

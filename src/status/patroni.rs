@@ -138,6 +138,7 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
     let lag_max = integer(config, &["maximum_lag_on_failover"]);
     let standby_cluster = is_standby(config);
     let leader = keys.leader();
+    let settings = PostgresSettings::read(config);
     // The primary's release decides whether commits wait.
     let primary = leader.and_then(|leader| keys.members.get(leader.value));
     let deciding = primary.or(keys.members.values().next());
@@ -166,7 +167,8 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         counts_quorum: mode == SyncMode::Quorum,
         synchronous_mode_strict: is_on(config, "synchronous_mode_strict"),
         sync: keys.words.get("sync").and_then(sync),
-        settings: PostgresSettings::read(config),
+        configured: settings.clone(),
+        settings,
         config_age: keys
             .words
             .get("config")
@@ -237,6 +239,7 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
             .and_then(|url| api_host(&url)),
         says_primary: says_primary(json),
         is_promoted: is_promoted(json),
+        settings: scope.configured.clone(),
         replicates: replicates(json),
         zone: json
             .get::<String>(&["tags", "zone"])

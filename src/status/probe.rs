@@ -36,6 +36,9 @@ pub struct ProbeOverview {
     /// postmaster that is stopped or blocked; a firewall does not.
     #[serde(skip)]
     pub is_unresponsive: bool,
+    /// Some of the server's settings as JSON, if the probe may log in.
+    #[serde(skip)]
+    pub settings: Option<Rc<str>>,
     /// Why the probe could not log in, if it should.
     pub login_failure: Option<String>,
     /// What Patroni's REST API said.
@@ -70,10 +73,14 @@ impl ProbeOverview {
                     _ => None,
                 }),
             in_recovery: match &report.login {
-                Some(Login::Queried { in_recovery }) => Some(*in_recovery),
+                Some(Login::Queried { in_recovery, .. }) => Some(*in_recovery),
                 _ => None,
             },
             is_unresponsive: report.is_unresponsive,
+            settings: match &report.login {
+                Some(Login::Queried { settings, .. }) => settings.clone(),
+                _ => None,
+            },
             login_failure: match &report.login {
                 Some(Login::Refused(error)) => Some(error.to_string()),
                 Some(Login::Failed(why)) => Some(why.to_string()),

@@ -68,6 +68,9 @@ pub struct Scope {
     pub sync: Option<Sync>,
     /// The PostgreSQL settings in the dynamic configuration.
     #[serde(skip)]
+    pub configured: PostgresSettings,
+    /// The settings of the primary, as far as they are known.
+    #[serde(skip)]
     pub settings: PostgresSettings,
     /// The time since the dynamic configuration was written.
     #[serde(skip)]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::check::Finding;
+use super::patroni::PostgresSettings;
 use super::probe::ProbeOverview;
 use super::release::Release;
 use super::replication::Replication;
@@ -91,6 +92,12 @@ pub struct PgMember {
     /// Whether it last wrote that it is a primary or a standby leader.
     #[serde(skip)]
     pub is_promoted: bool,
+    /// Its settings, as far as they are known.
+    #[serde(skip)]
+    pub settings: PostgresSettings,
+    /// Whether the probe's login has read them. Otherwise they are those of the dynamic configuration.
+    #[serde(skip)]
+    pub are_settings_probed: bool,
     /// `patroni`, parsed.
     #[serde(skip)]
     pub release: Option<Release>,

@@ -264,7 +264,8 @@ impl<'a> ClusterHosts<'a> {
         let confirming = others().filter(|it| it.role == "quorum_standby" && !it.stale);
         let has_spare =
             scope.sync.as_ref().is_some_and(|it| it.quorum > 0) && confirming.count() > 0;
-        if wait_for_named_standby(scope, others()) {
+        let primary = self.primary.server?;
+        if wait_for_named_standby(scope, primary, others()) {
             let then = "all writes wait for it (synchronous_standby_names)";
             return Some(("outage", then.into()));
         }

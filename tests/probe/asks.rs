@@ -97,9 +97,13 @@ fn json(told: &MemberReport) -> serde_json::Value {
         "severity": error.map(|error| error.severity.to_string()),
         "message": error.map(|error| error.message.to_string()),
         "latency_ms": report.latency.map(|latency| latency.as_secs_f64() * 1000.0),
+        "settings": match &report.login {
+            Some(Login::Queried { settings, .. }) => settings.as_deref(),
+            _ => None,
+        },
         "login": report.login.as_ref().map(|login| match login {
-            Login::Queried { in_recovery: true } => "in recovery".into(),
-            Login::Queried { in_recovery: false } => "primary".into(),
+            Login::Queried { in_recovery: true, .. } => "in recovery".into(),
+            Login::Queried { in_recovery: false, .. } => "primary".into(),
             Login::Refused(error) => format!("refused: {error}"),
             Login::Failed(why) => format!("failed: {why}"),
         }),

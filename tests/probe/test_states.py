@@ -1,6 +1,7 @@
 """What the probe says of a real PostgreSQL in each state it can be in, of every
 major version that is here."""
 
+import json
 import os
 import signal
 
@@ -161,6 +162,16 @@ def test_a_hot_standby_tells_that_it_is_one(server, ask, tmp_path):
         said = ask(server.url(), user=user, password_file=password)
         assert (said["answer"], said["login"]) == ("accepting", "in recovery"), user
     assert "pass word" not in server.output()
+
+
+def test_login_reads_the_settings_of_the_server(server, ask, tmp_path):
+    password = tmp_path / "password"
+    password.write_text("pass word\n")
+    server.hba("host all scrammer all scram-sha-256")
+    server.set(synchronous_commit="local", default_transaction_read_only="on")
+    server.start()
+    settings = json.loads(ask(server.url(), user="scrammer", password_file=password)["settings"])
+    assert (settings["synchronous_commit"], settings["default_transaction_read_only"]) == ("local", "on")
 
 
 def test_reserved_connections_show_at_login(server, ask, tmp_path):

@@ -239,7 +239,27 @@ fn a_login_tells_a_standby_from_a_primary() {
             message(b'C', b"SELECT 1\0"),
         ];
         let (_, login) = login(&[enter(), rows.concat(), ready()]);
-        assert_eq!(login, Login::Queried { in_recovery });
+        assert_eq!(
+            login,
+            Login::Queried {
+                in_recovery,
+                settings: None
+            }
+        );
+    }
+    for (second, settings) in [
+        (row(&["{}"]), Some("{}".into())),
+        (error("42501", "denied"), None),
+    ] {
+        let (answer, login) = login(&[enter(), row(&["1", "f"]), second, ready()]);
+        assert!(answer.unwrap().is_accepting());
+        assert_eq!(
+            login,
+            Login::Queried {
+                in_recovery: false,
+                settings
+            }
+        );
     }
     let failed = |bytes: &[Vec<u8>]| match login(bytes).1 {
         Login::Failed(why) => why,

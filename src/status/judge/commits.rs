@@ -7,13 +7,14 @@ use crate::status::patroni::SynchronousCommit;
 use crate::status::words::{bytes, ms, seconds};
 use crate::status::{CheckName, CheckState, PgMember, Scope, SyncMode, Verdict};
 
-/// Returns `true` if commits on a primary with only these standbys would wait, because of a
+/// Returns `true` if commits on `primary` with only these standbys would wait, because of a
 /// `synchronous_standby_names` that Patroni does not manage.
 pub(in crate::status) fn wait_for_named_standby<'a>(
     scope: &Scope,
+    primary: &PgMember,
     standbys: impl Iterator<Item = &'a PgMember>,
 ) -> bool {
-    let settings = &scope.settings;
+    let settings = &primary.settings;
     if scope.synchronous_mode != SyncMode::Off
         || scope.standby_cluster
         || settings.synchronous_commit == SynchronousCommit::None
@@ -23,7 +24,8 @@ pub(in crate::status) fn wait_for_named_standby<'a>(
     let mut running = standbys.filter(|it| it.is_running() && !it.stale);
     match &settings.standby_names {
         Some(names) => !names.are_met_by(running.map(|it| it.name.as_str())),
-        // The setting is in the primary's own files, which its standbys usually share.
+        None if primary.are_settings_probed => false,
+        // The setting is in the current primary's own files, which its standbys usually share.
         None => scope.replicas().any(is_named) && running.next().is_none(),
     }
 }
@@ -44,13 +46,20 @@ pub(super) fn objection(scope: &Scope, primary: &str) -> Option<Verdict> {
         scope.candidates()
     );
     ready().next()?;
-    if scope.settings.is_read_only && !scope.standby_cluster {
-        let why = "default_transaction_read_only is on, so a new primary would reject writes.";
-        let remedy = Remedy::running(
-            "Unless that is intended, run on a server",
-            scope.patronictl().end_read_only(),
+    if let Some(new) = ready().find(|it| it.settings.is_read_only && !scope.standby_cluster) {
+        let why = format!(
+            "default_transaction_read_only is on. If {primary} fails now, {} is promoted and rejects writes.",
+            new.name
         );
-        return Some(Verdict::no("read-only", why).with_remedy(remedy));
+        let remedy = if scope.configured.is_read_only {
+            Remedy::running(
+                "Unless that is intended, run on a server",
+                scope.patronictl().end_read_only(),
+            )
+        } else {
+            local_setting(&new.name)
+        };
+        return Some(Verdict::no("read-only", &why).with_remedy(remedy));
     }
     if scope.is_strict() && !ready().any(|new| others(new).any(PgMember::could_be_in_sync)) {
         let why = format!("With synchronous_mode_strict each commit needs a standby. {waits}");
@@ -59,7 +68,7 @@ pub(super) fn objection(scope: &Scope, primary: &str) -> Option<Verdict> {
         let remedy = Remedy::running(advice, scope.patronictl().end_strict_mode());
         return Some(Verdict::no("strict-without-standby", &why).with_remedy(remedy));
     }
-    ready().find(|new| wait_for_named_standby(scope, others(new)))?;
+    ready().find(|new| wait_for_named_standby(scope, new, others(new)))?;
     let why = format!(
         "synchronous_standby_names is set without synchronous_mode, so each commit needs a standby. {waits}"
     );
@@ -68,8 +77,16 @@ pub(super) fn objection(scope: &Scope, primary: &str) -> Option<Verdict> {
     )
 }
 
-pub(super) fn standby_names_remedy(scope: &Scope) -> Remedy {
-    let advice = if scope.settings.standby_names.is_some() {
+/// Returns the remedy for a setting that a server does not have from the dynamic configuration.
+pub(in crate::status) fn local_setting(server: &str) -> Remedy {
+    let advice = format!(
+        "Unless that is intended, remove the setting from postgresql.auto.conf and from Patroni's file on {server}"
+    );
+    Remedy::new(&advice, None)
+}
+
+fn standby_names_remedy(scope: &Scope) -> Remedy {
+    let advice = if scope.configured.standby_names.is_some() {
         "To let Patroni manage the setting, run on a server"
     } else {
         "Remove the setting from each server's own configuration and from postgresql.auto.conf; to \

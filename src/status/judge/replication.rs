@@ -122,7 +122,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
     };
     let lag = bytes(member.replay_lag_bytes.unwrap_or(0));
     let version = member.rest_api().and_then(|it| it.server_version);
-    let delay_ms = ms(scope.settings.apply_delay);
+    let delay_ms = ms(member.settings.apply_delay);
     let beyond_delay = |time_ms: u64| time_ms.saturating_sub(delay_ms);
     let finding = if is_paused && version.is_some_and(|it| it < PROMOTION_ENDS_PAUSE) {
         let why = "has paused WAL replay, which blocks a promotion before PostgreSQL 13";
@@ -150,7 +150,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
         let advice = format!(
             "Check the startup process and PostgreSQL's log on {name}, and end queries that block \
              recovery. If the delay is intended, set recovery_min_apply_delay under \
-             postgresql.recovery_conf in the dynamic configuration"
+             postgresql.recovery_conf in the dynamic configuration, or let the probe log in"
         );
         Finding::failed(NAME, name, &why).advising(&advice)
     } else if beyond_delay(lag_ms) > ms(REPLAY_LAG_TIME + scope.loop_wait())

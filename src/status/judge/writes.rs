@@ -32,7 +32,7 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope) -> Writes {
     };
     if let Some(primary) = with(Seen::Yes).max_by_key(|it| scope.is_primary(it)) {
         let is_managed = is_current && scope.is_primary(primary) && !primary.stale;
-        let blocked = refusal(scope, primary);
+        let blocked = refusal(primary);
         let blocked = blocked.or_else(|| is_managed.then(|| commit_wait(scope, primary))?);
         let age_ms = if is_managed {
             primary.last_seen_ms
@@ -136,13 +136,13 @@ fn outage(scope: &Scope, is_current: bool) -> Writes {
 }
 
 /// Returns the answer if the primary refuses clients or their writes.
-fn refusal(scope: &Scope, primary: &PgMember) -> Option<Writes> {
+fn refusal(primary: &PgMember) -> Option<Writes> {
     let name = &primary.name;
     if let Some(fault) = liveness::fault(primary) {
         let why = format!("{name} {fault}. Open sessions may still commit.");
         return Some(Writes::no("primary-refuses", &why));
     }
-    if scope.settings.is_read_only {
+    if primary.settings.is_read_only {
         return Some(Writes::no(
             "read-only",
             "default_transaction_read_only is on.",
@@ -165,7 +165,7 @@ fn commit_wait(scope: &Scope, primary: &PgMember) -> Option<Writes> {
     let is_receiving = |it: &&PgMember| {
         replication::receive_stall_ms(it).is_none() && !replication::is_disconnected(scope, it)
     };
-    if commits::wait_for_named_standby(scope, scope.replicas().filter(is_receiving)) {
+    if commits::wait_for_named_standby(scope, primary, scope.replicas().filter(is_receiving)) {
         return Some(waits("a standby (synchronous_standby_names)"));
     }
     let synchronous = || scope.replicas().filter(|it| scope.has_every_commit(it));

@@ -5,16 +5,13 @@
 
 use std::time::Duration;
 
-use super::ago;
+use super::{SETTLING_TIME, ago};
 use crate::probe::rest_api::{STANDBY_NAME_BYTES_MAX, WalSender};
 use crate::reactor::Instant;
 use crate::status::{PgMember, Scope, Sending};
 
 /// A standby is absent from the list for a moment whenever it reconnects.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
-
-/// The duration of a probe, and the time in which PostgreSQL reloads its settings.
-const SETTLING_TIME: Duration = Duration::from_secs(7);
 
 /// The primary's recent reports about one standby.
 #[derive(Debug, Default)]

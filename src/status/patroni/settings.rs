@@ -1,5 +1,5 @@
-//! The PostgreSQL settings in Patroni's dynamic configuration that affect a failover. Settings in a
-//! server's own files are not in the DCS.
+//! The PostgreSQL settings that affect a failover, as Patroni's dynamic configuration or a server
+//! reports them.
 
 use std::time::Duration;
 
@@ -10,6 +10,8 @@ use crate::status::words::shown;
 
 /// PostgreSQL's default of `wal_sender_timeout`.
 const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
+
+const READ_ONLY: &str = "default_transaction_read_only";
 
 /// The settings, with PostgreSQL's defaults for those that are absent.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -50,29 +52,42 @@ impl PostgresSettings {
     /// Reads the settings from the dynamic configuration.
     pub(super) fn read(config: &Object<'_>) -> Self {
         let postgresql = config.object("postgresql").unwrap_or_default();
-        let parameters = &postgresql.object("parameters").unwrap_or_default();
-        let recovery = &postgresql.object("recovery_conf").unwrap_or_default();
-        let delay = |section| milliseconds(section, &["recovery_min_apply_delay"]);
-        let names = parameters.get::<String>(&["synchronous_standby_names"]);
+        let section = |name| postgresql.object(name).unwrap_or_default();
+        let defaults = Self {
+            wal_sender_timeout: WAL_SENDER_TIMEOUT,
+            ..Self::default()
+        };
+        let settings = defaults.overridden_by(&section("parameters"));
+        settings.overridden_by(&section("recovery_conf"))
+    }
+
+    /// Returns these settings, with the values of those that `parameters` has.
+    pub fn overridden_by(&self, parameters: &Object<'_>) -> Self {
+        let time = |name| milliseconds(parameters, &[name]);
+        let text = |name| text(parameters, name);
         Self {
-            wal_sender_timeout: milliseconds(parameters, &["wal_sender_timeout"])
-                .unwrap_or(WAL_SENDER_TIMEOUT),
-            synchronous_commit: SynchronousCommit::read(parameters),
-            standby_names: names.as_deref().and_then(StandbyNames::parse),
-            apply_delay: delay(recovery).or(delay(parameters)).unwrap_or_default(),
-            is_read_only: is_on(parameters, "default_transaction_read_only"),
+            wal_sender_timeout: time("wal_sender_timeout").unwrap_or(self.wal_sender_timeout),
+            synchronous_commit: text("synchronous_commit")
+                .map_or(self.synchronous_commit, |it| SynchronousCommit::parse(&it)),
+            standby_names: text("synchronous_standby_names")
+                .map_or_else(|| self.standby_names.clone(), |it| StandbyNames::parse(&it)),
+            apply_delay: time("recovery_min_apply_delay").unwrap_or(self.apply_delay),
+            is_read_only: text(READ_ONLY)
+                .map_or(self.is_read_only, |_| is_on(parameters, READ_ONLY)),
         }
     }
 }
 
+/// Returns a value as text. YAML turns an unquoted `off` into `false`.
+fn text(parameters: &Object<'_>, name: &str) -> Option<String> {
+    let text = parameters.get::<String>(&[name]);
+    let text = text.or_else(|| Some(parameters.get::<bool>(&[name])?.to_string()));
+    text.or_else(|| Some(parameters.get::<u64>(&[name])?.to_string()))
+}
+
 impl SynchronousCommit {
-    /// YAML turns an unquoted `off` into `false`.
-    fn read(parameters: &Object<'_>) -> Self {
-        let path = &["synchronous_commit"];
-        let text = parameters.get::<String>(path);
-        let text = text.or_else(|| Some(parameters.get::<bool>(path)?.to_string()));
-        let text = text.or_else(|| Some(parameters.get::<u64>(path)?.to_string()));
-        match text.unwrap_or_default().to_lowercase().as_str() {
+    fn parse(text: &str) -> Self {
+        match text.to_lowercase().as_str() {
             "off" | "local" | "false" | "no" | "0" => Self::None,
             "remote_apply" => Self::Replay,
             _ => Self::Receipt,

@@ -183,3 +183,58 @@ fn releases_that_lose_synchronous_commits_get_a_warning() {
         assert!(note.is_none_or(|it| it.level == Level::Warning && it.remedy.is_some()));
     }
 }
+
+#[test]
+fn settings_that_the_login_reads_override_the_dynamic_configuration() {
+    for (server, name, value, expected) in [
+        (
+            0,
+            "synchronous_commit",
+            "local",
+            "yes/ready, writes yes, asynchronous",
+        ),
+        (
+            1,
+            "synchronous_commit",
+            "local",
+            "yes/ready, writes yes, synchronous",
+        ),
+        (
+            0,
+            "default_transaction_read_only",
+            "on",
+            "yes/ready, writes no, synchronous",
+        ),
+        (
+            1,
+            "default_transaction_read_only",
+            "on",
+            "no/read-only, writes yes, synchronous",
+        ),
+    ] {
+        let (mut memory, start) = (Memory::default(), Instant::now());
+        let mut case = Case::healthy();
+        case.probes[server].1.settings = Some(format!(r#"{{ "{name}" : "{value}" }}"#).into());
+        let cluster = case.judged_at(&mut memory, start);
+        let mut vacant = Case::healthy();
+        vacant.remove("leader");
+        vacant.probe("a", "unhealthy", "unreachable");
+        vacant.judged_at(&mut memory, start + Duration::from_secs(30));
+        let is_lossless = memory
+            .observations
+            .was_synchronous("/service/orders", "a", "b");
+        let found = format!(
+            "{}/{}, writes {}, {}",
+            cluster.failover.answer,
+            cluster.failover.reason,
+            cluster.writes.answer.as_str(),
+            if is_lossless {
+                "synchronous"
+            } else {
+                "asynchronous"
+            }
+        );
+        assert_eq!(found, expected, "{name} on server {server}");
+        assert_eq!(cluster.failover.action, None);
+    }
+}
