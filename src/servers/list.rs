@@ -42,7 +42,7 @@ pub struct PostgresServer {
     pub zone: Option<Rc<str>>,
     /// The timeline that it reports, if any.
     pub timeline: Option<u64>,
-    /// Whether it says that it is a primary or a standby leader.
+    /// Whether the member key has the role of a primary or of a standby leader.
     pub is_promoted: bool,
     /// The WAL position that it reports, if any.
     pub lsn: Option<u64>,

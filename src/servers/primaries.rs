@@ -44,6 +44,9 @@ pub trait LossRecords {
     /// Returns the position at which a timeline ended, according to Patroni's `history` key.
     fn switchpoint(&self, path: &str, timeline: u64) -> Option<u64>;
 
+    /// Returns the position at which the WAL of `standby` had diverged before it took the leader key.
+    fn diverged_at(&self, path: &str, standby: &str) -> Option<u64>;
+
     /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
     fn was_synchronous(&self, path: &str, primary: &str, standby: &str) -> bool;
 }

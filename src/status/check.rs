@@ -104,7 +104,7 @@ pub struct AtRisk {
 
 /// A check, and its consequences for the verdict.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Finding {
+pub struct CheckFinding {
     /// The check as it is shown.
     pub check: Check,
     /// For a failed check, the words that follow the server's name in the verdict. For one that was
@@ -114,7 +114,7 @@ pub struct Finding {
     pub remedy: Option<Remedy>,
 }
 
-impl Finding {
+impl CheckFinding {
     /// Returns a finding whose observation is a complete sentence.
     pub fn new(name: CheckName, state: CheckState, observation: String) -> Self {
         Self {

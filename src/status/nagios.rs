@@ -90,9 +90,11 @@ fn line(worst: &Verdict, clusters: &[(&str, &Verdict, &Writes)]) -> String {
         sentence += &format!(" Not checked: {}.", names.join(", "));
     }
     if let Some((name, _, writes)) = outage {
-        let of = (clusters.len() > 1)
-            .then(|| format!(" to {name}"))
-            .unwrap_or_default();
+        let of = if clusters.len() > 1 {
+            &format!(" to {name}")
+        } else {
+            ""
+        };
         sentence += &format!(
             " Writes{of}: {}{}",
             writes.sentence,

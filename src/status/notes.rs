@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::judge::local_setting;
 use super::patroni::SynchronousCommit;
-use super::release::Release;
+use super::release::PatroniRelease;
 use super::seen::Seen;
 use super::{Level, Note, PgMember, Raft, Scope, SyncMode, words};
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
@@ -158,7 +158,7 @@ fn of_synchronous_commit(scope: &Scope) -> Option<Note> {
 
 /// Warns of the releases of Patroni that are known to lose synchronous commits.
 fn of_old_releases(scope: &Scope) -> Option<Note> {
-    let fixed = Release::KEEPS_SYNCHRONOUS_COMMITS;
+    let fixed = PatroniRelease::KEEPS_SYNCHRONOUS_COMMITS;
     let old = scope.members.iter().filter_map(|member| {
         let release = member.release.filter(|release| *release < fixed)?;
         Some(format!("{release} on {}", member.name))

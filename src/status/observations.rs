@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use self::raft_logs::RaftLogs;
 use self::settings::ProbedSettings;
-use self::wal::WalHistory;
+use self::wal::{FormerStandby, WalHistory};
 use super::words::shown;
 use super::{ClusterOverview, PgMember, Raft, Scope};
 use crate::reactor::Instant;
@@ -44,8 +44,20 @@ impl Observations {
 
     /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
     pub fn was_synchronous(&self, path: &str, primary: &str, standby: &str) -> bool {
-        let history = self.scopes.get(&shown(path));
-        history.is_some_and(|it| it.wal.was_synchronous(&shown(primary), &shown(standby)))
+        let before = self.as_standby(path, standby);
+        before.is_some_and(|it| it.synchronous_with == Some(shown(primary)))
+    }
+
+    /// Returns the position at which the WAL of `standby` had diverged before it took the leader key.
+    pub fn diverged_at(&self, path: &str, standby: &str) -> Option<u64> {
+        self.as_standby(path, standby)?.diverged_at
+    }
+
+    fn as_standby(&self, path: &str, server: &str) -> Option<&FormerStandby> {
+        self.scopes
+            .get(&shown(path))?
+            .wal
+            .as_standby(&shown(server))
     }
 
     /// Records a snapshot, and adds the measurements to it.

@@ -309,9 +309,9 @@ pub enum LogState {
     /// The member has not reported its commit index lately.
     #[default]
     Unknown,
-    /// It has the entries that were committed some seconds before its report.
+    /// The member has the entries that were committed some seconds before its report.
     Current,
-    /// It lacks older entries.
+    /// The member lacks older entries.
     Behind {
         /// The age of the oldest, in milliseconds.
         ms: u64,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 pub use self::settings::{PostgresSettings, SynchronousCommit};
 use self::values::{integer, is_on, truth};
-use super::release::{Release, has};
+use super::release::{PatroniRelease, has};
 use super::scope::{Requested, Scope, Sync, SyncMode};
 use super::server::{KeyLife, PgMember};
 use super::words::{ms, shown};
@@ -192,6 +192,13 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
     scope.members_hidden = keys.members.len().saturating_sub(members.len());
     scope.members = members;
     scope.timeline = scope.primary_member().and_then(|primary| primary.timeline);
+    for member in &mut scope.members {
+        let older = member
+            .timeline
+            .filter(|own| scope.timeline.is_none_or(|it| *own < it));
+        let end = older.and_then(|timeline| switchpoint(value("history")?, timeline));
+        member.diverged_at = end.filter(|end| member.lsn > Some(*end));
+    }
     scope
 }
 
@@ -209,7 +216,7 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
     let lsn = json.get::<u64>(&["xlog_location"]);
     let release = release(json);
     let priority = |tag, since| integer(json, &["tags", tag]).filter(|_| has(release, since));
-    let failover_priority = priority("failover_priority", Release::FAILOVER_PRIORITY);
+    let failover_priority = priority("failover_priority", PatroniRelease::FAILOVER_PRIORITY);
     PgMember {
         role,
         says,
@@ -231,7 +238,7 @@ fn member(scope: &Scope, name: &str, row: &StoreRow<'_>) -> PgMember {
         nosync: is_tagged(
             json,
             "nosync",
-            priority("sync_priority", Release::SYNC_PRIORITY),
+            priority("sync_priority", PatroniRelease::SYNC_PRIORITY),
         ),
         failover_priority: failover_priority.unwrap_or(1),
         api_host: json
@@ -270,12 +277,12 @@ pub fn replicates(json: &Object<'_>) -> Option<bool> {
         return None;
     }
     let state = text("replication_state");
-    let is_reported = state.is_some() || release(json) >= Some(Release::REPLICATION_STATE);
+    let is_reported = state.is_some() || release(json) >= Some(PatroniRelease::REPLICATION_STATE);
     is_reported.then(|| state.as_deref() == Some("streaming"))
 }
 
-fn release(json: &Object<'_>) -> Option<Release> {
-    Release::parse(&json.get::<String>(&["version"])?)
+fn release(json: &Object<'_>) -> Option<PatroniRelease> {
+    PatroniRelease::parse(&json.get::<String>(&["version"])?)
 }
 
 /// Returns the position at which `timeline` ended, from the value of the `history` key.
@@ -351,10 +358,10 @@ fn is_tagged(json: &Object<'_>, tag: &str, priority: Option<i64>) -> bool {
 }
 
 /// `release` is needed only for quorum mode, which older releases read as "off".
-fn sync_mode(config: &Object<'_>, release: impl Fn() -> Option<Release>) -> SyncMode {
+fn sync_mode(config: &Object<'_>, release: impl Fn() -> Option<PatroniRelease>) -> SyncMode {
     let mode = config.get::<String>(&["synchronous_mode"]);
     if mode.is_some_and(|it| it.eq_ignore_ascii_case("quorum"))
-        && has(release(), Release::QUORUM_MODE)
+        && has(release(), PatroniRelease::QUORUM_MODE)
     {
         SyncMode::Quorum
     } else if is_on(config, "synchronous_mode") {

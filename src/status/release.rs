@@ -4,9 +4,9 @@ use std::fmt;
 
 /// A version of Patroni: major, minor, patch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Release([u32; 3]);
+pub struct PatroniRelease([u32; 3]);
 
-impl Release {
+impl PatroniRelease {
     /// Writes `replication_state` into its member key.
     pub const REPLICATION_STATE: Self = Self([3, 0, 4]);
     /// Keeps `synchronous_standby_names` when Patroni alone is restarted. Earlier releases can lose
@@ -38,7 +38,7 @@ impl Release {
     }
 }
 
-impl fmt::Display for Release {
+impl fmt::Display for PatroniRelease {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self([major, minor, patch]) = self;
         write!(f, "{major}.{minor}.{patch}")
@@ -46,7 +46,7 @@ impl fmt::Display for Release {
 }
 
 /// Returns `true` if `release` has a feature. An unknown release is taken for a current one.
-pub fn has(release: Option<Release>, feature: Release) -> bool {
+pub fn has(release: Option<PatroniRelease>, feature: PatroniRelease) -> bool {
     release.is_none_or(|release| release >= feature)
 }
 
@@ -65,14 +65,14 @@ mod tests {
             ("latest", None),
             ("99999999999.1.1", None),
         ] {
-            let found = Release::parse(text).map(|it| it.to_string());
+            let found = PatroniRelease::parse(text).map(|it| it.to_string());
             assert_eq!(found.as_deref(), expected, "{text}");
         }
     }
 
     #[test]
     fn lease_renewal_was_fixed_in_two_branches() {
-        let skips = |text| Release::parse(text).unwrap().may_skip_renewal();
+        let skips = |text| PatroniRelease::parse(text).unwrap().may_skip_renewal();
         assert_eq!(["3.0.2", "3.3.6", "4.0.5"].map(skips), [true; 3]);
         assert_eq!(["3.3.7", "4.0.6", "4.1.0"].map(skips), [false; 3]);
     }

@@ -10,7 +10,7 @@ pub struct Replication {
     /// The progress in replaying it.
     pub replaying: Replaying,
     /// The primary's view of this standby.
-    pub sender: Sending,
+    pub sender: SenderView,
     /// The WAL that it is not known to have.
     pub at_risk: Option<AtRisk>,
 }
@@ -67,14 +67,14 @@ pub enum Replaying {
 
 /// The primary's view of a standby. All fields are `false` if its REST API does not respond.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Sending {
+pub struct SenderView {
     /// Consecutive responses have not listed the standby.
     pub is_unlisted: bool,
     /// The standby has received WAL nevertheless.
     pub has_advanced: bool,
     /// The standby is listed as synchronous.
     pub is_waited_for: bool,
-    /// It was still listed so after the primary had applied the current dynamic configuration.
+    /// The standby was still listed as synchronous after the primary had applied the current dynamic configuration.
     pub is_waited_for_by_setting: bool,
     /// The `sync` key names the standby, and the primary last listed it as asynchronous.
     pub contradicts_sync_key: bool,

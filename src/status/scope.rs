@@ -7,7 +7,7 @@ use serde::Serialize;
 
 use super::failover::Failover;
 use super::patroni::{PostgresSettings, SynchronousCommit};
-use super::release::Release;
+use super::release::PatroniRelease;
 use super::risk::{LineRisk, MachineRisk};
 use super::seen::Seen;
 use super::server::{KeyLife, PgMember};
@@ -31,7 +31,7 @@ pub struct Scope {
     pub abandoned: bool,
     /// Whether a failover would work now.
     pub failover: Verdict,
-    /// Whether it accepts writes now.
+    /// Whether the database accepts writes now.
     pub writes: Writes,
     /// What follows if a machine fails, the primary's first; empty where that is not told.
     pub machines: Vec<MachineRisk>,
@@ -202,7 +202,7 @@ impl Scope {
     }
 
     /// Returns the age at which the member key of a server with this release is late.
-    pub fn renewal_time(&self, release: Option<Release>) -> Duration {
+    pub fn renewal_time(&self, release: Option<PatroniRelease>) -> Duration {
         let skipped = release.filter(|it| it.may_skip_renewal());
         self.refresh_time() + skipped.map_or(Duration::ZERO, |_| self.loop_wait())
     }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::check::Finding;
+use super::check::CheckFinding;
 use super::patroni::PostgresSettings;
 use super::probe::ProbeOverview;
-use super::release::Release;
+use super::release::PatroniRelease;
 use super::replication::Replication;
 use crate::probe::rest_api::PatroniAnswer;
 
@@ -39,9 +39,9 @@ pub struct PgMember {
     pub host: Option<String>,
     /// The port of its `conn_url`.
     pub port: Option<u16>,
-    /// Its timeline.
+    /// The timeline that the server reports.
     pub timeline: Option<u64>,
-    /// Its position in the write-ahead log.
+    /// The WAL position: written on a primary, received on a standby.
     pub lsn: Option<u64>,
     /// The receive lag of a standby in bytes: WAL that the primary had reported before the standby
     /// reported `lsn`.
@@ -56,9 +56,9 @@ pub struct PgMember {
     pub replay_lag_ms: Option<u64>,
     /// The time since its Patroni last wrote to the DCS, in milliseconds; also after its key is gone.
     pub last_seen_ms: u64,
-    /// Its own key.
+    /// The member key.
     pub key: KeyLife,
-    /// Whether it is late to refresh its key.
+    /// Whether the renewal of the member key is overdue.
     pub stale: bool,
     /// Whether its key is gone: it expired, or was deleted. `key` then counts from
     /// that moment.
@@ -69,51 +69,54 @@ pub struct PgMember {
     pub patroni: Option<String>,
     /// Whether PostgreSQL has to be restarted for its settings.
     pub pending_restart: bool,
-    /// Whether it is never to be promoted.
+    /// Whether a tag excludes the server from promotion.
     pub nofailover: bool,
-    /// Its zone, by its tags.
+    /// The zone, from the tags.
     pub zone: Option<String>,
-    /// Whether it could take over now.
+    /// Whether the server could take over now.
     pub candidacy: Candidacy,
     /// The last probe of its PostgreSQL.
     pub probe: Option<ProbeOverview>,
     /// Whether what it wrote can be read.
     #[serde(skip)]
     pub readable: bool,
-    /// What it writes as `state`, replication apart.
+    /// The field `state` of the member key, without `replication_state`.
     #[serde(skip)]
     pub raw_state: String,
     /// The host of its `api_url`.
     #[serde(skip)]
     pub api_host: Option<String>,
-    /// Whether it last wrote that it is a primary.
+    /// Whether the member key last had the role of a primary.
     #[serde(skip)]
     pub says_primary: bool,
-    /// Whether it last wrote that it is a primary or a standby leader.
+    /// Whether the member key last had the role of a primary or of a standby leader.
     #[serde(skip)]
     pub is_promoted: bool,
-    /// Its settings, as far as they are known.
+    /// The server's settings, as far as they are known.
     #[serde(skip)]
     pub settings: PostgresSettings,
     /// Whether the probe's login has read them. Otherwise they are those of the dynamic configuration.
     #[serde(skip)]
     pub are_settings_probed: bool,
+    /// The position at which its timeline ended in the cluster, if it has WAL beyond that.
+    #[serde(skip)]
+    pub diverged_at: Option<u64>,
     /// `patroni`, parsed.
     #[serde(skip)]
-    pub release: Option<Release>,
+    pub release: Option<PatroniRelease>,
     /// The measurements of a standby's replication.
     #[serde(skip)]
     pub wal: Replication,
-    /// Whether it streams, if its Patroni reports that.
+    /// Whether the standby streams, if its Patroni reports that.
     #[serde(skip)]
     pub replicates: Option<bool>,
-    /// For how long it has not, in milliseconds.
+    /// The time for which it has reported that it does not stream, in milliseconds.
     #[serde(skip)]
     pub unreplicated_ms: Option<u64>,
     /// Of replicas that are equally far, the one with the highest is promoted.
     #[serde(skip)]
     pub failover_priority: i64,
-    /// Whether it is never to be a synchronous standby.
+    /// Whether a tag excludes the server from being a synchronous standby.
     #[serde(skip)]
     pub nosync: bool,
 }
@@ -122,26 +125,27 @@ pub struct PgMember {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Candidacy {
-    /// Whether it could.
+    /// Whether no check of the server prevents a Yes.
     pub ready: bool,
-    /// What speaks against it, for a replica that could not.
+    /// The reason why a standby is not ready, in words that follow its name.
     pub why: Option<String>,
-    /// Whether it cannot be told from here. It is not `ready` then.
+    /// Whether a required check could not be made. The server is not `ready` then.
     pub unknown: bool,
     /// Whether Patroni would promote a server, even one that lacks commits.
     #[serde(skip)]
     pub is_promoted: bool,
     /// The results of the checks that concern this server alone.
     #[serde(skip)]
-    pub findings: Vec<Finding>,
+    pub findings: Vec<CheckFinding>,
 }
 
 impl Candidacy {
     /// Returns the finding that keeps the server from being ready: the first failed check, or else
     /// the first required one that was not made.
-    pub fn obstacle(&self) -> Option<&Finding> {
-        let first = |is_meant: fn(&Finding) -> bool| self.findings.iter().find(|it| is_meant(it));
-        first(Finding::has_failed).or_else(|| first(Finding::prevents_yes))
+    pub fn obstacle(&self) -> Option<&CheckFinding> {
+        let first =
+            |is_meant: fn(&CheckFinding) -> bool| self.findings.iter().find(|it| is_meant(it));
+        first(CheckFinding::has_failed).or_else(|| first(CheckFinding::prevents_yes))
     }
 }
 
@@ -194,13 +198,13 @@ impl PgMember {
         format!("Patroni's REST API: {}", why.unwrap_or("not asked"))
     }
 
-    /// Its last probe, unless that is old, or older than so many milliseconds.
+    /// Returns the last probe, unless it is stale or at least `ms` milliseconds old.
     pub fn probe_within(&self, ms: u64) -> Option<&ProbeOverview> {
         let probe = self.probe.as_ref().filter(|probe| !probe.stale);
         probe.filter(|probe| probe.age_ms.unwrap_or(0) < ms)
     }
 
-    /// Its last probe, if it has accepted no connection several times in a row.
+    /// Returns the last probe, if several in a row have failed.
     pub fn failed_probe(&self) -> Option<&ProbeOverview> {
         self.probe_within(u64::MAX)
             .filter(|probe| probe.health == "unhealthy")
@@ -212,12 +216,12 @@ impl PgMember {
             .is_some_and(|probe| probe.health == "healthy")
     }
 
-    /// What its Patroni has said within so many milliseconds.
+    /// Returns the last response of the REST API, if it is less than `ms` milliseconds old.
     pub fn patroni_within(&self, ms: u64) -> Option<&PatroniAnswer> {
         self.probe_within(ms)?.rest_api.as_deref()
     }
 
-    /// What its Patroni has said lately.
+    /// Returns the last response of the REST API, unless it is stale.
     pub fn rest_api(&self) -> Option<&PatroniAnswer> {
         self.patroni_within(u64::MAX)
     }

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::check::Finding;
+use super::check::CheckFinding;
 use super::{AtRisk, Check, CheckName, CheckState, Remedy};
 use crate::config::RemedyAction;
 
@@ -117,13 +117,13 @@ impl Verdict {
     }
 
     /// Returns the result of the check that led to this verdict, which is not a Yes.
-    pub(super) fn as_finding(&self, name: CheckName) -> Finding {
+    pub(super) fn as_finding(&self, name: CheckName) -> CheckFinding {
         let state = match self.answer {
             FailoverAnswer::Unknown => CheckState::NotChecked,
             _ => CheckState::Failed,
         };
         let why = self.sentence.split_once(". ").map_or("", |(_, why)| why);
-        Finding::new(name, state, why.into()).aged(0)
+        CheckFinding::new(name, state, why.into()).aged(0)
     }
 
     /// That of a cluster that is configured, and for which this witness has not started.

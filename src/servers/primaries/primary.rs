@@ -14,11 +14,11 @@ use crate::status::{Failover, FailoverCause, Loss, shown};
 /// The leader key of one PostgreSQL cluster: who holds it, and who held it.
 #[derive(Debug, Clone)]
 pub(super) struct Primary {
-    /// Who holds the key; none while it is free.
+    /// The holder of the key; none while it is free.
     pub(super) holder: Option<Rc<str>>,
-    /// Who held it last.
+    /// The last holder.
     last: Rc<str>,
-    /// Who held it before `last`.
+    /// The primary before `last`.
     pub(super) before: Option<Rc<str>>,
     /// Since when `last` has held it; none if it did when this witness started.
     pub(super) since: Option<Instant>,
@@ -32,8 +32,6 @@ pub(super) struct Primary {
     refreshed: Option<Instant>,
     /// How the key was freed, and when.
     pub(super) freed: Option<(Freed, Instant)>,
-    /// The last timeline that `last` reported.
-    timeline: Option<u64>,
     /// The last WAL position that `last` reported.
     lsn: Option<u64>,
     /// The change that is not complete yet.
@@ -48,16 +46,12 @@ pub(super) struct Takeover {
     /// The last sign of `from`, if this witness was there.
     lost: Option<Instant>,
     at: SystemTime,
-    /// The timeline of `from`.
-    old_timeline: Option<u64>,
     /// The last WAL position of `from`, if this witness was there.
     old_lsn: Option<u64>,
-    /// The position at which the WAL of the new holder had diverged, if it is on an older timeline.
-    fork: Option<u64>,
 }
 
 impl Primary {
-    fn new(last: &str, timeline: Option<u64>) -> Self {
+    fn new(last: &str) -> Self {
         Self {
             holder: None,
             last: last.into(),
@@ -68,7 +62,6 @@ impl Primary {
             updated: 0.0,
             refreshed: None,
             freed: None,
-            timeline,
             lsn: None,
             takeover: None,
         }
@@ -80,7 +73,7 @@ impl Primary {
             holder: Some(key.holder.into()),
             updated: key.updated,
             lsn: key.lsn,
-            ..Self::new(key.holder, key.timeline)
+            ..Self::new(key.holder)
         }
     }
 
@@ -89,7 +82,7 @@ impl Primary {
         Self {
             before: failover.from.as_deref().map(Into::into),
             recalled: true,
-            ..Self::new(&failover.to, failover.timeline)
+            ..Self::new(&failover.to)
         }
     }
 
@@ -118,7 +111,6 @@ impl Primary {
         }
         self.updated = key.updated;
         if same {
-            self.timeline = key.timeline.or(self.timeline);
             self.lsn = key.lsn.or(self.lsn);
         }
         if !changed {
@@ -147,16 +139,10 @@ impl Primary {
             cause,
             lost: lost.filter(|_| is_seen),
             at,
-            old_timeline: self.timeline,
             old_lsn: self.lsn.filter(|_| is_seen),
-            fork: None,
         });
-        (self.timeline, self.lsn) = (key.timeline, key.lsn);
-        let takeover = Takeover {
-            at,
-            fork: None,
-            ..takeover
-        };
+        self.lsn = key.lsn;
+        let takeover = Takeover { at, ..takeover };
         self.takeover = Some(takeover).filter(|it| it.from != by);
         self.before = self.takeover.as_ref().map(|it| it.from.clone());
         Some(PrimaryChange::Taken { by, from })
@@ -170,19 +156,12 @@ impl Primary {
         now: Instant,
         records: &dyn LossRecords,
     ) -> Option<Failover> {
-        let takeover = self.takeover.as_mut()?;
-        if !key.is_promoted {
-            // The promotion replaces the `history` key, which shows where an older timeline ended.
-            let older = key.timeline.filter(|it| Some(*it) < takeover.old_timeline);
-            let fork = || records.switchpoint(path, older?);
-            takeover.fork = takeover.fork.or_else(fork);
-            return None;
-        }
-        let takeover = self.takeover.take()?;
+        let takeover = self.takeover.take_if(|_| key.is_promoted)?;
         // The new primary's own position is later than its promotion, so it understates a loss.
         let parent = key.timeline.and_then(|it| it.checked_sub(1));
         let switchpoint = parent.and_then(|it| records.switchpoint(path, it));
-        let positions = [takeover.fork, switchpoint, key.lsn].into_iter().flatten();
+        let fork = records.diverged_at(path, &self.last);
+        let positions = [fork, switchpoint, key.lsn].into_iter().flatten();
         let was_synchronous =
             takeover.old_lsn.is_some() && records.was_synchronous(path, &takeover.from, &self.last);
         let without = takeover.lost.map(|it| now.saturating_duration_since(it));

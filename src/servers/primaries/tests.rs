@@ -26,6 +26,7 @@ struct Watch {
 struct FixedRecords {
     /// The end of each timeline, from the first on.
     switchpoints: Vec<u64>,
+    diverged_at: Option<u64>,
     is_synchronous: bool,
 }
 
@@ -33,6 +34,10 @@ impl LossRecords for FixedRecords {
     fn switchpoint(&self, _: &str, timeline: u64) -> Option<u64> {
         let index = usize::try_from(timeline).unwrap().checked_sub(1)?;
         self.switchpoints.get(index).copied()
+    }
+
+    fn diverged_at(&self, _: &str, _: &str) -> Option<u64> {
+        self.diverged_at
     }
 
     fn was_synchronous(&self, _: &str, _: &str, _: &str) -> bool {
@@ -198,15 +203,13 @@ fn what_happened_while_this_witness_was_away_has_no_duration() {
     assert_eq!(again.history().len(), 2);
 }
 
-/// Returns a witness that has seen pg1 fail at position 1,000 of timeline 2, and pg2 take the key on
-/// `timeline`.
-fn promoting(timeline: u64, switchpoints: &[u64]) -> Watch {
+/// Returns a witness that has seen pg1 fail at position 1,000 of timeline 2, and pg2 take the key.
+fn promoting() -> Watch {
     let mut watch = Watch::new();
-    watch.records.switchpoints = switchpoints.into();
     watch.see(0, "pg1", Some(2), None);
     watch.see(CURRENT, "pg1", Some(2), None);
     watch.is_replica = true;
-    watch.see(CURRENT + 30, "pg2", Some(timeline), Some(Freed::Expired));
+    watch.see(CURRENT + 30, "pg2", Some(2), Some(Freed::Expired));
     watch
 }
 
@@ -223,7 +226,7 @@ fn hung_promotion_is_not_a_failover() {
             Some("2 PRIMARY of main: pg1 -> pg3, timeline 3, 10 min without a primary, expired"),
         ),
     ] {
-        let mut watch = promoting(2, &[]);
+        let mut watch = promoting();
         watch.see(CURRENT + 599, "pg2", Some(2), None);
         assert_eq!(watch.history().len(), 1);
         watch.is_replica = false;
@@ -240,45 +243,28 @@ fn hung_promotion_is_not_a_failover() {
 
 #[test]
 fn failover_records_its_data_loss() {
-    // The timeline of pg2, the history before and after its promotion, and the position that it then reports.
-    for (what, is_synchronous, timeline, after, lsn, expected) in [
+    // The history after the promotion of pg2, and the position that it then reports.
+    for (what, history, lsn, expected) in [
         (
             "synchronous",
-            true,
-            2,
             &[100, 1_000][..],
             1_200,
             (LossKind::Synchronous, 0),
         ),
-        (
-            "behind",
-            false,
-            2,
-            &[100, 700],
-            1_200,
-            (LossKind::Estimated, 300),
-        ),
+        ("behind", &[100, 700], 1_200, (LossKind::Estimated, 300)),
         (
             "without a history key",
-            false,
-            2,
             &[],
             900,
             (LossKind::Estimated, 100),
         ),
-        (
-            "diverged",
-            false,
-            1,
-            &[5_000],
-            5_100,
-            (LossKind::Estimated, 900),
-        ),
+        ("diverged", &[5_000], 5_100, (LossKind::Estimated, 900)),
     ] {
-        let mut watch = promoting(timeline, &[100]);
+        let mut watch = promoting();
         watch.records = FixedRecords {
-            switchpoints: after.into(),
-            is_synchronous,
+            switchpoints: history.into(),
+            diverged_at: (what == "diverged").then_some(100),
+            is_synchronous: what == "synchronous",
         };
         (watch.is_replica, watch.lsn) = (false, lsn);
         watch.see(CURRENT + 31, "pg2", Some(3), None);

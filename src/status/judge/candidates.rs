@@ -1,7 +1,7 @@
 //! Runs the checks that concern a single standby, and decides which standbys are ready.
 
 use super::{commits, eligibility, liveness, replication};
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::{Candidacy, CheckName, CheckState, PgMember, Raft, Scope};
 
 /// Fills `candidacy` of every standby.
@@ -38,7 +38,7 @@ fn update(scope: &mut Scope, new: impl Fn(&Scope, &PgMember) -> Option<Candidacy
     }
 }
 
-fn conclude(member: &PgMember, findings: Vec<Finding>) -> Candidacy {
+fn conclude(member: &PgMember, findings: Vec<CheckFinding>) -> Candidacy {
     let mut candidacy = Candidacy {
         findings,
         ..Candidacy::default()
@@ -48,9 +48,9 @@ fn conclude(member: &PgMember, findings: Vec<Finding>) -> Candidacy {
     let unknown = obstacle.is_some() && failed.is_none();
     // Patroni sees neither a gap in the WAL nor that replication has become asynchronous.
     let loses_commits =
-        |it: &Finding| matches!(it.check.name, CheckName::Receive | CheckName::Durability);
+        |it: &CheckFinding| matches!(it.check.name, CheckName::Receive | CheckName::Durability);
     let mut others = candidacy.findings.iter().filter(|it| !loses_commits(it));
-    let is_promoted = !unknown && !others.any(Finding::has_failed);
+    let is_promoted = !unknown && !others.any(CheckFinding::has_failed);
     let why = obstacle.map(|it| match it.check.state {
         CheckState::Failed => it.phrase.clone(),
         _ if member.stale => eligibility::silence(member),

@@ -2,7 +2,7 @@
 //! earlier commits it would lose.
 
 use crate::reason::Remedy;
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::patroni::SynchronousCommit;
 use crate::status::words::{bytes, ms, seconds};
 use crate::status::{CheckName, CheckState, PgMember, Scope, SyncMode, Verdict};
@@ -96,16 +96,16 @@ fn standby_names_remedy(scope: &Scope) -> Remedy {
 }
 
 /// Returns the check "commits" if [`objection`] has found nothing.
-pub(super) fn would_complete(scope: &Scope, candidate: &PgMember) -> Finding {
+pub(super) fn would_complete(scope: &Scope, candidate: &PgMember) -> CheckFinding {
     let why = match scope.synchronous_mode {
         _ if scope.is_strict() => "would have another standby for its commits",
         SyncMode::Off => "would commit without a standby",
         _ => "would commit without a standby, once Patroni has updated synchronous_standby_names",
     };
-    Finding::passed(CheckName::Commits, &candidate.name, why).aged(ms(scope.config_age))
+    CheckFinding::passed(CheckName::Commits, &candidate.name, why).aged(ms(scope.config_age))
 }
 
-pub(super) fn durability(scope: &Scope, member: &PgMember) -> Finding {
+pub(super) fn durability(scope: &Scope, member: &PgMember) -> CheckFinding {
     const NAME: CheckName = CheckName::Durability;
     let name = &member.name;
     let primary = scope.primary_member();
@@ -117,29 +117,29 @@ pub(super) fn durability(scope: &Scope, member: &PgMember) -> Finding {
             "Restart Patroni on {name}, so that the primary sets synchronous_standby_names again, and \
              check that postgresql.auto.conf on the primary does not override it"
         );
-        return Finding::failed(NAME, name, why)
+        return CheckFinding::failed(NAME, name, why)
             .advising(&advice)
             .aged(probe_age_ms);
     }
     if !scope.has_every_commit(member) {
         let Some(risk) = member.wal.at_risk else {
             let subject = format!("how much WAL {name} lacks");
-            return Finding::not_checked(NAME, &subject, "a position is unknown");
+            return CheckFinding::not_checked(NAME, &subject, "a position is unknown");
         };
         let observation = format!(
             "Commits do not wait for {name}: up to {} of reported WAL, and the commits of the last {}, are at risk.",
             bytes(risk.bytes),
             seconds(risk.ms.saturating_add(999)),
         );
-        return Finding::new(NAME, CheckState::Passed, observation).aged(member.last_seen_ms);
+        return CheckFinding::new(NAME, CheckState::Passed, observation).aged(member.last_seen_ms);
     }
     if member.wal.sender.is_waited_for {
         let why = "has every acknowledged commit: the sync key and the primary agree";
-        return Finding::passed(NAME, name, why).aged(probe_age_ms);
+        return CheckFinding::passed(NAME, name, why).aged(probe_age_ms);
     }
     let cause = match primary {
         Some(primary) if primary.rest_api().is_none() => primary.rest_api_failure(),
         _ => "the primary has not confirmed it yet".into(),
     };
-    Finding::not_checked(NAME, &format!("whether commits wait for {name}"), &cause)
+    CheckFinding::not_checked(NAME, &format!("whether commits wait for {name}"), &cause)
 }

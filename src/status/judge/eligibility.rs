@@ -4,18 +4,22 @@
 
 use std::time::Duration;
 
-use crate::status::check::Finding;
-use crate::status::release::{Release, has};
+use crate::status::check::CheckFinding;
+use crate::status::release::{PatroniRelease, has};
 use crate::status::words::{bytes, seconds};
 use crate::status::{CheckName, PgMember, Raft, Scope, SyncMode};
 
 const NAME: CheckName = CheckName::Eligibility;
 
-pub(super) fn check(raft: &Raft, scope: &Scope, member: &PgMember) -> Finding {
+pub(super) fn check(raft: &Raft, scope: &Scope, member: &PgMember) -> CheckFinding {
     let name = &member.name;
     let subject = format!("whether Patroni would promote {name}");
     if raft.store_outdated {
-        return Finding::not_checked(NAME, &subject, "the local copy of the DCS is not current");
+        return CheckFinding::not_checked(
+            NAME,
+            &subject,
+            "the local copy of the DCS is not current",
+        );
     }
     let finding = if is_silent(raft, scope, member) {
         absence(raft, scope, member, &subject)
@@ -23,11 +27,11 @@ pub(super) fn check(raft: &Raft, scope: &Scope, member: &PgMember) -> Finding {
         bar
     } else if member.rest_api().is_none() {
         let subject = format!("the watchdog of {name}");
-        Finding::not_checked(NAME, &subject, &member.rest_api_failure())
+        CheckFinding::not_checked(NAME, &subject, &member.rest_api_failure())
     } else {
         let release = member.release.map(|it| format!(" {it}"));
         let release = release.unwrap_or_default();
-        Finding::passed(NAME, name, &format!("meets the rules of Patroni{release}"))
+        CheckFinding::passed(NAME, name, &format!("meets the rules of Patroni{release}"))
     };
     finding.aged(member.last_seen_ms)
 }
@@ -45,7 +49,7 @@ pub(super) fn silence(member: &PgMember) -> String {
     format!("runs, but has not written its key for {age}")
 }
 
-fn absence(raft: &Raft, scope: &Scope, member: &PgMember, subject: &str) -> Finding {
+fn absence(raft: &Raft, scope: &Scope, member: &PgMember, subject: &str) -> CheckFinding {
     let (name, age) = (&member.name, seconds(member.last_seen_ms));
     let members = raft.members_of(scope, member).into_iter();
     let members: Vec<_> = members.filter_map(|at| raft.members.get(at)).collect();
@@ -60,7 +64,7 @@ fn absence(raft: &Raft, scope: &Scope, member: &PgMember, subject: &str) -> Find
             format!("Check Patroni's log on {name}, and the clocks of the servers")
         };
         let cause = format!("it {}", silence(member));
-        return Finding::not_checked(NAME, subject, &cause).advising(&advice);
+        return CheckFinding::not_checked(NAME, subject, &cause).advising(&advice);
     }
     let why = match (member.gone, member.accepts_connections()) {
         (true, true) => format!("accepts connections, but has had no key for {age}"),
@@ -68,11 +72,11 @@ fn absence(raft: &Raft, scope: &Scope, member: &PgMember, subject: &str) -> Find
         (false, _) => format!("was last heard of {age} ago"),
     };
     let advice = format!("Start Patroni on {name}; if it is running, check its network");
-    Finding::failed(NAME, name, &why).advising(&advice)
+    CheckFinding::failed(NAME, name, &why).advising(&advice)
 }
 
 /// Returns the obstacle in the server itself, if there is one.
-fn local_bar(member: &PgMember) -> Option<Finding> {
+fn local_bar(member: &PgMember) -> Option<CheckFinding> {
     let name = &member.name;
     let log = format!("Check Patroni's log on {name}");
     let (why, advice) = if !member.readable {
@@ -101,13 +105,14 @@ fn local_bar(member: &PgMember) -> Option<Finding> {
     } else {
         return None;
     };
-    Some(Finding::failed(NAME, name, &why).advising(&advice))
+    Some(CheckFinding::failed(NAME, name, &why).advising(&advice))
 }
 
 /// Returns the rule of the leader race that excludes the server, if there is one.
-fn election_bar(scope: &Scope, member: &PgMember) -> Option<Finding> {
+fn election_bar(scope: &Scope, member: &PgMember) -> Option<CheckFinding> {
     let name = &member.name;
-    let barred = |why: &str, advice: &str| Some(Finding::failed(NAME, name, why).advising(advice));
+    let barred =
+        |why: &str, advice: &str| Some(CheckFinding::failed(NAME, name, why).advising(advice));
     let replication = &super::replication::advice(name);
     // While a switchover is requested, Patroni checks less.
     let request = scope.requested.as_ref();
@@ -185,7 +190,7 @@ fn contenders(scope: &Scope) -> impl Iterator<Item = &PgMember> {
 
 /// With quorum commit, one more than `quorum` of the standbys in sync must be compared.
 fn lacks_quorum(scope: &Scope, member: &PgMember) -> bool {
-    let counts = scope.counts_quorum && has(member.release, Release::QUORUM_MODE);
+    let counts = scope.counts_quorum && has(member.release, PatroniRelease::QUORUM_MODE);
     let Some(sync) = scope.sync.as_ref().filter(|_| counts) else {
         return false;
     };
@@ -195,7 +200,10 @@ fn lacks_quorum(scope: &Scope, member: &PgMember) -> bool {
 }
 
 /// Returns another standby that is not ready and may win the leader race against this ready one.
-pub(super) fn rival<'a>(scope: &'a Scope, member: &PgMember) -> Option<(&'a PgMember, Finding)> {
+pub(super) fn rival<'a>(
+    scope: &'a Scope,
+    member: &PgMember,
+) -> Option<(&'a PgMember, CheckFinding)> {
     let named = scope.requested.as_ref().and_then(|it| it.to.as_ref());
     if !member.candidacy.ready || named == Some(&member.name) {
         return None;
@@ -204,8 +212,8 @@ pub(super) fn rival<'a>(scope: &'a Scope, member: &PgMember) -> Option<(&'a PgMe
     let gives_way = |other: &'a PgMember, why: &str| {
         let why = format!("gives way to {}, which {why}", other.name);
         let remedy = other.candidacy.obstacle().and_then(|it| it.remedy.clone());
-        let finding = Finding::failed(NAME, &member.name, &why).aged(other.last_seen_ms);
-        Some((other, Finding { remedy, ..finding }))
+        let finding = CheckFinding::failed(NAME, &member.name, &why).aged(other.last_seen_ms);
+        Some((other, CheckFinding { remedy, ..finding }))
     };
     let mut failed = scope.replicas().filter(has_failed);
     if let Some(other) = failed.find(|other| named == Some(&other.name) && may_race(other)) {

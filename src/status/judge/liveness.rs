@@ -1,33 +1,33 @@
 //! The check "liveness": whether a standby's postmaster responds. A postmaster that is stopped or
 //! blocked cannot be promoted, although its other processes keep replicating and answering Patroni.
 
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::{CheckName, PgMember, words};
 
 const NAME: CheckName = CheckName::Liveness;
 
-pub(super) fn check(member: &PgMember) -> Finding {
+pub(super) fn check(member: &PgMember) -> CheckFinding {
     let name = &member.name;
     let subject = format!("PostgreSQL on {name}");
     let Some(probe) = member
         .probe_within(u64::MAX)
         .filter(|it| it.answer.is_some())
     else {
-        return Finding::not_checked(NAME, &subject, "not probed");
+        return CheckFinding::not_checked(NAME, &subject, "not probed");
     };
     let finding = if let Some(why) = fault(member) {
         let advice =
             format!("Check PostgreSQL's processes and log on {name}, and restart it there");
-        Finding::failed(NAME, name, &why).advising(&advice)
+        CheckFinding::failed(NAME, name, &why).advising(&advice)
     } else if member.accepts_connections() {
-        Finding::passed(NAME, name, "responds to the probe")
+        CheckFinding::passed(NAME, name, "responds to the probe")
     } else if probe.answer == Some("too-many-connections") {
         // The sessions outlast a promotion, but may have ended by then.
         let subject = format!("whether clients could connect to {name}");
-        Finding::not_checked(NAME, &subject, "all connections are in use")
+        CheckFinding::not_checked(NAME, &subject, "all connections are in use")
     } else {
         // A firewall may close the port to this host alone.
-        Finding::not_checked(NAME, &subject, &words::answer(probe.answer))
+        CheckFinding::not_checked(NAME, &subject, &words::answer(probe.answer))
     };
     finding.aged(member.probe_age_ms())
 }

@@ -3,7 +3,7 @@
 
 use crate::ids::majority_of;
 use crate::reason::{Reason, Remedy};
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::lines::Failed;
 use crate::status::notes::CLOCK_MS_MAX;
 use crate::status::seen::Seen;
@@ -19,7 +19,7 @@ pub(super) const SET_CLOCKS: &str = "Set the clocks of the servers";
 
 const BRING_BACK: &str = "Start Patroni or pg-witness on the missing members; if they are running, check the network to their Raft ports";
 
-/// What speaks against any other verdict: the group does not work, or we do not see it.
+/// Returns the verdict if the Raft group does not work, or cannot be observed from here.
 pub(super) fn blind(raft: &Raft) -> Option<Verdict> {
     let total = raft.members.len();
     let is_alone = raft.is_isolated();
@@ -139,7 +139,7 @@ pub(super) fn objection(raft: &Raft, scope: &Scope, primary: &str) -> Option<Ver
 }
 
 /// Returns the check if there is no [`objection`].
-pub(super) fn passed(raft: &Raft, scope: &Scope) -> Finding {
+pub(super) fn passed(raft: &Raft, scope: &Scope) -> CheckFinding {
     let current: Vec<_> = remaining(raft, scope)
         .filter(|it| it.log == LogState::Current)
         .collect();
@@ -153,7 +153,8 @@ pub(super) fn passed(raft: &Raft, scope: &Scope) -> Finding {
         .iter()
         .filter(|it| !it.leader)
         .map(|it| it.reported_ms);
-    Finding::new(CheckName::Quorum, CheckState::Passed, observation).aged(ages.max().unwrap_or(0))
+    CheckFinding::new(CheckName::Quorum, CheckState::Passed, observation)
+        .aged(ages.max().unwrap_or(0))
 }
 
 /// Returns the voters that are connected and are not on the primary's host. If that host is not
@@ -295,7 +296,7 @@ fn remedy(raft: &Raft, lost: usize) -> Remedy {
     removal.unwrap_or_else(|| Remedy::new(advice, None))
 }
 
-/// Whose votes are missing, for the end of a sentence.
+/// Lists the members whose votes are missing, for the end of a sentence.
 fn missing(raft: &Raft) -> String {
     let list = |what: &str, is_meant: fn(&RaftMember) -> bool| {
         let others = raft.members.iter().filter(|member| !member.this);

@@ -3,7 +3,7 @@
 
 use super::eligibility;
 use crate::limits::{RECEIVE_STALL_TIME, REPLAY_LAG_TIME, REPLAY_STALL_TIME};
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::words::{bytes, lsn, ms, seconds};
 use crate::status::{CheckName, PgMember, Raft, Receiving, Replaying, Scope};
 
@@ -35,12 +35,12 @@ pub(super) fn receive_stall_ms(member: &PgMember) -> Option<u64> {
     }
 }
 
-pub(super) fn receive(raft: &Raft, scope: &Scope, member: &PgMember) -> Finding {
+pub(super) fn receive(raft: &Raft, scope: &Scope, member: &PgMember) -> CheckFinding {
     const NAME: CheckName = CheckName::Receive;
     let name = &member.name;
-    let failed = |why: &str| Finding::failed(NAME, name, why).advising(&advice(name));
+    let failed = |why: &str| CheckFinding::failed(NAME, name, why).advising(&advice(name));
     let unknown = |cause: &str| {
-        Finding::not_checked(NAME, "whether it receives WAL", cause).advising(&advice(name))
+        CheckFinding::not_checked(NAME, "whether it receives WAL", cause).advising(&advice(name))
     };
     let (lag, lag_ms) = (
         bytes(member.lag_bytes.unwrap_or(0)),
@@ -51,12 +51,12 @@ pub(super) fn receive(raft: &Raft, scope: &Scope, member: &PgMember) -> Finding 
         unknown("the local copy of the DCS is not current")
     } else if eligibility::is_silent(raft, scope, member) {
         let remedy = eligibility::check(raft, scope, member).remedy;
-        Finding {
+        CheckFinding {
             remedy,
             ..unknown("it does not report its position")
         }
     } else if let Some(why) = older_timeline(scope, member) {
-        Finding::failed(NAME, name, &why).advising(&timeline_advice(name))
+        CheckFinding::failed(NAME, name, &why).advising(&timeline_advice(name))
     } else if is_disconnected(scope, member) {
         failed("does not replicate")
     } else if let Some(time) = receive_stall_ms(member).map(seconds) {
@@ -80,7 +80,7 @@ pub(super) fn receive(raft: &Raft, scope: &Scope, member: &PgMember) -> Finding 
             Receiving::Measured { .. } => {
                 let position = lsn(member.lsn.unwrap_or(0));
                 let why = format!("has received WAL up to {position}, with a lag of {lag}");
-                Finding::passed(NAME, name, &why)
+                CheckFinding::passed(NAME, name, &why)
             }
         }
     };
@@ -106,7 +106,7 @@ pub(super) fn is_disconnected(scope: &Scope, member: &PgMember) -> bool {
 
 /// A promotion first replays all WAL that was received. It ends a pause and ignores
 /// `recovery_min_apply_delay`, so these are lag. Any other stall makes it hang.
-pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
+pub(super) fn replay(scope: &Scope, member: &PgMember) -> CheckFinding {
     const NAME: CheckName = CheckName::Replay;
     let name = &member.name;
     let Replaying::Measured {
@@ -118,7 +118,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
     } = member.wal.replaying
     else {
         let cause = member.wal.replaying.doubt().unwrap_or_default();
-        return Finding::not_checked(NAME, &format!("WAL replay on {name}"), cause);
+        return CheckFinding::not_checked(NAME, &format!("WAL replay on {name}"), cause);
     };
     let lag = bytes(member.replay_lag_bytes.unwrap_or(0));
     let version = member.rest_api().and_then(|it| it.server_version);
@@ -127,17 +127,17 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
     let finding = if is_paused && version.is_some_and(|it| it < PROMOTION_ENDS_PAUSE) {
         let why = "has paused WAL replay, which blocks a promotion before PostgreSQL 13";
         let advice = format!("Run SELECT pg_wal_replay_resume() on {name}");
-        Finding::failed(NAME, name, why).advising(&advice)
+        CheckFinding::failed(NAME, name, why).advising(&advice)
     } else if is_paused && member.pending_restart {
         // PostgreSQL pauses if a setting is lower than on the primary, and then exits when promoted.
         let cause = "its replay is paused, and it needs a restart";
-        Finding::not_checked(
+        CheckFinding::not_checked(
             NAME,
             &format!("how long the promotion of {name} takes"),
             cause,
         )
     } else if is_paused {
-        Finding::passed(
+        CheckFinding::passed(
             NAME,
             name,
             &format!("has paused WAL replay, with a lag of {lag}"),
@@ -152,7 +152,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
              recovery. If the delay is intended, set recovery_min_apply_delay under \
              postgresql.recovery_conf in the dynamic configuration, or let the probe log in"
         );
-        Finding::failed(NAME, name, &why).advising(&advice)
+        CheckFinding::failed(NAME, name, &why).advising(&advice)
     } else if beyond_delay(lag_ms) > ms(REPLAY_LAG_TIME + scope.loop_wait())
         || !is_bounded && delay_ms == 0
     {
@@ -160,7 +160,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
             "its replay is {lag} and at least {} behind",
             seconds(lag_ms)
         );
-        Finding::not_checked(
+        CheckFinding::not_checked(
             NAME,
             &format!("how long the promotion of {name} takes"),
             &cause,
@@ -168,7 +168,7 @@ pub(super) fn replay(scope: &Scope, member: &PgMember) -> Finding {
     } else {
         let position = lsn(member.replay_lsn.unwrap_or(0));
         let why = format!("has replayed WAL up to {position}, with a lag of {lag}");
-        Finding::passed(NAME, name, &why)
+        CheckFinding::passed(NAME, name, &why)
     };
     finding.aged(age_ms)
 }

@@ -7,7 +7,7 @@ use super::candidates::{nobody, principal};
 use super::vacancy::{self, key_holder};
 use super::{commits, quorum, replication};
 use crate::limits::FAILED_OVER_TIME;
-use crate::status::check::Finding;
+use crate::status::check::CheckFinding;
 use crate::status::seen::Seen;
 use crate::status::words::{bytes, capital, seconds};
 use crate::status::{CheckName, CheckState, FailoverAnswer, PgMember, Raft, Scope, Verdict};
@@ -33,7 +33,7 @@ pub(super) fn verdict(raft: &Raft, scope: &Scope, group: Option<Verdict>) -> Ver
         objections.max_by_key(|it| it.answer).unwrap_or_default()
     };
     let verdict = group.or_else(|| unsettled(scope)).unwrap_or_else(|| {
-        if findings.iter().any(Finding::prevents_yes) {
+        if findings.iter().any(CheckFinding::prevents_yes) {
             objection()
         } else {
             yes(scope, primary, &findings)
@@ -53,30 +53,34 @@ fn findings(
     scope: &Scope,
     no_quorum: Option<&Verdict>,
     commits_wait: Option<&Verdict>,
-) -> Vec<Finding> {
+) -> Vec<CheckFinding> {
     let candidate = principal(scope);
     let finding = |name| match (name, candidate) {
         (CheckName::Quorum, _) => {
             no_quorum.map_or_else(|| quorum::passed(raft, scope), |it| it.as_finding(name))
         }
         (CheckName::Eligibility, _) if scope.paused => vacancy::paused().as_finding(name),
-        (CheckName::Eligibility, None) => Finding::failed(name, "The cluster", "has no standby"),
-        (_, None) => Finding::not_checked(name, "a standby", "there is none"),
+        (CheckName::Eligibility, None) => {
+            CheckFinding::failed(name, "The cluster", "has no standby")
+        }
+        (_, None) => CheckFinding::not_checked(name, "a standby", "there is none"),
         (CheckName::Commits, Some(candidate)) => match commits_wait {
             Some(verdict) => verdict.as_finding(name),
             None if candidate.candidacy.ready => commits::would_complete(scope, candidate),
-            None => Finding::not_checked(name, "commits after a failover", "no standby is ready"),
+            None => {
+                CheckFinding::not_checked(name, "commits after a failover", "no standby is ready")
+            }
         },
         (_, Some(candidate)) => {
             let mut own = candidate.candidacy.findings.iter();
             let own = own.find(|it| it.check.name == name).cloned();
-            own.unwrap_or_else(|| Finding::not_checked(name, &candidate.name, "not evaluated"))
+            own.unwrap_or_else(|| CheckFinding::not_checked(name, &candidate.name, "not evaluated"))
         }
     };
     CheckName::ALL.map(finding).into()
 }
 
-fn yes(scope: &Scope, primary: &str, findings: &[Finding]) -> Verdict {
+fn yes(scope: &Scope, primary: &str, findings: &[CheckFinding]) -> Verdict {
     let ready = scope.replicas().filter(|it| it.candidacy.ready);
     let described: Vec<String> = ready.map(|it| described(scope, it)).collect();
     let sentence = format!(

@@ -242,7 +242,8 @@ impl Case {
     }
 }
 
-type Row3 = (&'static str, fn(&mut Case), &'static str);
+type Change = fn(&mut Case);
+type Row3 = (&'static str, Change, &'static str);
 
 /// A witness without a vote, of a cluster that needs it, or does not.
 fn without_vote(spare: usize) -> crate::status::Overview {

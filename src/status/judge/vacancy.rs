@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::candidates::{nobody, principal};
 use super::eligibility::{is_listed, may_race};
 use crate::reason::Remedy;
-use crate::status::release::{Release, has};
+use crate::status::release::{PatroniRelease, has};
 use crate::status::words::{bytes, lsn, ms, seconds};
 use crate::status::{CheckName, PgMember, Scope, Verdict};
 
@@ -140,7 +140,7 @@ fn recovery(scope: &Scope) -> Remedy {
             .unwrap_or_default();
         return Remedy::new(&format!("{restart}{other}"), None);
     };
-    let loss = match scope.lsn.zip(standby.lsn) {
+    let loss = match scope.lsn.zip(standby.diverged_at.or(standby.lsn)) {
         Some((end, own)) if end > own => {
             let (lost, own, end) = (bytes(end - own), lsn(own), lsn(end));
             format!("at least {lost} of WAL (from {own} to {end})")
@@ -149,7 +149,8 @@ fn recovery(scope: &Scope) -> Remedy {
     };
     let name = &standby.name;
     let advice = format!("{restart}. To promote {name} instead and lose {loss}, run on {name}");
-    let is_refused = !is_listed(scope, standby) && !has(standby.release, Release::FORCED_FAILOVER);
+    let is_refused =
+        !is_listed(scope, standby) && !has(standby.release, PatroniRelease::FORCED_FAILOVER);
     let action = if is_refused {
         scope.patronictl().end_synchronous_mode()
     } else {

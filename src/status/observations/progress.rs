@@ -15,13 +15,13 @@ pub struct Sample {
 /// Samples in ascending order of position and time. Older samples are kept at wider intervals, which
 /// can only make a computed lag smaller.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct PositionHistory {
     samples: Vec<Sample>,
     /// Set if the only sample replaced a higher position.
     has_decreased: bool,
 }
 
-impl Progress {
+impl PositionHistory {
     /// Records a position. A lower position than the last one discards the history.
     pub fn observe(&mut self, position: u64, at: Instant) {
         if self.latest().is_some_and(|last| position < last.position) {
@@ -120,7 +120,7 @@ mod tests {
 
     #[test]
     fn lag_counts_from_the_first_higher_position() {
-        let (mut progress, start) = (Progress::default(), Instant::now());
+        let (mut progress, start) = (PositionHistory::default(), Instant::now());
         for (position, at) in [(100, 0), (100, 10), (200, 20), (300, 30)] {
             progress.observe(position, second(start, at));
         }
@@ -132,7 +132,7 @@ mod tests {
 
     #[test]
     fn decrease_discards_the_history() {
-        let (mut progress, start) = (Progress::default(), Instant::now());
+        let (mut progress, start) = (PositionHistory::default(), Instant::now());
         progress.observe(u64::MAX, start);
         progress.observe(100, second(start, 10));
         assert_eq!(progress.passed(100), None);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn bounded_history_never_overstates_a_lag_and_keeps_half_of_it() {
-        let (mut progress, start) = (Progress::default(), Instant::now());
+        let (mut progress, start) = (PositionHistory::default(), Instant::now());
         let end = 20_000;
         for at in 0..=end {
             progress.observe(at, second(start, at));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::ago;
-use super::progress::{Progress, Sample};
+use super::progress::{PositionHistory, Sample};
 use crate::limits::{LOG_REPORT_AGE_MAX, STORE_BEHIND_TIME};
 use crate::reactor::Instant;
 use crate::status::words::ms;
@@ -17,7 +17,7 @@ const ENTRIES_IN_FLIGHT: u64 = 16;
 /// The history of one Raft group.
 #[derive(Debug, Default)]
 pub(super) struct RaftLogs {
-    committed: Progress,
+    committed: PositionHistory,
     /// The members that are behind, each with the first report of its current commit index.
     behind: BTreeMap<String, Sample>,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use super::{SETTLING_TIME, ago};
 use crate::probe::rest_api::{STANDBY_NAME_BYTES_MAX, WalSender};
 use crate::reactor::Instant;
-use crate::status::{PgMember, Scope, Sending};
+use crate::status::{PgMember, Scope, SenderView};
 
 /// A standby is absent from the list for a moment whenever it reconnects.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
@@ -31,7 +31,7 @@ impl SenderHistory {
         member: &PgMember,
         advanced: Option<Instant>,
         now: Instant,
-    ) -> Sending {
+    ) -> SenderView {
         let response = senders(scope).map(|(senders, age)| {
             let sender = senders.iter().find(|it| it.name == member.name);
             (sender, ago(now, age))
@@ -51,7 +51,7 @@ impl SenderHistory {
         let sync = scope.sync_in_force().filter(|_| member.is_in_sync());
         let is_waited_for = streaming.is_some_and(|it| it.is_synchronous);
         let configured = settled(scope.config_age) + scope.loop_wait();
-        Sending {
+        SenderView {
             is_unlisted: span.is_some(),
             has_advanced: span.is_some_and(|(first, _)| advanced > Some(first + RECONNECT_TIME)),
             is_waited_for,

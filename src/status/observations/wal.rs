@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::ago;
-use super::progress::{Lead, Progress, Sample};
+use super::progress::{Lead, PositionHistory, Sample};
 use super::senders::SenderHistory;
 use crate::reactor::Instant;
 use crate::status::words::ms;
@@ -21,14 +21,14 @@ use crate::status::{AtRisk, PgMember, Receiving, Replaying, Scope};
 /// The time that may pass between Patroni's query of a position and our observation of it.
 const REPORT_DELAY: Duration = Duration::from_secs(2);
 
-/// The same for the comparison of two sources, where an error would make the verdict flicker.
+/// A generous bound on that delay, for deciding that two sources contradict each other.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// The history of one PostgreSQL cluster.
 #[derive(Debug, Default)]
 pub(super) struct WalHistory {
     /// The positions that the holder of the leader key has reported.
-    pub(super) written: Progress,
+    pub(super) written: PositionHistory,
     servers: BTreeMap<String, ServerHistory>,
 }
 
@@ -36,22 +36,31 @@ pub(super) struct WalHistory {
 struct ServerHistory {
     /// The time of its last write to the DCS.
     last_seen: Option<Instant>,
-    received: Progress,
-    /// Its position while it does not advance, and since when the primary has been beyond it.
+    received: PositionHistory,
+    /// The receive position while it does not advance, and since when the primary has been beyond it.
     receive_wait: Option<Sample>,
-    /// Its replay position while it does not advance, and since when it has had more WAL to replay.
+    /// The replay position while it does not advance, and since when more WAL has been waiting.
     replay_wait: Option<Sample>,
     ahead_of_primary: Lead,
     rest_api_ahead: Lead,
     sender: SenderHistory,
-    /// The primary whose synchronous standby it was when it last did not hold the leader key.
-    synchronous_with: Option<String>,
+    /// The server's state when it last did not hold the leader key.
+    as_standby: FormerStandby,
+}
+
+/// The state of a server before it took the leader key. Its promotion destroys this evidence.
+#[derive(Debug, Default)]
+pub struct FormerStandby {
+    /// The primary whose commits waited for it.
+    pub synchronous_with: Option<String>,
+    /// The position at which its WAL had diverged from the primary's.
+    pub diverged_at: Option<u64>,
 }
 
 /// The WAL of the primary, as a standby is compared with it.
 #[derive(Clone, Copy)]
 struct PrimaryWal<'a> {
-    written: &'a Progress,
+    written: &'a PositionHistory,
     /// The primary's position, and the earliest time of that sample; none unless it is running.
     current: Option<Sample>,
     /// The reason why its positions cannot be used.
@@ -101,10 +110,8 @@ impl WalHistory {
         scope.members = measured.collect();
     }
 
-    /// Returns `true` if `standby` had every commit of `primary` before it took the leader key.
-    pub(super) fn was_synchronous(&self, primary: &str, standby: &str) -> bool {
-        let history = self.servers.get(standby);
-        history.is_some_and(|it| it.synchronous_with.as_deref() == Some(primary))
+    pub(super) fn as_standby(&self, server: &str) -> Option<&FormerStandby> {
+        Some(&self.servers.get(server)?.as_standby)
     }
 }
 
@@ -120,7 +127,7 @@ impl ServerHistory {
         if scope.is_primary(member) {
             *self = Self {
                 last_seen: self.last_seen,
-                synchronous_with: self.synchronous_with.take(),
+                as_standby: std::mem::take(&mut self.as_standby),
                 ..Self::default()
             };
             return;
@@ -140,10 +147,13 @@ impl ServerHistory {
         }
         let advanced = self.received.latest().map(|it| it.at);
         member.wal.sender = self.sender.observe(scope, member, advanced, source.now);
-        let sync = scope.sync_in_force();
-        self.synchronous_with = sync
-            .filter(|_| scope.has_every_commit(member))
-            .map(|sync| sync.leader.clone());
+        let sync = scope
+            .sync_in_force()
+            .filter(|_| scope.has_every_commit(member));
+        self.as_standby = FormerStandby {
+            synchronous_with: sync.map(|sync| sync.leader.clone()),
+            diverged_at: member.diverged_at,
+        };
     }
 
     fn receive(

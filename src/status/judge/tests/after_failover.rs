@@ -65,7 +65,12 @@ fn diverged_former_primary_would_be_promoted_with_loss() {
     case.remembered = |scope| {
         (scope.previous_primary, scope.primary_since_ms) = (Some("b".into()), Some(20_000));
     };
-    let mut cluster = case.judged();
+    let mut memory = Memory::default();
+    let mut cluster = case.judged_at(&mut memory, Instant::now());
+    assert_eq!(
+        memory.observations.diverged_at("/service/orders", "b"),
+        Some(6)
+    );
     crate::status::what_if::foresee(&mut cluster);
     let scope = &cluster.postgresql[0];
     assert!(

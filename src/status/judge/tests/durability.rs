@@ -29,7 +29,7 @@ fn state(verdict: &Verdict, name: CheckName) -> CheckState {
 
 #[test]
 fn standby_is_in_sync_only_if_commits_wait_for_it() {
-    let rows: [(&str, fn(&mut Case), &str, CheckState); 5] = [
+    let rows: [(&str, Change, &str, CheckState); 5] = [
         (
             "the primary agrees",
             |c| primary_lists(c, true),

@@ -184,7 +184,7 @@ fn writes_are_reported_separately_from_the_verdict() {
 #[test]
 fn outage_counts_from_the_last_sign_and_is_critical_after_the_deadline() {
     let (mut memory, start) = (Memory::default(), Instant::now());
-    let steps: [(u64, fn(&mut Case), &str, u64); 6] = [
+    let steps: [(u64, Change, &str, u64); 6] = [
         (0, |_| (), "OK", 0),
         (20, |c| power_cut(c, 20), "WARNING", 20),
         (35, hung_promotion, "WARNING", 35),
