@@ -206,6 +206,14 @@ def test_a_problem_its_end_and_a_failover_are_notified(tmp_path, start, recorder
         write(leader="pg2", members_pg2=member("primary", "running", 2), members_pg1=member("replica", "streaming", 2))
         await_event("failover: PRIMARY of orders: pg1 -> pg2, timeline 2")
         await_that(lambda: "PgWitnessFailover" in alerts(), LIMIT_S, alerts)
+        # No primary, and a deadline of three seconds.
+        write(members_pg2=member("replica", "running", 2), leader="", config=json.dumps({"loop_wait": 1, "ttl": 1}))
+        await_event("writes-down: ")
+        await_that(lambda: "PgWitnessWritesDown" in alerts(), LIMIT_S, alerts)
+        write(config=json.dumps({"loop_wait": 600, "ttl": 3600}), leader="pg2",
+              members_pg2=member("primary", "running", 3))
+        await_event("writes-resumed: ")
+        await_that(lambda: "PgWitnessWritesDown" not in alerts(), LIMIT_S, alerts)
 
 
 def test_a_recipient_that_is_put_off_gets_the_mail_later_and_nobody_twice(tmp_path, start):
