@@ -19,7 +19,7 @@ const ANSWER_PERIOD: Duration = Duration::from_secs(10);
 impl Driver {
     /// Runs as long as the member does.
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
-        let (mut probed, mut was_well, mut asked) = (None, true, Instant::now());
+        let (mut probed, mut was_well, mut asked) = (None, false, Instant::now());
         loop {
             let changed = self.wakers.servers_changed.listen();
             let targets = self.ask(Member::probe_targets);

@@ -12,6 +12,13 @@ const BEHIND_MAX: u64 = 100;
 /// several witnesses are to be updated.
 const CLOCK_MS_MAX: u64 = 60_000;
 
+/// The reasons for a No that lie in the cluster's settings. Waiting does not end them.
+const SETTINGS: [&str; 3] = [
+    "strict-without-standby",
+    "standby-names-without-standby",
+    "read-only",
+];
+
 /// Why the witness should stay where it is now, if it should. `quiet`: for how long the leader
 /// must have been the same.
 pub fn why_not_now(cluster: &ClusterOverview, quiet: Duration) -> Option<String> {
@@ -60,8 +67,7 @@ pub fn why_not_now(cluster: &ClusterOverview, quiet: Duration) -> Option<String>
     }
     // Without Patroni there is nothing to fail over; and a setting does not pass.
     let verdict = &cluster.failover;
-    let is_well =
-        verdict.answer == FailoverAnswer::Yes || verdict.reason == "strict-without-standby";
+    let is_well = verdict.answer == FailoverAnswer::Yes || SETTINGS.contains(&verdict.reason);
     if !cluster.postgresql.is_empty() && !is_well {
         return Some(format!("{name}: {}", cluster.failover.sentence));
     }
