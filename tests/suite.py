@@ -205,7 +205,7 @@ def plan(options):
         worlds = ["--compare", "--hours 20 --jobs 2", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
         return [[rust, bugs, Stage("probe", [*probe, "--size", "long"], 1200),
                  Stage("cluster", [*cluster, "--size", "long"], 3 * 3600),
-                 Stage("stereo", stereo, 6 * 3600),
+                 Stage("stereo", stereo, 8 * 3600),
                  Stage("worlds", ["bash", "-c", " && ".join(f"tests/simulate {it}" for it in worlds)],
                        3 * 3600), *seen]]
     default = ["-m", "not on_demand"]

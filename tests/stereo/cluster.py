@@ -20,6 +20,7 @@ from rig import clock, paths, process, utility
 from rig.network import Network
 from rig.process import Process
 
+from . import judgement
 from .application import Application, conninfo
 from .history import two_primaries
 from .node import POSTGRES_PORT, RAFT_PORT, REST_PORT, Node
@@ -53,7 +54,9 @@ class Stereo:
     by `etcd3`, with a pg-witness beside each; with `two hosts` each may use both of those. `frugal`: it
     is written to and observed a fifth as often, so that many can run side by side."""
 
-    NODE, THIRD = Node, WitnessMachine
+    NODE, THIRD, NAMES = Node, WitnessMachine, ("a", "b")
+    #: A scenario begins after so many writes.
+    FIRST_WRITES = 50
 
     def __init__(self, kind="rust", timing=None, folder=None, pysyncobj=paths.NEWEST, synchronous=True,
                  password=PASSWORD, store="raft", frugal=False):
@@ -65,7 +68,7 @@ class Stereo:
         self.failsafe = False
         self.password = password
         self._slower = 5 if frugal else 1
-        self._stores = {"a": "etcd3"} if store == "mixed" else dict.fromkeys("ab", store)
+        self._stores = {"a": "etcd3"} if store == "mixed" else dict.fromkeys(self.NAMES, store)
         self.folder = Path(folder or tempfile.mkdtemp(prefix=f"{FOLDER_PREFIX}{os.getpid()}-"))
         self.folder.chmod(0o755)
         self.network = Network("s")
@@ -98,7 +101,7 @@ class Stereo:
         self.outside = self.network.machine("app", 20)
         self.observer = Observer(self.outside, self.folder, self.password, every_s=0.2 * self._slower)
         self.application = Application("app", self.outside, self.folder, [], pause_s=0.04 * self._slower)
-        for name, byte in (("a", 11), ("b", 12)):
+        for name, byte in zip(self.NAMES, (11, 12)):
             self._make_node(name, byte)
         for name, node in self.nodes.items():
             if self._stores.get(name) == "two hosts":
@@ -257,7 +260,7 @@ class Stereo:
         node = self.primary() or next(node for node in self.nodes.values() if node.running)
         request = urllib.request.Request(f"http://{node.machine.address}:{REST_PORT}/config",
                                          json.dumps(change).encode(), method="PATCH")
-        self.outside.do(lambda: urllib.request.urlopen(request, timeout=30).close())
+        node.machine.do(lambda: urllib.request.urlopen(request, timeout=30).close())
 
     def switch_over(self, old, new):
         """`patronictl switchover`, which may return before it is carried out."""
@@ -432,6 +435,10 @@ class Stereo:
                     and (member is not self.witness or member.is_voter()))
 
         await_that(follows, limit_s, self.describe)
+
+    def judge(self):
+        """Checks what must hold after a scenario. Returns the number of lost writes."""
+        return judgement.judge(self)
 
     def describe(self):
         lines = [f"the cluster to be well: {self.roles()}, Raft leader {self.raft_leader()}, views "

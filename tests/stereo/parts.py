@@ -139,6 +139,15 @@ class Postgres:
              paths.POSTGRES_BIN / "pg_ctl", "stop", "-D", self._data, "-m", "fast", "-t", "30"],
             check=True, capture_output=True, cwd="/")
 
+    def child(self, title):
+        """Returns the process id of the child whose title contains `title`, such as `walreceiver`."""
+        def find():
+            told = subprocess.run(["ps", "-o", "pid=,args=", "--ppid", str(self.postmaster())],
+                                  capture_output=True, text=True)
+            return next((int(line.split()[0]) for line in told.stdout.splitlines() if title in line), None)
+
+        return await_that(find, 30, f"the {title} of {self.name}", every_s=0.5)
+
     def _all(self):
         postmaster = self.postmaster()
         told = subprocess.run(["ps", "-o", "pid=", "--ppid", str(postmaster)], capture_output=True, text=True)

@@ -13,7 +13,6 @@ from pathlib import Path
 
 from rig import clock, paths
 
-from . import judgement
 from .cluster import Stereo
 from .etcd import EtcdStereo
 from .timeline import merged
@@ -60,6 +59,8 @@ class Variant:
     prepare: object = None
     #: `expect(variant, outcome)` raises AssertionError if what was measured is not good enough.
     expect: object = None
+    #: `Stereo` or a subclass.
+    cluster: type = Stereo
 
     def can_follow(self, other):
         """Whether it can run on the cluster that `other` has left."""
@@ -110,7 +111,7 @@ class Outcome:
 
 def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchronous=(True,), formed=True,
              ci=False, only_ours=False, reference=None, store=("raft",), wal_sender_timeout=None,
-             prepare=None, expect=None, rival="python", **arguments):
+             prepare=None, expect=None, rival="python", cluster=Stereo, **arguments):
     """Registers the function, once for each combination. `ci`: True, or the names of the
     variants that CI runs. `arguments`: further parameters of the function and their values."""
     def register(steps):
@@ -120,7 +121,7 @@ def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchr
             functools.update_wrapper(bound, steps)
             compared = None if only_ours or kind == "two hosts" else rival
             variant = Variant(bound, leader, timers, version, sync, formed, False, compared, reference,
-                              kind, tuple(values), wal_sender_timeout, prepare, expect)
+                              kind, tuple(values), wal_sender_timeout, prepare, expect, cluster)
             chosen = ci is True or (ci is not False and variant.name in ci)
             variant = Variant(**{**vars(variant), "ci": chosen})
             assert variant.name not in _registry, variant.name
@@ -145,7 +146,7 @@ def run(variants, kind):
     began = time.monotonic()
     first = next(variants)
     timing = dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, first.timing.split("/"))))
-    cluster = EtcdStereo if kind == "etcd" else Stereo
+    cluster = EtcdStereo if kind == "etcd" else first.cluster
     with cluster(kind, timing, pysyncobj=first.pysyncobj, synchronous=first.synchronous, store=first.store,
                  frugal=bool(first.prepare)) as stereo:
         for variant in itertools.chain([first], variants):
@@ -178,7 +179,7 @@ def _prepare(stereo, variant):
         stereo.give_raft_to(stereo.in_role(variant.raft).name)
         stereo.await_well()
     if variant.formed:
-        stereo.application.await_writes(50)
+        stereo.application.await_writes(stereo.FIRST_WRITES)
         # The new Raft leader may have cost the primary a restart meanwhile.
         stereo.await_well()
 
@@ -198,7 +199,7 @@ def _run(variant, stereo, outcome):
         outcome.seen = stereo.seen
         outcome.demoted = _lost_the_key(stereo, began) or any(
             node.demotions() > before for node, before in demotions.items())
-    outcome.lost = judgement.judge(stereo)
+    outcome.lost = stereo.judge()
     if variant.expect:
         variant.expect(variant, outcome)
 
@@ -245,7 +246,8 @@ def keep_remains(stereo, outcome, error):
     plain = "".join(c if c.isalnum() else "-" for c in outcome.scenario).strip("-")
     folder = Path(tempfile.mkdtemp(prefix=f"{plain}-{outcome.witness}-", dir=REMAINS))
     shutil.copytree(stereo.folder, folder, dirs_exist_ok=True,
-                    ignore=lambda _, names: {"postgres"} & set(names) | {n for n in names if n.startswith(".s.")})
+                    ignore=lambda _, names: {"postgres", "archive"} & set(names)
+                    | {n for n in names if n.startswith(".s.")})
     (folder / "failure").write_text(f"{outcome.scenario}, {outcome.witness}\n\n{error}\n")
     (folder / "outcome.json").write_text(json.dumps(asdict(outcome), indent=2) + "\n")
     try:

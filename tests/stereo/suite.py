@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
 from rig.network import sweep  # noqa: E402
-from stereo import cut_table, store_table, trouble_table, worker  # noqa: E402
+from stereo import cut_table, fault_table, soak, store_table, trouble_table, worker  # noqa: E402
 from stereo.agenda import Agenda  # noqa: E402
 from stereo.scenario import Outcome, all_scenarios  # noqa: E402
 from stereo.table import table  # noqa: E402
@@ -31,6 +31,8 @@ def main():
     given = arguments()
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     os.environ["TZ"] = "UTC"
+    if given.soak_minutes:
+        os.environ[soak.MINUTES] = str(given.soak_minutes)
     scenarios = all_scenarios()
     if given.serve:
         worker.serve(scenarios, given.witness)
@@ -78,6 +80,8 @@ def arguments():
                              "one for each core, those of line_cut from more than six)")
     parser.add_argument("--rounds", type=int, default=1,
                         help="how often each, round by round (default: %(default)s)")
+    parser.add_argument("--soak-minutes", metavar="N", type=float,
+                        help="how long each soak scenario samples the status (default: 2)")
     parser.add_argument("--outcomes", metavar="FILE", type=Path,
                         help="append each outcome there, as a line of JSON; runs that it holds are skipped")
     parser.add_argument("--tabulate", metavar="FILE", type=Path, nargs="+",
@@ -102,9 +106,9 @@ def read(file):
 
 
 def tables(outcomes, scenarios):
-    """Cut lines, faults behind `etcd3:` and troubles have tables of their own."""
+    """Cut lines, faults behind `etcd3:`, troubles, production faults and soaks have tables of their own."""
     others, own = dict(scenarios), []
-    for kind in (cut_table, store_table, trouble_table):
+    for kind in (cut_table, store_table, trouble_table, fault_table, soak):
         rows = {name: others.pop(name) for name, variant in scenarios.items() if kind.is_row(variant)}
         own.append(kind.table(outcomes, rows))
     return "\n".join(filter(None, [table(outcomes, others), *own]))

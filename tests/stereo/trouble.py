@@ -2,17 +2,17 @@
 power, and an operator pastes what the status offers. `scenarios/troubles.py` has the table."""
 
 import json
-import os
-import re
 import urllib.request
 from collections.abc import Callable, Iterable
+from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 
 from rig import clock, paths
 
 from .cluster import Stereo, await_that
-from .node import Node
+from .host import PATRONI_CONFIG, Host
+from .node import Member, Node
 
 #: A yes must come true within the `ttl` and so many seconds.
 GRACE_S = 10
@@ -20,7 +20,7 @@ GRACE_S = 10
 #: How long the witness may take to notice: the probe tries three times.
 NOTICE_S = 75
 
-TAKES_OVER, WRITES_WAIT, NOBODY = "the standby takes over", "promoted, writes wait", "nobody takes over"
+TAKES_OVER, WRITES_WAIT, NOBODY = "the standby takes over", "promoted, no write succeeds", "nobody takes over"
 
 Step = Callable[[Stereo], object]
 
@@ -58,7 +58,8 @@ class Trouble:
         return self.name
 
 
-def page(s: Stereo, path: str) -> str:
+def page(s: Stereo, path: str, of: Member | None = None) -> str:
+    """Returns a page of the witness, or of the pg-witness on the host `of`; empty without a response."""
     def ask() -> str:
         try:
             with urllib.request.urlopen(f"http://127.0.0.1:8272/{path}", timeout=10) as response:
@@ -66,18 +67,19 @@ def page(s: Stereo, path: str) -> str:
         except OSError:
             return ""
 
-    return str(s.witness.machine.do(ask))
+    return str((of or s.witness).machine.do(ask))
 
 
-def cluster(s: Stereo) -> dict[str, Any]:
+def cluster(s: Stereo, of: Member | None = None) -> dict[str, Any]:
     """As `/status.json` has it; empty without an answer."""
-    text = page(s, "status.json")
+    text = page(s, "status.json", of)
     return dict(json.loads(text)["status"]["clusters"][0]) if text else {}
 
 
-def offers(told: dict[str, Any]) -> list[dict[str, Any]]:
-    """The commands below the answer, and below notes that are more than advice."""
-    places = [told["failover"], *(note for note in told["notes"] if note["level"] != "advice")] if told else []
+def offers(told: dict[str, Any], advice: bool = False) -> list[dict[str, Any]]:
+    """The commands below the answer, and below notes that are more than advice; with `advice`, below all notes."""
+    notes = [note for note in told.get("notes", []) if advice or note["level"] != "advice"]
+    places = [told["failover"], *notes] if told else []
     return [place["action"] for place in places if place["action"]]
 
 
@@ -94,22 +96,25 @@ def await_answer(s: Stereo, answer: str, says: str = "", harmless: Iterable[str 
 
 def paste(s: Stereo, name: str) -> str:
     """Runs the command of this name as the text of `status` has it, where its advice says. Returns it."""
-    def offered() -> re.Match[str] | None:
-        return re.search(rf"^((?: {{4}}\S.*\n)+) {{6}}(.*\b{name}\b.*)$", page(s, "status.txt?verbose"), re.M)
+    def offered() -> dict[str, Any] | None:
+        lines = [line.strip() for line in page(s, "status.txt?verbose").splitlines()]
+        return next((offer for offer in offers(cluster(s), advice=True)
+                     if offer["name"] == name and offer["command"] in lines), None)
 
-    advice, command = await_that(offered, NOTICE_S, lambda: f"{name}:\n{page(s, 'status.txt')}", every_s=1).groups()
-    s.step(f"operator: {command}")
-    server = next(node for node in s.nodes.values() if node.running)
-    stops = "stop this witness" in " ".join(advice.split())
+    offer = await_that(offered, NOTICE_S, lambda: f"{name}:\n{page(s, 'status.txt')}", every_s=1)
+    s.step(f"operator: {offer['command']}")
+    stops = "stop this witness" in " ".join(page(s, "status.txt?verbose").split())
     if stops:
         s.witness.stop()
-    machine = server.machine if name.startswith("patronictl") else s.witness.machine
-    machine.run("sh", "-c", command, capture_output=True, timeout=60, env={
-        **os.environ, "PATH": f"{paths.venv(s.pysyncobj)}/bin:{os.environ['PATH']}",
-        "PATRONICTL_CONFIG_FILE": str(server.config)})
+    member = next(node for node in s.nodes.values() if node.running) if name.startswith("patronictl") else s.witness
+    with closing(Host(member.machine, member.folder, s.pysyncobj)) as host:
+        if member is not s.witness:
+            host.install(PATRONI_CONFIG, member.config.read_text(), "postgres")
+        done = host.shell(offer["command"], check=False)
+    assert done.returncode == 0, f"{offer['command']}: {done.stdout}{done.stderr}"
     if stops:
         s.witness.start()
-    return command
+    return str(offer["command"])
 
 
 def what_follows(s: Stereo, old: Node) -> str:

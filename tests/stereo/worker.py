@@ -14,7 +14,7 @@ from dataclasses import asdict
 
 from rig.room import await_room
 
-from . import scenario
+from . import scenario, soak
 from .agenda import Run
 from .scenario import Outcome, Variant
 
@@ -85,7 +85,7 @@ class Worker:
         """Empty if the process has ended or hangs."""
         with suppress(BrokenPipeError):
             print(name, file=self._child.stdin, flush=True)
-        has_answered = select.select([self._child.stdout], [], [], LIMIT_S)[0]
+        has_answered = select.select([self._child.stdout], [], [], LIMIT_S + soak.duration_s())[0]
         return self._child.stdout.readline() if has_answered else ""
 
     def _last_words(self) -> str:

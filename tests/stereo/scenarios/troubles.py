@@ -47,6 +47,15 @@ def as_before(s: Stereo) -> None:
         node.more, node.patroni.clock_ahead_s = {}, 0
 
 
+def survivor_repaired(s: Stereo) -> None:
+    """After a failed promotion the `sync` key may name only the survivor, so the old primary cannot lead."""
+    survivor = next(node for node in s.nodes.values() if node.running)
+    survivor.stop()
+    survivor.more = {}
+    survivor.start()
+    await_that(lambda: s.primary() is survivor, 90, s.describe)
+
+
 def cut(one: str, other: str) -> Step:
     return lambda s: s.cut(s.in_role(one), s.in_role(other))
 
@@ -99,7 +108,7 @@ LARGE = {"pg_ident": [f"people user{number} postgres" for number in range(4000)]
 TROUBLES = [
     Trouble("none", nothing, YES, TAKES_OVER, "one may fail"),
     Trouble("wal_sender_timeout is long", nothing, YES, TAKES_OVER, "commits wait for 60 s", pastes_before=EDIT),
-    Trouble("none, asynchronous", nothing, YES, TAKES_OVER, "without a reserve", synchronous=False),
+    Trouble("none, asynchronous", nothing, YES, TAKES_OVER, "without redundancy", synchronous=False),
     Trouble("the primary's clock is an hour ahead", primarys_clock_ahead, YES, TAKES_OVER, "ahead of ours",
             mend=as_before),
     Trouble("the standby's clock is an hour behind", standby_with(clock_ahead_s=-3600), "unknown/candidate-unknown",
@@ -109,7 +118,7 @@ TROUBLES = [
             both(closed("standby", REST_PORT, "witness"), WATCHDOG, Stereo.await_well), YES, NOBODY,
             "Not checked from here: the watchdog", answer_after="no/no-takeover", mend=as_before),
     Trouble("pre_promote fails", both(standby_with(postgresql={"pre_promote": "false"}), Stereo.await_well), YES,
-            NOBODY, answer_after="no/no-takeover", mend=as_before),
+            NOBODY, answer_after="no/no-takeover", mend=survivor_repaired),
     Trouble("synchronous_mode_strict", dynamic(synchronous_mode_strict=True), "no/strict-without-standby",
             WRITES_WAIT, pastes_after=EDIT),
     Trouble("strict, and the standby is stopped",
@@ -133,7 +142,7 @@ TROUBLES = [
     Trouble("the line from the witness to the primary, which leads Raft", cut("witness", "primary"),
             "unknown/leader-unheard", TAKES_OVER),
     Trouble("the line from the witness to the primary", cut("witness", "primary"), YES, TAKES_OVER,
-            "this witness do not hear each other", raft="standby"),
+            "this witness cannot reach each other", raft="standby"),
     Trouble("the line from the witness to the standby, which leads Raft", cut("witness", "standby"), NO_MAJORITY,
             NOBODY, raft="standby"),
     Trouble("the line from the witness to the standby", cut("witness", "standby"), NO_MAJORITY, NOBODY),
