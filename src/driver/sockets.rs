@@ -1,8 +1,9 @@
 //! What the driver keeps of its sockets. Connections that are up are the member's.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::rc::Rc;
+
+use litemap::LiteMap;
 
 use crate::address::Address;
 use crate::links::budget::Class;
@@ -15,7 +16,7 @@ use crate::member::parts::ConnectionsById;
 pub(super) struct Sockets {
     /// Connections that have not named their node.
     pub(super) pending: ConnectionsById,
-    members: BTreeMap<Address, MemberSockets>,
+    members: LiteMap<Address, MemberSockets>,
 }
 
 /// What outlasts the connections of one member.

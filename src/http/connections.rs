@@ -1,9 +1,10 @@
 //! Open connections with their slots.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
 use std::net::Shutdown;
 use std::rc::Rc;
+
+use litemap::LiteMap;
 
 use super::slots::{Id, RequestKind, Slots};
 use crate::reactor::TcpStream;
@@ -12,7 +13,7 @@ use crate::reactor::TcpStream;
 #[derive(Default)]
 pub struct HttpConnections {
     slots: RefCell<Slots>,
-    streams: RefCell<BTreeMap<Id, Rc<TcpStream>>>,
+    streams: RefCell<LiteMap<Id, Rc<TcpStream>>>,
 }
 
 impl HttpConnections {

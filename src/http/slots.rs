@@ -7,7 +7,7 @@
 //! not being answered makes room for a new one, `/readyz` has slots of its own, and
 //! `/livez`, which waits for nothing, needs none.
 
-use std::collections::BTreeMap;
+use litemap::LiteMap;
 
 use crate::limits::{HTTP_ANSWERS_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEALTH_ANSWERS_MAX};
 
@@ -40,7 +40,7 @@ impl RequestKind {
 #[derive(Debug, Default)]
 pub struct Slots {
     last: Id,
-    open: BTreeMap<Id, Option<RequestKind>>,
+    open: LiteMap<Id, Option<RequestKind>>,
 }
 
 impl Slots {

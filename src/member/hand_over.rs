@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use litemap::LiteMap;
+
 use super::Member;
 use super::event::Series;
 use super::hearing::hear_each_other;
@@ -68,10 +70,10 @@ fn successor(
 #[derive(Debug, Default)]
 pub struct HandOver {
     /// Since when each follower has kept up.
-    caught_up: BTreeMap<Address, Instant>,
+    caught_up: LiteMap<Address, Instant>,
     /// When each has last written a leader key: only the primary's Patroni does. Unlike `conn_url`
     /// that names the primary's member whatever addresses PostgreSQL uses.
-    led_postgres: BTreeMap<Address, Instant>,
+    led_postgres: LiteMap<Address, Instant>,
     /// When to try again.
     again: Option<Instant>,
 }

@@ -1,7 +1,8 @@
 //! What belongs to one leadership of ours, and ends with it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use litemap::LiteMap;
 
 use super::event::Receipt;
 use super::expiry::Expiry;
@@ -32,7 +33,7 @@ pub struct Leadership {
     /// When it ends, and the engine's lease is renewed.
     pub tenure: Tenure,
     /// The bytes of the snapshots that are being sent.
-    pub snapshots: BTreeMap<Peer, Arc<[u8]>>,
+    pub snapshots: LiteMap<Peer, Arc<[u8]>>,
     /// The snapshot that read-only clients share.
     pub read_only_snapshot: Option<EncodedSnapshot>,
     /// The attempts to give leadership back.
@@ -50,7 +51,7 @@ impl Leadership {
             deferred: Vec::new(),
             proposed: Vec::new(),
             tenure: Tenure::new(now),
-            snapshots: BTreeMap::new(),
+            snapshots: LiteMap::new(),
             read_only_snapshot: None,
             hand_over: HandOver::default(),
         }

@@ -19,7 +19,9 @@
 //! A witness that has lost its state can get a snapshot from such a node that is older than the
 //! node's own `add`. It is no member by that snapshot, and has the entry that makes it one.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
+
+use litemap::LiteMap;
 
 use super::Member;
 use super::event::Series;
@@ -33,7 +35,7 @@ use crate::wire::utility::StatusReply;
 pub struct Newcomers {
     accepted: Option<Address>,
     /// The unknown nodes that each member listed last, when no leader was heard.
-    listed: BTreeMap<Address, BTreeSet<Address>>,
+    listed: LiteMap<Address, BTreeSet<Address>>,
 }
 
 impl Newcomers {

@@ -7,8 +7,9 @@
 //! may get over it sooner (S13). An outage for writes is reported when it has outlasted the deadline
 //! for a failover.
 
-use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
+
+use litemap::LiteMap;
 
 use super::notification::{EVENT_TIME, Notification, NotificationEvent};
 use crate::reactor::Instant;
@@ -75,7 +76,7 @@ pub struct OpenProblems {
 pub struct ClustersWatch {
     witness: String,
     after: Duration,
-    clusters: BTreeMap<String, ClusterWatch>,
+    clusters: LiteMap<String, ClusterWatch>,
     /// The uptime of the last known step of an update; earlier ones are not reported.
     last_update: Duration,
 }
@@ -124,7 +125,7 @@ impl ClustersWatch {
         Self {
             witness,
             after,
-            clusters: BTreeMap::new(),
+            clusters: LiteMap::new(),
             last_update: uptime.saturating_sub(UPDATE_TIME),
         }
     }

@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::SystemTime;
 
+use litemap::LiteMap;
+
 use self::primary::{Primary, failover, taken_at};
 use super::list::PostgresServer;
 use crate::limits::{
@@ -97,9 +99,9 @@ struct KnownServer {
 #[derive(Debug, Default)]
 pub struct Primaries {
     /// By the path of the scope's keys.
-    scopes: BTreeMap<Rc<str>, Primary>,
+    scopes: LiteMap<Rc<str>, Primary>,
     /// By path and name.
-    servers: BTreeMap<(Rc<str>, Rc<str>), KnownServer>,
+    servers: LiteMap<(Rc<str>, Rc<str>), KnownServer>,
     /// The last changes, oldest first.
     failovers: VecDeque<Failover>,
     /// From when on this witness hears of changes as they happen. What it finds
@@ -218,7 +220,7 @@ impl Primaries {
         let is_known = |gone: Instant| now.saturating_duration_since(gone) < GONE_SERVER_TIME;
         self.servers
             .retain(|_, server| server.gone.is_none_or(is_known));
-        for server in self.servers.values_mut() {
+        for (_, server) in self.servers.iter_mut() {
             server.gone.get_or_insert(now);
         }
         for server in servers {

@@ -1,8 +1,9 @@
 //! The age of each answer, and the deadline for a failover. When that has passed, "Not now" becomes a
 //! No, and an outage becomes an alarm.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 use super::observations::ago;
 use super::words::ms;
@@ -20,7 +21,7 @@ struct LastAnswer {
 
 /// The last answers about a Raft group, and about each PostgreSQL cluster in it by its path.
 #[derive(Debug, Default)]
-pub(super) struct LastAnswers(BTreeMap<String, LastAnswer>);
+pub(super) struct LastAnswers(LiteMap<String, LastAnswer>);
 
 impl LastAnswers {
     /// The verdict about `path` as it is given now. `patience`: how long it may be "not now".
@@ -75,7 +76,7 @@ struct LastWrites {
 
 /// The last answers about writes, by the path of the PostgreSQL cluster.
 #[derive(Debug, Default)]
-pub(super) struct Outages(BTreeMap<String, LastWrites>);
+pub(super) struct Outages(LiteMap<String, LastWrites>);
 
 impl Outages {
     /// Dates an answer, and raises an outage to an alarm after `deadline`. On entry, `writes.since_ms`

@@ -1,8 +1,9 @@
 //! Turns successive snapshots of a cluster into measurements: which Raft logs are current, and how
 //! each standby receives and replays WAL. `judge` applies the limits.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 use self::raft_logs::RaftLogs;
 use self::settings::ProbedSettings;
@@ -24,7 +25,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(7);
 #[derive(Debug, Default)]
 pub struct Observations {
     raft: RaftLogs,
-    scopes: BTreeMap<String, ScopeHistory>,
+    scopes: LiteMap<String, ScopeHistory>,
 }
 
 #[derive(Debug, Default)]

@@ -1,7 +1,8 @@
 //! Compares the commit index that each Raft member reports with the history of the group's.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 use super::ago;
 use super::progress::{PositionHistory, Sample};
@@ -19,7 +20,7 @@ const ENTRIES_IN_FLIGHT: u64 = 16;
 pub(super) struct RaftLogs {
     committed: PositionHistory,
     /// The members that are behind, each with the first report of its current commit index.
-    behind: BTreeMap<String, Sample>,
+    behind: LiteMap<String, Sample>,
 }
 
 impl RaftLogs {

@@ -1,9 +1,10 @@
 //! Determines each server's settings: those that the probe's login has read, and otherwise those of the
 //! dynamic configuration. Only the login sees `ALTER SYSTEM` and a server's own files.
 
-use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 use super::SETTLING_TIME;
 use crate::field::Object;
@@ -12,7 +13,7 @@ use crate::status::Scope;
 /// The settings that were last read from each server, as JSON. They are kept while the server is down,
 /// because the loss of a failover depends on those of the failed primary.
 #[derive(Debug, Default)]
-pub(super) struct ProbedSettings(BTreeMap<String, Rc<str>>);
+pub(super) struct ProbedSettings(LiteMap<String, Rc<str>>);
 
 impl ProbedSettings {
     /// Fills `settings` of each server, and of the scope with those of its primary.

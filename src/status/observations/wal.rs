@@ -8,8 +8,9 @@
 //! Receiving is measured from the DCS alone. The REST API supplies only the replay position, where
 //! the DCS lacks it, and is not believed if it contradicts the DCS.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
+
+use litemap::LiteMap;
 
 use super::ago;
 use super::progress::{Lead, PositionHistory, Sample};
@@ -29,7 +30,7 @@ const REPORT_DELAY_MAX: Duration = Duration::from_secs(10);
 pub(super) struct WalHistory {
     /// The positions that the holder of the leader key has reported.
     pub(super) written: PositionHistory,
-    servers: BTreeMap<String, ServerHistory>,
+    servers: LiteMap<String, ServerHistory>,
 }
 
 #[derive(Debug, Default)]
