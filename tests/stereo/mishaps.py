@@ -214,7 +214,8 @@ def witness_behind_black_hole(s: Production) -> None:
 
 
 def probe_admitted(login: bool) -> Step:
-    """pg_hba admits the witness. With `login`, every pg-witness also has a role and its password."""
+    """pg_hba admits the witness. With `login`, every pg-witness also has a role and its password,
+    and may log in on its own host."""
     def make(s: Production) -> None:
         primary, address = _server(s, "primary"), s.witness.machine.address
         lines = yaml.safe_load(primary.config.read_text())["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
@@ -227,7 +228,7 @@ def probe_admitted(login: bool) -> Step:
             for member in s.members.values():
                 member.host.install(file, password)
                 config = json.loads(member.host.path(WITNESS_CONFIG).read_text())
-                config["probe"] = {"user": "probe", "password_file": file}
+                config["probe"] = {"user": "probe", "password_file": file, "allow": [member.machine.address]}
                 member.host.install(WITNESS_CONFIG, json.dumps(config))
         for member in s.members.values() if login else [s.witness]:
             (member.program if member is s.witness else member.store).restart()
