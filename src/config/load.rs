@@ -43,6 +43,10 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     config.log.format = format.unwrap_or(config.log.format);
     for cluster in &config.clusters {
         config.probe.trust(&cluster.partner_addrs);
+        // A member that serves `etcd3` is on a data node itself.
+        if cluster.etcd3.is_some() {
+            config.probe.trust(std::slice::from_ref(&cluster.self_addr));
+        }
     }
     config.warnings.extend(variables::strays(in_effect));
     if let Some(service) = service {

@@ -326,3 +326,17 @@ fn the_probe_logs_in_to_the_data_nodes_and_to_whom_it_may() {
     assert!(!may("10.0.0.9", "10.0.0.9") && !may("evil.example", "192.0.2.1"));
     assert!(!probe.md5);
 }
+
+#[test]
+fn member_on_a_data_node_logs_in_to_its_own_host() {
+    let folder = Folder::new();
+    let json = r#"{"data_dir": "/d", "clusters": [{"name": "a", "self_addr": "10.0.0.1:1",
+        "partner_addrs": ["10.0.0.2:1"], "etcd3": {"listen": "127.0.0.1:2379"}}]}"#;
+    let source = ConfigSource {
+        file: Some(folder.write("pg-witness.json", 0o600, json)),
+        ..ConfigSource::default()
+    };
+    let hosts = load(&source, &Env::default()).unwrap().probe.login_to;
+    let own = "10.0.0.1".parse().unwrap();
+    assert!(hosts.iter().any(|host| host.is("10.0.0.1", own)));
+}
