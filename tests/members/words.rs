@@ -141,16 +141,14 @@ fn a_failover_names_both_primaries() {
         let [w]: [Address; 1] = addresses();
         let witness = alone(&rig, &w).await;
         let client = Fake::client(&w).await;
-        let server = |name: &str, ttl| {
-            let json = "{\"conn_url\":\"postgres://10.0.0.1:5432/postgres\",\"state\":\"running\"}";
-            set_to(
-                &format!("/service/main/members/{name}"),
-                Value::str(json),
-                ttl,
-            )
+        let server = |name: &str, role: &str, ttl| {
+            let url = format!("postgres://10.0.0.{}:5432/postgres", &name[2..]);
+            let json = format!(r#"{{"conn_url":"{url}","state":"running","role":"{role}"}}"#);
+            let key = format!("/service/main/members/{name}");
+            set_to(&key, Value::str(&json), ttl)
         };
-        client.write(server("pg1", 2.0)).await;
-        client.write(server("pg2", 600.0)).await;
+        client.write(server("pg1", "primary", 2.0)).await;
+        client.write(server("pg2", "replica", 600.0)).await;
         let held = |name, ttl| set_to("/service/main/leader", Value::str(name), ttl);
         client.write(held("pg1", 2.0)).await;
         until("the primary", async || {
@@ -166,6 +164,12 @@ fn a_failover_names_both_primaries() {
         .await;
         client.write(held("pg2", 600.0)).await;
         let line = "PRIMARY of main: pg1 -> pg2";
+        until("the new holder", async || {
+            witness.logged("pg2 took the leader key").len() == 1
+        })
+        .await;
+        assert!(witness.logged(line).is_empty(), "it is not promoted yet");
+        client.write(server("pg2", "primary", 600.0)).await;
         until("the next", async || witness.logged(line).len() == 1).await;
         until("pg1 to be gone", async || {
             condition(&witness).postgresql[0]
