@@ -38,6 +38,7 @@ struct ServerHistory {
     /// The time of its last write to the DCS.
     last_seen: Option<Instant>,
     received: PositionHistory,
+    replayed: PositionHistory,
     /// The receive position while it does not advance, and since when the primary has been beyond it.
     receive_wait: Option<Sample>,
     /// The replay position while it does not advance, and since when more WAL has been waiting.
@@ -279,7 +280,10 @@ impl ServerHistory {
             }
             (position, claim.position, claim.at)
         };
-        let has_decreased = self.replay_wait.is_some_and(|it| position < it.position);
+        self.replayed.observe(position, at);
+        let has_decreased = self
+            .replayed
+            .has_decreased_since(ago(at, source.loop_wait / 2));
         if position > received || has_decreased {
             self.replay_wait = None;
             return Err("its replay position is not plausible".into());

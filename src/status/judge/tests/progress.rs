@@ -349,6 +349,14 @@ fn implausible_positions_are_not_checked() {
             "20 yes/ready, 33 yes/ready ?replay",
         ),
         (
+            "the REST API's positions decrease",
+            changed(|case, second| {
+                let position = Some((1 << 40) - (second + 3) / 10);
+                case.rest_api("b", |it| (it.received, it.replayed) = (position, position));
+            }),
+            "20 yes/ready ?replay",
+        ),
+        (
             "the REST API belongs to another server",
             changed(|case, _| {
                 case.rest_api("b", |it| {
