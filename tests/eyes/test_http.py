@@ -62,7 +62,8 @@ def test_a_plugin_for_nagios(machine):
     done = await_that(lambda: (done := view.command(machine, "status", "--nagios")).returncode == 0
                       and done, 60, "OK")
     assert re.fullmatch(r"PG-WITNESS OK - Yes\. [^|]+ \| failover_possible=1;;;0;1 "
-                        r"members_reachable=3;;;0;3 lag=\d+B;;;0\n", done.stdout), done.stdout
+                        r"members_reachable=3;;;0;3 lag=\d+B;;;0( replay_lag=\d+B;;;0)? "
+                        r"unchecked=\d;;;0 outage=0s;;;0\n", done.stdout), done.stdout
     nobody = view.command(machine, "status", "--nagios", "--url", "http://127.0.0.1:1")
     assert nobody.returncode == 2 and nobody.stdout.startswith("PG-WITNESS CRITICAL - "), nobody
 
