@@ -10,7 +10,6 @@ use crate::config::Subnet;
 use crate::limits;
 use crate::reason::Concern;
 use crate::status::Note;
-use crate::status::words::harmless;
 
 /// How long a member may take to dial us: PySyncObj tries every 5 s. After a power cut here it may take
 /// two minutes (H22), and is named meanwhile.
@@ -113,17 +112,6 @@ impl Member {
             add(Concern::VoteNotWanted, &about, None);
         }
         notes
-    }
-
-    /// The concern as a note. `peer`: the member that it is about.
-    pub(super) fn note(&self, concern: Concern, about: &str, peer: Option<&Address>) -> Note {
-        let about = harmless(about.chars());
-        let remedy = self.with_remedy_context(peer, |context| concern.remedy(&about, context));
-        let sentence = concern.sentence(&self.named(&about), self.config.commands.subject());
-        Note {
-            reason: Some(concern.name()),
-            ..Note::new(concern.level(), sentence).with_remedy(remedy)
-        }
     }
 
     /// The members that answer our questions, and should have dialled us by now.

@@ -72,11 +72,4 @@ impl Member {
         let recent = clients.filter(|(.., at)| self.since(*at) <= WRONG_PROTOCOL_TIME);
         recent.map(|(protocol, client, _)| (*protocol, *client))
     }
-
-    fn log_store_concern(&self, concern: Concern, about: &str) {
-        let note = self.note(concern, about, None);
-        let remedy = note.remedy.map(|it| it.to_string()).unwrap_or_default();
-        let (name, text) = (&self.name, note.text);
-        log::log!(note.level.into(), "{name}: etcd3: {text} {remedy}");
-    }
 }

@@ -36,9 +36,7 @@ impl Member {
             && let Some(listen) = self.unused_store()
         {
             self.store_use.is_logged = true;
-            let note = self.note(Concern::StoreUnused, &listen, None);
-            let remedy = note.remedy.map(|it| it.to_string()).unwrap_or_default();
-            log::warn!("{}: etcd3: {} {remedy}", self.name, note.text);
+            self.log_store_concern(Concern::StoreUnused, &listen);
         }
     }
 
