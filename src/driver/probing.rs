@@ -11,7 +11,6 @@ use crate::limits::LOG_REPORT_PERIOD;
 use crate::member::Member;
 use crate::probe::Prober;
 use crate::reactor::{Instant, Timer};
-use crate::status::FailoverAnswer;
 
 /// From one look at the answer to the next, unless a server changes.
 const ANSWER_PERIOD: Duration = Duration::from_secs(10);
@@ -19,7 +18,7 @@ const ANSWER_PERIOD: Duration = Duration::from_secs(10);
 impl Driver {
     /// Runs as long as the member does.
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
-        let (mut probed, mut was_well, mut asked) = (None, false, Instant::now());
+        let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
         loop {
             let changed = self.wakers.servers_changed.listen();
             let targets = self.ask(Member::probe_targets);
@@ -38,15 +37,15 @@ impl Driver {
                 false
             };
             if future::or(is_due, has_changed).await && may_change {
-                // After a Yes, peers that were not missing are asked only as often as the check of
-                // their logs needs. Boxed, because this task nearly always sleeps.
-                let asks_all = !was_well || asked.elapsed() >= LOG_REPORT_PERIOD;
+                // Unless the verdict depends on them, peers that were not missing are asked only as
+                // often as the check of their logs needs. Boxed, because this task nearly always sleeps.
+                let asks_all = in_doubt || asked.elapsed() >= LOG_REPORT_PERIOD;
                 if asks_all {
                     asked = Instant::now();
                 }
                 Box::pin(self.await_refresh(asks_all)).await;
                 let cluster = self.condition(&prober.reports(&self.name), prober.fresh());
-                was_well = cluster.failover.answer == FailoverAnswer::Yes;
+                in_doubt = cluster.needs_peer_reports();
             }
         }
     }

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use super::check::{CheckName, CheckState};
 use super::periods::Period;
 use super::scope::Scope;
 use super::verdict::Verdict;
@@ -90,6 +91,17 @@ pub struct ClusterOverview {
 }
 
 impl ClusterOverview {
+    /// Returns `true` if the quorum is in doubt or a server is silent, so that the verdict depends on
+    /// fresh reports from the Raft peers.
+    pub fn needs_peer_reports(&self) -> bool {
+        let in_doubt = |scope: &Scope| {
+            let mut checks = scope.failover.checks.iter();
+            checks.any(|it| it.name == CheckName::Quorum && it.state != CheckState::Passed)
+                || scope.members.iter().any(|member| member.stale)
+        };
+        self.postgresql.is_empty() || self.postgresql.iter().any(in_doubt)
+    }
+
     /// A cluster that is configured, and for which this witness has not started.
     pub fn not_started(cluster: &str, self_addr: &str) -> Self {
         Self {

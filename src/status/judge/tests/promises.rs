@@ -451,3 +451,18 @@ fn a_refusal_of_the_store_is_a_no_for_the_ttl_and_two_loops() {
         assert_eq!(verdict(cause, 51).answer, FailoverAnswer::Yes);
     }
 }
+
+#[test]
+fn peers_are_polled_only_while_the_verdict_depends_on_them() {
+    let rows: [(Change, bool); 4] = [
+        (|_| (), false),
+        (|c| c.config("\"pause\": true"), false),
+        (|c| c.age("members/b", 20, 10), true),
+        (|c| c.raft.members[1].commit_index = None, true),
+    ];
+    for (change, expected) in rows {
+        let mut case = Case::healthy();
+        change(&mut case);
+        assert_eq!(case.judged().needs_peer_reports(), expected);
+    }
+}
