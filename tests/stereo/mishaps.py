@@ -228,7 +228,7 @@ def probe_admitted(login: bool) -> Step:
             for member in s.members.values():
                 member.host.install(file, password)
                 config = json.loads(member.host.path(WITNESS_CONFIG).read_text())
-                config["probe"] = {"user": "probe", "password_file": file, "allow": [member.machine.address]}
+                config["probe"] = {"user": "probe", "password_file": file}
                 member.host.install(WITNESS_CONFIG, json.dumps(config))
         for member in s.members.values() if login else [s.witness]:
             (member.program if member is s.witness else member.store).restart()
