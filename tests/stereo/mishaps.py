@@ -233,6 +233,10 @@ def probe_admitted(login: bool) -> Step:
         for member in s.members.values() if login else [s.witness]:
             (member.program if member is s.witness else member.store).restart()
             await_that(member.votes, 60, f"{member} to vote")
+        # After a restart of its store, Patroni may need its whole retry_timeout to refresh the leader key.
+        restarted = len(primary.log.read_bytes())
+        await_that(lambda: b"the leader with the lock" in primary.log.read_bytes()[restarted:], 60,
+                   "Patroni to refresh the leader key")
         s.await_well()
         await_yes(s)
 
