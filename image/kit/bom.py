@@ -125,8 +125,9 @@ def licences():
 
 
 def licence_texts(folder):
-    """What a crate has of licences, in its folder or in one for them."""
-    files = (*folder.iterdir(), *folder.glob("LICENSES/*"))
+    """What a crate has of licences: in its folder, in one for them, or beside code that it has copied."""
+    files = {*folder.iterdir(), *folder.glob("LICENSES/*"), *folder.glob("third_party/*/*"),
+             *folder.glob("src/**/LICENSE*")}
     return [file.read_text(errors="replace").replace("\r\n", "\n").strip()
             for file in sorted(files) if file.is_file()
             and (LICENCE_FILE.match(file.name) or file.parent.name == "LICENSES")]

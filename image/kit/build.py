@@ -6,13 +6,13 @@ import os
 import shutil
 from collections.abc import Iterator
 
-from . import elf, rust
+from . import clang, elf, rust
 from .common import ROOT, Fault, registry_remapped, run, target_dir
 from .sysroot import ensure, installed
 
 #: Largest size of a program, with the larger std that rustup installs too. It is in
 #: `src/manual/promises.md`.
-BYTES_MAX = 3_000_000
+BYTES_MAX = 4_500_000
 
 #: The packages that make a program: the witness alone, and the one of cards, which is PID 1 too.
 WITNESS, BOARD = "pg-witness", "pg-witness-board"
@@ -40,7 +40,7 @@ SOFT = ('--cfg=aes_backend="soft"', '--cfg=sha2_backend="soft"')
 def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
     """Builds for all the targets. Returns the programs by the targets' names.
 
-    `pinned`: with std as `versions.toml` has it, even if rustup has the targets.
+    `pinned`: with std and clang as `versions.toml` has them, even if rustup has the targets.
     Any other program than the witness without `features` is put into a folder of its own,
     and its size is not checked."""
     if cross:
@@ -129,8 +129,9 @@ def prepare(targets, more=(), pinned=False):
     """An environment in which cargo builds for these targets, the same bytes
     wherever its folders are. Where there is no Rust, one is fetched."""
     os.environ["PATH"] = rust.path()
-    environment = dict(os.environ)
-    if pinned or not all(installed(target.triple) for target in targets):
+    pinned = pinned or not all(installed(target.triple) for target in targets)
+    environment = clang.environment(dict(os.environ), targets, pinned)
+    if pinned:
         environment["RUSTC"] = str(ensure(targets))
     run("cargo", "fetch", "--locked", "--quiet", cwd=ROOT)
     flags = [f"--remap-path-prefix={ROOT}=/pg-witness", *registry_remapped("/crates"), *more]

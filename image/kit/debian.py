@@ -4,9 +4,12 @@ mirror and the keys are those that apt has been given here.
 
 What is pinned in `versions.toml` is fetched once and kept."""
 
+import contextlib
+import fcntl
 import functools
 import os
 import re
+from collections.abc import Iterator
 from email import message_from_string
 from pathlib import Path
 from typing import NamedTuple
@@ -119,6 +122,15 @@ def newest(package: str, suite: str, arch: str) -> Offer:
     return Offer(fields["Version"], fields["SHA256"], fields.get("Depends", ""))
 
 
+@contextlib.contextmanager
+def locked(name: str) -> Iterator[None]:
+    """Holds a lock in the cache, which concurrent builds share. As a decorator, it does so during each call."""
+    with open(cache() / f"{name}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+@locked("debs")
 def pinned(package, arch):
     """The file of a pinned package, from the cache or the archive."""
     pin = versions()["deb"][package]
@@ -150,6 +162,7 @@ def unpack(deb, folder):
     run("dpkg-deb", "-x", deb, folder)
 
 
+@locked("unpacked")
 def fetched(arch, *packages):
     """Pinned packages, unpacked into one folder that is kept."""
     debs = [pinned(package, arch) for package in packages]

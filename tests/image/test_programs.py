@@ -7,7 +7,7 @@ from harness import Cluster
 from rig.paths import ROOT
 
 from kit.build import BYTES_MAX, prepare
-from kit.common import target
+from kit.common import cache, target
 
 #: Built and run each time; the others on demand.
 BOARDS = ["x86_64", "aarch64",
@@ -33,7 +33,7 @@ def test_is_static_stripped_and_small(built, published, board):
     assert program.stat().st_size <= BYTES_MAX or not (published or board == "x86_64")
     # No path of the machine that built it.
     text = program.read_bytes()
-    assert str(ROOT).encode() not in text and b"/.cargo/" not in text
+    assert str(ROOT).encode() not in text and b"/.cargo/" not in text and str(cache()).encode() not in text
 
 
 @pytest.mark.timeout(1500)

@@ -83,9 +83,9 @@ def test_materials_and_licences(released):
     told = json.loads((released / f"pg-witness-{version()}.cdx.json").read_text())
     assert (told["bomFormat"], told["specVersion"]) == ("CycloneDX", "1.5")
     parts = {part["name"] for part in told["components"]}
-    assert {"openraft", "smol", "rustix", "musl", "rust-std", "libunwind", "libgcc"} <= parts
+    assert {"openraft", "rustls", "ring", "smol", "rustix", "musl", "rust-std", "libunwind", "libgcc"} <= parts
     # What only compiles or tests is no part of the program.
-    assert not parts & {"tokio", "proptest", "tempfile", "serde_derive", "syn"}
+    assert not parts & {"tokio", "proptest", "tempfile", "serde_derive", "syn", "cc"}
     assert all(part["licenses"] for part in told["components"])
     known = {part["bom-ref"] for part in [*told["components"], told["metadata"]["component"]]}
     assert all(on in known for entry in told["dependencies"] for on in entry["dependsOn"])
@@ -96,6 +96,8 @@ def test_materials_and_licences(released):
     assert all(f"\n{part['name']} {part['version']}: " in list_
                for part in told["components"] if part["name"] not in ours)
     assert "Rich Felker, et al." in list_
+    # ring's own licence, and that of code which it has copied.
+    assert "Brian Smith" in list_ and "fiat-crypto" in list_
 
 
 def copy_of_the_source(to):
