@@ -1,6 +1,6 @@
 """The files that are published, from programs that are built."""
 
-from . import bom, deb, oci
+from . import authorities, bom, deb, oci
 from .common import ROOT, commit, epoch, target, version
 
 
@@ -9,7 +9,8 @@ def container(programs, to):
     to.mkdir(parents=True, exist_ok=True)
     file = to / f"pg-witness-{version()}-oci.tar"
     platforms = {target(name).oci: program.read_bytes() for name, program in programs.items()}
-    licences = {"LICENSE": (ROOT / "LICENSE").read_bytes(), "THIRD-PARTY": bom.licences().encode()}
+    licences = {"LICENSE": (ROOT / "LICENSE").read_bytes(), "THIRD-PARTY": bom.licences().encode(),
+                "CA-CERTIFICATES": authorities.licence()}
     labels = {
         "org.opencontainers.image.title": "pg-witness",
         "org.opencontainers.image.description":

@@ -11,6 +11,8 @@ import json
 import tarfile
 from datetime import UTC, datetime
 
+from . import authorities
+
 #: Nobody in particular; no file of ours names it.
 USER = 65532
 STATE = "var/lib/pg-witness"
@@ -71,10 +73,13 @@ def path_of(descriptor):
 
 
 def layer(program, licences, mtime):
-    """The whole file system: the program, its licences, and an empty folder for
+    """The whole file system: the program, its licences, the CA bundle, and an empty folder for
     the state, of which a new volume takes its owner."""
     tar = Tar(mtime)
     tar.add("pg-witness", program, 0o755)
+    for folder in authorities.FOLDERS:
+        tar.add(folder, mode=0o755)
+    tar.add(authorities.BUNDLE, authorities.bundle())
     for folder in ("usr", "usr/share", "usr/share/licenses", "usr/share/licenses/pg-witness"):
         tar.add(folder, mode=0o755)
     for name, text in sorted(licences.items()):

@@ -1,11 +1,12 @@
-"""Renews what `versions.toml` pins for the cards: kernels, firmware and boot loaders, each within its
-suite and that suite's security updates. What the programs are built from stays."""
+"""Renews what `versions.toml` pins for the cards: kernels, firmware, boot loaders and the CA bundle, each
+within its suite and that suite's security updates. What the programs are built from stays."""
 
 import re
 import tomllib
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from . import authorities
 from .common import IMAGE, Fault, say, versions
 from .debian import Offer, newest
 
@@ -68,7 +69,7 @@ def renewed(text: str, lookup: Lookup) -> tuple[str, list[str]]:
     takes no kernel back."""
     old = tomllib.loads(text)
     changes = []
-    packages = {name: name for name in LOADERS}
+    packages = {name: name for name in (*LOADERS, authorities.PACKAGE)}
     for pinned in (Pinned.of(old, name) for name in old["kernel"]):
         release = pinned.newest(lookup)
         if _numbers(release) >= _numbers(pinned.release):

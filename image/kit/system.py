@@ -9,7 +9,7 @@ import subprocess
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import cpio
+from . import authorities, cpio
 from .common import Fault, run, version
 from .debian import fetched
 from .disk import data_partition
@@ -180,17 +180,18 @@ def aliases(source, drivers):
 
 
 def initramfs(program, source, boards, drivers, pack):
-    """The root file system: the program, the modules it loads, and the empty data
+    """The root file system: the program, the modules it loads, the CA bundle, and the empty data
     partition, from which a damaged one is recreated. `pack`: `fast` or `small`."""
     drivers = {word.partition(":")[0]: word for word in drivers.split()}
     boards = [*boards, *((name, f"{TRANSCEIVERS.get(name, '')} {word}") for name, word in drivers.items())]
     archive, modules, compressed = cpio.Archive(), cpio.Archive(), cpio.Archive()
-    for folder in ("dev", "proc", "sys", "run", "boot", "data", "etc", "tmp", "lib",
-                   "lib/modules"):
+    for folder in ("dev", "proc", "sys", "run", "boot", "data", "tmp", "lib",
+                   "lib/modules", *authorities.FOLDERS):
         archive.folder(folder)
     archive.device("dev/console", 5, 1)
     archive.device("dev/null", 1, 3)
     archive.file("init", program.read_bytes(), 0o755)
+    modules.file(authorities.BUNDLE, authorities.bundle())
     modules.file("lib/pgw-data.gz", gzip.compress(data_partition(), 9, mtime=0))
     steps = order(source, boards)
     plain = {file for board, file, _ in steps if board == "*" or board in SOLID}

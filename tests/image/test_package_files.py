@@ -31,6 +31,12 @@ def test_a_password_in_the_environment_is_readable_for_root_alone(package):
 
 
 @pytest.mark.timeout(1500)
+def test_the_ca_bundle_is_recommended(package):
+    told = subprocess.run(["dpkg-deb", "--field", package, "Recommends"], check=True, capture_output=True, text=True)
+    assert "ca-certificates" in told.stdout
+
+
+@pytest.mark.timeout(1500)
 def test_the_example_configuration_is_accepted(root):
     example = root / "usr/share/doc/pg-witness/examples/config.yml"
     done = subprocess.run([root / "usr/bin/pg-witness", "check-config", example], capture_output=True, text=True)

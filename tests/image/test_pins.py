@@ -46,6 +46,11 @@ def test_a_kernel_is_renewed_with_its_packages_and_the_comments_stay():
     assert text.count("#") == TEXT.count("#") and new["deb"]["rust-src"] == PINNED["deb"]["rust-src"]
 
 
+def test_the_ca_bundle_is_renewed():
+    text, _ = pins.renewed(TEXT, archive(ca_certificates={"amd64": "99"}))
+    assert tomllib.loads(text)["deb"]["ca-certificates"]["version"] == "99"
+
+
 def test_a_package_that_is_new_for_one_architecture_only_is_refused():
     with pytest.raises(Fault, match="shim-signed in several versions"):
         pins.renewed(TEXT, archive(shim_signed={"amd64": "9"}))
