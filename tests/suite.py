@@ -188,6 +188,7 @@ def plan(options):
     rust = Stage("rust", ["env", "RUST_TEST_THREADS=10", *cargo_test, *left_out, *skip(*computing)], 1800)
     bugs = Stage("bugs", ["tests/bugs"], 900)
     probe = [*PYTEST, "-n", "4", "tests/probe"]
+    model = [*PYTEST, "tests/fast_failover"]
     image = [*PYTEST, "tests/image"]
     appliance = [*PYTEST, "tests/appliance"]
     if options.images:
@@ -203,7 +204,7 @@ def plan(options):
             Stage("etcd3", etcd3, 300, after=rust)] if options.witness == "rust" else []
     if options.long:
         worlds = ["--compare", "--hours 20 --jobs 2", "--all-bugs --jobs 2", "--all-scripts --jobs 2"]
-        return [[rust, bugs, Stage("probe", [*probe, "--size", "long"], 1200),
+        return [[rust, bugs, Stage("model", model, 900), Stage("probe", [*probe, "--size", "long"], 1200),
                  Stage("cluster", [*cluster, "--size", "long"], 3 * 3600),
                  Stage("stereo", stereo, 8 * 3600),
                  Stage("worlds", ["bash", "-c", " && ".join(f"tests/simulate {it}" for it in worlds)],
@@ -218,7 +219,8 @@ def plan(options):
          Stage("appliance", [*appliance, f"--ignore={made}", *default, "-n", "3", "--dist", "worksteal"], 2400,
                after=cards)],
         # cargo would wait for `trial`, which has ended by then.
-        [Stage("probe", probe, 1200, after=rust), *seen, bugs],
+        [Stage("probe", probe, 1200, after=rust), *seen, bugs,
+         Stage("model", [*model, *default], 900, niceness=10)],
         # `simulated` is the last to end, for it can use all cores.
         [Stage("trial", ["tests/image/trial"], 2400, niceness=10, tests=False), cards,
          Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=15)],

@@ -1,0 +1,111 @@
+"""Checks the model of the early release of the leader key with spin. README.md explains the variants.
+
+`-s` prints the number of states of each variant, and its shortest counterexample."""
+
+import functools
+import os
+import re
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+
+HERE = Path(__file__).resolve().parent
+VENVS = Path(os.environ.get("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"))
+RELEASES = ("4.0.6", "4.1.5")
+DELETION = "the witness deletes the leader key"
+
+
+def output(*argv: str | Path, cwd: Path = HERE) -> str:
+    return subprocess.run(argv, cwd=cwd, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+
+@functools.cache
+def plans(mode: str) -> str:
+    """Returns the plans of all releases. Each cycle of the model may follow any of them."""
+    printed = (output(VENVS / f"patroni-{release}/bin/python", "-B", "plans.py", mode) for release in RELEASES)
+    return "".join(sorted({line for text in printed for line in text.splitlines(keepends=True)}))
+
+
+def counterexample(folder: Path, variant: str, mode: str = "on", optimize: bool = False) -> list[str] | None:
+    """Returns the steps of the shortest counterexample, or None if a complete search finds none."""
+    for source in HERE.glob("*.pml"):
+        shutil.copy(source, folder)
+    (folder / "plans.h").write_text(plans(mode))
+    spin = ["spin", *(f"-D{macro}" for macro in variant.split()), *(["-DQUORUM"] if mode == "quorum" else [])]
+    output(*spin, "-a", "model.pml", cwd=folder)
+    output("gcc", "-w", "-O1" if optimize else "-O0", "-DSAFETY", "-DBFS", "-DNOREDUCE", "-DMEMLIM=2000",
+           "-o", "pan", "pan.c", cwd=folder)
+    report = output("./pan", "-E", "-n", "-w22", cwd=folder)
+    print(f"\n{mode} {variant}: {re.search(r'[0-9]+ states, stored', report)[0]}")
+    if "errors: 0" in report:
+        assert not re.search("not completed|too small|MEMLIM|out of memory", report), report
+        return None
+    assert "assertion violated 0 " in report, report
+    replay = output(*spin, "-t", "-T", "-B", "model.pml", cwd=folder).splitlines()
+    steps = [line for line in replay if not line.startswith("spin:")]
+    print(*steps, sep="\n")
+    return steps
+
+
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+def test_release_loses_no_commit(tmp_path, mode):
+    assert counterexample(tmp_path, "", mode, optimize=True) is None
+
+
+def test_release_leads_to_a_failover(tmp_path):
+    assert DELETION in counterexample(tmp_path, "RELEASE_ONLY REACH_FAILOVER")
+
+
+@pytest.mark.parametrize("bug", [
+    "NO_REWRITE",
+    "UNCONDITIONAL_REWRITE",
+    "DELETE_IGNORES_RENEWALS",
+    "INDEX_READ_AFTER_REWRITE",
+    # Without etcd3's leases, so that the counterexample differs from the next one.
+    "NO_SETTLING RAFT",
+    "SETTLING_IGNORES_LEASE",
+    "NO_CONFIRMATION UNSEEN_NAME",
+    "NO_CATCH_UP UNSEEN_NAME",
+])
+def test_release_without_a_precondition_loses_a_commit(tmp_path, bug):
+    assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {bug}")
+
+
+@pytest.mark.parametrize("fault", ["PHANTOM_WRITE=0", "ROLLBACK"])
+def test_release_loses_a_commit_with_a_fault_of_pysyncobj(tmp_path, fault):
+    assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY RAFT {fault}")
+
+
+@pytest.mark.on_demand
+@pytest.mark.parametrize("variant", [
+    "RAFT PHANTOM_WRITE=1",
+    "RAFT PHANTOM_WRITE=0 ONLY_AS_RAFT_LEADER",
+    "RAFT PHANTOM_WRITE=1 ONLY_AS_RAFT_LEADER",
+    "RAFT ROLLBACK POWER_CUT_OF_BOTH",
+    "EARLY_RESIGNATION",
+])
+def test_release_loses_a_commit_outside_its_assumptions(tmp_path, variant):
+    assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {variant}")
+
+
+@pytest.mark.on_demand
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+@pytest.mark.parametrize("variant", ["NO_RELEASE", "RAFT", "RELEASE_ONLY UNSEEN_NAME"])
+def test_variant_loses_no_commit(tmp_path, variant, mode):
+    assert counterexample(tmp_path, variant, mode, optimize=True) is None
+
+
+@pytest.mark.on_demand
+@pytest.mark.parametrize("variant", [
+    "LONG_STALL",
+    "SURVIVING_PRIMARY",
+    "UNSEEN_NAME",
+    "EARLY_RESIGNATION",
+    "RESTART_EMPTIES_NAMES",
+    "RAFT PHANTOM_WRITE=0",
+    "RAFT ROLLBACK",
+])
+def test_patroni_alone_loses_a_commit_outside_the_assumptions(tmp_path, variant):
+    assert counterexample(tmp_path, f"NO_RELEASE {variant}")[-1].startswith("LOST")
