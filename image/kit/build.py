@@ -26,13 +26,15 @@ NO_TABLES = "-Cforce-unwind-tables=no"
 #: Nor what its libraries are made of; the script is for LLVM's linker.
 NOR_THEIRS = (f"-Clink-arg=--script={ROOT}/image/kit/tables.ld", "-Clink-arg=--no-eh-frame-hdr")
 #: The relocations of its own that a static-pie carries fit into a tenth. LLVM's
-#: linker knows how; that of cross's images is GNU's.
+#: linker knows how.
 PACKED = "-Clink-arg=--pack-dyn-relocs=relr"
 #: Of functions that became the same machine code, one is left. Data stay apart: some of it is
 #: compared by its address.
 ONCE = "-Clink-arg=--icf=all"
 #: For trial programs, whose profile does not strip.
 STRIPPED = "-Cstrip=symbols"
+#: The flags of every build.
+SMALL = (NO_TABLES, *NOR_THEIRS, PACKED, ONCE, STRIPPED)
 #: For processors without instructions for AES and SHA-2.
 SOFT = ('--cfg=aes_backend="soft"', '--cfg=sha2_backend="soft"')
 
@@ -44,9 +46,12 @@ def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
     Any other program than the witness without `features` is put into a folder of its own,
     and its size is not checked."""
     if cross:
-        environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"),
-                       "CARGO_ENCODED_RUSTFLAGS": NO_TABLES, **os.environ}
+        # The checkout has another path in the container, and the linker runs in it.
+        flags = "\x1f".join(flag.replace(f"={ROOT}/", "=") for flag in SMALL)
+        environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"), "CARGO_ENCODED_RUSTFLAGS": flags, **os.environ}
         for target in targets:
+            # The images of `cross` name GNU's linker, with which the program would exceed BYTES_MAX.
+            environment[f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}_LINKER"] = "rust-lld"
             run("cross", "build", "--release", "--locked", "--target", target.triple,
                 cwd=ROOT, env=environment)
     elif package == WITNESS and not features:
@@ -85,7 +90,7 @@ def cargo(targets, profile, package=WITNESS, features=(), pinned=False, settings
     named = features if package == WITNESS else [f"{WITNESS}/{feature}" for feature in features]
     run("cargo", "build", "--profile", profile, "--locked", "--package", package, "--features", ",".join(named),
         "--target-dir", target_dir(), *triples, *more, cwd=ROOT,
-        env=prepare(targets, (NO_TABLES, *NOR_THEIRS, PACKED, ONCE, STRIPPED, *flags), pinned))
+        env=prepare(targets, (*SMALL, *flags), pinned))
 
 
 @contextlib.contextmanager
