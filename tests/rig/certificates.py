@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
+from . import paths
 from .network import Machine
 from .process import Process, await_that
 
@@ -29,15 +30,18 @@ class Authority:
         self.folder = folder
         self.cert, self._key = self._request(name, *KEYS["ec"], "-days", "3650")
 
-    def issue(self, name: str, *hosts: str, key: str = "ec", days: int = 365) -> Identity:
-        """Writes NAME.crt and NAME.key, valid for a server with these names or addresses, and for a client."""
+    def issue(self, name: str, *hosts: str, key: str = "ec", days: int = 365, age_days: int = 0) -> Identity:
+        """Writes NAME.crt and NAME.key, valid for a server with these names or addresses, and for a client.
+        The validity began `age_days` ago, so the certificate has expired if that exceeds `days`."""
         names = ",".join(f"{'IP' if _is_address(host) else 'DNS'}:{host}" for host in hosts or [name])
         return self._request(name, *KEYS[key], "-days", str(days), "-CA", self.cert, "-CAkey", self._key,
-                             "-addext", "basicConstraints=critical,CA:FALSE", "-addext", f"subjectAltName={names}")
+                             "-addext", "basicConstraints=critical,CA:FALSE", "-addext", f"subjectAltName={names}",
+                             age_days=age_days)
 
-    def _request(self, name: str, *options: str | Path) -> Identity:
+    def _request(self, name: str, *options: str | Path, age_days: int = 0) -> Identity:
         made = Identity(self.folder / f"{name}.crt", self.folder / f"{name}.key")
-        subprocess.run(["openssl", "req", "-x509", "-noenc", "-subj", f"/CN={name}", "-out", made.cert,
+        clock = ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={-age_days:+d}d"] if age_days else []
+        subprocess.run([*clock, "openssl", "req", "-x509", "-noenc", "-subj", f"/CN={name}", "-out", made.cert,
                         "-keyout", made.key, *options], check=True, capture_output=True)
         return made
 
