@@ -41,6 +41,7 @@ pub mod links;
 pub mod logging;
 pub mod machine;
 pub mod member;
+pub mod net;
 pub mod notify;
 pub mod probe;
 pub mod raft;

@@ -23,7 +23,7 @@ pub mod ring;
 pub mod tally;
 mod utc;
 
-pub use self::utc::utc;
+pub use self::utc::{utc, utc_seconds};
 
 static RING: Mutex<Ring> = Mutex::new(Ring::new());
 

@@ -5,6 +5,7 @@
 mod connections;
 mod group;
 mod http;
+mod net;
 mod probe;
 mod report;
 mod settings;
@@ -14,6 +15,7 @@ mod wire;
 pub use connections::*;
 pub use group::*;
 pub use http::*;
+pub use net::*;
 pub use probe::*;
 pub use report::*;
 pub use settings::*;

@@ -16,6 +16,12 @@ pub fn utc(time: SystemTime) -> String {
     )
 }
 
+/// `2026-06-29T12:34:56Z`
+pub fn utc_seconds(time: SystemTime) -> String {
+    let text = utc(time);
+    format!("{}Z", text.split('.').next().unwrap_or_default())
+}
+
 /// The date that is `days` after 1970-01-01 (Howard Hinnant, "chrono-Compatible
 /// Low-Level Date Algorithms"): years begin in March, so that the leap day ends
 /// one, and go in eras of 400.

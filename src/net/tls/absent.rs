@@ -1,0 +1,52 @@
+//! The backend of a binary that was built without the feature `tls`. No session can exist.
+
+use std::io;
+
+use super::{CertificateExpiry, HandshakeQueue, TlsClient, TlsError, TlsServerFiles};
+use crate::reactor::TcpStream;
+
+pub use self::Impossible as TlsSession;
+pub use self::Impossible as ServerIdentity;
+
+/// A type without values.
+#[derive(Clone)]
+pub enum Impossible {}
+
+fn unsupported<T>() -> Result<T, TlsError> {
+    let why = "this binary was built without TLS; use a release, or build it with the feature tls";
+    Err(TlsError::File(why.into()))
+}
+
+pub fn check_client(_: &TlsClient) -> Result<(), TlsError> {
+    unsupported()
+}
+
+impl Impossible {
+    pub fn load(_: &TlsServerFiles) -> Result<Self, TlsError> {
+        unsupported()
+    }
+
+    pub fn expiries(&self) -> &[CertificateExpiry] {
+        match *self {}
+    }
+
+    pub async fn connect(_: &TcpStream, _: &TlsClient, _: &str) -> Result<Self, TlsError> {
+        unsupported()
+    }
+
+    pub async fn accept(_: &TcpStream, _: Self, _: HandshakeQueue) -> Result<Self, TlsError> {
+        unsupported()
+    }
+
+    pub async fn read(&self, _: &TcpStream, _: &mut [u8]) -> io::Result<usize> {
+        match *self {}
+    }
+
+    pub async fn write_all(&self, _: &TcpStream, _: &[u8]) -> io::Result<()> {
+        match *self {}
+    }
+
+    pub async fn notify_close(&self, _: &TcpStream) {
+        match *self {}
+    }
+}

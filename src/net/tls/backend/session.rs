@@ -1,0 +1,193 @@
+//! One TLS session: the handshake, computed on the thread pool, and then the records, which are
+//! cheap enough for the reactor's thread.
+
+use std::cell::RefCell;
+use std::io::{self, ErrorKind, Read as _, Write as _};
+
+use rustls::pki_types::ServerName;
+use rustls::{ClientConnection, Connection, ServerConnection};
+use smol::future::yield_now;
+use smol::lock::Semaphore;
+
+use super::cause::explain;
+use super::{ServerIdentity, client_config};
+use crate::net::tls::{HANDSHAKE_RECORD, HandshakeQueue, TlsClient, TlsError};
+use crate::reactor::TcpStream;
+
+/// Bytes per read from the socket. rustls consumes no more at once.
+const READ_BYTES: usize = 4096;
+
+/// The plain text of one record, in bytes.
+const RECORD_BYTES: usize = 16 << 10;
+
+/// Runs `work` on the thread pool, after the earlier work of its queue. If the caller is cancelled,
+/// work that has started still occupies the queue until it completes.
+async fn off_thread<T: Send + 'static>(
+    queue: HandshakeQueue,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> T {
+    static OUTGOING: Semaphore = Semaphore::new(1);
+    static STATUS: Semaphore = Semaphore::new(1);
+    static STORE: Semaphore = Semaphore::new(1);
+    let semaphore = match queue {
+        HandshakeQueue::Outgoing => &OUTGOING,
+        HandshakeQueue::Status => &STATUS,
+        HandshakeQueue::Store => &STORE,
+    };
+    let permit = semaphore.acquire().await;
+    smol::unblock(move || {
+        let _permit = permit;
+        work()
+    })
+    .await
+}
+
+/// The protocol state, and the received bytes that it has not consumed yet.
+struct RecordLayer {
+    connection: Connection,
+    received: Vec<u8>,
+}
+
+impl RecordLayer {
+    /// Processes some of the received bytes.
+    fn process(&mut self) -> Result<(), TlsError> {
+        let count = self.connection.read_tls(&mut self.received.as_slice());
+        let count = count.map_err(|it| TlsError::Rejected(format!("TLS protocol error: {it}")))?;
+        // Nothing is consumed after the peer's close_notify.
+        self.received = self.received.split_off(count);
+        if count == 0 {
+            self.received.clear();
+        }
+        let processed = self.connection.process_new_packets();
+        processed.map(drop).map_err(|error| explain(&error))
+    }
+
+    /// Takes the records that are ready to be sent.
+    fn output(&mut self) -> Vec<u8> {
+        let mut output = Vec::new();
+        while self.connection.wants_write() && self.connection.write_tls(&mut output).is_ok() {}
+        output
+    }
+}
+
+/// An established session.
+pub struct TlsSession(RefCell<RecordLayer>);
+
+impl TlsSession {
+    /// Performs the handshake of a client.
+    pub async fn connect(
+        tcp: &TcpStream,
+        client: &TlsClient,
+        host: &str,
+    ) -> Result<Self, TlsError> {
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| TlsError::Rejected("this host name is not valid for TLS".into()))?;
+        let client = client.clone();
+        let start = move || {
+            let config = client_config(&client)?.into();
+            ClientConnection::new(config, name).map_err(|error| explain(&error))
+        };
+        let queue = HandshakeQueue::Outgoing;
+        let connection = off_thread(queue, start).await?;
+        Self::handshake(tcp, connection.into(), Vec::new(), queue).await
+    }
+
+    /// Performs the handshake of a server.
+    pub async fn accept(
+        tcp: &TcpStream,
+        identity: ServerIdentity,
+        queue: HandshakeQueue,
+    ) -> Result<Self, TlsError> {
+        let received = receive(tcp).await?;
+        if received.first() != Some(&HANDSHAKE_RECORD) {
+            return Err(TlsError::PlainText);
+        }
+        let connection = ServerConnection::new(identity.config).map_err(|it| explain(&it))?;
+        Self::handshake(tcp, connection.into(), received, queue).await
+    }
+
+    async fn handshake(
+        tcp: &TcpStream,
+        connection: Connection,
+        received: Vec<u8>,
+        queue: HandshakeQueue,
+    ) -> Result<Self, TlsError> {
+        // The last flight and the first request are separate small writes.
+        tcp.set_nodelay();
+        let mut layer = Box::new(RecordLayer {
+            connection,
+            received,
+        });
+        let mut result = Ok(());
+        loop {
+            // After an error this is the alert. If the write fails, the next read explains why.
+            let _ = tcp.write_all(&layer.output()).await;
+            result?;
+            if !layer.connection.is_handshaking() {
+                return Ok(Self(RefCell::new(*layer)));
+            }
+            if layer.received.is_empty() {
+                layer.received = receive(tcp).await?;
+            }
+            (result, layer) = off_thread(queue, move || (layer.process(), layer)).await;
+        }
+    }
+
+    /// Reads plain text. The end of the socket counts as the end of the stream even without a
+    /// close_notify, which many servers omit; the protocols above detect truncation themselves.
+    pub async fn read(&self, tcp: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+        loop {
+            let read = self.0.borrow_mut().connection.reader().read(buffer);
+            if !read
+                .as_ref()
+                .is_err_and(|it| it.kind() == ErrorKind::WouldBlock)
+            {
+                return read;
+            }
+            if self.0.borrow().received.is_empty() {
+                // A peer may send records without plain text as fast as we read.
+                yield_now().await;
+                // The caller's buffer receives the records, so that an idle session needs none.
+                let count = tcp.read(buffer).await?;
+                if count == 0 {
+                    return Ok(0);
+                }
+                self.0.borrow_mut().received = buffer.get(..count).unwrap_or_default().to_vec();
+            }
+            self.0.borrow_mut().process()?;
+        }
+    }
+
+    /// Encrypts and writes all bytes.
+    pub async fn write_all(&self, tcp: &TcpStream, bytes: &[u8]) -> io::Result<()> {
+        for (index, part) in bytes.chunks(RECORD_BYTES).enumerate() {
+            if index > 0 {
+                yield_now().await;
+            }
+            self.0.borrow_mut().connection.writer().write_all(part)?;
+            self.flush(tcp).await?;
+        }
+        Ok(())
+    }
+
+    /// Sends close_notify.
+    pub async fn notify_close(&self, tcp: &TcpStream) {
+        self.0.borrow_mut().connection.send_close_notify();
+        let _ = self.flush(tcp).await;
+    }
+
+    async fn flush(&self, tcp: &TcpStream) -> io::Result<()> {
+        let output = self.0.borrow_mut().output();
+        tcp.write_all(&output).await
+    }
+}
+
+/// Reads part of the peer's handshake.
+async fn receive(tcp: &TcpStream) -> Result<Vec<u8>, TlsError> {
+    let mut bytes = vec![0; READ_BYTES];
+    let Ok(count @ 1..) = tcp.read(&mut bytes).await else {
+        return Err(TlsError::Closed);
+    };
+    bytes.truncate(count);
+    Ok(bytes)
+}

@@ -1,0 +1,151 @@
+//! The verifiers that rustls calls during a handshake. Its own cannot read version 1 certificates.
+
+use std::fmt;
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+
+use super::trust::{CertificateUse, TrustStore};
+use super::x509::X509;
+
+/// Verifies a server's certificate.
+pub struct ServerVerifier {
+    /// The trusted CAs; `None` accepts any certificate.
+    pub trusted: Option<TrustStore>,
+    /// Whether the certificate must name the host.
+    pub checks_name: bool,
+}
+
+/// Verifies a client's certificate.
+pub struct ClientVerifier {
+    trusted: TrustStore,
+    own_public_key: Option<Vec<u8>>,
+}
+
+impl ClientVerifier {
+    /// Accepts the clients of `trusted`, and whoever holds the private key of the server's `own`
+    /// certificate. pg-witness's commands on this host log in with that key, also after the
+    /// certificate has expired.
+    pub fn new(trusted: TrustStore, own: &[CertificateDer<'_>]) -> Self {
+        Self {
+            trusted,
+            own_public_key: own.first().and_then(public_key),
+        }
+    }
+}
+
+fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    X509::parse(certificate).map(|it| it.public_key_info.to_vec())
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    super::provider().signature_verification_algorithms
+}
+
+fn verify_tls12(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let certificate = X509::parse(certificate).ok_or(CertificateError::BadEncoding)?;
+    let schemes = algorithms().mapping.iter();
+    let matching = schemes.filter(|(scheme, _)| *scheme == signed.scheme);
+    let mut candidates = matching.flat_map(|(_, algorithms)| *algorithms);
+    if candidates.any(|it| certificate.has_signed(*it, message, signed.signature())) {
+        Ok(HandshakeSignatureValid::assertion())
+    } else {
+        Err(CertificateError::BadSignature.into())
+    }
+}
+
+fn verify_tls13(
+    message: &[u8],
+    certificate: &CertificateDer<'_>,
+    signed: &DigitallySignedStruct,
+) -> Result<HandshakeSignatureValid, Error> {
+    let key = public_key(certificate).ok_or(CertificateError::BadEncoding)?;
+    verify_tls13_signature_with_raw_key(message, &key.into(), signed, &algorithms())
+}
+
+/// Implements the methods that both verifier traits have, which prove possession of the key.
+macro_rules! signature_methods {
+    () => {
+        fn verify_tls12_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls12(message, certificate, signed)
+        }
+
+        fn verify_tls13_signature(
+            &self,
+            message: &[u8],
+            certificate: &CertificateDer<'_>,
+            signed: &DigitallySignedStruct,
+        ) -> Result<HandshakeSignatureValid, Error> {
+            verify_tls13(message, certificate, signed)
+        }
+
+        fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+            algorithms().supported_schemes()
+        }
+    };
+}
+
+impl ServerCertVerifier for ServerVerifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if let Some(trusted) = &self.trusted {
+            let usage = CertificateUse::Server(self.checks_name.then_some(host));
+            trusted.verify(leaf, intermediates, usage, now)?;
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    signature_methods!();
+}
+
+impl ClientCertVerifier for ClientVerifier {
+    /// Names no CA, so that a client offers its certificate and a wrong one is reported as such.
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &[]
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        if self.own_public_key.is_none() || public_key(leaf) != self.own_public_key {
+            self.trusted
+                .verify(leaf, intermediates, CertificateUse::Client, now)?;
+        }
+        Ok(ClientCertVerified::assertion())
+    }
+
+    signature_methods!();
+}
+
+impl fmt::Debug for ServerVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ServerVerifier")
+    }
+}
+
+impl fmt::Debug for ClientVerifier {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("ClientVerifier")
+    }
+}
