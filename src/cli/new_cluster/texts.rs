@@ -13,6 +13,9 @@ const POSTGRESQL: &str = "15";
 /// Where the Patroni of a server finds the pg-witness beside it.
 const STORE: &str = "127.0.0.1:2379";
 
+/// The role in the witness's probe. PostgreSQL reserves names that begin with `pg_`.
+const PROBE_ROLE: &str = "pg_witness_probe";
+
 /// The names of the files in a machine's folder.
 const OWN_FILE: &str = "pg-witness.json";
 const PATRONI_FILE: &str = "patroni.yml";
@@ -41,13 +44,16 @@ fn own_file(cluster: &NewCluster, machine: &NewMachine, password: &str) -> Strin
     let address = |machine: &NewMachine| format!("\"{}:2222\"", machine.ip);
     let partners = cluster.machines().into_iter().filter(|it| *it != machine);
     let partners = partners.map(address).collect::<Vec<_>>().join(", ");
-    let etcd3 = match *machine == cluster.witness {
-        true => String::new(),
-        false => format!(",\n      \"etcd3\": {{\"listen\": \"{STORE}\"}}"),
+    let (probe, etcd3) = if *machine == cluster.witness {
+        let probe = format!("\n  \"probe\": {{\"user\": \"{PROBE_ROLE}\"}},");
+        (probe, String::new())
+    } else {
+        let etcd3 = format!(",\n      \"etcd3\": {{\"listen\": \"{STORE}\"}}");
+        (String::new(), etcd3)
     };
     format!(
         r#"{{
-  "data_dir": "/var/lib/pg-witness",
+  "data_dir": "/var/lib/pg-witness",{probe}
   "clusters": [
     {{
       "name": "{name}",
@@ -74,6 +80,8 @@ fn patroni_file(cluster: &NewCluster, server: &NewMachine, password: &str) -> St
         database = SocketAddr::new(server.ip, 5432),
         first = first.ip,
         second = second.ip,
+        witness = cluster.witness.ip,
+        probe_role = PROBE_ROLE,
         bits = if server.ip.is_ipv4() { 32 } else { 128 },
         postgresql = POSTGRESQL,
         password = password,
