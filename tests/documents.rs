@@ -83,7 +83,7 @@ const WORLD: [&str; 11] = [
 
 /// The pure rooms, and the pure files of others. Of a file of the member it is the rule, which stands
 /// before the methods of `Member`.
-const PURE: [&str; 28] = [
+const PURE: [&str; 33] = [
     "image/board/src/arp/claim.rs",
     "image/board/src/arp/packet.rs",
     "src/cli/new_cluster/order.rs",
@@ -98,6 +98,10 @@ const PURE: [&str; 28] = [
     "src/links/low_water.rs",
     "src/links/reconcile.rs",
     "src/member",
+    "src/net/http/response.rs",
+    "src/net/tls/backend/legacy.rs",
+    "src/net/tls/backend/x509.rs",
+    "src/notify/http",
     "src/notify/http.rs",
     "src/notify/mail.rs",
     "src/notify/notification.rs",
@@ -106,6 +110,7 @@ const PURE: [&str; 28] = [
     "src/notify/syslog.rs",
     "src/notify/watch.rs",
     "src/probe/refusal.rs",
+    "src/probe/transport.rs",
     "src/raft/promise.rs",
     "src/reason",
     "src/reason.rs",

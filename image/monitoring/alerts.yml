@@ -110,6 +110,13 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.server }} of {{ $labels.scope }} differs from the witness's by {{ $value | humanizeDuration }}"
 
+      - alert: PgWitnessCertificateExpires
+        expr: pg_witness_certificate_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The certificate {{ $labels.key }} on {{ $labels.instance }} expires within 30 days, or is unusable"
+
       - alert: PgWitnessPoison
         expr: increase(pg_witness_poison_entries_total[1h]) > 0
         labels: {severity: critical}

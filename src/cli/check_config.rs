@@ -10,11 +10,13 @@ use crate::config::{
     self, Channel, ClusterConfig, Config, ConfigError, ConfigSource, Env, HttpConfig, NotifyConfig,
     NotifyTarget, PlacementConfig, ProbeConfig, VotePolicy, etcd_leftovers, shown,
 };
+use crate::net::tls::{CertificateCheck, TlsClient, TlsServerFiles};
 use crate::reactor;
 
 pub mod online;
 mod path_mtu;
 pub mod ports;
+mod tls;
 
 /// Loads the configuration. The file of a Patroni that uses `etcd3:` is rejected for lack of a section
 /// `raft`, so its leftovers from etcd are printed before the error is returned.
@@ -33,26 +35,29 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     })
 }
 
-/// Prints the report, and what is found online if that is wanted.
+/// Prints the report and the state of the certificate files, and then tests online if that is wanted.
 pub fn main(config: &Config, is_online: bool) -> ExitCode {
-    print(&report(config));
-    if !is_online {
-        return ExitCode::SUCCESS;
+    let files = tls::files(config);
+    let mut is_good = files.iter().all(|it| it.is_good);
+    let lines: String = files.iter().map(online::CheckResult::line).collect();
+    let end = if is_good { "\nok\n" } else { "" };
+    let gap = if lines.is_empty() { "" } else { "\n" };
+    print(&format!("{}{gap}{lines}{end}", report(config)));
+    if is_online {
+        print("\n");
+        reactor::block_on(online::check(config, |finding| {
+            is_good &= finding.is_good;
+            print(&finding.line());
+        }));
     }
-    print("\n");
-    let mut is_good = true;
-    let report = |finding: online::CheckResult| {
-        is_good &= finding.is_good;
-        print(&finding.line());
-    };
-    reactor::block_on(online::check(config, report));
-    match is_good {
-        true => ExitCode::SUCCESS,
-        false => commands::EXIT_FAILED.into(),
+    if is_good {
+        ExitCode::SUCCESS
+    } else {
+        commands::EXIT_FAILED.into()
     }
 }
 
-/// The whole report, ending in a line end.
+/// Returns the settings in effect, ending in a line end.
 pub fn report(config: &Config) -> String {
     let mut text = String::new();
     // Writing to a String cannot fail.
@@ -89,7 +94,7 @@ fn write(config: &Config, text: &mut String) -> std::fmt::Result {
     for cluster in &config.clusters {
         write_dial_note(cluster, text)?;
     }
-    writeln!(text, "\nok")
+    Ok(())
 }
 
 fn write_probe(probe: &ProbeConfig, text: &mut String) -> std::fmt::Result {
@@ -109,18 +114,46 @@ fn write_probe(probe: &ProbeConfig, text: &mut String) -> std::fmt::Result {
         probe.retry_pause.as_secs_f64(),
         shown(&probe.user),
         shown(&probe.database),
+    )?;
+    let (postgresql, rest_api) = (&probe.postgresql_tls, &probe.rest_api_tls);
+    let sslmode = probe.sslmode_name();
+    writeln!(
+        text,
+        "probe TLS: sslmode {sslmode}, {}",
+        client_tls(postgresql)
+    )?;
+    writeln!(
+        text,
+        "probe TLS to an https REST API: {}",
+        client_tls(rest_api)
     )
+}
+
+fn client_tls(client: &TlsClient) -> String {
+    let mut text = match (client.check, &client.ca_file) {
+        (CertificateCheck::None, _) => "not verified".into(),
+        (_, Some(file)) => format!("verified by {}", file.display()),
+        (_, None) => "verified by the system's CAs".into(),
+    };
+    if let Some(identity) = &client.identity {
+        text += &format!(", client certificate {}", identity.cert_file.display());
+    }
+    text
+}
+
+fn server_tls(files: Option<&TlsServerFiles>) -> &'static str {
+    match files.map(|it| &it.client_ca_file) {
+        Some(Some(_)) => ", TLS with client certificates",
+        Some(None) => ", TLS",
+        None => "",
+    }
 }
 
 fn write_notify(notify: &NotifyConfig, text: &mut String) -> std::fmt::Result {
     if notify.is_off() {
         return writeln!(text, "notify: off");
     }
-    writeln!(
-        text,
-        "notify: after {} s, in plain text",
-        notify.after.as_secs_f64()
-    )?;
+    writeln!(text, "notify: after {} s", notify.after.as_secs_f64())?;
     for NotifyTarget { name, channel } in &notify.targets {
         let token = match channel {
             Channel::Http {
@@ -146,7 +179,7 @@ fn access(http: &HttpConfig) -> String {
     } else {
         ""
     };
-    format!("{reading}{token}")
+    format!("{}{reading}{token}", server_tls(http.tls.as_ref()))
 }
 
 fn write_cluster(cluster: &ClusterConfig, text: &mut String) -> std::fmt::Result {
@@ -206,9 +239,10 @@ fn store(cluster: &ClusterConfig) -> String {
     let Some(etcd3) = &cluster.etcd3 else {
         return "off".into();
     };
+    let tls = server_tls(etcd3.tls.as_ref());
     match &etcd3.login {
-        Some((user, _)) => format!("{}, for {}", etcd3.url, shown(user)),
-        None => format!("{}, without a login", etcd3.url),
+        Some((user, _)) => format!("{}{tls}, for {}", etcd3.url, shown(user)),
+        None => format!("{}{tls}, without a login", etcd3.url),
     }
 }
 

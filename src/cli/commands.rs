@@ -4,9 +4,9 @@
 //! nowhere else.
 
 use super::options::{
-    ACCEPT_LOSS, BACK, CLUSTER, CONFIG, CommandOption, FORMAT, JSON, LOG_FORMAT, MIGRATE_CONFIG,
-    NAGIOS, ONLINE, OUTPUT, PASSWORD_FILE, RAFT_CONFIG, SHORT, TEST, TOKEN_FILE, URL, VERBOSE,
-    WATCH, WRITE, ignored,
+    ACCEPT_LOSS, BACK, CA_FILE, CERT_FILE, CLUSTER, CONFIG, CommandOption, FORMAT, JSON, KEY_FILE,
+    LOG_FORMAT, MIGRATE_CONFIG, NAGIOS, ONLINE, OUTPUT, PASSWORD_FILE, RAFT_CONFIG, SHORT, TEST,
+    TOKEN_FILE, URL, VERBOSE, WATCH, WRITE, ignored,
 };
 
 /// The command was tried and failed.
@@ -85,10 +85,11 @@ pub const COMMANDS: &[CliCommand] = &[
             "    0   OK        a failover would work\n    \
              1   WARNING   not now, but a failover is under way or has just ended\n    \
              2   CRITICAL  it would not work, or no witness answers\n    \
-             3   UNKNOWN   the witness cannot tell, or the command line is wrong",
+             3   UNKNOWN   the witness cannot tell, or an option or a file is wrong",
         ],
         options: &[
-            VERBOSE, SHORT, JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+            VERBOSE, SHORT, JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CA_FILE,
+            CERT_FILE, KEY_FILE, CONFIG,
         ],
         exit_codes: &[
             (EXIT_NO, "no failover would work now"),
@@ -106,7 +107,9 @@ pub const COMMANDS: &[CliCommand] = &[
             ASKS,
             WORD,
         ],
-        options: &[JSON, OUTPUT, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[
+            JSON, OUTPUT, CLUSTER, URL, TOKEN_FILE, CA_FILE, CERT_FILE, KEY_FILE, CONFIG,
+        ],
         exit_codes: &[],
     },
     CliCommand {
@@ -115,7 +118,8 @@ pub const COMMANDS: &[CliCommand] = &[
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
         options: &[
-            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CA_FILE, CERT_FILE, KEY_FILE,
+            CONFIG,
         ],
         exit_codes: &[],
     },
@@ -124,7 +128,9 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "List the PostgreSQL servers and the Raft members.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
-        options: &[JSON, OUTPUT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG],
+        options: &[
+            JSON, OUTPUT, WATCH, CLUSTER, URL, TOKEN_FILE, CA_FILE, CERT_FILE, KEY_FILE, CONFIG,
+        ],
         exit_codes: &[],
     },
     CliCommand {
@@ -133,7 +139,8 @@ pub const COMMANDS: &[CliCommand] = &[
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[ASKS, WORD],
         options: &[
-            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CONFIG,
+            JSON, OUTPUT, FORMAT, WATCH, CLUSTER, URL, TOKEN_FILE, CA_FILE, CERT_FILE, KEY_FILE,
+            CONFIG,
         ],
         exit_codes: &[(EXIT_NO, "a server does not accept connections")],
     },
@@ -151,6 +158,9 @@ pub const COMMANDS: &[CliCommand] = &[
             WATCH,
             URL,
             TOKEN_FILE,
+            CA_FILE,
+            CERT_FILE,
+            KEY_FILE,
             CONFIG,
             ignored(JSON),
             ignored(CLUSTER),
@@ -169,6 +179,9 @@ pub const COMMANDS: &[CliCommand] = &[
         options: &[
             URL,
             TOKEN_FILE,
+            CA_FILE,
+            CERT_FILE,
+            KEY_FILE,
             CONFIG,
             ignored(JSON),
             ignored(WATCH),

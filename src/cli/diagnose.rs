@@ -72,7 +72,7 @@ fn bundle(look: &LookArguments, now: &str, env: &Env) -> String {
     let version = env!("CARGO_PKG_VERSION");
     let place = look::place(look, env);
     let asked = match &place {
-        Ok(place) => format!("asked: http://{}/", place.authority),
+        Ok(place) => format!("asked: {}/", place.server.origin()),
         Err(failure) => format!("nobody was asked: {failure}"),
     };
     let mut text = part("pg-witness diagnose", &format!("{version}, {now}\n{asked}"));

@@ -5,16 +5,19 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use super::check_config::online;
+pub use self::target::TlsArguments;
 use super::commands;
-use super::configured::configured_if_possible;
 use super::failure::Failure;
-use super::output::print;
-use crate::config::{self, ConfigSource, Env, HttpConfig, Source, file_token};
-use crate::http::client::{self, PagePlace, Response};
-use crate::http::request::{INTENDED_MAX, encoded};
+use super::output::{complain, print};
+use crate::config::{ConfigSource, Env};
+use crate::http::client::{PagePlace, Response};
+use crate::http::request::encoded;
+use crate::net::tls::{TlsError, TlsServer};
+use crate::reactor;
 use crate::status::nagios;
 use crate::status::table::Detail;
+
+mod target;
 
 /// What a command asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,6 +78,8 @@ pub struct LookArguments {
     pub url: Option<String>,
     /// A file with the token, likewise.
     pub token_file: Option<std::path::PathBuf>,
+    /// The files for an `https` witness.
+    pub tls: TlsArguments,
     /// Where the configuration is.
     pub config: ConfigSource,
 }
@@ -82,17 +87,44 @@ pub struct LookArguments {
 /// From one look to the next with `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(2);
 
+/// The HTTP status with which a witness rejects a request that is intended for another.
+const MISDIRECTED: u16 = 421;
+
+/// Why a command got no answer.
+enum LookFailure {
+    /// No witness responds, so the third vote may be missing.
+    NoWitness(Failure),
+    /// The options or the configuration are wrong, so nothing is known.
+    Misuse(Failure),
+    /// The port is open, but a certificate is unusable or rejected.
+    Tls(Failure),
+}
+
+impl From<LookFailure> for Failure {
+    fn from(failure: LookFailure) -> Self {
+        let (LookFailure::NoWitness(failure)
+        | LookFailure::Misuse(failure)
+        | LookFailure::Tls(failure)) = failure;
+        failure
+    }
+}
+
 /// Runs the command. The exit status tells what was found.
 pub fn main(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Failure> {
-    if let (Format::Nagios, Some(Err(wrong))) = (look.format, look.url.as_deref().map(authority)) {
-        return Ok(misused(&wrong));
-    }
-    match look_on(view, look, env) {
-        Err(failure) if look.format == Format::Nagios => {
+    match (look_on(view, look, env), look.format) {
+        (Err(LookFailure::NoWitness(failure)), Format::Nagios) => {
             print(&nagios::no_witness(&failure.to_string()));
             Ok(nagios::NO_WITNESS.into())
         }
-        result => result,
+        (Err(LookFailure::Misuse(failure) | LookFailure::Tls(failure)), Format::Nagios) => {
+            Ok(misused(&failure))
+        }
+        // A supervisor would restart the witness, which costs the vote and repairs no certificate.
+        (Err(LookFailure::Tls(failure)), _) if view == View::Alive && look.url.is_none() => {
+            complain(&format_args!("progress is not checked: {failure}"));
+            Ok(ExitCode::SUCCESS)
+        }
+        (result, _) => Ok(result?),
     }
 }
 
@@ -103,13 +135,13 @@ pub fn misused(why: &dyn std::fmt::Display) -> ExitCode {
     nagios::UNKNOWN.into()
 }
 
-fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Failure> {
-    let place = place(look, env)?;
+fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, LookFailure> {
+    let place = find(look, env)?;
     let terminal = std::io::stdout().is_terminal() && env.path("NO_COLOR").is_none();
     let colour = terminal && look.format == Format::Text;
     let (method, path) = request(view, look, colour);
     loop {
-        let answer = ask(&place, method, &path);
+        let answer = request_path(&place, method, &path);
         if !look.watch {
             let answer = answer?;
             let body = printed(&answer, look.detail);
@@ -121,7 +153,7 @@ fn look_on(view: View, look: &LookArguments, env: &Env) -> Result<ExitCode, Fail
         }
         let text = match answer {
             Ok(answer) => printed(&answer, look.detail),
-            Err(failure) => format!("{failure}\n"),
+            Err(failure) => format!("{}\n", Failure::from(failure)),
         };
         // Home and clear below, so that nothing flickers.
         let before = if colour { "\u{1b}[H\u{1b}[J" } else { "" };
@@ -198,79 +230,55 @@ fn exit_code(view: View, answer: &Response) -> ExitCode {
     }
 }
 
-/// Asks; any answer but 200 and 503 is a failure.
+/// Requests a path; any status but 200 and 503 is a failure.
 pub fn ask(place: &PagePlace, method: &str, path: &str) -> Result<Response, Failure> {
-    let answer = client::ask(place, method, path).map_err(|error| {
-        Failure::Failed(format!(
-            "no witness answers at http://{}/: {error}; is it running, and is that where its \
-             http listens? (--url, or --config FILE)",
-            place.authority
-        ))
-    })?;
-    // 503 is an answer: not alive, or too busy.
-    match answer.code {
-        200 | 503 => Ok(answer),
-        code => Err(Failure::Failed(format!(
-            "the witness at http://{}/ says {code}: {}",
-            place.authority,
-            String::from_utf8_lossy(&answer.body).trim()
-        ))),
-    }
+    Ok(request_path(place, method, path)?)
 }
 
-/// Where to ask: `--url`, else the configuration, else the default address.
-pub fn place(look: &LookArguments, env: &Env) -> Result<PagePlace, Failure> {
-    let config = configured_if_possible(&look.config, env)?;
-    let intended_for = match &config {
-        // A URL goes before a configuration that nobody named.
-        Some(_) if look.url.is_some() && look.config.file.is_none() => Vec::new(),
-        Some(config) if config.source != Source::Demo => {
-            let clusters = config.clusters.iter().take(INTENDED_MAX);
-            clusters
-                .map(|cluster| cluster.self_addr.to_string())
-                .collect()
+fn request_path(place: &PagePlace, method: &str, path: &str) -> Result<Response, LookFailure> {
+    let server = place.server.origin();
+    let response = reactor::block_on(place.ask(method, path)).map_err(|error| {
+        match TlsError::cause_of(&error) {
+            None | Some(TlsError::Closed | TlsError::Timeout) => {
+                LookFailure::NoWitness(Failure::Failed(format!(
+                    "no witness answers at {server}/: {error}; is it running, and is that where \
+                     its http listens? (--url, or --config FILE)"
+                )))
+            }
+            Some(_) => {
+                // The witness of our own configuration reads the same files.
+                let own = place.own_files.as_ref().map(TlsServer::check_files);
+                let why = own.and_then(Result::err).map_or(error, Into::into);
+                LookFailure::Tls(Failure::Failed(format!(
+                    "cannot establish TLS with {server}/: {why} (see pg-witness help tls)"
+                )))
+            }
         }
-        _ => Vec::new(),
-    };
-    // Without one the witness may well run with a file that we do not know.
-    let configured = config.map_or_else(|| Some(HttpConfig::default()), |config| config.http);
-    let mut token = match &look.token_file {
-        Some(file) => Some(file_token(file, env)?),
-        None => None,
-    };
-    let authority = match &look.url {
-        Some(url) => authority(url)?,
-        None => {
-            let http = configured.ok_or_else(|| {
-                Failure::Failed("http is switched off in the configuration; see --url".into())
-            })?;
-            let here = online::place(&http);
-            token = token.or(here.token);
-            here.authority
-        }
-    };
-    Ok(PagePlace {
-        authority,
-        token,
-        intended_for,
+    })?;
+    // 503 is a result: not alive, or too busy.
+    if matches!(response.code, 200 | 503) {
+        return Ok(response);
+    }
+    let failure = Failure::Failed(format!(
+        "the witness at {server}/ says {}: {}",
+        response.code,
+        String::from_utf8_lossy(&response.body).trim()
+    ));
+    Err(match response.code {
+        MISDIRECTED => LookFailure::NoWitness(failure),
+        _ => LookFailure::Misuse(failure),
     })
 }
 
-fn authority(url: &str) -> Result<String, Failure> {
-    let rest = url.strip_prefix("http://").unwrap_or(url);
-    let authority = rest.split('/').next().unwrap_or_default();
-    let plain = !authority.is_empty() && !authority.contains(['@', ' ', '\r', '\n']);
-    if !plain || rest.contains("://") {
-        return Err(Failure::Failed(format!(
-            "--url {}: write it as http://127.0.0.1:8272",
-            config::shown(url)
-        )));
-    }
-    let port = authority.rsplit_once(':').map(|(_, port)| port);
-    match port.is_some_and(|port| port.parse::<u16>().is_ok()) {
-        true => Ok(authority.into()),
-        false => Ok(format!("{authority}:80")),
-    }
+/// Returns where to ask.
+pub fn place(look: &LookArguments, env: &Env) -> Result<PagePlace, Failure> {
+    Ok(find(look, env)?)
+}
+
+fn find(look: &LookArguments, env: &Env) -> Result<PagePlace, LookFailure> {
+    let found = target::find(look, env).map_err(LookFailure::Misuse)?;
+    let why = "http is switched off in the configuration; see --url";
+    found.ok_or_else(|| LookFailure::NoWitness(Failure::Failed(why.into())))
 }
 
 #[cfg(test)]

@@ -53,6 +53,7 @@ pub const PAGES: &[ManualPage] = pages![
     "performance",
     "promises",
     "replacing",
+    "tls",
     "troubleshooting",
     "tuning",
 ];
@@ -120,7 +121,7 @@ mod tests {
     use super::*;
 
     /// Most bytes of manual that the program carries.
-    const BYTES_MAX: usize = 144 << 10;
+    const BYTES_MAX: usize = 160 << 10;
 
     #[test]
     fn every_page_of_the_manual_is_in_the_program() {

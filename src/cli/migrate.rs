@@ -18,7 +18,7 @@ use super::output::print;
 use crate::address::Address;
 use crate::config::{DEFAULT_FILE, Env};
 use crate::driver::derive_keys;
-use crate::http::client;
+use crate::http::client::PagePlace;
 use crate::links::utility_client::ask_or_why;
 use crate::reactor::{self, Instant, Timer};
 use crate::text::shell_word;
@@ -191,9 +191,10 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
     let (member, is_current) = local_member(files, &keys, &others, &mut checks).await;
     if target == PatroniStore::Etcd3 {
         let is_ours = member == LocalMember::PgWitness;
-        checks.push(ports::store(&files.listen(), &raft.self_addr, is_ours).await);
+        checks
+            .push(ports::store(&files.listen(), files.store_tls(), &raft.self_addr, is_ours).await);
     }
-    let (patroni_runs, is_paused) = patroni::state(&files.patroni, &mut checks);
+    let (patroni_runs, is_paused) = patroni::state(files, &mut checks).await;
     let can_be_asked = target == PatroniStore::Etcd3 && is_paused.is_some();
     let has_to_move = |other: &&StatusReply| match target {
         PatroniStore::Etcd3 => !other.version.starts_with(PG_WITNESS),
@@ -204,7 +205,7 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
         left: left
             .filter_map(|other| Some(other.this.as_ref()?.host().to_owned()))
             .collect(),
-        lacks_failsafe_mode: can_be_asked && patroni::lacks_failsafe_mode(&files.patroni),
+        lacks_failsafe_mode: can_be_asked && patroni::lacks_failsafe_mode(files).await,
         checks,
         situation: Situation {
             target,
@@ -271,18 +272,18 @@ async fn local_member(
     let committed = others.iter().map(|other| other.commit_idx).max();
     let has_data = status.has_quorum && Some(status.commit_idx) >= committed;
     match status.version.starts_with(PG_WITNESS) {
-        true => (LocalMember::PgWitness, has_data && votes(files)),
+        true => (LocalMember::PgWitness, has_data && votes(files).await),
         false => (LocalMember::Patroni, has_data),
     }
 }
 
 /// Whether pg-witness on this server says that its vote counts.
-fn votes(files: &Files) -> bool {
-    let http = files.own.as_ref().and_then(|own| own.http.as_ref());
-    http.is_none_or(|http| {
-        let answer = client::ask(&online::place(http), "GET", "/readyz");
-        answer.is_ok_and(|answer| answer.code == 200)
-    })
+async fn votes(files: &Files) -> bool {
+    let Some(http) = files.own.as_ref().and_then(|own| own.http.as_ref()) else {
+        return true;
+    };
+    let response = PagePlace::of(http).ask("GET", "/readyz").await;
+    response.is_ok_and(|response| response.code == 200)
 }
 
 #[cfg(test)]

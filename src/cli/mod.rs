@@ -351,8 +351,22 @@ fn look_arguments(arguments: &mut Arguments) -> Result<LookArguments, UsageError
         cluster: arguments.text(options::CLUSTER)?,
         url: arguments.text(options::URL)?,
         token_file: arguments.value(options::TOKEN_FILE).map(Into::into),
+        tls: tls_arguments(arguments)?,
         config: arguments.config(),
     })
+}
+
+fn tls_arguments(arguments: &mut Arguments) -> Result<look::TlsArguments, UsageError> {
+    let [ca_file, cert_file, key_file] = [options::CA_FILE, options::CERT_FILE, options::KEY_FILE]
+        .map(|option| arguments.value(option).map(std::path::PathBuf::from));
+    if cert_file.is_none() && key_file.is_some() {
+        return Err(UsageError::new("--key-file needs --cert-file"));
+    }
+    let identity = cert_file.map(|cert_file| crate::net::tls::KeyPairFiles {
+        key_file: key_file.unwrap_or_else(|| cert_file.clone()),
+        cert_file,
+    });
+    Ok(look::TlsArguments { ca_file, identity })
 }
 
 #[cfg(test)]

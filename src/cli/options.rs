@@ -60,7 +60,7 @@ pub const LOG_FORMAT: CommandOption = flag(
 /// `--online`
 pub const ONLINE: CommandOption = flag(
     "--online",
-    "Test ports, directories, the clock, and the partners with their password and path MTU.",
+    "Test ports, directories, the clock, TLS, and the partners with their password and path MTU.",
 );
 
 /// `--json`
@@ -113,6 +113,24 @@ pub const URL: CommandOption = flag(
 pub const TOKEN_FILE: CommandOption = flag(
     "--token-file",
     "Send the token in this file, for a witness that asks for one.",
+)
+.takes(OptionValue::File);
+
+/// `--ca-file`
+pub const CA_FILE: CommandOption = flag(
+    "--ca-file",
+    "Verify an https witness with the CAs in this file, instead of the system's.",
+)
+.takes(OptionValue::File);
+
+/// `--cert-file`
+pub const CERT_FILE: CommandOption =
+    flag("--cert-file", "Present this client certificate.").takes(OptionValue::File);
+
+/// `--key-file`
+pub const KEY_FILE: CommandOption = flag(
+    "--key-file",
+    "Read the private key of --cert-file from this file.",
 )
 .takes(OptionValue::File);
 

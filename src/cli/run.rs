@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use rustix::thread::disable_transparent_huge_pages;
 
+use self::certificates::Certificates;
 use self::clusters::RunningClusters;
 use self::sandbox::Sandbox;
 use super::diagnose;
@@ -24,6 +25,7 @@ use crate::notify::{ClusterNotifier, NotifierSources};
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
 
+mod certificates;
 mod clusters;
 mod descriptors;
 mod memory;
@@ -74,7 +76,9 @@ async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
     let worker = Worker::start()
         .map_err(|error| Failure::Failed(format!("cannot start the disk's thread: {error}")))?;
     let notify = Rc::new(ServiceNotifier::new(&Env::of_process()));
-    let mut witness = Witness::new(config, worker, sandbox);
+    let certificates = Rc::new(Certificates::default());
+    certificates.load(&config).await;
+    let mut witness = Witness::new(config, worker, sandbox, certificates);
     witness.serve_http();
     // Before the start, which takes seconds where a key is derived: a signal that
     // nobody listens for ends the process.
@@ -220,8 +224,13 @@ struct Witness {
 }
 
 impl Witness {
-    fn new(config: Config, worker: Worker, sandbox: Sandbox) -> Self {
-        let clusters = RunningClusters::new(worker, Prober::new(&config.probe));
+    fn new(
+        config: Config,
+        worker: Worker,
+        sandbox: Sandbox,
+        certificates: Rc<Certificates>,
+    ) -> Self {
+        let clusters = RunningClusters::new(worker, Prober::new(&config.probe), certificates);
         let config = Rc::new(RefCell::new(config));
         Self {
             notifier: Rc::new(notifier(&config, &clusters)),
@@ -273,6 +282,9 @@ impl Witness {
         site.about = Box::new(about);
         site.notes = self.notes.clone();
         site.notifications = Box::new(move || notifier.overview());
+        let certificates = self.clusters.certificates.clone();
+        site.tls = certificates.server(None);
+        site.certificates = Box::new(move || (certificates.overview(), certificates.notes()));
         site.started = self.started;
         site
     }
@@ -338,6 +350,7 @@ impl Witness {
         }
         memory::check(&new);
         descriptors::raise(&new);
+        self.clusters.certificates.load(&new).await;
         if let Some(probe) = &plan.probe {
             self.clusters.prober.configure(probe);
         }

@@ -10,6 +10,9 @@ use super::error::{Place, shown};
 use super::section::Section;
 use super::{Bootstrap, ClusterConfig, slips};
 
+/// The password is the only key of the Raft traffic, and PySyncObj derives it with a fixed salt.
+const PASSWORD_BYTES_MIN: usize = 16;
+
 /// The doubts about one cluster: as it was `written`, and as it is in effect.
 pub fn of_cluster(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = partners(written, cluster);
@@ -21,13 +24,21 @@ pub fn of_cluster(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     doubts
 }
 
-/// A password that is hardly the one that was meant, wherever it is written.
+/// Warns of a password that is short, or probably not the intended one.
 fn password(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     let place = match &cluster.password_file {
         Some(file) => &Place::top(file.display().to_string()),
         None => &written.text("password")?.place,
     };
-    slips::of_password(cluster.password.as_ref()?.expose(), place)
+    let password = cluster.password.as_ref()?.expose();
+    let is_weak = password.len() < PASSWORD_BYTES_MIN && !is_loopback(cluster.self_addr.host());
+    slips::of_password(password, place).or_else(|| {
+        is_weak.then(|| {
+            format!(
+                "{place}: shorter than {PASSWORD_BYTES_MIN} characters, so it can be guessed from recorded Raft traffic; give all members a random one, as from openssl rand -hex 24"
+            )
+        })
+    })
 }
 
 /// Partners that are none, and none at all.

@@ -7,8 +7,9 @@ use sha2::{Digest as _, Sha256};
 use super::env::Env;
 use super::error::ConfigError;
 use super::section::Section;
-use super::{Bind, address, file};
+use super::{Bind, address, file, tls};
 use crate::address::Address;
+use crate::net::tls::TlsServerFiles;
 use crate::secret::Secret;
 use crate::text::authority;
 
@@ -21,6 +22,8 @@ pub struct Etcd3Config {
     pub url: String,
     /// The name and password that clients must show.
     pub login: Option<(String, Secret)>,
+    /// The certificate files, if the port uses TLS.
+    pub tls: Option<TlsServerFiles>,
 }
 
 impl Etcd3Config {
@@ -41,17 +44,26 @@ impl Etcd3Config {
             }
             (None, Some(_)) => return Err(etcd3.missing("user", "name the user of the password")),
         };
-        if login.is_none() && !bind.is_loopback() {
+        let tls = tls::server(etcd3)?;
+        let verifies_clients = tls.as_ref().is_some_and(|it| it.client_ca_file.is_some());
+        if login.is_none() && !verifies_clients && !bind.is_loopback() {
             return Err(listen.place.refuse(format!(
                 "{bind} is open to the network, and who reaches it can write the store: give user \
                  and password_file, or listen on 127.0.0.1"
             )));
         }
         Ok(Self {
-            url: url(&bind, self_addr),
+            url: url(&bind, self_addr, tls.is_some()),
             listen: bind,
             login,
+            tls,
         })
+    }
+
+    /// Returns the settings that only a restart of the cluster can change. A reload replaces the
+    /// certificates of a running listener.
+    pub(super) fn fixed_settings(&self) -> impl PartialEq {
+        (&self.listen, &self.url, &self.login)
     }
 
     /// Whether it is reached wherever the member at `self_addr` is.
@@ -74,11 +86,12 @@ impl Etcd3Config {
 }
 
 /// The URL for clients; of all addresses, that of the witness.
-fn url(bind: &Bind, self_addr: &Address) -> String {
+fn url(bind: &Bind, self_addr: &Address, is_tls: bool) -> String {
     let ip: Option<IpAddr> = bind.host.parse().ok();
     let host = match ip {
         Some(ip) if ip.is_unspecified() => self_addr.host(),
         _ => &bind.host,
     };
-    format!("http://{}", authority(host, bind.port))
+    let scheme = if is_tls { "https" } else { "http" };
+    format!("{scheme}://{}", authority(host, bind.port))
 }

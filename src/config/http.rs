@@ -1,5 +1,5 @@
 //! Where the status is served, and to whom. On the loopback to everybody; on
-//! another address with a token, or, said explicitly, for reading only.
+//! another address with a token or a client certificate, or, said explicitly, for reading only.
 
 use std::path::{Path, PathBuf};
 
@@ -7,8 +7,9 @@ use super::env::Env;
 use super::error::{ConfigError, Place};
 use super::list::each;
 use super::section::Section;
-use super::{Bind, ClusterConfig, address, file, variables};
+use super::{Bind, ClusterConfig, address, file, tls, variables};
 use crate::limits::SERVERS_MAX;
+use crate::net::tls::TlsServerFiles;
 use crate::secret::Secret;
 
 /// The default port, on a card too. It must differ from every port of a Patroni on
@@ -39,6 +40,8 @@ pub struct HttpConfig {
     /// Names, in small letters, by which it may be asked for beside this machine's
     /// addresses: a page of any other name may be somebody else's (DNS rebinding).
     pub hosts: Vec<String>,
+    /// The certificate files, if the port uses TLS.
+    pub tls: Option<TlsServerFiles>,
 }
 
 impl Default for HttpConfig {
@@ -53,6 +56,7 @@ impl Default for HttpConfig {
             token_file: None,
             read_only: false,
             hosts: Vec::new(),
+            tls: None,
         }
     }
 }
@@ -61,6 +65,13 @@ impl HttpConfig {
     /// Whether only this machine can reach it.
     pub fn is_loopback(&self) -> bool {
         self.listen.is_loopback()
+    }
+
+    /// Returns `true` if every client must present a certificate.
+    pub fn verifies_clients(&self) -> bool {
+        self.tls
+            .as_ref()
+            .is_some_and(|it| it.client_ca_file.is_some())
     }
 
     /// The address that is served beside `listen`, if it is free.
@@ -98,13 +109,14 @@ fn read(
     }
     config.read_only = http.flag("read_only").unwrap_or(config.read_only);
     config.hosts = each(http.texts("hosts"), SERVERS_MAX, host)?;
+    config.tls = tls::server(&http)?;
+    let is_guarded = config.token.is_some() || config.verifies_clients();
     match place {
-        Some(place) if config.token.is_none() && !config.read_only && !config.is_loopback() => {
-            Err(place.refuse(format!(
+        Some(place) if !is_guarded && !config.read_only && !config.is_loopback() => Err(place
+            .refuse(format!(
                 "{} is open to the network: name a token_file, or set read_only to true",
                 config.listen
-            )))
-        }
+            ))),
         place => Ok(Some((config, place))),
     }
 }

@@ -80,7 +80,14 @@ const fn raft_time(name: &'static str) -> Setting {
 }
 
 /// `etcd3` of a cluster.
-pub const ETCD3: &[Setting] = &[text("listen"), text("user"), text("password_file")];
+pub const ETCD3: &[Setting] = &[
+    text("listen"),
+    text("user"),
+    text("password_file"),
+    text("cert_file"),
+    text("key_file"),
+    text("client_ca_file"),
+];
 
 /// `http`
 #[rustfmt::skip]
@@ -89,6 +96,9 @@ pub const HTTP: &[Setting] = &[
     text("token_file").or("PG_WITNESS_HTTP_TOKEN_FILE"),
     flag("read_only").or("PG_WITNESS_HTTP_READ_ONLY"),
     key("hosts", Texts, r#"a list of names: ["witness.example.org"]"#).or("PG_WITNESS_HTTP_HOSTS"),
+    text("cert_file").or("PG_WITNESS_HTTP_CERT_FILE"),
+    text("key_file").or("PG_WITNESS_HTTP_KEY_FILE"),
+    text("client_ca_file").or("PG_WITNESS_HTTP_CLIENT_CA_FILE"),
 ];
 
 /// What the variables of `probe` begin with.
@@ -109,6 +119,13 @@ pub const PROBE: &[Setting] = &[
     text("user").or("PG_WITNESS_PROBE_USER"),
     text("database").or("PG_WITNESS_PROBE_DATABASE"),
     text("password_file").or("PG_WITNESS_PROBE_PASSWORD_FILE"),
+    text("sslmode").or("PG_WITNESS_PROBE_SSLMODE"),
+    text("sslrootcert").or("PG_WITNESS_PROBE_SSLROOTCERT"),
+    text("sslcert").or("PG_WITNESS_PROBE_SSLCERT"),
+    text("sslkey").or("PG_WITNESS_PROBE_SSLKEY"),
+    text("rest_api_ca_file").or("PG_WITNESS_PROBE_REST_API_CA_FILE"),
+    text("rest_api_cert_file").or("PG_WITNESS_PROBE_REST_API_CERT_FILE"),
+    text("rest_api_key_file").or("PG_WITNESS_PROBE_REST_API_KEY_FILE"),
 ];
 
 const fn probe_time(name: &'static str) -> Setting {
@@ -131,6 +148,9 @@ pub const NOTIFY: &[Setting] = &[
     key("smtp", Objects(NOTIFY_SMTP, RELAYS), RELAYS),
     key("on_change", CommandLines, r#"a list of command lines: ["/usr/local/bin/notify-me"]"#)
         .or("PG_WITNESS_NOTIFY_ON_CHANGE"),
+    text("ca_file").or("PG_WITNESS_NOTIFY_CA_FILE"),
+    text("cert_file").or("PG_WITNESS_NOTIFY_CERT_FILE"),
+    text("key_file").or("PG_WITNESS_NOTIFY_KEY_FILE"),
 ];
 
 const URLS: &str = r#"a list: [{"url": "http://10.0.0.5:9093/api/v2/alerts"}]"#;
@@ -140,6 +160,7 @@ pub const NOTIFY_HTTP: &[Setting] = &[
     text("url").or("PG_WITNESS_NOTIFY_HTTP_URL"),
     text("format").or("PG_WITNESS_NOTIFY_HTTP_FORMAT"),
     text("token_file").or("PG_WITNESS_NOTIFY_HTTP_TOKEN_FILE"),
+    text("ca_file").or("PG_WITNESS_NOTIFY_HTTP_CA_FILE"),
 ];
 
 const RELAYS: &str = r#"a list: [{"relay": "10.0.0.5:25", "from": "witness@example.org", "to": ["dba@example.org"]}]"#;
@@ -149,6 +170,10 @@ pub const NOTIFY_SMTP: &[Setting] = &[
     text("relay").or("PG_WITNESS_NOTIFY_SMTP_RELAY"),
     text("from").or("PG_WITNESS_NOTIFY_SMTP_FROM"),
     key("to", Texts, r#"a list of texts: ["dba@example.org"]"#).or("PG_WITNESS_NOTIFY_SMTP_TO"),
+    text("tls").or("PG_WITNESS_NOTIFY_SMTP_TLS"),
+    text("ca_file").or("PG_WITNESS_NOTIFY_SMTP_CA_FILE"),
+    text("user").or("PG_WITNESS_NOTIFY_SMTP_USER"),
+    text("password_file").or("PG_WITNESS_NOTIFY_SMTP_PASSWORD_FILE"),
 ];
 
 /// `appliance`. On a card, variables are words of the kernel's command line.
@@ -163,6 +188,7 @@ pub const APPLIANCE: &[Setting] = &[
     key("ntp", Texts, r#"a list of texts: ["10.0.0.1"]"#).or("PG_WITNESS_NTP"),
     key("update_keys", Texts, r#"a list of public keys of minisign: ["RW..."]"#),
     text("update_from"),
+    text("update_ca_file"),
     key("update_hour", Whole(255), "an hour from 0 to 23 without quotes"),
     key("wireguard", Object(WIREGUARD), r#"{"address": "10.99.0.9/24", "peers": [...]}"#),
     flag("mdns"),

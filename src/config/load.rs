@@ -237,7 +237,12 @@ fn one(
     let cluster = cluster::read(&mut read.cluster, &top, dialect, env)?;
     warnings.extend(doubts::of_cluster(&read.cluster, &cluster));
     let log = log(read.level, None);
-    whole(top, vec![cluster], log, None, source, env, warnings)
+    let mut config = whole(top, vec![cluster], log, None, source, env, warnings)?;
+    if config.probe.enabled {
+        let (client, warnings) = (&mut config.probe.rest_api_tls, &mut config.warnings);
+        read.rest_api_files.complete(client, warnings);
+    }
+    Ok(config)
 }
 
 fn log(level: Option<LevelFilter>, format: Option<LogFormat>) -> LogConfig {

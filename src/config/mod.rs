@@ -1,5 +1,6 @@
 //! What the operator said: file, environment and flags, parsed once, validated
-//! and typed. Nothing outside this module reads a file of the operator's.
+//! and typed. Nothing outside this module reads a file of the operator's, except that `net` reads
+//! certificates.
 //!
 //! Two dialects: Patroni's own YAML (`patroni`), so that a witness takes over
 //! from `patroni_raft_controller` with the file that is there, and our JSON
@@ -58,6 +59,7 @@ mod suggest;
 #[cfg(test)]
 mod tests;
 mod timing;
+mod tls;
 pub mod update;
 mod variables;
 pub mod wireguard;
@@ -76,15 +78,16 @@ pub use http::{HttpConfig, file_token};
 pub use keys::PASSWORD_FILE;
 pub use load::{DEMO, appliance_alone, load};
 pub use network::Subnet;
-pub use notify::{Channel, HttpFormat, NotifyConfig, NotifyTarget, SHELL};
+pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
 pub use patroni_file::PatroniFile;
 pub use patronictl::Patronictl;
 pub use placement::{PlacementConfig, VotePolicy, ZonePolicy};
-pub use probe::{LoginHost, ProbeConfig};
+pub use probe::{LoginHost, ProbeConfig, SslMode};
 pub use reload::{ClusterChange, ReloadPlan, reload};
-pub use remote::{HttpUrl, RemoteHost};
+pub use remote::{HttpUrl, endpoint};
 pub use suggest::nearest;
 pub use timing::Timing;
+pub use tls::TlsListener;
 pub use update::UpdateConfig;
 pub use variables::ON_A_BOARD;
 pub use wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};

@@ -2,14 +2,16 @@
 //! override it and are the only way beside Patroni's YAML. `read` checks what was
 //! written.
 //!
-//! Everything is sent in plain text, so `https://` is refused with the remedy. Tokens, and
-//! the paths of URLs, which often are as good as a token, are never printed (S11).
+//! Every TLS connection is verified. Tokens, and the paths of URLs, which often are as good as a
+//! token, are never printed (S11).
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::remote::{HttpUrl, RemoteHost};
+use super::remote::HttpUrl;
+use crate::net::Endpoint;
+use crate::net::tls::TlsClient;
 use crate::secret::Secret;
 
 mod read;
@@ -65,8 +67,8 @@ pub enum Channel {
     /// A syslog server (RFC 5424).
     Syslog {
         /// The server.
-        server: RemoteHost,
-        /// Whether over TCP, with octet counting; else over UDP.
+        server: Endpoint,
+        /// Whether over TCP or TLS, with octet counting; else over UDP.
         tcp: bool,
     },
     /// A URL to which a body is posted.
@@ -75,7 +77,7 @@ pub enum Channel {
         url: HttpUrl,
         /// The format of the body.
         format: HttpFormat,
-        /// Sent as `Authorization: Bearer`.
+        /// Sent as `Authorization: Bearer`; for PagerDuty, the routing key.
         token: Option<Secret>,
         /// The file that holds the token.
         token_file: Option<PathBuf>,
@@ -83,7 +85,7 @@ pub enum Channel {
     /// A mail relay.
     Smtp {
         /// The relay.
-        relay: RemoteHost,
+        relay: MailRelay,
         /// The sender.
         from: String,
         /// The recipients, at least one.
@@ -93,14 +95,45 @@ pub enum Channel {
     Command(Secret),
 }
 
+/// A mail relay, and how to log in to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MailRelay {
+    /// The server. It has TLS settings if the connection begins with TLS.
+    pub server: Endpoint,
+    /// The TLS settings, if STARTTLS is required.
+    pub starttls: Option<TlsClient>,
+    /// The user and password. They are only sent over TLS.
+    pub login: Option<(String, Secret)>,
+}
+
+impl MailRelay {
+    /// Returns the TLS settings, of either kind.
+    pub fn tls(&self) -> Option<&TlsClient> {
+        self.server.tls.as_ref().or(self.starttls.as_ref())
+    }
+}
+
 /// The target without its secrets.
 impl fmt::Display for Channel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Syslog { server, tcp: true } => write!(f, "syslog tcp://{server}"),
-            Self::Syslog { server, tcp: false } => write!(f, "syslog udp://{server}"),
+            Self::Syslog { server, tcp } => {
+                let scheme = match (tcp, &server.tls) {
+                    (false, _) => "udp",
+                    (true, None) => "tcp",
+                    (true, Some(_)) => "tls",
+                };
+                write!(f, "syslog {scheme}://{server}")
+            }
             Self::Http { url, format, .. } => write!(f, "{url} ({format})"),
-            Self::Smtp { relay, to, .. } => write!(f, "mail to {} by {relay}", to.join(", ")),
+            Self::Smtp { relay, to, .. } => {
+                let tls = match (&relay.server.tls, &relay.starttls) {
+                    (Some(_), _) => " (TLS)",
+                    (_, Some(_)) => " (STARTTLS)",
+                    _ => "",
+                };
+                write!(f, "mail to {} by {}{tls}", to.join(", "), relay.server)
+            }
             Self::Command(line) => {
                 let line = String::from_utf8_lossy(line.expose());
                 let program = line.split_whitespace().next().unwrap_or_default();
@@ -123,6 +156,10 @@ pub enum HttpFormat {
     Alertmanager,
     /// A text with ntfy's headers, for the URL of a topic.
     Ntfy,
+    /// An object with `text` alone, for Slack's incoming webhooks and those compatible with them.
+    Slack,
+    /// An event of PagerDuty's Events API v2.
+    PagerDuty,
 }
 
 impl fmt::Display for HttpFormat {
@@ -131,6 +168,8 @@ impl fmt::Display for HttpFormat {
             Self::Json => "json",
             Self::Alertmanager => "alertmanager",
             Self::Ntfy => "ntfy",
+            Self::Slack => "slack",
+            Self::PagerDuty => "pagerduty",
         })
     }
 }

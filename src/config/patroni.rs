@@ -11,6 +11,7 @@ use super::node::{YamlKey, YamlNode};
 use super::section::{Section, Written};
 use super::setting::{RaftKind, Setting};
 use super::suggest::{nearest, unknown};
+use super::tls::RestApiFiles;
 use super::{etcd_leftovers, keys, level, slips, variables, yaml};
 
 /// Sections of our own JSON that somebody may look for in Patroni's YAML, and what
@@ -43,6 +44,8 @@ pub struct Patroni {
     pub level: Option<LevelFilter>,
     /// The hosts of `connect_address`, of `restapi` and of `postgresql`: those of a data node.
     pub server_hosts: Vec<String>,
+    /// The certificate files of `ctl` and `restapi`.
+    pub(super) rest_api_files: RestApiFiles,
 }
 
 /// The sections of a file.
@@ -72,6 +75,8 @@ pub fn read(
         }
     }
     warnings.extend(etcd_leftovers::warnings(&root, place));
+    let [ctl, restapi] = ["ctl", "restapi"].map(|name| root.get(&YamlKey::text(name)));
+    let rest_api_files = RestApiFiles::of(ctl, restapi, place);
     let mut section = |name: &str| root.remove(&YamlKey::text(name));
     let mut cluster = Section::new(place.key("raft"), keys::CLUSTER);
     match section("raft") {
@@ -99,6 +104,7 @@ pub fn read(
         scope,
         level,
         server_hosts,
+        rest_api_files,
     })
 }
 
@@ -120,6 +126,7 @@ impl Patroni {
             scope: None,
             level: None,
             server_hosts: Vec::new(),
+            rest_api_files: RestApiFiles::default(),
         }
     }
 

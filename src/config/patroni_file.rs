@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place, shown};
 use super::node::{YamlKey, YamlNode};
-use super::{Bind, etcd_leftovers, file, patroni, yaml};
+use super::{Bind, file, patroni, yaml};
 
 /// The stores, besides `etcd3`, that Patroni prefers to `raft`.
 const PREFERRED: [&str; 4] = ["consul", "etcd", "exhibitor", "kubernetes"];
@@ -110,16 +110,30 @@ impl PatroniFile {
         )))
     }
 
-    /// Rejects a section `etcd3` that selects TLS.
+    /// Verifies that Patroni will use TLS exactly if the store does.
     ///
     /// # Errors
-    /// The section selects TLS, which pg-witness does not serve.
-    pub fn check_no_tls(&self) -> Result<(), ConfigError> {
+    /// The section `etcd3` disagrees with the store, or is missing although the store uses TLS.
+    pub fn check_tls(&self, store_uses_tls: bool) -> Result<(), ConfigError> {
         let section = self.sections.get(&YamlKey::text("etcd3"));
-        match section.and_then(etcd_leftovers::tls_key) {
-            Some(key) => Err(self.place.key("etcd3").key(key).refuse(etcd_leftovers::TLS)),
-            None => Ok(()),
+        let place = self.place.key("etcd3");
+        match (section.and_then(tls_key), store_uses_tls) {
+            (Some(key), false) => Err(place.key(key).refuse(
+                "Patroni connects with TLS, and pg-witness on this server has no certificate; set \
+                 etcd3.cert_file and key_file in its configuration, or use http here",
+            )),
+            (None, true) => Err(place.refuse(
+                "pg-witness on this server uses TLS; write this section with hosts, protocol: https \
+                 and cacert",
+            )),
+            _ => Ok(()),
         }
+    }
+
+    /// Returns `true` if Patroni's REST API uses TLS.
+    pub fn rest_api_uses_tls(&self) -> bool {
+        let api = self.sections.get(&YamlKey::text("restapi"));
+        api.and_then(|it| it.get("certfile")?.as_str()).is_some()
     }
 
     /// The file with a section `etcd3`. Nothing is written.
@@ -258,6 +272,14 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     fs::rename(&fresh, &path)
 }
 
+/// Returns the key of a section `etcd3` that selects TLS. As in Patroni, the scheme of `proxy` or `url`
+/// overrides `protocol`.
+fn tls_key(etcd3: &YamlNode) -> Option<&'static str> {
+    let text = |key| Some((key, etcd3.get(key)?.as_str()?));
+    let (key, value) = ["proxy", "url", "protocol"].into_iter().find_map(text)?;
+    (value == "https" || value.starts_with("https://")).then_some(key)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -306,14 +328,21 @@ mod tests {
     }
 
     #[test]
-    fn a_section_with_tls_is_rejected() {
-        let check = |protocol| {
-            let text = format!("{TEXT}etcd3: {{hosts: '{ADDRESS}', protocol: {protocol}}}\n");
-            file(&text).1.unwrap().check_no_tls()
-        };
-        assert!(check("http").is_ok());
-        let error = check("https").unwrap_err().to_string();
-        assert!(error.contains("etcd3.protocol: Patroni"), "{error}");
+    fn patroni_and_the_store_must_agree_on_tls() {
+        for (etcd3, uses_tls) in [
+            ("", false),
+            ("etcd3: {url: 'http://a', protocol: https}", false),
+            ("etcd3: {hosts: a, protocol: https}", true),
+            ("etcd3: {proxy: 'https://u:secret@a'}", true),
+        ] {
+            let patroni = file(&format!("{TEXT}{etcd3}\n")).1.unwrap();
+            assert!(patroni.check_tls(uses_tls).is_ok(), "{etcd3}");
+            let error = patroni.check_tls(!uses_tls).unwrap_err().to_string();
+            assert!(
+                error.contains(" TLS") && !error.contains("secret"),
+                "{error}"
+            );
+        }
     }
 
     #[test]

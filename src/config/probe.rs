@@ -11,9 +11,10 @@ use super::error::{ConfigError, Located};
 use super::list::each;
 use super::network::Subnet;
 use super::section::Section;
-use super::{address, file, keys, variables};
+use super::{address, file, keys, tls, variables};
 use crate::address::Address;
 use crate::limits::{NETWORKS_MAX, PROBE_TRIES_MAX, SECONDS_MAX};
+use crate::net::tls::{CertificateCheck, TlsClient};
 use crate::secret::Secret;
 
 /// Longest name of a role or a database: PostgreSQL's own.
@@ -47,7 +48,36 @@ pub struct ProbeConfig {
     pub login_to: Vec<LoginHost>,
     /// Whether it answers a server that asks for MD5.
     pub md5: bool,
+    /// Whether connections to PostgreSQL use TLS.
+    pub sslmode: SslMode,
+    /// The TLS settings for PostgreSQL.
+    pub postgresql_tls: TlsClient,
+    /// The TLS settings for a Patroni whose `api_url` is `https`.
+    pub rest_api_tls: TlsClient,
 }
+
+/// libpq's `sslmode`. `verify-ca` and `verify-full` are [`Self::Require`] with a stricter check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SslMode {
+    /// Plain text only.
+    Disable,
+    /// Plain text first, then TLS.
+    Allow,
+    /// TLS first, then plain text.
+    Prefer,
+    /// TLS only.
+    Require,
+}
+
+/// The values of `sslmode`.
+const SSL_MODES: [(&str, (SslMode, CertificateCheck)); 6] = [
+    ("disable", (SslMode::Disable, CertificateCheck::None)),
+    ("allow", (SslMode::Allow, CertificateCheck::None)),
+    ("prefer", (SslMode::Prefer, CertificateCheck::None)),
+    ("require", (SslMode::Require, CertificateCheck::None)),
+    ("verify-ca", (SslMode::Require, CertificateCheck::Issuer)),
+    ("verify-full", (SslMode::Require, CertificateCheck::Full)),
+];
 
 /// Where the probe may log in. The store names servers too, but any member, and
 /// without a password anybody, can write to it.
@@ -101,6 +131,13 @@ impl ProbeConfig {
         }
     }
 
+    /// Returns the value of `sslmode` that is in effect.
+    pub fn sslmode_name(&self) -> &'static str {
+        let find = |check| SSL_MODES.iter().find(|it| it.1 == (self.sslmode, check));
+        let found = find(self.postgresql_tls.check).or_else(|| find(CertificateCheck::None));
+        found.map_or("", |(name, _)| name)
+    }
+
     /// How old an answer may be before it is shown as old: two rounds with all
     /// their tries.
     pub fn fresh(&self) -> Duration {
@@ -126,6 +163,9 @@ impl Default for ProbeConfig {
             password_file: None,
             login_to: Vec::new(),
             md5: false,
+            sslmode: SslMode::Prefer,
+            postgresql_tls: TlsClient::unverified(),
+            rest_api_tls: TlsClient::unverified(),
         }
     }
 }
@@ -145,6 +185,7 @@ impl ProbeConfig {
             Some(path) => Some(file::password_of(path, env)?),
             None => None,
         };
+        let (sslmode, postgresql_tls) = postgresql_tls(&probe)?;
         let time = |key, default| probe.seconds(key).map_or(Ok(default), seconds);
         Ok(Self {
             enabled: probe.flag("enabled").unwrap_or(default.enabled),
@@ -158,8 +199,54 @@ impl ProbeConfig {
             password_file: password_file.map(|said| said.value),
             login_to: each(probe.texts("allow"), NETWORKS_MAX, LoginHost::new)?,
             md5: probe.flag("md5").unwrap_or(default.md5),
+            sslmode,
+            postgresql_tls,
+            rest_api_tls: rest_api_tls(&probe)?,
         })
     }
+}
+
+/// Reads `sslmode`, `sslrootcert`, `sslcert` and `sslkey` by the rules of libpq.
+fn postgresql_tls(probe: &Section) -> Result<(SslMode, TlsClient), ConfigError> {
+    use CertificateCheck::{Full, Issuer};
+    let written = probe.word("sslmode", &SSL_MODES)?;
+    let root = probe.text("sslrootcert");
+    let (mode, check) = match (written, root) {
+        (None | Some((_, Full)), Some(root)) if root.value == "system" => (SslMode::Require, Full),
+        (_, Some(root)) if root.value == "system" => {
+            return Err(root.refuse("the system's CAs need sslmode verify-full"));
+        }
+        (Some((_, Issuer | Full)), None) => {
+            let remedy = "this sslmode needs a CA; name its file, or write system";
+            return Err(probe.missing("sslrootcert", remedy));
+        }
+        (Some((SslMode::Disable, _)), _) => return Ok((SslMode::Disable, TlsClient::unverified())),
+        (Some((mode, Full)), _) => (mode, Full),
+        // With a CA, every mode verifies the issuer.
+        (written, root) => (
+            written.map_or(SslMode::Prefer, |(mode, _)| mode),
+            root.map_or(CertificateCheck::None, |_| Issuer),
+        ),
+    };
+    let client = TlsClient {
+        check,
+        ca_file: root
+            .filter(|it| it.value != "system")
+            .map(|it| it.value.clone().into()),
+        identity: tls::key_pair(probe, "sslcert", "sslkey")?,
+    };
+    Ok((mode, client))
+}
+
+fn rest_api_tls(probe: &Section) -> Result<TlsClient, ConfigError> {
+    let ca_file = probe.path("rest_api_ca_file").map(|it| it.value);
+    Ok(TlsClient {
+        check: ca_file
+            .as_ref()
+            .map_or(CertificateCheck::None, |_| CertificateCheck::Full),
+        ca_file,
+        identity: tls::key_pair(probe, "rest_api_cert_file", "rest_api_key_file")?,
+    })
 }
 
 fn seconds(said: &Located<f64>) -> Result<Duration, ConfigError> {

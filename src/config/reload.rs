@@ -2,7 +2,7 @@
 //! settings are as before is not touched; one that changed is restarted alone. This file
 //! decides, `cli/run` carries it out.
 
-use super::{ClusterConfig, Config, LogConfig, NotifyConfig, ProbeConfig, Source};
+use super::{ClusterConfig, Config, Etcd3Config, LogConfig, NotifyConfig, ProbeConfig, Source};
 use crate::secret::Secret;
 
 /// What to change in a running witness.
@@ -99,6 +99,8 @@ impl ReloadPlan {
 
 /// What becomes of a cluster that is in both configurations; nothing if it is as before.
 fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
+    let [old_store, new_store] =
+        [old, new].map(|it| it.etcd3.as_ref().map(Etcd3Config::fixed_settings));
     let settings = [
         ("self_addr", old.self_addr != new.self_addr),
         ("bind_addr", old.bind_addr != new.bind_addr),
@@ -109,7 +111,7 @@ fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
         ("a time", old.timing != new.timing),
         ("zone or vote", old.placement != new.placement),
         ("allow_from", old.allow_from != new.allow_from),
-        ("etcd3", old.etcd3 != new.etcd3),
+        ("etcd3", old_store != new_store),
         ("patroni_config", old.patroni_config != new.patroni_config),
         ("adopt or reset", old.repair != new.repair),
         (
@@ -202,6 +204,19 @@ mod tests {
             assert!(!format!("{plan:?}").contains("hunter"));
             assert!(plan.log.is_none() && plan.probe.is_none() && !plan.http_changed);
         }
+    }
+
+    #[test]
+    fn other_certificate_files_restart_no_cluster() {
+        let with = |tls: &str| {
+            let etcd3 = format!(r#", "etcd3": {{"listen": "127.0.0.1:2379"{tls}}}"#);
+            config("", &[("a", &etcd3)])
+        };
+        let old = with(r#", "cert_file": "/old.pem""#);
+        let renewed = with(r#", "cert_file": "/new.pem", "client_ca_file": "/ca.pem""#);
+        assert_eq!(reload(&old, &renewed).unwrap().clusters, []);
+        let plain = reload(&old, &with("")).unwrap();
+        assert_eq!(shown(&plain.clusters), ["restart a: etcd3"]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Other servers, as an operator writes them: `host:port` and `http://` URLs.
+//! Other servers, as an operator writes them: `host:port` and URLs.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -6,38 +6,22 @@ use std::net::IpAddr;
 use super::address;
 use super::error::{ConfigError, Located, Place};
 use crate::limits::NOTIFY_URL_BYTES_MAX;
+use crate::net::Endpoint;
+use crate::net::tls::TlsClient;
 use crate::secret::Secret;
-use crate::text::authority;
 
-const HTTP_PORT: u16 = 80;
-
-/// A host with a port.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RemoteHost {
-    /// A name, an IPv4 or a bare IPv6 address.
-    pub host: String,
-    /// The port, not 0.
-    pub port: u16,
-}
-
-impl fmt::Display for RemoteHost {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&authority(&self.host, self.port))
-    }
-}
-
-/// An `http://` URL. Displays without its path.
+/// An `http://` or `https://` URL. Displays without its path.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpUrl {
     /// The server.
-    pub server: RemoteHost,
+    pub server: Endpoint,
     /// Path and query, beginning with a slash. The path of a webhook is as good as a token.
     pub path: Secret,
 }
 
 impl fmt::Display for HttpUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}/...", self.server)
+        write!(f, "{}/...", self.server.origin())
     }
 }
 
@@ -53,17 +37,13 @@ impl HttpUrl {
     }
 }
 
-/// Reads an `http://` URL. No error shows it, because it may contain a token.
-pub fn http_url(said: &Located<String>) -> Result<HttpUrl, ConfigError> {
+/// Reads a URL; `tls` applies if it is `https`. No error shows it, because it may contain a token.
+pub fn http_url(said: &Located<String>, tls: &TlsClient) -> Result<HttpUrl, ConfigError> {
     let refuse = |why: &str| Err(said.place.refuse(why));
-    if said.value.starts_with("https://") {
-        return refuse(
-            "https:// is not supported: pg-witness sends plain text only; name an http:// relay or \
-             proxy in your own network that passes it on",
-        );
-    }
-    let Some(rest) = said.value.strip_prefix("http://") else {
-        return refuse("write a URL that begins with http://");
+    let (rest, port, tls) = match said.value.split_once("://") {
+        Some(("http", rest)) => (rest, 80, None),
+        Some(("https", rest)) => (rest, 443, Some(tls.clone())),
+        _ => return refuse("write a URL that begins with https:// or http://"),
     };
     let end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
     let (authority, path) = rest.split_at_checked(end).unwrap_or((rest, ""));
@@ -76,13 +56,24 @@ pub fn http_url(said: &Located<String>) -> Result<HttpUrl, ConfigError> {
     }
     let slash = if path.starts_with('/') { "" } else { "/" };
     Ok(HttpUrl {
-        server: remote(authority, HTTP_PORT, &said.place)?,
+        server: Endpoint {
+            tls,
+            ..remote(authority, port, &said.place)?
+        },
         path: Secret::verbatim(&format!("{slash}{path}")),
     })
 }
 
+/// Reads an [`endpoint`] that is written at `place`.
+pub fn remote(text: &str, port: u16, place: &Place) -> Result<Endpoint, ConfigError> {
+    endpoint(text, port).map_err(|why| place.refuse(why))
+}
+
 /// Reads `host`, `host:port`, `[::1]`, `[::1]:port` or `::1`; `port` is the default.
-pub fn remote(text: &str, port: u16, place: &Place) -> Result<RemoteHost, ConfigError> {
+///
+/// # Errors
+/// The host or the port is invalid.
+pub fn endpoint(text: &str, port: u16) -> Result<Endpoint, &'static str> {
     let bracketed = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
     let (host, behind) = match bracketed {
         Some((host, behind)) => (host, behind.strip_prefix(':')),
@@ -96,11 +87,12 @@ pub fn remote(text: &str, port: u16, place: &Place) -> Result<RemoteHost, Config
         port.parse().ok().filter(|port| *port > 0)
     });
     match (port, address::not_a_host(host)) {
-        (Some(port), None) => Ok(RemoteHost {
+        (Some(port), None) => Ok(Endpoint {
             host: host.into(),
             port,
+            tls: None,
         }),
-        (None, _) => Err(place.refuse("the port must be a number from 1 to 65535")),
-        (_, Some(why)) => Err(place.refuse(why)),
+        (None, _) => Err("the port must be a number from 1 to 65535"),
+        (_, Some(why)) => Err(why),
     }
 }

@@ -169,6 +169,11 @@ fn patroni_yaml() {
 }
 
 #[test]
+fn tls_settings() {
+    check(include_str!("../../tests/data/config/tls.txt"));
+}
+
+#[test]
 fn own_json() {
     check(include_str!("../../tests/data/config/json.txt"));
 }

@@ -8,6 +8,7 @@ use super::list::each;
 use super::remote::{HttpUrl, http_url};
 use super::section::Section;
 use crate::limits::SERVERS_MAX;
+use crate::net::tls::TlsClient;
 
 /// New versions of the program.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -28,10 +29,15 @@ impl UpdateConfig {
             let why = "write an hour from 0 to 23, UTC";
             hour.ok_or_else(|| said.place.refuse_value(&said.value.to_string(), why))
         };
+        let tls = TlsClient {
+            ca_file: appliance.path("update_ca_file").map(|it| it.value),
+            ..TlsClient::default()
+        };
+        let from = appliance.text("update_from").map(|it| http_url(it, &tls));
         Ok(Self {
             hour: appliance.whole("update_hour").map_or(Ok(0), hour)?,
             keys: each(appliance.texts("update_keys"), SERVERS_MAX, public_key)?,
-            from: appliance.text("update_from").map(http_url).transpose()?,
+            from: from.transpose()?,
         })
     }
 }

@@ -8,9 +8,10 @@ use zeroize::Zeroizing;
 
 use super::error::ConfigError;
 use super::network::Subnet;
-use super::remote::{RemoteHost, remote};
+use super::remote::remote;
 use super::section::Section;
 use crate::limits::PARTNERS_MAX;
+use crate::net::Endpoint;
 use crate::secret::Secret;
 
 /// Where a peer listens unless it says otherwise.
@@ -40,7 +41,7 @@ pub struct WireguardPeer {
     /// Its public key.
     pub public_key: [u8; 32],
     /// Where it is reached; none: it dials.
-    pub endpoint: Option<RemoteHost>,
+    pub endpoint: Option<Endpoint>,
     /// The addresses that it has in the tunnel.
     pub allowed_ips: Vec<Subnet>,
     /// Seconds between two messages that keep the way back open; 0: none are sent.

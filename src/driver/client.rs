@@ -1,6 +1,5 @@
 //! The key-value store as clients on this machine use it, through the room `etcd3`.
 
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,8 +58,8 @@ impl Driver {
         self.tell(|it| it.note_store_listening(error));
     }
 
-    /// Reports a client that speaks a protocol which the store does not serve.
-    pub fn note_wrong_protocol(&self, protocol: WrongProtocol, client: IpAddr) {
+    /// Reports a client that uses the wrong protocol or certificate.
+    pub fn note_wrong_protocol(&self, protocol: WrongProtocol, client: String) {
         self.tell(|it| it.note_wrong_protocol(protocol, client));
     }
 

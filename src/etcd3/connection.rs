@@ -1,7 +1,7 @@
 //! One client's connection: request after request, each answered before the next is read.
 
 use std::io;
-use std::net::{IpAddr, Shutdown};
+use std::net::IpAddr;
 
 use super::head::{Head, HeadRefusal};
 use super::request::Etcd3Request;
@@ -12,17 +12,31 @@ use super::watch;
 use crate::http::connections::HttpConnection;
 use crate::http::slots::RequestKind;
 use crate::limits::{
-    ETCD3_IDLE_TIME_MAX, ETCD3_MEMORY_BYTES_RESERVED, ETCD3_REQUEST_TIME_MAX,
+    CLOSE_TIME_MAX, ETCD3_IDLE_TIME_MAX, ETCD3_MEMORY_BYTES_RESERVED, ETCD3_REQUEST_TIME_MAX,
     ETCD3_RESPONSE_TIME_MAX, HTTP_HEAD_BYTES_MAX,
 };
 use crate::links::budget::memory::Reservation;
 use crate::links::budget::{Class, Meter};
 use crate::member::store_port::WrongProtocol;
-use crate::reactor::{self, TcpStream, Timer, within};
+use crate::net::Stream;
+use crate::net::tls::{TlsError, TlsServer};
+use crate::reactor::{Timer, within};
 
 /// Serves a client until it leaves, is silent for too long, or sends what is no request.
-pub async fn serve(service: &Etcd3Service, connection: &HttpConnection, client: IpAddr) {
-    connection.stream().set_nodelay();
+pub async fn serve(
+    service: &Etcd3Service,
+    connection: &HttpConnection,
+    tls: Option<&TlsServer>,
+    client: IpAddr,
+) {
+    let note = |protocol, about| service.member.note_wrong_protocol(protocol, about);
+    if let Err(error) = connection.secure(tls).await {
+        // A load balancer's check connects and closes.
+        if error != TlsError::Closed {
+            note(WrongProtocol::FailedTls, format!("{client}: {error}"));
+        }
+        return connection.reject(&error).await;
+    }
     let meter = Meter::new(Class::Member);
     meter.admit(Class::Member, service.account.clone());
     let mut received = Received::new(connection.stream());
@@ -36,9 +50,7 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection, client: 
             Ok(None) => return,
             Err(refusal) => {
                 if refusal == HeadRefusal::Tls {
-                    service
-                        .member
-                        .note_wrong_protocol(WrongProtocol::Tls, client);
+                    note(WrongProtocol::Tls, client.to_string());
                 }
                 let refused = meter.measure(refuse(connection.stream(), refusal));
                 within(ETCD3_REQUEST_TIME_MAX, refused).await;
@@ -46,9 +58,7 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection, client: 
             }
         };
         if head.is_patroni_v2() {
-            service
-                .member
-                .note_wrong_protocol(WrongProtocol::V2Api, client);
+            note(WrongProtocol::V2Api, client.to_string());
         }
         let Some(body) = received.body(&head).await else {
             return;
@@ -58,16 +68,17 @@ pub async fn serve(service: &Etcd3Service, connection: &HttpConnection, client: 
             .await;
         connection.answered();
         if head.closes || !matches!(answered, Ok(Persistence::KeepAlive)) {
+            within(CLOSE_TIME_MAX, connection.stream().finish()).await;
             return;
         }
     }
 }
 
 /// A client sends all of its request before it reads, and would see nothing but a broken connection.
-async fn refuse(stream: &TcpStream, refusal: HeadRefusal) -> io::Result<()> {
+async fn refuse(stream: &Stream, refusal: HeadRefusal) -> io::Result<()> {
     send(stream, refusal.status(), "", refusal.error().body()).await?;
-    stream.shutdown(Shutdown::Write);
-    reactor::drain(stream).await
+    stream.finish().await;
+    stream.drain().await
 }
 
 /// What becomes of a connection after a response.
@@ -83,6 +94,12 @@ async fn answer(
     body: &[u8],
 ) -> io::Result<Persistence> {
     let stream = connection.stream();
+    if head.is_health_check() {
+        // Not counted as a request: monitoring must not hide that Patroni does not use the store.
+        let is_healthy = connection.begin(RequestKind::Ready) && service.is_healthy(head).await;
+        let (status, body) = response::health(is_healthy);
+        return respond(stream, status, "", body.into()).await;
+    }
     let mut headers = String::new();
     let response = match read(service, connection, head, body) {
         Ok(None) => {
@@ -100,6 +117,11 @@ async fn answer(
             watch::serve(service, stream, &keys, from).await?;
             return Ok(Persistence::Close);
         }
+        // The client has verified the certificate for the name that it used, and perhaps for no other.
+        Ok(Some(Etcd3Request::ListMembers)) if stream.is_tls() => {
+            let url = head.host.as_ref().map(|host| format!("https://{host}"));
+            service.members(url.as_ref())
+        }
         Ok(Some(request)) => service.answer(&request).await,
         Err(refusal) => Err(refusal),
     };
@@ -114,12 +136,16 @@ async fn answer(
         Ok(body) => ("200 OK", body),
         Err(refusal) => (refusal.status(), refusal.body()),
     };
-    match within(
-        ETCD3_RESPONSE_TIME_MAX,
-        send(stream, status, &headers, body),
-    )
-    .await
-    {
+    respond(stream, status, &headers, body).await
+}
+
+async fn respond(
+    stream: &Stream,
+    status: &str,
+    headers: &str,
+    body: String,
+) -> io::Result<Persistence> {
+    match within(ETCD3_RESPONSE_TIME_MAX, send(stream, status, headers, body)).await {
         Some(sent) => sent.map(|()| Persistence::KeepAlive),
         None => Ok(Persistence::Close),
     }
@@ -147,7 +173,7 @@ fn read(
     }
 }
 
-async fn send(stream: &TcpStream, status: &str, headers: &str, mut body: String) -> io::Result<()> {
+async fn send(stream: &Stream, status: &str, headers: &str, mut body: String) -> io::Result<()> {
     let length = body.len();
     let head = format!(
         "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
@@ -159,13 +185,13 @@ async fn send(stream: &TcpStream, status: &str, headers: &str, mut body: String)
 
 /// What has come from a client and was not answered yet.
 struct Received<'a> {
-    stream: &'a TcpStream,
+    stream: &'a Stream,
     bytes: Vec<u8>,
     memory: Reservation,
 }
 
 impl<'a> Received<'a> {
-    fn new(stream: &'a TcpStream) -> Self {
+    fn new(stream: &'a Stream) -> Self {
         Self {
             stream,
             bytes: Vec::new(),

@@ -1,7 +1,9 @@
 //! The head of an etcd client's HTTP request. Pure.
 
 use super::response::Etcd3Error;
+use crate::http::request::split_target;
 use crate::limits::{ETCD3_BODY_BYTES_MAX, HTTP_HEADERS_MAX};
+use crate::wire::utility::is_authority;
 
 /// What matters of a head.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -10,6 +12,8 @@ pub struct Head {
     pub method: String,
     /// The path.
     pub path: String,
+    /// `Host`, if it is a plain `host:port`.
+    pub host: Option<String>,
     /// Bytes of the head itself.
     pub length: usize,
     /// Bytes of the body behind it.
@@ -53,7 +57,7 @@ impl HeadRefusal {
             Self::Malformed => "a request must be HTTP with one Content-Length",
             Self::TooLong => "etcdserver: request is too large",
             Self::Browser => "the store answers no browser",
-            Self::Tls => "the store does not serve TLS",
+            Self::Tls => "this port does not use TLS",
         })
     }
 }
@@ -62,6 +66,11 @@ impl Head {
     /// Returns `true` if this is a request of a Patroni whose configuration has a section `etcd`.
     pub fn is_patroni_v2(&self) -> bool {
         self.is_patroni && self.path.starts_with("/v2/")
+    }
+
+    /// Returns `true` if this is a request for `/health`.
+    pub fn is_health_check(&self) -> bool {
+        self.method == "GET" && self.path.split('?').next() == Some("/health")
     }
 
     /// Reads the head at the beginning of `bytes`. None: it is not whole yet.
@@ -82,7 +91,7 @@ impl Head {
         };
         let mut head = Self {
             method: parsed.method.unwrap_or_default().into(),
-            path: parsed.path.unwrap_or_default().into(),
+            path: split_target(parsed.path.unwrap_or_default()).1.into(),
             length,
             closes: parsed.version == Some(0),
             ..Self::default()
@@ -100,6 +109,10 @@ impl Head {
                 }
                 "transfer-encoding" => return Err(HeadRefusal::Malformed),
                 "origin" | "sec-fetch-site" => return Err(HeadRefusal::Browser),
+                "host" => {
+                    let host = std::str::from_utf8(value).ok();
+                    head.host = host.filter(|it| is_authority(it)).map(Into::into);
+                }
                 "authorization" => head.token = Some(value.to_vec()),
                 "user-agent" => head.is_patroni = value.starts_with(b"Patroni/"),
                 "expect" => head.expects_continue = value.eq_ignore_ascii_case(b"100-continue"),
@@ -130,6 +143,7 @@ mod tests {
         let expected = Head {
             method: "POST".into(),
             path: "/v3/kv/put".into(),
+            host: Some("127.0.0.1:2379".into()),
             length: PATRONIS.len(),
             body: 7,
             token: Some(b"abc.7".to_vec()),

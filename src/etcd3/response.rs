@@ -262,6 +262,16 @@ pub fn members<'a>(header: Header, urls: impl Iterator<Item = &'a str>) -> Strin
     format!(r#"{{{header},"members":[{}]}}"#, members.join(","))
 }
 
+/// Returns the status and the body of the response to `/health`.
+pub fn health(is_healthy: bool) -> (&'static str, &'static str) {
+    if is_healthy {
+        ("200 OK", r#"{"health":"true","reason":""}"#)
+    } else {
+        let body = r#"{"health":"false","reason":"RAFT NO LEADER"}"#;
+        ("503 Service Unavailable", body)
+    }
+}
+
 /// Of an authentication.
 pub fn token(header: Header, token: &str) -> String {
     format!(r#"{{{header},"token":"{token}"}}"#)

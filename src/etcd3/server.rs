@@ -9,13 +9,15 @@ use crate::config::Etcd3Config;
 use crate::driver::Driver;
 use crate::http::connections::{HttpConnection, HttpConnections};
 use crate::http::server::try_listen;
+use crate::net::tls::TlsServer;
 use crate::reactor::{self, Timer};
 
 /// The interval between attempts to open the port.
 const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Serves the store of this member's cluster until it is dropped.
-pub async fn serve(member: Rc<Driver>, config: Etcd3Config) {
+/// Serves the store of this member's cluster until it is dropped. `tls` has the certificates that
+/// `config` names.
+pub async fn serve(member: Rc<Driver>, config: Etcd3Config, tls: Option<Rc<TlsServer>>) {
     let name = member.name.clone();
     let service = Rc::new(Etcd3Service::new(member, &config));
     let (listener, at) = loop {
@@ -29,17 +31,20 @@ pub async fn serve(member: Rc<Driver>, config: Etcd3Config) {
         }
     };
     service.member.note_store_listening(None);
-    log::info!("{name}: etcd3: serving Patroni at http://{at}");
+    let scheme = if tls.is_some() { "https" } else { "http" };
+    log::info!("{name}: etcd3: serving Patroni at {scheme}://{at}");
     let connections = Serving(Rc::default());
     loop {
         match listener.accept().await {
             Ok((stream, client)) => {
-                let connection = HttpConnection::accept(&connections.0, stream);
-                let service = service.clone();
+                let connection = HttpConnection::accept(&connections.0, stream, client.ip());
+                let (service, tls) = (service.clone(), tls.clone());
                 reactor::spawn(async move {
-                    connection::serve(&service, &connection, client.ip()).await
+                    connection::serve(&service, &connection, tls.as_deref(), client.ip()).await
                 })
                 .detach();
+                // In a flood there is always another connection to accept.
+                smol::future::yield_now().await;
             }
             Err(error) => {
                 service.report_accept(&error);

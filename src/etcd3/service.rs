@@ -34,6 +34,9 @@ use crate::wire::value::Str;
 /// them again. Patroni has two.
 const RENEWALS_MAX: usize = 16;
 
+/// How long a result of `/health` is reused.
+const HEALTH_TIME: Duration = Duration::from_secs(1);
+
 /// The store of one cluster for etcd clients.
 pub struct Etcd3Service {
     pub(super) member: Rc<Driver>,
@@ -46,6 +49,8 @@ pub struct Etcd3Service {
     caught_up: Cell<Option<u64>>,
     /// CPU time of all clients together (S16).
     pub(super) account: Rc<RefCell<Account>>,
+    /// When `/health` was last evaluated, and its result.
+    last_health: smol::lock::Mutex<Option<(Instant, bool)>>,
     tallies: Tallies,
 }
 
@@ -78,6 +83,7 @@ impl Etcd3Service {
             cluster: u64::from(reactor::draw::<u32>()) << 16,
             caught_up: Cell::new(None),
             account: Class::Member.account(),
+            last_health: smol::lock::Mutex::default(),
             tallies: Tallies::default(),
         }
     }
@@ -182,7 +188,7 @@ impl Etcd3Service {
     /// It was not carried out, or it is not known whether it was.
     pub async fn answer(&self, request: &Etcd3Request) -> Result<String, Etcd3Error> {
         match request {
-            Etcd3Request::ListMembers => self.members(),
+            Etcd3Request::ListMembers => self.members(None),
             Etcd3Request::Authenticate { name, password } => self.authenticate(name, password),
             Etcd3Request::GrantLease { ttl } => self.grant(*ttl).await,
             Etcd3Request::KeepAlive(id) => {
@@ -221,16 +227,34 @@ impl Etcd3Service {
     }
 
     /// Patroni uses these from now on, whatever its `hosts` are, and asks the next of those if we refuse.
-    fn members(&self) -> Result<String, Etcd3Error> {
+    /// `own_url` replaces the configured URL of this store.
+    pub(super) fn members(&self, own_url: Option<&String>) -> Result<String, Etcd3Error> {
         let others = self
             .member
             .other_client_urls()
             .ok_or(Etcd3Error::Unavailable)?;
-        let urls = iter::once(&self.url).chain(&others);
+        let urls = iter::once(own_url.unwrap_or(&self.url)).chain(&others);
         Ok(response::members(
             self.header_now()?,
             urls.map(String::as_str),
         ))
+    }
+
+    /// Answers `/health` by etcd's rule: a linearizable read succeeds or, with `serializable=true`, a
+    /// local one. Anybody may ask, so a barrier in the last second suffices, and a flood writes nothing.
+    pub(super) async fn is_healthy(&self, head: &Head) -> bool {
+        if head.path.contains("serializable=true") {
+            return self.view(|_| ()).is_ok();
+        }
+        let mut last = self.last_health.lock().await;
+        match *last {
+            Some((at, is_healthy)) if at.elapsed() < HEALTH_TIME => is_healthy,
+            _ => {
+                let is_healthy = self.barrier().await.is_ok();
+                *last = Some((Instant::now(), is_healthy));
+                is_healthy
+            }
+        }
     }
 
     fn authenticate(&self, name: &str, password: &str) -> Result<String, Etcd3Error> {

@@ -9,7 +9,8 @@ use super::response_memory::hold_response;
 use super::service::Etcd3Service;
 use crate::ids::LogIndex;
 use crate::limits::ETCD3_RESPONSE_TIME_MAX;
-use crate::reactor::{self, TcpStream, within};
+use crate::net::Stream;
+use crate::reactor::within;
 
 const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\
     Transfer-Encoding: chunked\r\n\r\n";
@@ -22,7 +23,7 @@ const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\
 /// The client has left, or does not read, or too many others do not.
 pub async fn serve(
     service: &Etcd3Service,
-    stream: &TcpStream,
+    stream: &Stream,
     keys: &KeyRange,
     from: Option<LogIndex>,
 ) -> io::Result<()> {
@@ -96,8 +97,8 @@ impl Drop for Counted<'_> {
 }
 
 /// Resolves with an error once the client has left. What it sends means nothing here.
-async fn left(stream: &TcpStream) -> io::Result<()> {
-    reactor::drain(stream).await?;
+async fn left(stream: &Stream) -> io::Result<()> {
+    stream.drain().await?;
     Err(io::ErrorKind::ConnectionAborted.into())
 }
 
@@ -105,7 +106,7 @@ fn chunk(text: &str) -> String {
     format!("{:x}\r\n{text}\r\n", text.len())
 }
 
-async fn send(stream: &TcpStream, text: String) -> io::Result<()> {
+async fn send(stream: &Stream, text: String) -> io::Result<()> {
     let mut memory = hold_response();
     if !memory.resize(text.len()) {
         return Err(io::ErrorKind::OutOfMemory.into());

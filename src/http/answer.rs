@@ -10,7 +10,7 @@ use super::writer::{Body, JSON, NOT_FOUND, OK, send, whole};
 use super::{clusters, page};
 use crate::logging;
 use crate::machine;
-use crate::reactor::TcpStream;
+use crate::net::Stream;
 use crate::status::json;
 use crate::status::words::harmless;
 
@@ -18,7 +18,7 @@ use crate::status::words::harmless;
 ///
 /// # Errors
 /// The client is gone.
-pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &TcpStream) -> io::Result<()> {
+pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &Stream) -> io::Result<()> {
     let request = HttpRequest {
         method: if body { "GET" } else { "HEAD" }.into(),
         ..HttpRequest::default()
@@ -37,7 +37,7 @@ pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &TcpStream) -> 
 ///
 /// # Errors
 /// The client is gone.
-pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &TcpStream) -> io::Result<()> {
+pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &Stream) -> io::Result<()> {
     if let Err(refusal) = site.policy.admit(request) {
         return refuse(refusal, request.method != "HEAD", stream).await;
     }

@@ -13,7 +13,7 @@ use super::site::Site;
 use super::writer::{Body, HEALTHY_HEADER, JSON, NOT_FOUND, TEXT, VERDICT_HEADER, send, whole};
 use super::{page, plain};
 use crate::driver::Driver;
-use crate::reactor::TcpStream;
+use crate::net::Stream;
 use crate::status::history::{self, ClusterHistory};
 use crate::status::summary::Summary;
 use crate::status::table::Detail;
@@ -23,7 +23,7 @@ use crate::status::{Overview, charm, json, metrics, nagios, shown, table};
 pub(super) async fn answer(
     site: &Rc<Site>,
     request: &HttpRequest,
-    stream: &TcpStream,
+    stream: &Stream,
 ) -> io::Result<()> {
     let cluster = request.parameter("cluster");
     let asked = site.asked(cluster.as_deref());

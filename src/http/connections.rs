@@ -1,26 +1,32 @@
 //! Open connections with their slots.
 
 use std::cell::RefCell;
-use std::net::Shutdown;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use litemap::LiteMap;
 
 use super::slots::{Id, RequestKind, Slots};
+use crate::net::Stream;
+use crate::net::tls::{TlsError, TlsServer};
 use crate::reactor::TcpStream;
+
+/// The response to plain text on a TLS port.
+const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nPG-Witness: yes\r\n\
+    Content-Length: 34\r\nConnection: close\r\n\r\nThis port uses TLS. Use https://.\n";
 
 /// All connections of a server.
 #[derive(Default)]
 pub struct HttpConnections {
     slots: RefCell<Slots>,
-    streams: RefCell<LiteMap<Id, Rc<TcpStream>>>,
+    streams: RefCell<LiteMap<Id, Rc<Stream>>>,
 }
 
 impl HttpConnections {
     /// Closes all connections.
     pub fn close(&self) {
         for stream in self.streams.borrow().values() {
-            stream.shutdown(Shutdown::Both);
+            stream.abort();
         }
     }
 }
@@ -29,18 +35,19 @@ impl HttpConnections {
 pub struct HttpConnection {
     all: Rc<HttpConnections>,
     id: Id,
-    stream: Rc<TcpStream>,
+    stream: Rc<Stream>,
 }
 
 impl HttpConnection {
     /// Takes a connection, and closes another one if there are too many.
-    pub fn accept(all: &Rc<HttpConnections>, stream: TcpStream) -> Self {
-        let stream = Rc::new(stream);
-        let (id, evicted) = all.slots.borrow_mut().open();
+    pub fn accept(all: &Rc<HttpConnections>, stream: TcpStream, client: IpAddr) -> Self {
+        stream.set_nodelay();
+        let stream = Rc::new(Stream::new(stream));
+        let (id, evicted) = all.slots.borrow_mut().open(client);
         let mut streams = all.streams.borrow_mut();
         streams.insert(id, stream.clone());
         if let Some(evicted) = evicted.and_then(|id| streams.remove(&id)) {
-            evicted.shutdown(Shutdown::Both);
+            evicted.abort();
         }
         Self {
             all: all.clone(),
@@ -49,8 +56,28 @@ impl HttpConnection {
         }
     }
 
-    /// Its socket.
-    pub fn stream(&self) -> &TcpStream {
+    /// Performs the handshake if the port uses TLS.
+    ///
+    /// # Errors
+    /// The handshake has failed. The caller reports that, and then calls [`Self::reject`].
+    pub async fn secure(&self, tls: Option<&TlsServer>) -> Result<(), TlsError> {
+        match tls {
+            Some(tls) => self.stream.accept_tls(tls).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Closes the connection after a failed handshake, so that the client learns the cause.
+    pub async fn reject(&self, error: &TlsError) {
+        if *error == TlsError::PlainText {
+            // An empty send buffer takes this at once.
+            let _ = self.stream.write_all(USE_HTTPS.as_bytes()).await;
+        }
+        let _ = self.stream.close().await;
+    }
+
+    /// Returns the stream.
+    pub fn stream(&self) -> &Stream {
         &self.stream
     }
 

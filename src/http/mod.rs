@@ -21,7 +21,7 @@
 //!   scripts;
 //! * [`server`]: sockets and times; [`connections`]: open connections;
 //! * [`slots`]: who is served when many ask; [`token`]: what they must show;
-//! * [`client`]: the other side, for our own commands.
+//! * [`client`]: the requests of our own commands.
 
 pub mod answer;
 pub mod client;

@@ -53,13 +53,15 @@ pub enum RequestRefusal {
     Forbidden,
     /// Too many others are being answered.
     Busy,
+    /// The client starts a TLS handshake on a plain port.
+    Tls,
 }
 
 impl RequestRefusal {
     /// Code and reason.
     pub fn status(self) -> &'static str {
         match self {
-            Self::Malformed => "400 Bad Request",
+            Self::Malformed | Self::Tls => "400 Bad Request",
             Self::Misdirected => "421 Misdirected Request",
             Self::Method => "405 Method Not Allowed",
             Self::Unauthorized => "401 Unauthorized",
@@ -82,6 +84,7 @@ impl RequestRefusal {
                 "Not allowed: this witness is read-only, or the request came from another site."
             }
             Self::Busy => "Too many requests at once. Try again.",
+            Self::Tls => "This port does not use TLS. Use http://, or set http.cert_file.",
         }
     }
 }
@@ -102,11 +105,11 @@ impl HttpRequest {
             Ok(httparse::Status::Partial) => return Ok(None),
             Err(_) => return Err(RequestRefusal::Malformed),
         }
-        let target = head.path.unwrap_or_default();
+        let (target_host, target) = split_target(head.path.unwrap_or_default());
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
         let mut request = Self {
             method: head.method.unwrap_or_default().into(),
-            path: path.into(),
+            path: if path.is_empty() { "/" } else { path }.into(),
             query: query.into(),
             chunks: head.version == Some(1),
             ..Self::default()
@@ -135,6 +138,7 @@ impl HttpRequest {
                 return Err(RequestRefusal::Malformed);
             }
         }
+        request.host = target_host.map(Into::into).or(request.host);
         Ok(Some(request))
     }
 
@@ -144,6 +148,23 @@ impl HttpRequest {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             (key == name).then(|| decoded(value))
         })
+    }
+}
+
+/// Splits a request target into its host and its path with query. Only the absolute form, which
+/// proxies send, has a host; it overrides the header `Host` (RFC 9112, 3.2.2).
+pub fn split_target(target: &str) -> (Option<&str>, &str) {
+    let is_http = |scheme: &str| {
+        ["http", "https"]
+            .iter()
+            .any(|it| it.eq_ignore_ascii_case(scheme))
+    };
+    match target.split_once("://") {
+        Some((scheme, rest)) if is_http(scheme) => {
+            let (host, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+            (Some(host), path)
+        }
+        _ => (None, target),
     }
 }
 
@@ -189,6 +210,8 @@ pub fn encoded(text: &str) -> String {
 /// Who may do what.
 pub struct Policy {
     loopback: bool,
+    uses_tls: bool,
+    verifies_clients: bool,
     read_only: bool,
     hosts: Vec<String>,
     token: Option<Token>,
@@ -200,6 +223,8 @@ impl Policy {
         let token = config.token.as_ref();
         Self {
             loopback: config.is_loopback(),
+            uses_tls: config.tls.is_some(),
+            verifies_clients: config.verifies_clients(),
             read_only: config.read_only,
             hosts: config.hosts.clone(),
             token: token.and_then(|token| Token::new(token.expose())),
@@ -232,7 +257,7 @@ impl Policy {
         match &self.token {
             Some(_) if self.knows(request) => Ok(()),
             Some(_) => Err(RequestRefusal::Unauthorized),
-            None if self.loopback => Ok(()),
+            None if self.loopback || self.verifies_clients => Ok(()),
             None => Err(RequestRefusal::Forbidden),
         }
     }
@@ -242,10 +267,11 @@ impl Policy {
         self.is_meant(request) && (self.read_only || self.token.is_none() || self.knows(request))
     }
 
-    /// Whether the request is for this witness, by its `Host` or by its token.
+    /// Whether the request is for this witness, by its `Host` or by its token. With TLS, the browser
+    /// has already checked the name against the certificate.
     fn is_meant(&self, request: &HttpRequest) -> bool {
         let host = request.host.as_deref();
-        host.is_none_or(|host| self.is_named(host)) || self.knows(request)
+        self.uses_tls || host.is_none_or(|host| self.is_named(host)) || self.knows(request)
     }
 
     /// Whether a `Host` names this machine, so that no name of somebody else's leads

@@ -2,7 +2,7 @@
 //! has a time limit.
 
 use std::io;
-use std::net::{Shutdown, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -13,7 +13,9 @@ use super::site::Site;
 use super::slots::RequestKind;
 use crate::config::{Bind, HttpConfig};
 use crate::limits;
-use crate::reactor::{self, TcpListener, TcpStream, Timer, within};
+use crate::net::Stream;
+use crate::net::tls::{HANDSHAKE_RECORD, HandshakeQueue, TlsError, TlsServer};
+use crate::reactor::{self, TcpListener, Timer, within};
 
 /// From one attempt to listen to the next.
 const LISTEN_AGAIN: Duration = Duration::from_secs(5);
@@ -22,18 +24,23 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(5);
 /// retries: the vote does not need us.
 pub async fn serve(site: Rc<Site>, config: HttpConfig) {
     let connections = Rc::new(HttpConnections::default());
+    let tls = match (&config.tls, site.tls.clone()) {
+        (Some(files), None) => Some(TlsServer::with_files(files, HandshakeQueue::Status).await),
+        (_, reloaded) => reloaded,
+    };
+    let scheme = if tls.is_some() { "https" } else { "http" };
     let configured = async {
         let (listener, at) = listen(&config.listen, "http: no status is served").await;
-        log::info!("http: the status is at http://{at}/");
-        accept(&listener, &site, &connections).await;
+        log::info!("http: the status is at {scheme}://{at}/");
+        accept(&listener, &site, &connections, &tls).await;
     };
     let former = async {
         let Some(bind) = config.former() else { return };
         // Tried once: a program that has the port must get it back after its restart.
         match try_listen(&bind).await {
             Ok((listener, at)) => {
-                log::info!("http: the status is also at http://{at}/");
-                accept(&listener, &site, &connections).await;
+                log::info!("http: the status is also at {scheme}://{at}/");
+                accept(&listener, &site, &connections, &tls).await;
             }
             Err(error) => site.report_former_port(&bind, &error),
         }
@@ -42,13 +49,23 @@ pub async fn serve(site: Rc<Site>, config: HttpConfig) {
 }
 
 /// Accepts connections for ever, and has each answered.
-async fn accept(listener: &TcpListener, site: &Rc<Site>, connections: &Rc<HttpConnections>) {
+async fn accept(
+    listener: &TcpListener,
+    site: &Rc<Site>,
+    connections: &Rc<HttpConnections>,
+    tls: &Option<Rc<TlsServer>>,
+) {
     loop {
         match listener.accept().await {
-            Ok((stream, _)) => {
-                let connection = HttpConnection::accept(connections, stream);
-                let site = site.clone();
-                reactor::spawn(async move { serve_one(&site, &connection).await }).detach();
+            Ok((stream, client)) => {
+                let connection = HttpConnection::accept(connections, stream, client.ip());
+                let (site, tls) = (site.clone(), tls.clone());
+                reactor::spawn(async move {
+                    serve_one(&site, &connection, tls.as_deref(), client.ip()).await;
+                })
+                .detach();
+                // In a flood there is always another connection to accept.
+                smol::future::yield_now().await;
             }
             Err(error) => {
                 site.report_accept(&error);
@@ -87,10 +104,24 @@ pub async fn try_listen(bind: &Bind) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((listener, at))
 }
 
-async fn serve_one(site: &Rc<Site>, connection: &HttpConnection) {
+async fn serve_one(
+    site: &Rc<Site>,
+    connection: &HttpConnection,
+    tls: Option<&TlsServer>,
+    client: IpAddr,
+) {
+    if let Err(error) = connection.secure(tls).await {
+        // A load balancer's check connects and closes.
+        if error != TlsError::Closed {
+            site.report_tls(client, &error);
+        }
+        return connection.reject(&error).await;
+    }
     let stream = connection.stream();
-    stream.set_nodelay();
     let head = within(limits::HTTP_HEAD_TIME_MAX, read_head(stream)).await;
+    if head == Some(Err(Some(RequestRefusal::Tls))) {
+        site.report_tls(client, &RequestRefusal::Tls.text());
+    }
     let answer = async {
         match head {
             Some(Ok(request)) => answer_one(site, connection, &request).await,
@@ -102,10 +133,7 @@ async fn serve_one(site: &Rc<Site>, connection: &HttpConnection) {
     let done = within(limits::HTTP_ANSWER_TIME_MAX, answer).await;
     connection.answered();
     if matches!(done, Some(Ok(()))) {
-        // What the client still sends would reset the connection, and with it
-        // the end of our answer.
-        stream.shutdown(Shutdown::Write);
-        within(limits::HTTP_LINGER_MAX, reactor::drain(stream)).await;
+        let _ = stream.close().await;
     }
 }
 
@@ -130,7 +158,7 @@ async fn answer_one(
 }
 
 /// Reads until the head is whole. Its body, if it has one, means nothing here.
-async fn read_head(stream: &TcpStream) -> Result<HttpRequest, Option<RequestRefusal>> {
+async fn read_head(stream: &Stream) -> Result<HttpRequest, Option<RequestRefusal>> {
     let mut bytes = Vec::new();
     loop {
         let mut part = [0; 1024];
@@ -139,6 +167,9 @@ async fn read_head(stream: &TcpStream) -> Result<HttpRequest, Option<RequestRefu
             return Err(None);
         }
         bytes.extend_from_slice(part.get(..count).unwrap_or_default());
+        if bytes.first() == Some(&HANDSHAKE_RECORD) {
+            return Err(Some(RequestRefusal::Tls));
+        }
         // Parsed only when the head may be complete: a client may send one byte at a time.
         let ended = bytes
             .windows(2)

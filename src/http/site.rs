@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::io;
+use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::UNIX_EPOCH;
@@ -15,14 +16,19 @@ use crate::logging;
 use crate::logging::tally::Tallies;
 use crate::machine;
 use crate::machine::start::StartCause;
+use crate::net::tls::TlsServer;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant};
 use crate::status::summary::{ClusterSummary, Summary};
-use crate::status::{ClusterOverview, NotificationOverview, Overview, Watcher, what_if};
+use crate::status::{
+    CertificateOverview, ClusterOverview, NotificationOverview, Overview, Watcher, what_if,
+};
 
 /// The text of `/diagnose.txt`: machine, configuration and state, without secrets. It may
 /// take a while.
 pub type About = Box<dyn Fn() -> Pin<Box<dyn Future<Output = String>>>>;
+
+type CertificateSource = dyn Fn() -> (Vec<CertificateOverview>, Vec<String>);
 
 /// A cluster as the configuration has it.
 #[derive(Debug, Clone)]
@@ -63,6 +69,10 @@ pub struct Site {
     port_note: RefCell<Option<String>>,
     /// The results of the notifications.
     pub notifications: Box<dyn Fn() -> Vec<NotificationOverview>>,
+    /// The port's certificate, if the caller reloads it. Otherwise the server reads it once.
+    pub tls: Option<Rc<TlsServer>>,
+    /// The certificates of all ports, and the notes about them.
+    pub certificates: Box<CertificateSource>,
     tallies: Tallies,
 }
 
@@ -83,6 +93,8 @@ impl Site {
             notes: Rc::default(),
             port_note: RefCell::default(),
             notifications: Box::new(Vec::new),
+            tls: None,
+            certificates: Box::new(Default::default),
             progress,
             prober,
             policy: Policy::new(config),
@@ -119,6 +131,13 @@ impl Site {
     pub fn report_busy(&self) {
         if let Some(times) = self.tallies.count("busy") {
             log::warn!("http: request refused: too many are being answered{times}");
+        }
+    }
+
+    /// Logs that a client's TLS handshake has failed.
+    pub fn report_tls(&self, client: IpAddr, why: &dyn std::fmt::Display) {
+        if let Some(times) = self.tallies.count("tls") {
+            log::warn!("http: TLS handshake with {client} failed: {why}{times}");
         }
     }
 
@@ -212,7 +231,8 @@ impl Site {
         let started = time
             .ok()
             .and_then(|now| now.checked_sub(self.started.elapsed()));
-        let mut notes = [machine::notes(), self.notes.borrow().clone()].concat();
+        let (certificates, tls_notes) = (self.certificates)();
+        let mut notes = [machine::notes(), self.notes.borrow().clone(), tls_notes].concat();
         notes.extend(self.port_note.borrow().clone());
         Watcher {
             start_time_s: started.map(|started| self.started_at(started.as_secs())),
@@ -226,6 +246,7 @@ impl Site {
             cpu_ms: usage.cpu_ms,
             open_files: usage.open_files,
             notifications: (self.notifications)(),
+            certificates,
         }
     }
 

@@ -5,7 +5,7 @@ use std::io;
 use super::page;
 use super::request::HttpRequest;
 use crate::limits::HTTP_PART_BYTES;
-use crate::reactor::TcpStream;
+use crate::net::Stream;
 
 pub(super) const OK: &str = "200 OK";
 pub(super) const NOT_FOUND: &str = "404 Not Found";
@@ -32,7 +32,7 @@ const COMMON: &str = "PG-Witness: yes\r\n\
 
 /// An answer on its way.
 struct Writer<'a> {
-    stream: &'a TcpStream,
+    stream: &'a Stream,
     out: Vec<u8>,
     chunks: bool,
     /// A `HEAD` request's answer ends with its head.
@@ -41,7 +41,7 @@ struct Writer<'a> {
 
 impl<'a> Writer<'a> {
     fn begin(
-        stream: &'a TcpStream,
+        stream: &'a Stream,
         request: &HttpRequest,
         status: &str,
         content_type: &str,
@@ -118,7 +118,7 @@ impl<'a> Body<'a> {
 
 /// Sends a body piece by piece: others run in between. `more` are further lines of the head.
 pub(super) async fn send(
-    stream: &TcpStream,
+    stream: &Stream,
     request: &HttpRequest,
     mut more: String,
     body: Body<'_>,
@@ -136,7 +136,7 @@ pub(super) async fn send(
 
 /// Sends a plain text that is there already.
 pub(super) async fn whole(
-    stream: &TcpStream,
+    stream: &Stream,
     request: &HttpRequest,
     status: &str,
     more: &str,

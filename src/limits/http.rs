@@ -6,6 +6,10 @@ use std::time::Duration;
 /// answered.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 
+/// Connections without a request, such as those in a TLS handshake, from which on one of them is
+/// evicted in preference to a connection that is in use.
+pub const HTTP_NEW_CONNECTIONS_MIN: usize = 16;
+
 /// HTTP requests answered at once; one more is refused.
 pub const HTTP_ANSWERS_MAX: usize = 16;
 
@@ -27,9 +31,6 @@ pub const HTTP_HEAD_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Longest that an HTTP answer may take, a health check's probes included.
 pub const HTTP_ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
-
-/// How long a closed HTTP connection may go on sending.
-pub const HTTP_LINGER_MAX: Duration = Duration::from_secs(1);
 
 /// Bytes of an HTTP answer that are collected before they are sent.
 pub const HTTP_PART_BYTES: usize = 16 << 10;

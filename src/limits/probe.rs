@@ -45,9 +45,6 @@ pub const REST_API_TIME_MAX: Duration = Duration::from_secs(2);
 /// Most bytes kept of one text of a PostgreSQL server.
 pub const PG_TEXT_BYTES_MAX: usize = 256;
 
-/// Longest wait for the server to close the connection after we have.
-pub const PG_FAREWELL_TIME_MAX: Duration = Duration::from_secs(1);
-
 /// Longest time without a startup packet to a server that refuses it, and logs that each time.
 pub const PG_REFUSAL_TIME: Duration = Duration::from_secs(300);
 

@@ -59,7 +59,7 @@ impl Member {
         let told = others.iter().map(|peer| self.peers.last_status(peer));
         let stores = told.clone().filter_map(|last| last?.etcd3.as_deref());
         let urls: Vec<_> = stores
-            .filter(|it| it.login == own.login)
+            .filter(|it| own.is_compatible(it))
             .map(|it| it.url.clone())
             .collect();
         let is_apart = self.known_leader().is_none() && told.clone().any(|last| last.is_none());

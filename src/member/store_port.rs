@@ -1,7 +1,6 @@
-//! Problems at the port that serves Patroni's `etcd3:`: it cannot be opened, or a client speaks a
-//! protocol that is left over from etcd.
+//! Problems at the port that serves Patroni's `etcd3:`: it cannot be opened, or a client uses the
+//! wrong protocol or certificate.
 
-use std::net::IpAddr;
 use std::time::Duration;
 
 use super::Member;
@@ -11,13 +10,15 @@ use crate::reason::Concern;
 /// How long a client with the wrong protocol is reported. Patroni retries every 5 s.
 const WRONG_PROTOCOL_TIME: Duration = Duration::from_secs(30);
 
-/// A protocol that etcd serves and this store does not.
+/// A way in which a client does not match the port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WrongProtocol {
     /// The v2 API, which Patroni uses if its configuration has a section `etcd`.
     V2Api,
-    /// TLS, which Patroni uses with `protocol: https`.
+    /// TLS, which Patroni uses with `protocol: https`, on a port without a certificate.
     Tls,
+    /// Plain text or a failed handshake, on a port with a certificate.
+    FailedTls,
 }
 
 impl WrongProtocol {
@@ -25,6 +26,7 @@ impl WrongProtocol {
         match self {
             Self::V2Api => Concern::StoreV2Client,
             Self::Tls => Concern::StoreTlsClient,
+            Self::FailedTls => Concern::StoreTlsFailed,
         }
     }
 }
@@ -34,8 +36,8 @@ impl WrongProtocol {
 pub(super) struct StorePort {
     /// Why the port is not open.
     listen_error: Option<String>,
-    /// The last client of each wrong protocol, and when it connected.
-    wrong_clients: Vec<(WrongProtocol, IpAddr, Instant)>,
+    /// The last client of each wrong protocol, with the cause if there are several, and when it connected.
+    wrong_clients: Vec<(WrongProtocol, String, Instant)>,
 }
 
 impl Member {
@@ -49,9 +51,9 @@ impl Member {
 
     /// Records a client with the wrong protocol. Logs it unless that protocol is already being reported,
     /// which limits the log to one line per protocol in [`WRONG_PROTOCOL_TIME`] (S16, resource limits).
-    pub(crate) fn note_wrong_protocol(&mut self, protocol: WrongProtocol, client: IpAddr) {
+    pub(crate) fn note_wrong_protocol(&mut self, protocol: WrongProtocol, client: String) {
         if !self.wrong_clients().any(|(known, _)| known == protocol) {
-            self.log_store_concern(protocol.concern(), &client.to_string());
+            self.log_store_concern(protocol.concern(), &client);
         }
         let clients = &mut self.store_port.wrong_clients;
         clients.retain(|(known, ..)| *known != protocol);
@@ -67,9 +69,9 @@ impl Member {
         unusable.into_iter().chain(clients)
     }
 
-    fn wrong_clients(&self) -> impl Iterator<Item = (WrongProtocol, IpAddr)> {
+    fn wrong_clients(&self) -> impl Iterator<Item = (WrongProtocol, &str)> {
         let clients = self.store_port.wrong_clients.iter();
         let recent = clients.filter(|(.., at)| self.since(*at) <= WRONG_PROTOCOL_TIME);
-        recent.map(|(protocol, client, _)| (*protocol, *client))
+        recent.map(|(protocol, client, _)| (*protocol, client.as_str()))
     }
 }

@@ -4,7 +4,7 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::net::{Shutdown, SocketAddr, UdpSocket};
+use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
@@ -13,12 +13,16 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::notification::{Delivery, Notification};
+use super::notifier::host_name;
 use super::smtp::{SmtpConversation, SmtpStep};
 use super::{http, syslog};
-use crate::config::{Channel, HttpFormat, HttpUrl, RemoteHost, SHELL};
+use crate::config::{Channel, HttpFormat, HttpUrl, MailRelay, SHELL};
 use crate::limits;
 use crate::logging::utc;
-use crate::reactor::{self, TcpStream, Timer, within};
+use crate::net::Endpoint;
+use crate::net::http::{BodyLimit, ClientRequest};
+use crate::net::tls::TlsError;
+use crate::reactor::{self, Timer, within};
 use crate::secret::Secret;
 
 /// Bytes read at once.
@@ -26,9 +30,6 @@ const READ_BYTES: usize = 2048;
 
 /// How long to wait for the error that a datagram was refused.
 const REFUSAL_TIME: Duration = Duration::from_millis(200);
-
-/// How long to wait until the server closes the connection too.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How often to check whether a command has ended.
 const COMMAND_PAUSE: Duration = Duration::from_millis(50);
@@ -58,8 +59,16 @@ pub async fn deliver(
             Channel::Http {
                 url, format, token, ..
             } => {
-                let post = http::post(notification, url, *format, token.as_ref());
-                request(url, &post, Some(*format)).await
+                let post = http::post(notification, *format, token.as_ref());
+                let headers: Vec<_> = post.headers.iter().map(|it| (it.0, &*it.1)).collect();
+                let post = ClientRequest {
+                    method: "POST",
+                    path: url.path.expose(),
+                    headers: &headers,
+                    token: post.token,
+                    body: post.body.as_bytes(),
+                };
+                request(url, post, Some(*format)).await
             }
             Channel::Smtp { relay, from, to } => {
                 let conversation = SmtpConversation::new(notification, from, to);
@@ -73,7 +82,20 @@ pub async fn deliver(
 
 /// Requests `alive_url`.
 pub async fn request_alive_url(url: &HttpUrl) -> Delivery {
-    in_time(limits::NOTIFY_TIME_MAX, request(url, &http::get(url), None)).await
+    let get = ClientRequest::get(url.path.expose());
+    in_time(limits::NOTIFY_TIME_MAX, request(url, get, None)).await
+}
+
+/// Establishes TLS with a relay and logs in, without sending a mail.
+///
+/// # Errors
+/// The text says why that failed.
+pub async fn check_relay(relay: &MailRelay) -> Result<(), String> {
+    let conversation = SmtpConversation::without_mail(&host_name());
+    match in_time(limits::NOTIFY_TIME_MAX, mail(relay, conversation)).await {
+        Delivery::Accepted => Ok(()),
+        Delivery::Refused(why) | Delivery::Failed(why) | Delivery::Partial { why, .. } => Err(why),
+    }
 }
 
 async fn in_time(limit: Duration, attempt: impl Future<Output = io::Result<Delivery>>) -> Delivery {
@@ -86,26 +108,12 @@ fn too_late(limit: Duration) -> io::Error {
     io::Error::other(format!("not done within {} s", limit.as_secs()))
 }
 
-/// Connects to a server, by the first of its addresses that answers.
-pub(super) async fn connect(server: &RemoteHost) -> io::Result<TcpStream> {
-    let mut last = no_address();
-    for address in reactor::resolve(&server.host, server.port).await? {
-        // An address that drops packets leaves time for the next one.
-        match within(limits::CONNECT_TIME_MAX, TcpStream::connect(address)).await {
-            Some(Ok(stream)) => return Ok(stream),
-            Some(Err(error)) => last = error,
-            None => last = io::ErrorKind::TimedOut.into(),
-        }
-    }
-    Err(last)
-}
-
 fn no_address() -> io::Error {
     io::Error::other("the name has no address")
 }
 
 /// UDP confirms nothing. Only a host where no server listens may say so.
-async fn send_over_udp(server: &RemoteHost, message: &[u8]) -> io::Result<Delivery> {
+async fn send_over_udp(server: &Endpoint, message: &[u8]) -> io::Result<Delivery> {
     let addresses = reactor::resolve(&server.host, server.port).await?;
     let address = addresses.first().ok_or_else(no_address)?;
     let any = match address {
@@ -123,38 +131,31 @@ async fn send_over_udp(server: &RemoteHost, message: &[u8]) -> io::Result<Delive
     }
 }
 
-/// Syslog has no replies. A server that is gone resets the connection when we close it.
-async fn send_over_tcp(server: &RemoteHost, frame: &[u8]) -> io::Result<Delivery> {
-    let stream = connect(server).await?;
+/// Syslog has no replies. A server that is gone, or rejects our certificate, shows that when we close
+/// the connection.
+async fn send_over_tcp(server: &Endpoint, frame: &[u8]) -> io::Result<Delivery> {
+    let stream = server.connect().await?;
     stream.write_all(frame).await?;
-    close(&stream).await?;
+    stream.close().await?;
     Ok(Delivery::Accepted)
 }
 
 /// Sends a request. `format` is that of its body.
 async fn request(
     url: &HttpUrl,
-    request: &[u8],
+    request: ClientRequest<'_>,
     format: Option<HttpFormat>,
 ) -> io::Result<Delivery> {
-    let stream = connect(&url.server).await?;
-    stream.write_all(request).await?;
-    let (mut response, mut buffer) = (Vec::new(), [0; READ_BYTES]);
-    loop {
-        let count = stream.read(&mut buffer).await?;
-        response.extend_from_slice(buffer.get(..count).unwrap_or_default());
-        if let Some(delivery) = http::response(&response, format) {
-            let _ = close(&stream).await;
-            return Ok(delivery);
-        }
-        if count == 0 {
-            return Err(io::Error::other("the server closed without a response"));
-        }
-    }
+    let stream = url.server.connect().await?;
+    let limit = BodyLimit::Excerpt(limits::NOTIFY_ANSWER_BYTES_MAX);
+    let response = request.exchange(&stream, &url.server, limit).await?;
+    let _ = stream.close().await;
+    Ok(http::delivery(&response, format))
 }
 
-async fn mail(relay: &RemoteHost, mut conversation: SmtpConversation<'_>) -> io::Result<Delivery> {
-    let stream = connect(relay).await?;
+async fn mail(relay: &MailRelay, conversation: SmtpConversation<'_>) -> io::Result<Delivery> {
+    let mut conversation = conversation.secured(relay.starttls.is_some(), relay.login.as_ref());
+    let stream = relay.server.connect().await?;
     let mut buffer = [0; READ_BYTES];
     loop {
         match conversation.step() {
@@ -167,24 +168,21 @@ async fn mail(relay: &RemoteHost, mut conversation: SmtpConversation<'_>) -> io:
                 let limit = conversation.reply_time_max();
                 let read = within(limit, stream.read(&mut buffer)).await;
                 match read.ok_or_else(|| too_late(limit))? {
+                    Err(error) if TlsError::cause_of(&error).is_some() => return Err(error),
                     Ok(0) | Err(_) => conversation.on_end(),
                     Ok(count) => conversation.on_bytes(buffer.get(..count).unwrap_or_default()),
                 }
             }
+            SmtpStep::StartTls => {
+                let tls = relay.starttls.clone().unwrap_or_default();
+                stream.start_tls(&tls, &relay.server.host).await?;
+            }
             SmtpStep::End(delivery) => {
-                let _ = close(&stream).await;
+                let _ = stream.close().await;
                 return Ok(delivery);
             }
         }
     }
-}
-
-/// Closes our direction and reads until the server closes too. A connection that is closed
-/// with unread bytes is reset, and what was sent last may be lost.
-async fn close(stream: &TcpStream) -> io::Result<()> {
-    stream.shutdown(Shutdown::Write);
-    let closed = within(CLOSE_TIME_MAX, reactor::drain(stream)).await;
-    closed.unwrap_or(Ok(()))
 }
 
 /// A command. Dropping it kills it and the processes that it has started.

@@ -3,100 +3,63 @@
 use std::io;
 use std::time::Duration;
 
-use super::deliver::connect;
-use super::http;
 use crate::config::HttpUrl;
-use crate::limits::NOTIFY_ANSWER_BYTES_MAX;
-use crate::reactor::within;
+use crate::net::http::{BodyLimit, ClientRequest};
 
-/// Longest that a download may take.
+/// Time limit of a download.
 const DOWNLOAD_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// Most headers of a response.
-const HEADERS_MAX: usize = 64;
-
-/// The content at `url`, of at most `bytes_max`.
+/// Returns the content at `url`, of at most `bytes_max`.
 ///
 /// # Errors
-/// There is none, or it is larger.
+/// There is none, it is larger, or it may be incomplete.
 pub async fn download(url: &HttpUrl, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let fetched = within(DOWNLOAD_TIME_MAX, fetch(url, bytes_max)).await;
-    fetched.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
-}
-
-async fn fetch(url: &HttpUrl, bytes_max: usize) -> io::Result<Vec<u8>> {
-    let stream = connect(&url.server).await?;
-    stream.write_all(&http::get(url)).await?;
-    let (mut response, mut buffer) = (Vec::new(), vec![0; 16 << 10]);
-    while response.len() <= bytes_max.saturating_add(NOTIFY_ANSWER_BYTES_MAX) {
-        let count = stream.read(&mut buffer).await?;
-        response.extend_from_slice(buffer.get(..count).unwrap_or_default());
-        if count == 0 {
-            break;
+    let request = ClientRequest::get(url.path.expose());
+    let response = request.send(&url.server, BodyLimit::Whole(bytes_max), DOWNLOAD_TIME_MAX);
+    match response.await? {
+        response if response.code != 200 => {
+            Err(io::Error::other(format!("HTTP {}", response.code)))
         }
-        smol::future::yield_now().await;
-    }
-    content(&response, bytes_max)
-}
-
-/// The body of a complete response.
-fn content(response: &[u8], bytes_max: usize) -> io::Result<Vec<u8>> {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut head = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(start)) = head.parse(response) else {
-        return Err(io::Error::other("the response is not HTTP"));
-    };
-    if head.code != Some(200) {
-        let code = head.code.unwrap_or_default();
-        return Err(io::Error::other(format!("HTTP {code}")));
-    }
-    let length = head.headers.iter().find_map(|header| {
-        let is_length = header.name.eq_ignore_ascii_case("content-length");
-        let text = std::str::from_utf8(header.value)
-            .ok()
-            .filter(|_| is_length)?;
-        text.trim().parse::<usize>().ok()
-    });
-    let body = response.get(start..).unwrap_or_default();
-    match length {
-        None => Err(io::Error::other(
+        // A truncated binary would be rejected for its signature, and never be fetched again.
+        response if response.is_unframed => Err(io::Error::other(
             "the server does not tell the length of the file",
         )),
-        Some(length) if length > bytes_max => Err(io::Error::other(format!(
-            "{length} bytes, more than {bytes_max}"
-        ))),
-        Some(length) if body.len() == length => Ok(body.to_vec()),
-        Some(_) => Err(io::ErrorKind::UnexpectedEof.into()),
+        response => Ok(response.body),
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
+
     use super::*;
+    use crate::secret::Secret;
 
     #[test]
-    fn only_a_whole_file_is_taken() {
+    fn only_a_whole_file_is_returned() {
         for (response, expected) in [
-            ("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabc", Ok("abc")),
+            ("200 OK\r\nContent-Length: 3\r\n\r\nabc", Ok("abc")),
             (
-                "HTTP/1.0 200 OK\r\ncontent-length: 3\r\n\r\nab",
-                Err("unexpected end of file"),
-            ),
-            (
-                "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nabcdefghi",
-                Err("9 bytes, more than 8"),
-            ),
-            (
-                "HTTP/1.1 200 OK\r\n\r\nabc",
+                "200 OK\r\n\r\nabc",
                 Err("the server does not tell the length of the file"),
             ),
-            ("HTTP/1.1 404 Not Found\r\n\r\n", Err("HTTP 404")),
-            ("ftp", Err("the response is not HTTP")),
+            ("404 Not Found\r\n\r\n", Err("HTTP 404")),
         ] {
-            let found = content(response.as_bytes(), 8);
-            let found = found.map(|bytes| String::from_utf8(bytes).unwrap());
-            let found = found.as_deref().map_err(|error| error.to_string());
-            assert_eq!(found, expected.map_err(str::to_owned), "{response}");
+            let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+            let address = listener.local_addr().unwrap().to_string();
+            let url = HttpUrl {
+                server: crate::config::endpoint(&address, 80).unwrap(),
+                path: Secret::verbatim("/"),
+            };
+            let server = std::thread::spawn(move || {
+                let (mut stream, _) = listener.accept().unwrap();
+                write!(stream, "HTTP/1.1 {response}").unwrap();
+                stream.shutdown(std::net::Shutdown::Write).unwrap();
+                stream.read_to_end(&mut Vec::new()).unwrap();
+            });
+            let found = crate::reactor::block_on(download(&url, 8)).map_err(|it| it.to_string());
+            assert_eq!(found, expected.map(Vec::from).map_err(String::from));
+            server.join().unwrap();
         }
     }
 }

@@ -13,7 +13,7 @@
 //!
 //! All but the last three are pure. No member uses this room: it reads the same status as
 //! `http`, and a target that fails or hangs costs no vote. No log line, error or status shows
-//! a secret (S11). Plain text only: there is no TLS in this program.
+//! a secret (S11).
 
 pub mod deliver;
 pub mod download;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use crate::logging::utc;
 use crate::update::events::{UpdateEvent, UpdateStep};
 
 /// What has happened.
@@ -56,6 +57,14 @@ impl NotificationEvent {
             Self::WritesResumed => Self::WritesDown,
             other => other,
         }
+    }
+
+    /// Returns `true` for the beginning and the end of a problem, as opposed to a single occurrence.
+    pub fn is_of_problem(self) -> bool {
+        matches!(
+            self.beginning(),
+            Self::FailoverImpossible | Self::WritesDown
+        )
     }
 
     /// Whether an operator should look at it.
@@ -146,11 +155,27 @@ impl Notification {
         self.event != self.event.beginning()
     }
 
-    /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster
-    /// and witness).
+    /// Returns the time of a single occurrence, which distinguishes it from others of its kind.
+    /// Receivers would otherwise take a second failover for a repetition of the first.
+    pub fn occurrence(&self) -> Option<String> {
+        (!self.event.is_of_problem()).then(|| utc(self.since))
+    }
+
+    /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster, witness
+    /// and occurrence).
     pub fn fingerprint(&self) -> u64 {
-        let event = self.event.beginning();
-        let words = [event.as_str(), "\n", &self.cluster, "\n", &self.witness];
+        let (event, occurrence) = (
+            self.event.beginning(),
+            self.occurrence().unwrap_or_default(),
+        );
+        let words = [
+            event.as_str(),
+            "\n",
+            &self.cluster,
+            "\n",
+            &self.witness,
+            &occurrence,
+        ];
         let bytes = words.iter().flat_map(|word| word.bytes());
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)

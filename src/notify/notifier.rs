@@ -15,7 +15,7 @@ use super::notification::{Delivery, Notification};
 use super::queue::NotificationQueue;
 use super::saved;
 use super::watch::{BothClocks, ClusterState, ClustersWatch};
-use crate::config::{HttpUrl, NotifyConfig, NotifyTarget};
+use crate::config::{Channel, HttpFormat, HttpUrl, NotifyConfig, NotifyTarget};
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
 use crate::logging::tally::Tallies;
@@ -215,6 +215,10 @@ impl NotifierState {
                 saved::save(folder.clone(), &notification).detach();
                 self.notify(&Rc::new(notification), moment.now);
             }
+            let lasting = self.watch.borrow_mut().refresh(state, moment);
+            for notification in lasting {
+                self.refresh(&Rc::new(notification));
+            }
             // Votes come first.
             smol::future::yield_now().await;
         }
@@ -224,6 +228,20 @@ impl NotifierState {
         for TargetSender { state, .. } in self.targets.borrow().iter() {
             state.queue.borrow_mut().push(notification.clone(), now);
             state.changed.notify(usize::MAX);
+        }
+    }
+
+    /// Repeats a lasting problem to every Alertmanager.
+    fn refresh(&self, notification: &Rc<Notification>) {
+        for TargetSender { state, .. } in self.targets.borrow().iter() {
+            if let Channel::Http {
+                format: HttpFormat::Alertmanager,
+                ..
+            } = state.target.channel
+            {
+                state.queue.borrow_mut().push_refresh(notification.clone());
+                state.changed.notify(usize::MAX);
+            }
         }
     }
 
@@ -252,7 +270,17 @@ async fn send(state: Rc<TargetState>) {
         let changed = state.changed.listen();
         let next = state.queue.borrow_mut().next(Instant::now());
         match next {
-            None => changed.await,
+            None => {
+                let refresh = state.queue.borrow_mut().take_refresh();
+                let Some(notification) = refresh else {
+                    changed.await;
+                    continue;
+                };
+                let delivery = Box::pin(deliver(&state.target.channel, &notification, &[])).await;
+                if let Delivery::Failed(_) = delivery {
+                    state.log(&notification, &delivery);
+                }
+            }
             Some((_, due)) if due > Instant::now() => {
                 let due = async {
                     Timer::at(due).await;

@@ -17,6 +17,8 @@ pub struct NotificationQueue {
     /// Of all that no recipient has.
     backoff: NotifyBackoff,
     counts: NotificationOverview,
+    /// The latest repetition of each lasting problem. They wait for all others, and are not retried.
+    refreshes: VecDeque<Rc<Notification>>,
 }
 
 struct QueuedNotification {
@@ -54,6 +56,7 @@ impl NotificationQueue {
 
     /// Adds a notification. If too many wait, the oldest is dropped.
     pub fn push(&mut self, notification: Rc<Notification>, now: Instant) {
+        self.forget_refresh(&notification);
         if self.waiting.len() >= NOTIFICATIONS_MAX {
             self.drop_oldest();
         }
@@ -63,6 +66,24 @@ impl NotificationQueue {
             settled: Vec::new(),
             backoff: None,
         });
+    }
+
+    /// Adds a repetition of a lasting problem, in place of an earlier one.
+    pub fn push_refresh(&mut self, notification: Rc<Notification>) {
+        self.forget_refresh(&notification);
+        self.refreshes.push_back(notification);
+    }
+
+    /// Takes the oldest repetition.
+    pub fn take_refresh(&mut self) -> Option<Rc<Notification>> {
+        self.refreshes.pop_front()
+    }
+
+    fn forget_refresh(&mut self, newer: &Notification) {
+        let is_same = |it: &Notification| {
+            (it.event, &it.cluster) == (newer.event.beginning(), &newer.cluster)
+        };
+        self.refreshes.retain(|it| !is_same(it));
     }
 
     /// The notification to send next, and when; none if nothing waits.
@@ -189,6 +210,24 @@ mod tests {
             dropped: 0,
         };
         assert_eq!(*queue.counts(), expected);
+    }
+
+    #[test]
+    fn refresh_does_not_revive_a_problem_that_has_ended() {
+        use crate::notify::notification::NotificationEvent::{WritesDown, WritesResumed};
+        let of = |event| {
+            Rc::new(Notification {
+                event,
+                ..Notification::test("w", UNIX_EPOCH)
+            })
+        };
+        let mut queue = NotificationQueue::new("http-1");
+        queue.push_refresh(of(WritesDown));
+        queue.push_refresh(of(WritesDown));
+        assert!(queue.take_refresh().is_some() && queue.take_refresh().is_none());
+        queue.push_refresh(of(WritesDown));
+        queue.push(of(WritesResumed), Instant::now());
+        assert!(queue.take_refresh().is_none());
     }
 
     #[test]

@@ -1,14 +1,19 @@
 //! The conversation that hands a mail to a relay (RFC 5321): its bytes in, the next step out.
 //! Pure.
 //!
-//! Without TLS and without login. A recipient that is refused keeps the mail from no other one
-//! (RFC 5321, 4.5.3.1.10). The next attempt leaves out those who have it.
+//! STARTTLS (RFC 3207) is never optional: if it is configured and not offered, nothing is sent. The
+//! login is AUTH PLAIN or LOGIN (RFC 4954). A recipient that is refused keeps the mail from no other
+//! one (RFC 5321, 4.5.3.1.10). The next attempt leaves out those who have it.
 
 use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 
 use super::mail::mail;
 use super::notification::{Delivery, Notification};
 use crate::limits::{MAIL_CHECK_TIME_MAX, NOTIFY_ANSWER_BYTES_MAX, NOTIFY_TIME_MAX};
+use crate::secret::Secret;
 use crate::text::escaped;
 
 /// Longest reply that is shown, in characters.
@@ -21,6 +26,8 @@ pub enum SmtpStep {
     Read,
     /// Send this.
     Send(Vec<u8>),
+    /// Perform the TLS handshake, and give up if it fails.
+    StartTls,
     /// Close the connection.
     End(Delivery),
 }
@@ -31,6 +38,14 @@ enum SmtpStage {
     /// None yet: the relay begins.
     Greeting,
     Ehlo,
+    StartTls,
+    /// None: the handshake is due.
+    Handshake,
+    AuthLogin,
+    /// The user name of AUTH LOGIN.
+    AuthUser,
+    /// The last message of either mechanism.
+    AuthPassword,
     From,
     /// The recipient of this index.
     To(usize),
@@ -44,6 +59,9 @@ pub struct SmtpConversation<'a> {
     from: &'a str,
     to: &'a [String],
     host: String,
+    /// Whether STARTTLS is still to be done.
+    needs_starttls: bool,
+    login: Option<&'a (String, Secret)>,
     mail: Vec<u8>,
     stage: SmtpStage,
     received: Vec<u8>,
@@ -62,15 +80,26 @@ pub struct SmtpConversation<'a> {
 impl<'a> SmtpConversation<'a> {
     /// A mail in the format of [`super::mail`].
     pub fn new(notification: &Notification, from: &'a str, to: &'a [String]) -> Self {
-        let host = &notification.witness;
+        Self {
+            from,
+            to,
+            mail: data(&mail(notification, from, to)),
+            ..Self::without_mail(&notification.witness)
+        }
+    }
+
+    /// Returns a conversation that ends after the login. `host` is the name of this machine.
+    pub fn without_mail(host: &str) -> Self {
         let label = |b: u8| b.is_ascii_alphanumeric() || b"-.".contains(&b);
         // Relays refuse a name without a domain, and accept an address (RFC 5321, 4.1.3).
         let is_domain = host.contains('.') && host.bytes().all(label);
         Self {
-            from,
-            to,
+            from: "",
+            to: &[],
             host: if is_domain { host } else { "[127.0.0.1]" }.into(),
-            mail: data(&mail(notification, from, to)),
+            needs_starttls: false,
+            login: None,
+            mail: Vec::new(),
             stage: SmtpStage::Greeting,
             received: Vec::new(),
             to_send: Vec::new(),
@@ -89,8 +118,20 @@ impl<'a> SmtpConversation<'a> {
         self
     }
 
+    /// Requires STARTTLS, a login, or both. A login without STARTTLS needs a connection with TLS.
+    #[must_use]
+    pub fn secured(mut self, starttls: bool, login: Option<&'a (String, Secret)>) -> Self {
+        (self.needs_starttls, self.login) = (starttls, login);
+        self
+    }
+
     /// The next step.
     pub fn step(&mut self) -> SmtpStep {
+        if self.stage == SmtpStage::Handshake {
+            self.needs_starttls = false;
+            self.greet();
+            return SmtpStep::StartTls;
+        }
         if !self.to_send.is_empty() {
             return SmtpStep::Send(std::mem::take(&mut self.to_send));
         }
@@ -112,10 +153,10 @@ impl<'a> SmtpConversation<'a> {
     pub fn on_bytes(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
         while self.delivery.is_none()
-            && let Some((code, text, length)) = reply(&self.received)
+            && let Some((code, lines, length)) = reply(&self.received)
         {
             self.received.drain(..length);
-            self.on_reply(code, &text);
+            self.on_reply(code, &lines);
         }
         if self.received.len() > NOTIFY_ANSWER_BYTES_MAX {
             self.end(Delivery::Failed("the reply is not SMTP".into()));
@@ -144,16 +185,85 @@ impl<'a> SmtpConversation<'a> {
         self.end(delivery);
     }
 
-    fn on_reply(&mut self, code: u16, text: &str) {
+    fn greet(&mut self) {
+        let line = format!("EHLO {}", self.host);
+        self.command(SmtpStage::Ehlo, &line);
+    }
+
+    /// Continues after the reply to EHLO, whose `lines` list the relay's extensions.
+    fn on_extensions(&mut self, lines: &[String]) {
+        let offers = |extension: &str, parameter: Option<&str>| {
+            lines.iter().any(|line| {
+                let line = line.get(4..).unwrap_or_default().to_ascii_uppercase();
+                let mut words = line.split([' ', '=']);
+                words.next() == Some(extension)
+                    && parameter.is_none_or(|it| words.any(|word| word == it))
+            })
+        };
+        let failed = |why: &str| Delivery::Failed(why.into());
+        match self.login {
+            _ if self.needs_starttls && offers("STARTTLS", None) => {
+                self.command(SmtpStage::StartTls, "STARTTLS");
+            }
+            _ if self.needs_starttls => {
+                self.quit(failed("the relay does not offer STARTTLS; check its port"));
+            }
+            Some((user, password)) if offers("AUTH", Some("PLAIN")) => {
+                let proof =
+                    BASE64.encode([b"\0", user.as_bytes(), b"\0", password.expose()].concat());
+                self.command(SmtpStage::AuthPassword, &format!("AUTH PLAIN {proof}"));
+            }
+            Some(_) if offers("AUTH", Some("LOGIN")) => {
+                self.command(SmtpStage::AuthLogin, "AUTH LOGIN");
+            }
+            Some(_) => self.quit(failed("the relay offers neither AUTH PLAIN nor AUTH LOGIN")),
+            None => self.begin_mail(),
+        }
+    }
+
+    fn on_login_reply(&mut self, code: u16) {
+        match (self.stage, code, self.login) {
+            (SmtpStage::AuthLogin, 334, Some((user, _))) => {
+                self.command(SmtpStage::AuthUser, &BASE64.encode(user));
+            }
+            (SmtpStage::AuthUser, 334, Some((_, password))) => {
+                self.command(SmtpStage::AuthPassword, &BASE64.encode(password.expose()));
+            }
+            (SmtpStage::AuthPassword, 235, _) => self.begin_mail(),
+            // The reply's text may repeat the password (S11). A reload can correct it, so we retry.
+            _ => self.quit(Delivery::Failed(format!(
+                "the relay rejects the login ({code}); check user and password_file"
+            ))),
+        }
+    }
+
+    fn begin_mail(&mut self) {
+        if self.mail.is_empty() {
+            return self.quit(Delivery::Accepted);
+        }
+        let line = format!("MAIL FROM:<{}>", self.from);
+        self.command(SmtpStage::From, &line);
+    }
+
+    fn on_reply(&mut self, code: u16, lines: &[String]) {
+        let text: String = lines.join(" ").chars().take(REPLY_CHARS_MAX).collect();
+        let text = &*escaped(&text);
         match (self.stage, code) {
-            (SmtpStage::Greeting, 200..300) => {
-                let line = format!("EHLO {}", self.host);
-                self.command(SmtpStage::Ehlo, &line);
+            (SmtpStage::Greeting, 200..300) => self.greet(),
+            (SmtpStage::Ehlo, 200..300) => self.on_extensions(lines),
+            (SmtpStage::StartTls, 220) => {
+                // Anybody on the path may have appended replies in plain text.
+                self.received.clear();
+                self.stage = SmtpStage::Handshake;
             }
-            (SmtpStage::Ehlo, 200..300) => {
-                let line = format!("MAIL FROM:<{}>", self.from);
-                self.command(SmtpStage::From, &line);
+            (SmtpStage::StartTls, _) => self.quit(Delivery::Failed(text.into())),
+            (SmtpStage::AuthLogin | SmtpStage::AuthUser | SmtpStage::AuthPassword, _) => {
+                self.on_login_reply(code);
             }
+            // A reload can correct this, so the mail is kept.
+            (_, 530) => self.quit(Delivery::Failed(format!(
+                "{text}; set tls, and user and password_file if the relay needs a login"
+            ))),
             (SmtpStage::From, 200..300) => self.next_recipient(0),
             (SmtpStage::To(index), 200..300) => {
                 self.has_recipient = true;
@@ -218,9 +328,9 @@ impl<'a> SmtpConversation<'a> {
     }
 }
 
-/// The first complete reply: its code, its text for the log, and its length in bytes. The code
+/// The first complete reply: its code, its lines, and its length in bytes. The code
 /// is 0 if this is not SMTP.
-fn reply(received: &[u8]) -> Option<(u16, String, usize)> {
+fn reply(received: &[u8]) -> Option<(u16, Vec<String>, usize)> {
     let mut length = 0_usize;
     let mut lines = Vec::new();
     for line in received.split_inclusive(|b| *b == b'\n') {
@@ -233,8 +343,7 @@ fn reply(received: &[u8]) -> Option<(u16, String, usize)> {
         let code = line.get(..3).and_then(|code| code.parse().ok());
         // `250-...` continues, `250 ...` is the last line.
         if code.is_none() || line.get(3..4) != Some("-") {
-            let text: String = lines.join(" ").chars().take(REPLY_CHARS_MAX).collect();
-            return Some((code.unwrap_or(0), escaped(&text), length));
+            return Some((code.unwrap_or(0), lines, length));
         }
     }
     None
@@ -255,149 +364,4 @@ fn data(mail: &str) -> Vec<u8> {
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::UNIX_EPOCH;
-
-    use super::*;
-
-    fn notification() -> Notification {
-        Notification::test("w1", UNIX_EPOCH)
-    }
-
-    /// What we send in reply to each of a relay's lines, and the result.
-    fn conversation(lines: &[&str]) -> (Vec<String>, Option<Delivery>) {
-        let to = ["a@example.org", "b@example.org"].map(String::from);
-        let mut conversation = SmtpConversation::new(&notification(), "w@example.org", &to);
-        let (mut sent, mut lines) = (Vec::new(), lines.iter());
-        loop {
-            match conversation.step() {
-                SmtpStep::Read => match lines.next() {
-                    // In parts, as from a network.
-                    Some(line) => {
-                        let (first, rest) = line.split_at(line.len() / 2);
-                        conversation.on_bytes(first.as_bytes());
-                        conversation.on_bytes(format!("{rest}\r\n").as_bytes());
-                    }
-                    None => return (sent, None),
-                },
-                SmtpStep::Send(bytes) => {
-                    let text = String::from_utf8(bytes).unwrap();
-                    sent.push(text.lines().next().unwrap().to_owned());
-                }
-                SmtpStep::End(delivery) => return (sent, Some(delivery)),
-            }
-        }
-    }
-
-    #[test]
-    fn a_relay_accepts_the_mail() {
-        let lines = [
-            "220-mail.example.org\r\n220 ready",
-            "250-mail.example.org\r\n250-PIPELINING\r\n250 8BITMIME",
-            "250 2.1.0 Ok",
-            "250 2.1.5 Ok",
-            "251 forwarded",
-            "354 End data with <CR><LF>.<CR><LF>",
-            "250 2.0.0 Ok: queued",
-        ];
-        let (sent, delivery) = conversation(&lines);
-        assert_eq!(delivery, Some(Delivery::Accepted));
-        let expected = [
-            "EHLO [127.0.0.1]",
-            "MAIL FROM:<w@example.org>",
-            "RCPT TO:<a@example.org>",
-            "RCPT TO:<b@example.org>",
-            "DATA",
-            "Date: 1 Jan 1970 00:00:00 +0000",
-            "QUIT",
-        ];
-        assert_eq!(sent, expected);
-        for count in 0..lines.len() {
-            assert_eq!(conversation(&lines[..count]).1, None, "{count}");
-        }
-    }
-
-    #[test]
-    fn a_reply_says_whether_to_try_again() {
-        let refused = |why: &str| Some(Delivery::Refused(why.into()));
-        let failed = |why: &str| Some(Delivery::Failed(why.into()));
-        let ok = "250 ok";
-        for (lines, expected) in [
-            (&["554 no"][..], refused("554 no")),
-            (&["421 busy"], failed("421 busy")),
-            (&["SSH-2.0-OpenSSH"], failed("SSH-2.0-OpenSSH")),
-            (&["220 hi", ok, "530 TLS first"], refused("530 TLS first")),
-            (
-                &["220 hi", ok, ok, "450 later", "452 full"],
-                failed("450 later"),
-            ),
-            (
-                &["220 hi", ok, ok, "550 no", "452 full"],
-                failed("452 full; 550 no"),
-            ),
-            (&["220 hi", ok, ok, ok, "421 bye"], failed("421 bye")),
-            (
-                &["220 hi", ok, ok, "452 full", ok, "354 go", "451 no"],
-                failed("451 no"),
-            ),
-            (&["220 hi", ok, ok, "550 no", "550 nor"], refused("550 no")),
-            (
-                &["220 hi", ok, ok, "550 no", ok, "354 go", ok],
-                refused("some recipients: 550 no"),
-            ),
-            (
-                &["220 hi", ok, ok, ok, ok, "354 go", "451 full"],
-                failed("451 full"),
-            ),
-        ] {
-            assert_eq!(conversation(lines).1, expected, "{lines:?}");
-        }
-    }
-
-    #[test]
-    fn a_recipient_that_is_put_off_keeps_the_mail_from_no_other() {
-        let ok = "250 ok";
-        for (first, second, has_it, why) in [
-            (ok, "452 too many", "a@example.org", "452 too many"),
-            (ok, "552 too many", "a@example.org", "552 too many"),
-            ("450 later", ok, "b@example.org", "450 later"),
-        ] {
-            let (_, delivery) = conversation(&["220 hi", ok, ok, first, second, "354 go", ok]);
-            let (settled, why) = (vec![has_it.into()], format!("some recipients: {why}"));
-            assert_eq!(delivery, Some(Delivery::Partial { settled, why }));
-        }
-    }
-
-    #[test]
-    fn a_mail_that_the_relay_has_is_not_sent_again() {
-        let to = ["a@example.org".to_owned()];
-        let mut conversation = SmtpConversation::new(&notification(), "w@example.org", &to);
-        for line in ["220 hi", "250 ok", "250 ok", "250 ok", "354 go"] {
-            assert_eq!(conversation.reply_time_max(), NOTIFY_TIME_MAX, "{line}");
-            conversation.on_bytes(format!("{line}\r\n").as_bytes());
-        }
-        // It may check it for longer than it may take to say hello.
-        assert_eq!(conversation.reply_time_max(), MAIL_CHECK_TIME_MAX);
-        conversation.on_bytes(b"250 queued\r\n");
-        assert!(matches!(conversation.step(), SmtpStep::Send(_)));
-        // The farewell no longer matters.
-        conversation.on_end();
-        assert_eq!(conversation.step(), SmtpStep::End(Delivery::Accepted));
-    }
-
-    #[test]
-    fn an_endless_reply_is_given_up() {
-        let to = [String::new()];
-        let mut conversation = SmtpConversation::new(&notification(), "", &to);
-        conversation.on_bytes(&[b'a'; NOTIFY_ANSWER_BYTES_MAX + 1]);
-        conversation.on_end();
-        let why = "the reply is not SMTP".to_owned();
-        assert_eq!(conversation.step(), SmtpStep::End(Delivery::Failed(why)));
-    }
-
-    #[test]
-    fn no_line_of_a_mail_ends_it() {
-        let sent = String::from_utf8(data("a: b\r\n\r\nNo.\r\n.\r\n..b\r\n")).unwrap();
-        assert_eq!(sent, "a: b\r\n\r\nNo.\r\n..\r\n...b\r\n.\r\n");
-    }
-}
+mod tests;

@@ -19,6 +19,9 @@ use crate::update::events::UpdateEvent;
 /// Time between two notifications of the same problem.
 const REMINDER_PAUSE: Duration = Duration::from_secs(86_400);
 
+/// Interval at which a lasting problem is sent to Alertmanager again, as Prometheus does.
+const REFRESH_INTERVAL: Duration = Duration::from_secs(60);
+
 /// How long a receiver should assume that a reported problem lasts: until the next reminder,
 /// which may be late.
 const PROBLEM_TIME: Duration = Duration::from_secs(86_400 + 3_600);
@@ -107,6 +110,8 @@ struct ProblemWatch {
 struct Problem {
     since: SystemTime,
     reported: Instant,
+    /// When it was last reported or refreshed.
+    refreshed: Instant,
 }
 
 /// What is to be reported of a problem.
@@ -179,6 +184,7 @@ impl ClustersWatch {
             problem: since.map(|since| Problem {
                 since,
                 reported: now,
+                refreshed: now,
             }),
             differs_since: None,
         };
@@ -199,16 +205,7 @@ impl ClustersWatch {
     /// Returns what is to be reported of a cluster.
     pub fn observe(&mut self, state: ClusterState<'_>, moment: BothClocks) -> Vec<Notification> {
         let watch = self.clusters.entry(state.name.into()).or_default();
-        let template = Notification {
-            event: NotificationEvent::Failover,
-            cluster: state.name.into(),
-            witness: self.witness.clone(),
-            title: String::new(),
-            text: String::new(),
-            since: moment.wall,
-            at: moment.wall,
-            until: moment.wall_after(EVENT_TIME),
-        };
+        let template = template(&self.witness, state.name, moment);
         let failovers = watch.new_failovers(state.failovers).into_iter();
         let mut notifications: Vec<_> = failovers
             .map(|failover| Notification {
@@ -235,30 +232,94 @@ impl ClustersWatch {
         watch.was_ready |= works;
         notifications.extend(watch.outage(state, &template, moment));
         let news = watch.failover.compare(works, self.after, moment);
-        notifications.extend(news.map(|news| {
-            let unknown = state.verdict.answer == FailoverAnswer::Unknown;
-            let what = match (news.ended, unknown, news.is_reminder) {
-                (Some(_), ..) => "a failover would work again",
-                (None, false, false) => "a failover would not work",
-                (None, false, true) => "a failover still would not work",
-                (None, true, false) => "unknown whether a failover would work",
-                (None, true, true) => "still unknown whether a failover would work",
-            };
-            Notification {
-                event: match news.ended {
-                    Some(_) => NotificationEvent::FailoverPossible,
-                    None => NotificationEvent::FailoverImpossible,
-                },
-                title: format!("{}: {what}", state.name),
-                text: text(state.verdict),
-                since: news.since,
-                until: news
-                    .ended
-                    .unwrap_or_else(|| moment.wall_after(PROBLEM_TIME)),
-                ..template
-            }
-        }));
+        notifications.extend(news.map(|news| news.of_failover(state, template, moment)));
         notifications
+    }
+
+    /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
+    /// alerts only in memory, and expects its clients to send them again.
+    pub fn refresh(&mut self, state: ClusterState<'_>, moment: BothClocks) -> Vec<Notification> {
+        let Some(watch) = self.clusters.get_mut(state.name) else {
+            return Vec::new();
+        };
+        let template = || template(&self.witness, state.name, moment);
+        let fails = state.verdict.answer != FailoverAnswer::Yes;
+        let failover = watch.failover.refresh(fails, moment.now);
+        let writes = watch
+            .writes
+            .refresh(state.writes.level.is_some(), moment.now);
+        let failover = failover.map(|news| news.of_failover(state, template(), moment));
+        let writes = writes.map(|news| news.of_writes(state, template(), moment));
+        failover.into_iter().chain(writes).collect()
+    }
+}
+
+/// Returns the fields that all notifications about a cluster share.
+fn template(witness: &str, cluster: &str, moment: BothClocks) -> Notification {
+    Notification {
+        event: NotificationEvent::Failover,
+        cluster: cluster.into(),
+        witness: witness.into(),
+        title: String::new(),
+        text: String::new(),
+        since: moment.wall,
+        at: moment.wall,
+        until: moment.wall_after(EVENT_TIME),
+    }
+}
+
+impl ProblemNews {
+    fn of_failover(
+        self,
+        state: ClusterState<'_>,
+        template: Notification,
+        moment: BothClocks,
+    ) -> Notification {
+        let unknown = state.verdict.answer == FailoverAnswer::Unknown;
+        let what = match (self.ended, unknown, self.is_reminder) {
+            (Some(_), ..) => "a failover would work again",
+            (None, false, false) => "a failover would not work",
+            (None, false, true) => "a failover still would not work",
+            (None, true, false) => "unknown whether a failover would work",
+            (None, true, true) => "still unknown whether a failover would work",
+        };
+        Notification {
+            event: match self.ended {
+                Some(_) => NotificationEvent::FailoverPossible,
+                None => NotificationEvent::FailoverImpossible,
+            },
+            title: format!("{}: {what}", state.name),
+            text: text(state.verdict),
+            since: self.since,
+            until: self
+                .ended
+                .unwrap_or_else(|| moment.wall_after(PROBLEM_TIME)),
+            ..template
+        }
+    }
+
+    fn of_writes(
+        self,
+        state: ClusterState<'_>,
+        template: Notification,
+        moment: BothClocks,
+    ) -> Notification {
+        let (event, what) = match (self.ended, self.is_reminder) {
+            (Some(_), _) => (NotificationEvent::WritesResumed, "accepts writes again"),
+            (None, false) => (NotificationEvent::WritesDown, "accepts no writes"),
+            (None, true) => (NotificationEvent::WritesDown, "still accepts no writes"),
+        };
+        let (writes, verdict) = (&state.writes.sentence, text(state.verdict));
+        Notification {
+            event,
+            title: format!("{}: the database {what}", state.name),
+            text: format!("Are writes accepted? {writes} Would a failover work now? {verdict}"),
+            since: self.since,
+            until: self
+                .ended
+                .unwrap_or_else(|| moment.wall_after(PROBLEM_TIME)),
+            ..template
+        }
     }
 }
 
@@ -291,26 +352,24 @@ impl ClusterWatch {
             self.writes.differs_since = moment.now.checked_sub(since);
         }
         let news = is_decided.then(|| self.writes.compare(is_over, Duration::ZERO, moment))??;
-        let (event, what) = match (news.ended, news.is_reminder) {
-            (Some(_), _) => (NotificationEvent::WritesResumed, "accepts writes again"),
-            (None, false) => (NotificationEvent::WritesDown, "accepts no writes"),
-            (None, true) => (NotificationEvent::WritesDown, "still accepts no writes"),
-        };
-        let (writes, verdict) = (&writes.sentence, text(state.verdict));
-        Some(Notification {
-            event,
-            title: format!("{}: the database {what}", state.name),
-            text: format!("Are writes accepted? {writes} Would a failover work now? {verdict}"),
-            since: news.since,
-            until: news
-                .ended
-                .unwrap_or_else(|| moment.wall_after(PROBLEM_TIME)),
-            ..template.clone()
-        })
+        Some(news.of_writes(state, template.clone(), moment))
     }
 }
 
 impl ProblemWatch {
+    /// Returns the reported problem if it `lasts` and a refresh is due.
+    fn refresh(&mut self, lasts: bool, now: Instant) -> Option<ProblemNews> {
+        let is_due =
+            |it: &&mut Problem| now.saturating_duration_since(it.refreshed) >= REFRESH_INTERVAL;
+        let problem = self.problem.as_mut().filter(|_| lasts).filter(is_due)?;
+        problem.refreshed = now;
+        Some(ProblemNews {
+            since: problem.since,
+            ended: None,
+            is_reminder: false,
+        })
+    }
+
     /// Compares the answer with what was reported.
     fn compare(&mut self, works: bool, after: Duration, moment: BothClocks) -> Option<ProblemNews> {
         let now = moment.now;
@@ -340,6 +399,7 @@ impl ProblemWatch {
                 self.problem = Some(Problem {
                     since: changed,
                     reported: now,
+                    refreshed: now,
                 });
                 (changed, None)
             }

@@ -10,17 +10,19 @@ use bytes::{Buf as _, BytesMut};
 use fallible_iterator::FallibleIterator as _;
 use postgres_protocol::authentication::md5_hash;
 use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
-use postgres_protocol::message::backend::{DataRowBody, Message};
+use postgres_protocol::message::backend::Message;
 use postgres_protocol::message::frontend;
 
 pub use self::derivation::{Derivation, Derived};
 use self::derivation::{SCRAM_ROUNDS_MIN, rounds};
+use self::query::QUERY;
 use super::verdict;
 use super::{Acceptance, AuthMethod, Login, ProbeAnswer, ServerError};
 use crate::limits::{PG_MESSAGE_BYTES_MAX, PG_PROBE_BYTES_MAX};
 use crate::secret::Secret;
 
 mod derivation;
+mod query;
 
 /// The credentials of a probe.
 #[derive(Debug, Clone, PartialEq)]
@@ -89,14 +91,6 @@ pub struct Conversation<'a> {
     answer: Option<ProbeAnswer>,
     login: Option<Login>,
 }
-
-/// The first row proves that queries work, and shows whether this is a standby. The second has the
-/// server's settings that affect a failover, except those that the probe's own role or database sets.
-const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery(); \
-    SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
-    WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
-    'synchronous_standby_names', 'wal_sender_timeout') \
-    AND source IN ('default', 'configuration file', 'command line')";
 
 /// Size of a message's header: tag and length.
 const HEADER: usize = 5;
@@ -316,15 +310,22 @@ impl<'a> Conversation<'a> {
     fn on_error(&mut self, error: ServerError) {
         let answer = verdict::of_error(error.clone());
         if let ConversationStage::Startup = self.stage {
-            return self.set_answer(answer);
+            let is_rejected = answer.is_accepting();
+            self.set_answer(answer);
+            if is_rejected {
+                self.end_login(Login::Refused(error));
+            }
+            return;
         }
         // The role may lack the privilege to read `pg_settings`.
         if let ConversationStage::Querying(Some(login)) = &self.stage {
             return self.end_login(login.clone());
         }
         // Reserved connection slots and a shutdown are reported only after
-        // authentication. Then the server does not accept us after all.
-        if !answer.is_accepting() {
+        // authentication. Then the server does not accept us after all. With `trust`, so is a
+        // missing role or database.
+        let trusts = ProbeAnswer::Accepting(Acceptance::Authentication(AuthMethod::Trust));
+        if !answer.is_accepting() || self.answer == Some(trusts) {
             self.answer = Some(answer);
         }
         self.end_login(Login::Refused(error));
@@ -445,36 +446,6 @@ impl<'a> Conversation<'a> {
             ConversationStage::Querying(Some(ref login)) => self.end_login(login.clone()),
             ConversationStage::Querying(None) => self.give_up("its query returned no row"),
             _ => self.give_up("it sends what was not asked for"),
-        }
-    }
-
-    fn on_row(&mut self, row: &DataRowBody) {
-        let values: Option<Vec<_>> = row
-            .ranges()
-            .map(|range| Ok(range.and_then(|range| row.buffer().get(range))))
-            .collect()
-            .ok();
-        if let ConversationStage::Querying(Some(Login::Queried {
-            settings: found @ None,
-            ..
-        })) = &mut self.stage
-            && let Some([json]) = values.as_deref()
-        {
-            *found = Some(String::from_utf8_lossy(json.unwrap_or_default()).into());
-            return;
-        }
-        let in_recovery = match values.as_deref() {
-            Some([Some(b"1"), Some(b"t")]) => true,
-            Some([Some(b"1"), Some(b"f")]) => false,
-            _ => return self.give_up("its query returned an unexpected row"),
-        };
-        if let ConversationStage::Querying(found @ None) = &mut self.stage {
-            *found = Some(Login::Queried {
-                in_recovery,
-                settings: None,
-            });
-        } else {
-            self.give_up("it sends what was not asked for");
         }
     }
 

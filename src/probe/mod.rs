@@ -7,11 +7,9 @@
 //! is asked at the same time ([`rest_api`]). A server that refuses the packet logs that, so it gets
 //! few of them ([`refusal`]).
 //!
-//! No TLS: the first response does not need it, and the pure-Rust implementation (rustls with
-//! rustls-rustcrypto) has not been audited and would add 818 KB. The login is optional and never
-//! sends a password in clear text. An eavesdropper could still run guesses against the
-//! SCRAM or MD5 exchange, so the role should have no privileges. A server that accepts
-//! `hostssl` only refuses the login, and the status shows that.
+//! TLS is used by libpq's rules ([`transport`]). The login is optional and never sends a password in
+//! clear text. Unless the certificate is verified, an impostor could still run guesses against the
+//! SCRAM or MD5 exchange, so the role should have no privileges.
 //!
 //! This file defines the results; a [`Prober`] keeps them. Single-threaded; no borrow
 //! of a cell spans an await.
@@ -28,6 +26,7 @@ mod prober;
 pub mod refusal;
 pub mod rest_api;
 pub mod schedule;
+pub mod transport;
 mod verdict;
 mod words;
 
@@ -73,6 +72,12 @@ pub struct Report {
     pub answer: Option<ProbeAnswer>,
     /// Result of the login, if a password is configured.
     pub login: Option<Login>,
+    /// How the last probe's connection was protected.
+    pub protection: transport::Protection,
+    /// Why TLS failed, also if the probe then used plain text.
+    pub tls_failure: Option<Rc<str>>,
+    /// Scheme, host and port of Patroni's REST API.
+    pub rest_api_url: Option<Rc<str>>,
     /// What Patroni's REST API said meanwhile; none before the first probe.
     pub patroni: Option<rest_api::PatroniReport>,
     /// Whether a connection was accepted and not answered, and every probe since has timed out too.
@@ -143,6 +148,8 @@ pub enum ProbeAnswer {
     /// The `conn_url` has no server that can or may be probed; the text gives the
     /// reason.
     NoTarget(Rc<str>),
+    /// The server responds, but TLS could not be established. That says nothing about its state.
+    TlsFailed(Rc<str>),
 }
 
 /// The evidence that a server accepts connections.
@@ -211,6 +218,16 @@ impl ProbeAnswer {
         matches!(self, Self::Accepting(Acceptance::Error(error)) if &*error.sqlstate == "28000")
     }
 
+    /// Returns `true` if the server runs, and logs a FATAL line for each such probe: it rejects the
+    /// role or the database, or starts an authentication that the probe abandons, such as GSSAPI.
+    pub fn is_logged_by_server(&self) -> bool {
+        use Acceptance::{Authentication, Error};
+        matches!(
+            self,
+            Self::Accepting(Error(_) | Authentication(AuthMethod::Other(_)))
+        )
+    }
+
     /// The result as one hyphenated word, for JSON and tables.
     pub fn as_str(&self) -> &'static str {
         match self {
@@ -224,6 +241,7 @@ impl ProbeAnswer {
             Self::Closed | Self::Silent { .. } => "silent",
             Self::NotPostgres(_) => "not-postgresql",
             Self::NoTarget(_) => "no-target",
+            Self::TlsFailed(_) => "tls-failed",
         }
     }
 
@@ -249,6 +267,9 @@ impl Report {
             latency: None,
             answer: None,
             login: None,
+            protection: transport::Protection::Off,
+            tls_failure: None,
+            rest_api_url: None,
             patroni: None,
             is_unresponsive: false,
             tries: 0,

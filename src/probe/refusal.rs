@@ -1,4 +1,5 @@
-//! How long the refusal of a server stands whose `pg_hba.conf` has no line for the probe. Pure.
+//! How long the refusal of a server stands that has no `pg_hba.conf` line, role or database for the
+//! probe. Pure.
 //!
 //! Such a server logs each startup packet as FATAL. So it gets few, and in between a connection
 //! without a byte, which PostgreSQL from 12 on does not log. If that or Patroni shows any change, it
@@ -23,7 +24,7 @@ impl HbaRefusal {
     pub fn of(outcome: &ProbeOutcome, patroni: &PatroniReport, at: Instant) -> Option<Self> {
         let patroni = state(patroni);
         let may_run = patroni.is_none_or(|(is_running, _)| is_running);
-        (outcome.answer.is_hba_refusal() && may_run).then(|| Self {
+        (outcome.answer.is_logged_by_server() && may_run).then(|| Self {
             outcome: outcome.clone(),
             at,
             patroni,
@@ -55,20 +56,17 @@ mod tests {
     use crate::probe::{ServerError, verdict};
 
     fn refusal(sqlstate: &str, patroni: &PatroniReport, at: Instant) -> Option<HbaRefusal> {
-        let outcome = ProbeOutcome {
-            host: Host {
-                name: "pg1".into(),
-                port: 5432,
-            },
-            answer: verdict::of_error(ServerError {
-                severity: "FATAL".into(),
-                sqlstate: sqlstate.into(),
-                message: "".into(),
-                detail: None,
-            }),
-            login: None,
-            latency: None,
+        let host = Host {
+            name: "pg1".into(),
+            port: 5432,
         };
+        let answer = verdict::of_error(ServerError {
+            severity: "FATAL".into(),
+            sqlstate: sqlstate.into(),
+            message: "".into(),
+            detail: None,
+        });
+        let outcome = ProbeOutcome::new(host, answer);
         HbaRefusal::of(&outcome, patroni, at)
     }
 
@@ -93,6 +91,7 @@ mod tests {
             }
         }
         assert_eq!(refusal("28000", &stopped, at), None);
+        assert!(refusal("3D000", &standby, at).is_some());
         assert_eq!(refusal("57P03", &standby, at), None);
     }
 }

@@ -1,4 +1,4 @@
-//! What Patroni's REST API says of its own server (`GET /patroni`): the request, and what the
+//! What Patroni's REST API says of its own server (`GET /patroni`): where to ask, and what the
 //! response means. Pure.
 //!
 //! The store does not show whether a standby can use its watchdog, nor what a server does whose key
@@ -8,11 +8,10 @@
 use std::rc::Rc;
 
 use super::conn_url::{self, Host};
+use super::transport::Protection;
 use crate::field::Object;
 use crate::limits::{STATUS_MEMBERS_MAX, STATUS_TEXT_MAX};
-
-/// Most headers of a response.
-const HEADERS_MAX: usize = 32;
+use crate::net::http::ClientResponse;
 
 /// Longest name of a standby that is kept, in bytes: PostgreSQL cuts `application_name` there.
 pub const STANDBY_NAME_BYTES_MAX: usize = 63;
@@ -40,6 +39,8 @@ pub struct PatroniAnswer {
     pub is_replay_paused: bool,
     /// The standbys that replicate from this server.
     pub senders: Vec<WalSender>,
+    /// How the connection was protected.
+    pub protection: Protection,
 }
 
 /// One row of `pg_stat_replication`.
@@ -67,48 +68,47 @@ impl WalSender {
 /// What Patroni says, or why that is not known.
 pub type PatroniReport = Result<Rc<PatroniAnswer>, Rc<str>>;
 
-/// Where the API at this URL is asked.
+/// Returns the host of the API at this URL, and whether it uses TLS.
 ///
 /// # Errors
-/// Why it is not asked.
-pub fn host(api_url: Option<&str>) -> Result<Host, &'static str> {
-    let url = api_url.ok_or("its key has no api_url")?;
-    if url.starts_with("https://") {
-        return Err("it uses TLS");
-    }
-    let authority = url.strip_prefix("http://");
-    let authority = authority.and_then(|rest| rest.split(['/', '?']).next());
-    let hosts = authority.and_then(|authority| {
+/// The URL is missing or malformed.
+pub fn host(api_url: Option<&str>) -> Result<(Host, bool), &'static str> {
+    const MALFORMED: &str = "its api_url cannot be read";
+    let (rest, default_port, is_tls) =
+        match api_url.ok_or("its key has no api_url")?.split_once("://") {
+            Some(("http", rest)) => (rest, ":80", false),
+            Some(("https", rest)) => (rest, ":443", true),
+            _ => return Err(MALFORMED),
+        };
+    let hosts = rest.split(['/', '?']).next().and_then(|authority| {
         let has_port = authority.rsplit(']').next()?.contains(':');
-        let port = if has_port { "" } else { ":80" };
+        let port = if has_port { "" } else { default_port };
         conn_url::hosts(&format!("postgres://{authority}{port}")).ok()
     });
     match hosts.as_deref() {
-        Some([host]) => Ok(host.clone()),
-        _ => Err("its api_url cannot be read"),
+        Some([host]) => Ok((host.clone(), is_tls)),
+        _ => Err(MALFORMED),
     }
 }
 
-/// The request. HTTP/1.0: the response comes in one piece, and ends with the connection.
-pub fn request(host: &Host) -> String {
-    let version = env!("CARGO_PKG_VERSION");
-    format!("GET /patroni HTTP/1.0\r\nHost: {host}\r\nUser-Agent: pg-witness/{version}\r\n\r\n")
+/// Returns the part of `api_url` that is used, which contains no password.
+pub fn origin(api_url: Option<&str>) -> Option<String> {
+    let (host, is_tls) = host(api_url).ok()?;
+    Some(format!(
+        "{}://{host}",
+        if is_tls { "https" } else { "http" }
+    ))
 }
 
-/// What a whole response says.
+/// Interprets the response to `GET /patroni`.
 ///
 /// # Errors
-/// Why it says nothing.
-pub fn answer(response: &[u8]) -> PatroniReport {
-    let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];
-    let mut head = httparse::Response::new(&mut headers);
-    let Ok(httparse::Status::Complete(start)) = head.parse(response) else {
-        return Err("the response is not HTTP".into());
-    };
-    if head.code != Some(200) {
-        return Err(format!("HTTP {}", head.code.unwrap_or_default()).into());
+/// It is not a valid response of Patroni.
+pub fn answer(response: &ClientResponse, protection: Protection) -> PatroniReport {
+    if response.code != 200 {
+        return Err(format!("HTTP {}", response.code).into());
     }
-    let body = std::str::from_utf8(response.get(start..).unwrap_or_default());
+    let body = std::str::from_utf8(&response.body);
     let json = body.ok().and_then(Object::parse).unwrap_or_default();
     let text = |name| json.get::<String>(&[name]);
     let state = text("state").ok_or("the response is not Patroni's")?;
@@ -128,6 +128,7 @@ pub fn answer(response: &[u8]) -> PatroniReport {
         replayed: xlog.get(&["replayed_location"]),
         is_replay_paused: xlog.get(&["paused"]).unwrap_or(false),
         senders: senders.filter_map(|row| WalSender::read(&row)).collect(),
+        protection,
     }))
 }
 
@@ -141,29 +142,34 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_host_and_port_of_a_plain_url_are_used() {
+    fn only_scheme_host_and_port_of_a_url_are_used() {
         let unreadable = "its api_url cannot be read";
         for (url, expected) in [
-            ("http://10.0.0.1:8008/patroni", "10.0.0.1:8008"),
-            ("http://[fd00::1]:8008/patroni", "[fd00::1]:8008"),
-            ("http://[fd00::1]/patroni", "[fd00::1]:80"),
-            ("http://pg1/delete?host=elsewhere", "pg1:80"),
-            ("http://user:secret@pg1:8008", "pg1:8008"),
-            ("https://pg1:8008/patroni", "it uses TLS"),
+            ("http://10.0.0.1:8008/patroni", "http://10.0.0.1:8008"),
+            ("http://[fd00::1]:8008/patroni", "http://[fd00::1]:8008"),
+            ("http://[fd00::1]/patroni", "http://[fd00::1]:80"),
+            ("http://pg1/delete?host=elsewhere", "http://pg1:80"),
+            ("http://user:secret@pg1:8008", "http://pg1:8008"),
+            ("https://pg1/patroni", "https://pg1:443"),
             ("http://pg1:1,pg2:2/", unreadable),
             ("http://pg1\r\nX: y:8008/", unreadable),
             ("http://:8008/", unreadable),
             ("pg1:8008", unreadable),
         ] {
-            let found = host(Some(url)).map_or_else(str::to_owned, |host| host.to_string());
+            let found = origin(Some(url)).unwrap_or_else(|| host(Some(url)).unwrap_err().into());
             assert_eq!(found, expected, "{url}");
         }
     }
 
     #[test]
     fn a_response_says_what_the_server_does_or_nothing() {
-        let read = |code, body| {
-            answer(format!("HTTP/1.0 {code} X\r\nLocation: /\r\n\r\n{body}").as_bytes())
+        let read = |code, body: &str| {
+            let response = ClientResponse {
+                code,
+                body: body.into(),
+                ..ClientResponse::default()
+            };
+            answer(&response, Protection::Off)
         };
         let primary = r#"{"state": "running", "role": "master", "replication": [
             {"usename": "replicator", "application_name": "pg2", "state": "streaming",
@@ -186,8 +192,6 @@ mod tests {
         for (response, why) in [
             (read(302, r#"{"state": "running"}"#), "HTTP 302"),
             (read(200, "<html>"), "the response is not Patroni's"),
-            (answer(b"\x15\x03\x01"), "the response is not HTTP"),
-            (answer(b""), "the response is not HTTP"),
         ] {
             assert_eq!(response, Err(why.into()));
         }

@@ -23,7 +23,7 @@ impl fmt::Display for ProbeAnswer {
                 f.write_str("connected, but no answer")
             }
             Self::NotPostgres(why) => write!(f, "not PostgreSQL: {why}"),
-            Self::NoTarget(why) => f.write_str(why),
+            Self::NoTarget(why) | Self::TlsFailed(why) => f.write_str(why),
         }
     }
 }

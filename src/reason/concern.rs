@@ -43,8 +43,10 @@ pub enum Concern {
     StorePortUnusable,
     /// A Patroni sends requests of etcd's v2 API to that port.
     StoreV2Client,
-    /// A client starts a TLS handshake on that port.
+    /// A client starts a TLS handshake on that port, which has no certificate.
     StoreTlsClient,
+    /// A client's TLS handshake on that port fails.
+    StoreTlsFailed,
 }
 
 impl Concern {
@@ -68,6 +70,7 @@ impl Concern {
             Self::StorePortUnusable => "store-port-unusable",
             Self::StoreV2Client => "store-v2-client",
             Self::StoreTlsClient => "store-tls-client",
+            Self::StoreTlsFailed => "store-tls-failed",
         }
     }
 
@@ -87,6 +90,7 @@ impl Concern {
             | Self::CutLine
             | Self::StoreV2Client
             | Self::StoreTlsClient
+            | Self::StoreTlsFailed
             | Self::DeadMember => Level::Warning,
             Self::NoPassword | Self::VoteNotWanted => Level::Advice,
         }
@@ -119,8 +123,11 @@ impl Concern {
                 "Patroni at {about} uses etcd's v2 API, which pg-witness does not serve: its configuration has a section etcd."
             ),
             Self::StoreTlsClient => format!(
-                "A client at {about} connects to the etcd3 port with TLS, which pg-witness does not serve."
+                "A client at {about} connects to the etcd3 port with TLS, but the port has no certificate."
             ),
+            Self::StoreTlsFailed => {
+                format!("The etcd3 port cannot establish TLS with a client at {about}.")
+            }
             Self::PasswordMismatch => about.into(),
             Self::NoPassword => format!(
                 "This Raft group has no password: whoever reaches {about} can write and change the members."
@@ -183,7 +190,10 @@ impl Concern {
                 "Remove the section etcd and any PATRONI_ETCD_ variables from Patroni's configuration, name this store in the section etcd3, and restart Patroni"
             }
             Self::StoreTlsClient => {
-                "In the section etcd3 of Patroni's configuration, remove protocol: https (or change https:// to http:// in url), and restart Patroni"
+                "Set etcd3.cert_file and key_file, and reload pg-witness; or, in the section etcd3 of Patroni's configuration, remove protocol: https, and restart Patroni"
+            }
+            Self::StoreTlsFailed => {
+                "If that is Patroni, check protocol: https, cacert, cert and key in its section etcd3: see pg-witness help tls"
             }
             Self::PortUnusable => {
                 "Stop the program that uses the port, or correct bind_addr; pg-witness retries every second"

@@ -177,7 +177,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 17] = [
+const CONCERNS: [(Concern, [bool; 2]); 18] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -195,6 +195,7 @@ const CONCERNS: [(Concern, [bool; 2]); 17] = [
     (Concern::StorePortUnusable, [false, false]),
     (Concern::StoreV2Client, [false, false]),
     (Concern::StoreTlsClient, [false, false]),
+    (Concern::StoreTlsFailed, [false, false]),
 ];
 
 /// A board then flashes four times.

@@ -88,6 +88,16 @@ fn process(overview: &Overview, out: &mut Families) {
         );
         out.sample(&[], started);
     }
+    out.family(
+        "pg_witness_certificate_expiry_timestamp_seconds",
+        "gauge",
+        "When a certificate of a port expires, since the epoch; 0 if it could not be loaded.",
+    );
+    for certificate in &watcher.certificates {
+        let cluster = certificate.cluster.as_deref().unwrap_or_default();
+        let labels = [("cluster", cluster), ("key", certificate.key.as_str())];
+        out.sample(&labels, certificate.expires_at_s);
+    }
     if !watcher.notifications.is_empty() {
         out.family(
             "pg_witness_notifications",

@@ -21,6 +21,7 @@
 //! Names, states and messages come from the network: [`shown`] bounds them, and
 //! every face escapes them.
 
+mod certificates;
 pub mod charm;
 mod check;
 mod failover;
@@ -52,6 +53,7 @@ pub mod words;
 mod writes;
 
 pub use crate::reason::{Level, Remedy};
+pub use certificates::CertificateOverview;
 pub use check::{AtRisk, Check, CheckName, CheckState};
 pub use failover::{Failover, FailoverCause, Loss, LossKind};
 pub use overview::{

@@ -9,6 +9,7 @@ use super::release::PatroniRelease;
 use super::seen::Seen;
 use super::{Level, Note, PgMember, Raft, Scope, SyncMode, words};
 use crate::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
+use crate::probe::transport::Protection;
 use crate::reason::Remedy;
 use crate::wire::utility::keeps_its_term;
 
@@ -47,6 +48,7 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     notes.extend(of_strict_mode(scope));
     notes.extend(of_synchronous_commit(scope));
     notes.extend(of_old_releases(scope));
+    notes.extend(of_unverified_rest_api(scope));
     notes.extend(of_failsafe_mode(raft, scope));
     if scope.members.len() > 1 && scope.members.iter().all(is_closed_to_us) {
         notes.push(Note::new(
@@ -176,6 +178,28 @@ fn of_old_releases(scope: &Scope) -> Option<Note> {
     })
 }
 
+/// Without a CA, whoever can intercept the connection can falsify the status, though not the vote.
+fn of_unverified_rest_api(scope: &Scope) -> Option<Note> {
+    let is_unverified = |member: &&PgMember| {
+        let protection = member.rest_api().map(|it| it.protection);
+        protection == Some(Protection::Unverified)
+    };
+    let names = scope.members.iter().filter(is_unverified);
+    let names = names
+        .map(|it| it.name.as_str())
+        .collect::<Vec<_>>()
+        .join(", ");
+    (!names.is_empty()).then(|| {
+        let text = format!("The certificate of Patroni's REST API on {names} is not verified.");
+        let advice = "Copy its CA to this host, and name it as probe.rest_api_ca_file: see \
+                      pg-witness help tls";
+        Note {
+            reason: Some("rest-api-unverified"),
+            ..Note::new(Level::Advice, text).with_remedy(Remedy::new(advice, None))
+        }
+    })
+}
+
 /// A Patroni with one store has none while that is down.
 fn of_failsafe_mode(raft: &Raft, scope: &Scope) -> Option<Note> {
     let is_only_store = raft.etcd3.is_some() && !raft.has_other_store;
@@ -243,6 +267,20 @@ fn probe_against_key(scope: &Scope, member: &PgMember, notes: &mut Vec<Note>) {
             probe.target,
         );
         notes.push(Note::new(Level::Alarm, text));
+    }
+    if let Some(why) = &probe.tls_failure {
+        let effect = if probe.has_result() {
+            "uses plain text"
+        } else {
+            "cannot check it"
+        };
+        let text = format!("TLS to PostgreSQL on {name} fails, so the probe {effect}: {why}.");
+        let advice = "Correct the certificate, or probe.sslmode and probe.sslrootcert: see \
+                      pg-witness help tls";
+        notes.push(Note {
+            reason: Some("probe-tls-failed"),
+            ..Note::new(Level::Warning, text).with_remedy(Remedy::new(advice, None))
+        });
     }
     if let Some(why) = &probe.login_failure {
         let text = format!(

@@ -3,6 +3,7 @@
 
 use serde::Serialize;
 
+use super::certificates::CertificateOverview;
 use super::check::{CheckName, CheckState};
 use super::periods::Period;
 use super::scope::Scope;
@@ -51,6 +52,8 @@ pub struct Watcher {
     pub start_time_s: Option<u64>,
     /// The results of the notifications, by target.
     pub notifications: Vec<NotificationOverview>,
+    /// The certificates of the ports that use TLS.
+    pub certificates: Vec<CertificateOverview>,
 }
 
 /// The results of the notifications of one target.

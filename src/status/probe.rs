@@ -41,6 +41,14 @@ pub struct ProbeOverview {
     pub settings: Option<Rc<str>>,
     /// Why the probe could not log in, if it should.
     pub login_failure: Option<String>,
+    /// How the connection was protected: `off`, `unverified` or `verified`.
+    pub tls: Option<&'static str>,
+    /// Why TLS failed, also if the probe then used plain text.
+    pub tls_failure: Option<String>,
+    /// Scheme, host and port of Patroni's REST API.
+    pub rest_api_url: Option<String>,
+    /// How the connection to it was protected, as `tls`.
+    pub rest_api_tls: Option<&'static str>,
     /// What Patroni's REST API said.
     #[serde(skip)]
     pub rest_api: Option<Rc<PatroniAnswer>>,
@@ -51,11 +59,17 @@ pub struct ProbeOverview {
 }
 
 impl ProbeOverview {
+    /// Returns `true` if there is a result that depends on the server's state. A TLS failure does not.
+    pub fn has_result(&self) -> bool {
+        self.answer.is_some_and(|answer| answer != "tls-failed")
+    }
+
     /// What a report says at `now`; older than `fresh` it is marked as old.
     pub fn of(report: &Report, fresh: Duration, now: Instant) -> Self {
         let age = report.asked.map(|at| now.saturating_duration_since(at));
         let answer = report.answer.as_ref();
         let error = answer.and_then(ProbeAnswer::error);
+        let rest_api = report.patroni.clone().and_then(Result::ok);
         Self {
             health: report.health.as_str(),
             answer: answer.map(ProbeAnswer::as_str),
@@ -69,7 +83,8 @@ impl ProbeOverview {
                 .or_else(|| match answer? {
                     ProbeAnswer::Unreachable(why)
                     | ProbeAnswer::NotPostgres(why)
-                    | ProbeAnswer::NoTarget(why) => Some(why.to_string()),
+                    | ProbeAnswer::NoTarget(why)
+                    | ProbeAnswer::TlsFailed(why) => Some(why.to_string()),
                     _ => None,
                 }),
             in_recovery: match &report.login {
@@ -86,7 +101,11 @@ impl ProbeOverview {
                 Some(Login::Failed(why)) => Some(why.to_string()),
                 Some(Login::Queried { .. }) | None => None,
             },
-            rest_api: report.patroni.clone().and_then(Result::ok),
+            tls: answer.map(|_| report.protection.as_str()),
+            tls_failure: report.tls_failure.as_deref().map(Into::into),
+            rest_api_url: report.rest_api_url.as_deref().map(Into::into),
+            rest_api_tls: rest_api.as_ref().map(|it| it.protection.as_str()),
+            rest_api,
             rest_api_failure: report
                 .patroni
                 .as_ref()

@@ -46,6 +46,7 @@ pub fn lsn(position: u64) -> String {
 pub fn answer(answer: Option<&str>) -> String {
     match answer {
         None | Some("silent") => "no answer".into(),
+        Some("tls-failed") => "TLS failed".into(),
         Some(answer) => answer.replace('-', " "),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 pub use self::status::{
     ClientUrl, NodeState, PG_WITNESS, PartnerStatus, SERVES_ETCD3, StatusReply,
-    closes_silent_links, is_of_witness, keeps_its_term,
+    closes_silent_links, is_authority, is_of_witness, keeps_its_term,
 };
 use super::error::MessageError;
 use super::pickle::{Encode, PickleWriter};

@@ -42,6 +42,7 @@ fn config_at(address: &Address) -> Etcd3Config {
         },
         url: format!("http://{host}:2379"),
         login: None,
+        tls: None,
     }
 }
 
@@ -335,7 +336,7 @@ fn a_lease_holds_what_another_store_writes_under_it() {
 
 /// A connection to the store that the witness serves as long as the task lasts.
 async fn connect(witness: &Running) -> (TcpStream, smol::Task<()>) {
-    let serving = etcd3::serve(witness.member.clone(), config(witness));
+    let serving = etcd3::serve(witness.member.clone(), config(witness), None);
     let serving = reactor::spawn(serving);
     let at: Address = format!("{}:2379", witness.address.host()).parse().unwrap();
     until("a store", async || resolve::connect(&at).await.is_ok()).await;

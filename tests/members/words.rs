@@ -321,6 +321,7 @@ fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
                 },
                 url: format!("http://{}:2379", me.host()),
                 login: None,
+                tls: None,
             }),
             ..rig.voter(me, partners)
         };

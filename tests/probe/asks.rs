@@ -3,7 +3,7 @@
 //!
 //! `asks [OPTION=VALUE]... URL...`: user, database, password_file, timeout,
 //! interval, retry_pause (seconds), tries, allow (where it may log in; everywhere),
-//! md5 (true). With `for=SECONDS` it goes on
+//! md5 (true), and sslmode, sslrootcert, sslcert and sslkey. With `for=SECONDS` it goes on
 //! probing, and a line is printed for each change of health.
 
 // A test's tool fails by panicking.
@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use pg_witness::config::{LoginHost, ProbeConfig};
+use pg_witness::config::{self, ConfigSource, Env, LoginHost, ProbeConfig};
 use pg_witness::probe::{Login, MemberReport, Prober, Target};
 use pg_witness::reactor::{self, Timer};
 use pg_witness::secret::Secret;
@@ -20,10 +20,17 @@ use pg_witness::secret::Secret;
 fn main() {
     env_logger::Builder::new().parse_filters("info").init();
     let everywhere = ["0.0.0.0/0", "::/0"].map(|text| LoginHost::Network(text.parse().unwrap()));
+    let tls = std::env::args().filter_map(|arg| {
+        let (key, value) = arg.split_once('=').filter(|it| it.0.starts_with("ssl"))?;
+        Some((format!("PG_WITNESS_PROBE_{key}"), value.to_owned()))
+    });
+    let env: Env = tls
+        .chain([("HOME".into(), "/nonexistent".into())])
+        .collect();
     let mut config = ProbeConfig {
         login_to: everywhere.into(),
         md5: true,
-        ..ProbeConfig::default()
+        ..config::load(&ConfigSource::default(), &env).unwrap().probe
     };
     let mut urls = Vec::new();
     let mut lasts = None;
@@ -44,6 +51,7 @@ fn main() {
             Some(("md5", value)) => config.md5 = value.parse().unwrap(),
             Some(("tries", value)) => config.tries = value.parse().unwrap(),
             Some(("for", value)) => lasts = Some(seconds(value)),
+            Some((key, _)) if key.starts_with("ssl") => {}
             _ => urls.push(arg),
         }
     }
@@ -96,6 +104,8 @@ fn json(told: &MemberReport) -> serde_json::Value {
         "sqlstate": error.map(|error| error.sqlstate.to_string()),
         "severity": error.map(|error| error.severity.to_string()),
         "message": error.map(|error| error.message.to_string()),
+        "tls": report.protection.as_str(),
+        "tls_failure": report.tls_failure.as_deref(),
         "latency_ms": report.latency.map(|latency| latency.as_secs_f64() * 1000.0),
         "settings": match &report.login {
             Some(Login::Queried { settings, .. }) => settings.as_deref(),

@@ -120,6 +120,7 @@ impl Witness {
                 },
                 url: "http://127.0.0.1:2379".into(),
                 login: None,
+                tls: None,
             }),
             patroni_config: None,
             repair: RepairOrder::default(),

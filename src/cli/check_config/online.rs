@@ -1,6 +1,6 @@
 //! `check-config --online`: whether the configuration fits what is there now: ports,
-//! directories, partners with their password and path MTU, and the clock. It asks and changes nothing, and
-//! it works beside the running witness.
+//! directories, partners with their password and path MTU, TLS peers, and the clock. It changes
+//! nothing, and it works beside the running witness.
 
 use std::io;
 use std::path::Path;
@@ -9,25 +9,21 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use rustix::fs::Access;
 
-use super::path_mtu;
 use super::ports::{self, PortOwner};
+use super::{path_mtu, tls};
 use crate::address::Address;
-use crate::config::{Config, HttpConfig};
+use crate::config::Config;
 use crate::disk;
 use crate::driver::derive_keys;
-use crate::http::client::PagePlace;
+use crate::limits::CLOCK_MIN;
 use crate::links::utility_client::ask_status;
 use crate::logging;
 use crate::reactor;
-use crate::text::authority;
 use crate::wire::Key;
 use crate::wire::utility::StatusReply;
 
 /// Longest that a node may take to answer.
 pub const ANSWER_TIME: Duration = Duration::from_secs(5);
-
-/// 2025-01-01: a clock that shows less was never set, as on a board without a battery.
-const CLOCK_MIN: Duration = Duration::from_secs(1_735_689_600);
 
 /// What was found about one thing: a sentence, and whether it is as it should be.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,7 +74,8 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
         say(ports::raft(&cluster.bind(), listener).await);
         if let Some(etcd3) = &cluster.etcd3 {
             let is_running = listener != PortOwner::Other || disk::is_in_use(&cluster.data_dir);
-            say(ports::store(&etcd3.listen, &cluster.self_addr, is_running).await);
+            let (listen, tls) = (&etcd3.listen, etcd3.tls.as_ref());
+            say(ports::store(listen, tls, &cluster.self_addr, is_running).await);
         }
         let partners = cluster.partner_addrs.iter().cloned();
         // All at once: one that is down takes its time.
@@ -94,6 +91,7 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
             }
         }
     }
+    tls::connections(config).await.into_iter().for_each(report);
 }
 
 /// Tests a partner and, if it replies, the network path to it.
@@ -131,24 +129,6 @@ fn clock() -> CheckResult {
         false => CheckResult::bad(format!(
             "clock: {shown} is in the past; set it, or start an NTP client"
         )),
-    }
-}
-
-/// Where a program on this machine reaches what listens at `host`.
-pub(super) fn local(host: &str) -> &str {
-    match host {
-        "0.0.0.0" => "127.0.0.1",
-        "::" => "::1",
-        host => host,
-    }
-}
-
-/// Where a program on this machine asks the witness with this configuration.
-pub fn place(http: &HttpConfig) -> PagePlace {
-    PagePlace {
-        authority: authority(local(&http.listen.host), http.listen.port),
-        token: http.token.clone(),
-        intended_for: Vec::new(),
     }
 }
 

@@ -1,22 +1,23 @@
 //! Tests whether each configured port is free or belongs to this witness. A running witness does not
 //! prove the latter: it keeps running, and retries, while another program has one of its ports.
 
-use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::io::{self, ErrorKind};
 use std::sync::Arc;
 
-use super::online::{ANSWER_TIME, CheckResult, local, place};
+use super::online::{ANSWER_TIME, CheckResult};
 use crate::address::Address;
 use crate::config::{Bind, ClusterConfig, HttpConfig};
 use crate::disk;
 use crate::etcd3::response::{MEMBER_HEADER, VERSION};
-use crate::http::client;
+use crate::http::client::{PagePlace, local_host, own_endpoint};
 use crate::http::request::{INTENDED_MAX, encoded};
 use crate::http::server::try_listen;
 use crate::limits::HTTP_HEAD_BYTES_MAX;
 use crate::links::connection::Closed;
 use crate::links::utility_client::{NoReply, ask_or_why};
+use crate::net::http::{BodyLimit, ClientRequest, ClientResponse};
+use crate::net::tls::{TlsError, TlsServerFiles};
 use crate::reason::Concern;
-use crate::text::authority;
 use crate::wire::Key;
 use crate::wire::utility::{PG_WITNESS, StatusReply, UtilityRequest};
 
@@ -42,7 +43,7 @@ pub async fn raft_listener(
     http: Option<&HttpConfig>,
 ) -> PortOwner {
     let bind = cluster.bind();
-    let Ok(here) = format!("{}:{}", local(&bind.host), bind.port).parse::<Address>() else {
+    let Ok(here) = format!("{}:{}", local_host(&bind.host), bind.port).parse::<Address>() else {
         return PortOwner::Other;
     };
     let reply = ask_or_why(&here, keys, UtilityRequest::Status, ANSWER_TIME).await;
@@ -65,11 +66,11 @@ pub async fn raft_listener(
 
 /// Returns `true` if the status of the running witness reports that it cannot open its Raft port.
 async fn reports_port_unusable(cluster: &ClusterConfig, http: Option<&HttpConfig>) -> bool {
-    let Some(place) = http.map(place) else {
+    let Some(place) = http.map(PagePlace::of) else {
         return false;
     };
     let path = format!("/status.json?cluster={}", encoded(&cluster.name));
-    let response = smol::unblock(move || client::ask(&place, "GET", &path)).await;
+    let response = place.ask("GET", &path).await;
     // Quotation marks inside a JSON string are escaped, so no other text can match.
     let note = format!(r#""reason":"{}""#, Concern::PortUnusable.name());
     response.is_ok_and(|response| String::from_utf8_lossy(&response.body).contains(&note))
@@ -77,46 +78,56 @@ async fn reports_port_unusable(cluster: &ClusterConfig, http: Option<&HttpConfig
 
 /// Tests the Raft port, whose listener [`raft_listener`] has identified.
 pub async fn raft(bind: &Bind, listener: PortOwner) -> CheckResult {
-    check("port", bind, async { listener }).await
+    match try_listen(bind).await {
+        Ok(_) => CheckResult::good(format!("port {bind}: free")),
+        Err(error) if error.kind() == ErrorKind::AddrInUse => {
+            in_use("port", bind, listener, &error)
+        }
+        Err(error) => unusable("port", bind, &error),
+    }
 }
 
 /// Tests the `etcd3` port of the member `self_addr`. `is_running`: whether that member is running.
-pub async fn store(bind: &Bind, self_addr: &Address, is_running: bool) -> CheckResult {
-    let listener = async {
-        let authority = authority(local(&bind.host), bind.port);
-        let response = smol::unblock(move || version_response(&authority)).await;
-        if is_running && response.is_ok_and(|response| is_store_of(&response, self_addr)) {
-            PortOwner::ThisWitness
-        } else {
-            PortOwner::Other
-        }
+pub async fn store(
+    bind: &Bind,
+    tls: Option<&TlsServerFiles>,
+    self_addr: &Address,
+    is_running: bool,
+) -> CheckResult {
+    let error = match try_listen(bind).await {
+        Ok(_) => return CheckResult::good(format!("etcd3 {bind}: free")),
+        Err(error) => error,
     };
-    check("etcd3", bind, listener).await
+    if !is_running || error.kind() != ErrorKind::AddrInUse {
+        return unusable("etcd3", bind, &error);
+    }
+    // It needs no login, and the store does not log it.
+    let request = ClientRequest::get(b"/version");
+    let (server, limit) = (
+        own_endpoint(bind, tls),
+        BodyLimit::Whole(HTTP_HEAD_BYTES_MAX),
+    );
+    let listener = match request.send(&server, limit, ANSWER_TIME).await {
+        Ok(response) if is_store_of(&response, self_addr) => PortOwner::ThisWitness,
+        Err(error) if TlsError::cause_of(&error).is_some() => return no_tls("etcd3", bind, &error),
+        _ => PortOwner::Other,
+    };
+    in_use("etcd3", bind, listener, &error)
 }
 
-/// Requests `/version`, which needs no login and which the store does not log.
-fn version_response(authority: &str) -> io::Result<String> {
-    let mut stream = client::connect(authority)?;
-    stream.set_read_timeout(Some(ANSWER_TIME))?;
-    let request =
-        format!("GET /version HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes())?;
-    let mut response = String::new();
-    let mut limited = stream.take(HTTP_HEAD_BYTES_MAX as u64);
-    limited.read_to_string(&mut response)?;
-    Ok(response)
+/// Describes a port whose listener cannot be identified, because TLS fails.
+fn no_tls(what: &str, bind: &Bind, error: &io::Error) -> CheckResult {
+    CheckResult::bad(format!(
+        "{what} {bind}: in use, and TLS fails: {error}; if this witness has the port, reload it"
+    ))
 }
 
 /// Returns `true` if the store of the member `self_addr` sent this response to `/version`.
-fn is_store_of(response: &str, self_addr: &Address) -> bool {
-    let header = |name| {
-        let mut lines = response.lines();
-        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
-    };
-    match header(MEMBER_HEADER) {
+fn is_store_of(response: &ClientResponse, self_addr: &Address) -> bool {
+    match response.header(MEMBER_HEADER) {
         Some(member) => member == self_addr.as_str(),
         // An earlier release is still running. It differs from etcd 3.5.0 by the missing date.
-        None => response.ends_with(VERSION) && header("Date").is_none(),
+        None => response.body == VERSION.as_bytes() && response.header("Date").is_none(),
     }
 }
 
@@ -126,31 +137,27 @@ pub async fn page(http: &HttpConfig, clusters: &[ClusterConfig]) -> CheckResult 
     let Err(error) = try_listen(bind).await else {
         return CheckResult::good(format!("http {bind}: free"));
     };
-    let mut place = place(http);
+    let mut place = PagePlace::of(http);
     let clusters = clusters.iter().take(INTENDED_MAX);
     place.intended_for = clusters.map(|it| it.self_addr.to_string()).collect();
     if error.kind() != ErrorKind::AddrInUse {
         return unusable("http: port", bind, &error);
     }
-    match smol::unblock(move || client::ask(&place, "GET", "/livez")).await {
+    match place.ask("GET", "/livez").await {
         Ok(response) if response.code == MISDIRECTED => CheckResult::bad(format!(
             "http: port {bind}: a witness with another self_addr has it; stop that, or give another port"
         )),
         Ok(_) => CheckResult::good(format!(
             "http {bind}: in use by a witness, which is running"
         )),
+        Err(error) if TlsError::cause_of(&error).is_some() => no_tls("http: port", bind, &error),
         Err(_) => unusable("http: port", bind, &error),
     }
 }
 
-/// Tests a port. `listener` is awaited only if the port is in use.
-async fn check(what: &str, bind: &Bind, listener: impl Future<Output = PortOwner>) -> CheckResult {
-    let error = match try_listen(bind).await {
-        Ok(_) => return CheckResult::good(format!("{what} {bind}: free")),
-        Err(error) if error.kind() == ErrorKind::AddrInUse => error,
-        Err(error) => return unusable(what, bind, &error),
-    };
-    match listener.await {
+/// Describes a port that is in use.
+fn in_use(what: &str, bind: &Bind, listener: PortOwner, error: &io::Error) -> CheckResult {
+    match listener {
         PortOwner::ThisWitness => CheckResult::good(format!(
             "{what} {bind}: in use by this witness, which is running"
         )),
@@ -158,7 +165,7 @@ async fn check(what: &str, bind: &Bind, listener: impl Future<Output = PortOwner
             "{what} {bind}: in use, and this witness is running; the listener rejects this test, as \
              the witness does with allow_from or another password"
         )),
-        PortOwner::Other => unusable(what, bind, &error),
+        PortOwner::Other => unusable(what, bind, error),
     }
 }
 
@@ -185,14 +192,18 @@ mod tests {
     fn the_store_is_distinguished_from_etcd_and_from_another_member() {
         let self_addr: Address = "10.0.1.1:2222".parse().unwrap();
         for (header, body, expected) in [
-            ("PG-Witness-Member: 10.0.1.1:2222\r\n", VERSION, true),
-            ("PG-Witness-Member: 10.0.1.1:2223\r\n", VERSION, false),
-            ("", VERSION, true),
-            ("Date: Mon, 05 Jan 2026 10:00:00 GMT\r\n", VERSION, false),
-            ("", "hello", false),
+            (Some((MEMBER_HEADER, "10.0.1.1:2222")), VERSION, true),
+            (Some((MEMBER_HEADER, "10.0.1.1:2223")), VERSION, false),
+            (None, VERSION, true),
+            (Some(("Date", "Mon, 05 Jan 2026")), VERSION, false),
+            (None, "hello", false),
         ] {
-            let response = format!("HTTP/1.1 200 OK\r\n{header}\r\n{body}");
-            assert_eq!(is_store_of(&response, &self_addr), expected, "{response}");
+            let response = ClientResponse {
+                headers: Vec::from_iter(header.map(|(name, value)| (name.into(), value.into()))),
+                body: body.into(),
+                ..ClientResponse::default()
+            };
+            assert_eq!(is_store_of(&response, &self_addr), expected, "{response:?}");
         }
     }
 }

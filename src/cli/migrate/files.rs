@@ -12,6 +12,7 @@ use crate::config::{
     self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, PatroniFile,
 };
 use crate::driver::offline;
+use crate::net::tls::{TlsClient, TlsServerFiles};
 use crate::status::json::encode;
 
 /// The account of the service.
@@ -23,6 +24,8 @@ pub(super) struct Files {
     pub(super) patroni: PatroniFile,
     /// The section `raft` of it.
     pub(super) raft: ClusterConfig,
+    /// The TLS settings for Patroni's REST API, from that file.
+    pub(super) rest_api_tls: TlsClient,
     /// The configuration of pg-witness; none if there is none yet.
     pub(super) own: Option<Config>,
 }
@@ -34,9 +37,11 @@ impl Files {
         let raft = config::load(&ConfigSource::named(Some(order.patroni.clone())), env)?;
         let source = ConfigSource::named(Some(order.config.clone()));
         let own = order.config.exists().then(|| config::load(&source, env));
+        let rest_api_tls = raft.probe.rest_api_tls;
         let raft = raft.clusters.into_iter().next();
         let files = Self {
             patroni,
+            rest_api_tls,
             raft: raft.ok_or_else(|| Failure::Failed("there is no cluster".into()))?,
             own: own.transpose()?,
         };
@@ -44,7 +49,7 @@ impl Files {
         let is_ours = |server: &Bind| is_our_store(server, &listen, &files.raft);
         files.patroni.check_etcd3(&listen, is_ours)?;
         if order.target == PatroniStore::Etcd3 {
-            files.patroni.check_no_tls()?;
+            files.patroni.check_tls(files.store_tls().is_some())?;
         }
         files.changed_patroni(order.target)?;
         Ok(files)
@@ -71,6 +76,11 @@ impl Files {
     pub(super) fn member(&self) -> Option<&ClusterConfig> {
         let mut clusters = self.own.iter().flat_map(|own| &own.clusters);
         clusters.find(|cluster| cluster.self_addr == self.raft.self_addr && cluster.etcd3.is_some())
+    }
+
+    /// Returns the certificate files of this server's store, if it uses TLS.
+    pub(super) fn store_tls(&self) -> Option<&TlsServerFiles> {
+        self.member()?.etcd3.as_ref()?.tls.as_ref()
     }
 
     /// Where the Patroni of this server finds its `etcd3`.

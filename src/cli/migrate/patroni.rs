@@ -1,13 +1,16 @@
 //! What the Patroni of this server tells by its REST API, and what its Python has.
 
 use std::fs::File;
-use std::io::{BufRead as _, BufReader, ErrorKind, Read as _};
+use std::io::{self, BufRead as _, BufReader, ErrorKind, Read as _};
 use std::process::Command;
 
-use crate::cli::check_config::online::CheckResult;
-use crate::config::{Env, PatroniFile, shown};
+use super::files::Files;
+use crate::cli::check_config::online::{ANSWER_TIME, CheckResult};
+use crate::config::{self, Env, shown};
 use crate::field::Object;
-use crate::http::client;
+use crate::limits::CONFIG_BYTES_MAX;
+use crate::net::Endpoint;
+use crate::net::http::{BodyLimit, ClientRequest};
 
 /// As much of a script's first line as Linux reads.
 const FIRST_LINE_BYTES_MAX: u64 = 256;
@@ -16,14 +19,16 @@ const FIRST_LINE_BYTES_MAX: u64 = 256;
 const FIND_ETCD: &str = "from importlib.util import find_spec; assert find_spec('etcd')";
 
 /// Whether Patroni runs, and whether its cluster is paused.
-pub(super) fn state(file: &PatroniFile, checks: &mut Vec<CheckResult>) -> (bool, Option<bool>) {
-    let Some(address) = file.rest_api() else {
+pub(super) async fn state(files: &Files, checks: &mut Vec<CheckResult>) -> (bool, Option<bool>) {
+    let Some(address) = files.patroni.rest_api() else {
         checks.push(CheckResult::bad(
             "Patroni: its file has no restapi, so it cannot be asked".into(),
         ));
         return (false, None);
     };
-    if let Err(error) = client::connect(address) {
+    // Without TLS, because a Patroni that rejects the handshake is running too.
+    let connected = async { plain_endpoint(address)?.connect().await };
+    if let Err(error) = connected.await {
         checks.push(match error.kind() {
             ErrorKind::ConnectionRefused => CheckResult::good("Patroni: stopped".into()),
             _ => CheckResult::bad(format!(
@@ -33,12 +38,11 @@ pub(super) fn state(file: &PatroniFile, checks: &mut Vec<CheckResult>) -> (bool,
         });
         return (false, None);
     }
-    let body = get(address, "/patroni");
+    let body = get(files, "/patroni").await.unwrap_or_default();
     let is_paused = Object::parse(&body).map(|body| body.get(&["pause"]).unwrap_or(false));
     let state = match is_paused {
         Some(true) => "paused",
         Some(false) => "not paused",
-        // Its REST API may need TLS.
         None => {
             "it does not tell whether it is paused; stop it only if patronictl list says \
              Maintenance mode: on"
@@ -50,20 +54,30 @@ pub(super) fn state(file: &PatroniFile, checks: &mut Vec<CheckResult>) -> (bool,
 
 /// Whether Patroni shows a dynamic configuration without `failsafe_mode`. Who has set it to false
 /// has decided.
-pub(super) fn lacks_failsafe_mode(file: &PatroniFile) -> bool {
-    let body = file.rest_api().map(|address| get(address, "/config"));
+pub(super) async fn lacks_failsafe_mode(files: &Files) -> bool {
+    let body = get(files, "/config").await;
     let config = body.as_deref().and_then(Object::parse);
     let keys = config.map(|config| config.names(usize::MAX));
     keys.is_some_and(|keys| !keys.iter().any(|key| key == "failsafe_mode"))
 }
 
-/// The body of the REST API's answer; empty if there is none.
-fn get(address: &str, path: &str) -> String {
-    let request = format!("GET {path} HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    let answer = client::exchange(address, request.as_bytes()).unwrap_or_default();
-    let answer = String::from_utf8_lossy(&answer);
-    let (_, body) = answer.split_once("\r\n\r\n").unwrap_or_default();
-    body.trim().into()
+fn plain_endpoint(address: &str) -> io::Result<Endpoint> {
+    config::endpoint(address, 8008).map_err(io::Error::other)
+}
+
+/// Returns the body of the REST API's response.
+async fn get(files: &Files, path: &str) -> Option<String> {
+    let server = Endpoint {
+        tls: Some(files.rest_api_tls.clone()).filter(|_| files.patroni.rest_api_uses_tls()),
+        ..plain_endpoint(files.patroni.rest_api()?).ok()?
+    };
+    let request = ClientRequest::get(path.as_bytes());
+    let response = request.send(&server, BodyLimit::Whole(CONFIG_BYTES_MAX), ANSWER_TIME);
+    Some(
+        String::from_utf8_lossy(&response.await.ok()?.body)
+            .trim()
+            .into(),
+    )
 }
 
 /// Whether the Python of the `patroni` in `PATH` is known to have python-etcd.

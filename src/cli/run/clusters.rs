@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_channel::oneshot;
 
+use super::certificates::Certificates;
 use crate::config::{ClusterChange, ClusterConfig};
 use crate::disk::Worker;
 use crate::driver::Driver;
@@ -35,6 +36,8 @@ pub struct RunningClusters {
     worker: Worker,
     /// Asks the PostgreSQL servers of all clusters.
     pub prober: Prober,
+    /// The certificates of all ports.
+    pub certificates: Rc<Certificates>,
     /// Whether every cluster makes progress.
     pub progress: Rc<ProgressWatch>,
 }
@@ -62,11 +65,12 @@ impl Running {
 
 impl RunningClusters {
     /// No clusters yet.
-    pub fn new(worker: Worker, prober: Prober) -> Self {
+    pub fn new(worker: Worker, prober: Prober, certificates: Rc<Certificates>) -> Self {
         Self {
             running: Rc::default(),
             worker,
             prober,
+            certificates,
             progress: Rc::default(),
         }
     }
@@ -208,11 +212,12 @@ impl RunningClusters {
         started: oneshot::Sender<Result<(), String>>,
     ) {
         let etcd3 = cluster.etcd3.clone();
+        let tls = self.certificates.server(Some(&cluster.name));
         // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
         let member = Box::pin(self.start_member(*cluster, started)).await;
         *slot.borrow_mut() = Some(member.clone());
         let _probing = reactor::spawn(member.clone().keep_probed(self.prober.clone()));
-        let serving = etcd3.map(|config| etcd3::serve(member.clone(), config));
+        let serving = etcd3.map(|config| etcd3::serve(member.clone(), config, tls));
         let _serving = serving.map(reactor::spawn);
         self.progress.watch(member.cluster_progress());
         member.clone().run().await;
@@ -289,7 +294,8 @@ mod tests {
 
     #[test]
     fn what_a_removed_cluster_names_at_its_end_is_not_probed() {
-        let clusters = RunningClusters::new(Worker::start().unwrap(), Prober::default());
+        let clusters =
+            RunningClusters::new(Worker::start().unwrap(), Prober::default(), Rc::default());
         let last_word = LastWord(clusters.prober.clone());
         let life = async move {
             let _last_word = last_word;

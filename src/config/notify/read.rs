@@ -3,17 +3,20 @@
 use std::path::Path;
 use std::time::Duration;
 
-use super::{AFTER, Channel, HttpFormat, NotifyConfig, NotifyTarget, SHELL};
+use super::{AFTER, Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
 use crate::config::env::Env;
 use crate::config::error::{ConfigError, Located, Place};
 use crate::config::keys::{NOTIFY_HTTP, NOTIFY_PREFIX, NOTIFY_SMTP};
 use crate::config::remote::{HttpUrl, http_url, remote};
 use crate::config::section::Section;
-use crate::config::{file, variables};
+use crate::config::{file, tls, variables};
 use crate::limits::{NOTIFY_TARGETS_MAX, SECONDS_MAX};
+use crate::net::Endpoint;
+use crate::net::tls::TlsClient;
 use crate::secret::Secret;
 
 const SYSLOG_PORT: u16 = 514;
+const SYSLOG_TLS_PORT: u16 = 6514;
 const SMTP_PORT: u16 = 25;
 /// SMTP that begins with TLS.
 const SMTPS_PORT: u16 = 465;
@@ -43,19 +46,24 @@ impl NotifyConfig {
         };
         let [url, relay] = of_variables;
         let (urls, relays) = (list("http", url), list("smtp", relay));
+        let tls = TlsClient {
+            ca_file: notify.path("ca_file").map(|it| it.value),
+            identity: tls::key_pair(&notify, "cert_file", "key_file")?,
+            ..TlsClient::default()
+        };
         let mut targets = Vec::new();
         let mut add = |key: &str, index: usize, channel| {
             let name = format!("{key}-{}", index + 1);
             targets.push(NotifyTarget { name, channel });
         };
         for (index, server) in notify.elements("syslog").iter().enumerate() {
-            add("syslog", index, syslog(server)?);
+            add("syslog", index, syslog(server, &tls)?);
         }
         for (index, target) in urls.iter().enumerate() {
-            add("http", index, http(target, env)?);
+            add("http", index, http(target, &tls, env)?);
         }
         for (index, target) in relays.iter().enumerate() {
-            add("smtp", index, smtp(target)?);
+            add("smtp", index, smtp(target, &tls, env)?);
         }
         for (index, line) in notify.elements("on_change").iter().enumerate() {
             if card || !Path::new(SHELL).exists() {
@@ -69,40 +77,63 @@ impl NotifyConfig {
             let why = format!("more than {NOTIFY_TARGETS_MAX} targets");
             return Err(Place::top("notify").refuse(why));
         }
+        let alive_url = notify.text("alive_url").map(|it| http_url(it, &tls));
         Ok(Self {
             after: notify.seconds("after").map_or(Ok(AFTER), seconds)?,
-            alive_url: notify.text("alive_url").map(http_url).transpose()?,
+            alive_url: alive_url.transpose()?,
             targets,
         })
     }
 }
 
-fn syslog(said: &Located<String>) -> Result<Channel, ConfigError> {
+fn syslog(said: &Located<String>, tls: &TlsClient) -> Result<Channel, ConfigError> {
     let (scheme, rest) = said.value.split_once("://").unwrap_or(("udp", &said.value));
-    let tcp = match scheme {
-        "udp" => false,
-        "tcp" => true,
+    let (tcp, port, tls) = match scheme {
+        "udp" => (false, SYSLOG_PORT, None),
+        "tcp" => (true, SYSLOG_PORT, None),
+        "tls" => (true, SYSLOG_TLS_PORT, Some(tls.clone())),
         _ => {
-            return Err(said.place.refuse(
-                "write udp://HOST:514 or tcp://HOST:514; pg-witness sends plain text only, so for \
-                 TLS name a relay in your own network",
-            ));
+            let why = "write udp://HOST:514, tcp://HOST:514 or tls://HOST:6514";
+            return Err(said.place.refuse(why));
         }
     };
-    let server = remote(rest, SYSLOG_PORT, &said.place)?;
+    let server = Endpoint {
+        tls,
+        ..remote(rest, port, &said.place)?
+    };
     Ok(Channel::Syslog { server, tcp })
 }
 
-fn http(target: &Section, env: &Env) -> Result<Channel, ConfigError> {
-    let url = http_url(target.required("url", "such as http://10.0.0.5:8080/")?)?;
+/// Returns the TLS settings of the section, with the target's own `ca_file` if it has one.
+fn target_tls(target: &Section, common: &TlsClient) -> TlsClient {
+    let own = target.path("ca_file").map(|it| it.value);
+    TlsClient {
+        ca_file: own.or_else(|| common.ca_file.clone()),
+        ..common.clone()
+    }
+}
+
+fn http(target: &Section, tls: &TlsClient, env: &Env) -> Result<Channel, ConfigError> {
+    let url = target.required("url", "such as http://10.0.0.5:8080/")?;
+    let url = http_url(url, &target_tls(target, tls))?;
+    if let (Some(ca_file), None) = (target.text("ca_file"), &url.server.tls) {
+        return Err(ca_file
+            .place
+            .refuse("has no effect, because url is not https://"));
+    }
     let words = [
         ("json", HttpFormat::Json),
         ("alertmanager", HttpFormat::Alertmanager),
         ("ntfy", HttpFormat::Ntfy),
+        ("slack", HttpFormat::Slack),
+        ("pagerduty", HttpFormat::PagerDuty),
     ];
     let format = target.word("format", &words)?;
     let format = format.unwrap_or_else(|| default_format(&url));
     let token_file = target.path("token_file");
+    if format == HttpFormat::PagerDuty && token_file.is_none() {
+        return Err(target.missing("token_file", "name a file with the integration key"));
+    }
     let token = token_file.as_ref().map(|file| file::password_of(file, env));
     Ok(Channel::Http {
         url,
@@ -113,21 +144,66 @@ fn http(target: &Section, env: &Env) -> Result<Channel, ConfigError> {
 }
 
 fn default_format(url: &HttpUrl) -> HttpFormat {
-    match url.path.expose().ends_with(ALERTMANAGER_PATH) {
-        true => HttpFormat::Alertmanager,
-        false => HttpFormat::Json,
+    match url.server.host.to_ascii_lowercase().as_str() {
+        "hooks.slack.com" | "chat.googleapis.com" => HttpFormat::Slack,
+        "events.pagerduty.com" | "events.eu.pagerduty.com" => HttpFormat::PagerDuty,
+        _ if url.path.expose().ends_with(ALERTMANAGER_PATH) => HttpFormat::Alertmanager,
+        _ => HttpFormat::Json,
     }
 }
 
-fn smtp(target: &Section) -> Result<Channel, ConfigError> {
+/// The values of `tls` of a mail relay.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum MailTls {
+    Off,
+    StartTls,
+    Implicit,
+}
+
+fn relay(target: &Section, tls: &TlsClient, env: &Env) -> Result<MailRelay, ConfigError> {
+    let words = [
+        ("off", MailTls::Off),
+        ("starttls", MailTls::StartTls),
+        ("implicit", MailTls::Implicit),
+    ];
+    let written = target.word("tls", &words)?;
     let said = target.required("relay", "such as 10.0.0.5:25")?;
-    let relay = remote(&said.value, SMTP_PORT, &said.place)?;
-    if relay.port == SMTPS_PORT {
-        return Err(said.place.refuse(
-            "port 465 is for TLS, and pg-witness sends plain text only; name port 25 of a relay \
-             in your own network",
-        ));
-    }
+    let (address, written) = match said.value.split_once("://") {
+        Some(("smtps", address)) => (address, written.or(Some(MailTls::Implicit))),
+        Some(("smtp", address)) => (address, written),
+        _ => (said.value.as_str(), written),
+    };
+    let is_implicit = written == Some(MailTls::Implicit);
+    let port = if is_implicit { SMTPS_PORT } else { SMTP_PORT };
+    let mut server = remote(address, port, &said.place)?;
+    let login = match (target.text("user"), target.path("password_file")) {
+        (None, None) => None,
+        (Some(user), Some(file)) => Some((user.value.clone(), file::password_of(&file, env)?)),
+        (Some(_), None) => return Err(target.missing("password_file", "name the user's password")),
+        (None, Some(_)) => return Err(target.missing("user", "name the user of the password")),
+    };
+    let needs_tls = login.is_some() || target.has("ca_file");
+    let mode = match written {
+        Some(MailTls::Off) if needs_tls => {
+            let why = "user and ca_file need TLS; write starttls or implicit";
+            return Err(target.place.key("tls").refuse(why));
+        }
+        Some(mode) => mode,
+        None if server.port == SMTPS_PORT => MailTls::Implicit,
+        None if needs_tls => MailTls::StartTls,
+        None => MailTls::Off,
+    };
+    let tls = |wanted| (mode == wanted).then(|| target_tls(target, tls));
+    server.tls = tls(MailTls::Implicit);
+    Ok(MailRelay {
+        server,
+        starttls: tls(MailTls::StartTls),
+        login,
+    })
+}
+
+fn smtp(target: &Section, tls: &TlsClient, env: &Env) -> Result<Channel, ConfigError> {
+    let relay = relay(target, tls, env)?;
     let from = target.required("from", "such as witness@example.org")?;
     let to = target.elements("to");
     if to.is_empty() {

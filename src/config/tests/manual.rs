@@ -89,17 +89,22 @@ fn the_examples_of_notifications_can_be_pasted() {
     let expected = [
         "syslog udp://10.0.0.5:514",
         "syslog tcp://10.0.0.6:514",
+        "syslog tls://logs.example.org:6514",
         "http://10.0.0.5:9093/... (alertmanager)",
-        "http://ntfy.example.org:80/... (ntfy)",
+        "https://ntfy.sh:443/... (ntfy)",
+        "https://hooks.slack.com:443/... (slack)",
         "http://10.0.0.5:8080/... (json)",
         "mail to dba@example.org by 10.0.0.5:25",
         "command logger ...",
-        "http://hc-ping.com:80/...",
+        "https://hc-ping.com:443/...",
     ];
     assert_eq!(targets, expected);
-    for name in [names(keys::NOTIFY), names(keys::NOTIFY_HTTP)].concat() {
-        let quoted = format!("\"{name}\"");
-        assert!(page.contains(&quoted), "{name}");
+    for name in [keys::NOTIFY, keys::NOTIFY_HTTP, keys::NOTIFY_SMTP]
+        .map(names)
+        .concat()
+    {
+        let quoted = [format!("\"{name}\""), format!("`{name}`")];
+        assert!(quoted.iter().any(|it| page.contains(it)), "{name}");
     }
 }
 

@@ -17,6 +17,20 @@ fn policy(host: &str, token: Option<&str>, read_only: bool) -> Policy {
 }
 
 #[test]
+fn absolute_target_overrides_the_host_header() {
+    for (target, host, path, query) in [
+        ("http://w:8272/metrics?a=b", "w:8272", "/metrics", "a=b"),
+        ("HTTPS://w?a=b", "w", "/", "a=b"),
+        ("/go?to=http://w/", "other", "/go", "to=http://w/"),
+    ] {
+        let head = format!("GET {target} HTTP/1.1\r\nHost: other\r\n\r\n");
+        let request = HttpRequest::parse(head.as_bytes()).unwrap().unwrap();
+        assert_eq!(request.host.as_deref(), Some(host));
+        assert_eq!((&*request.path, &*request.query), (path, query));
+    }
+}
+
+#[test]
 fn a_head_is_read_and_what_is_odd_is_refused() {
     let head = request(
         "GET /status.json?cluster=a%20b+c&x HTTP/1.1\nHost: localhost:8272\nAuthorization: bearer  t0k ",

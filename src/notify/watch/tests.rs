@@ -325,3 +325,34 @@ fn outage_is_reported_after_the_deadline_and_when_it_ends() {
         [(150, "writes-down", 90), (180, "writes-resumed", 90)]
     );
 }
+
+#[test]
+fn lasting_problem_is_refreshed_every_minute_also_after_a_restart() {
+    let (start, writes) = (Instant::now(), Writes::default());
+    let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
+    let open = OpenProblems {
+        failover: Some(UNIX_EPOCH),
+        writes: None,
+    };
+    watch.recall("orders", open, start);
+    let mut refreshed = Vec::new();
+    for (step, answer) in (0..).zip("-----+++".chars()) {
+        let state = ClusterState {
+            name: "orders",
+            verdict: &verdict(answer),
+            writes: &writes,
+            failovers: None,
+            has_diverged: false,
+        };
+        let time = Duration::from_secs(30 * step);
+        let moment = BothClocks {
+            now: start + time,
+            wall: UNIX_EPOCH + time,
+        };
+        assert_eq!(watch.observe(state, moment), []);
+        let alerts = watch.refresh(state, moment).into_iter();
+        refreshed.extend(alerts.map(|it| (time.as_secs(), it.event, it.since)));
+    }
+    let alert = |at| (at, NotificationEvent::FailoverImpossible, UNIX_EPOCH);
+    assert_eq!(refreshed, [alert(60), alert(120)]);
+}

@@ -11,8 +11,9 @@ use super::Inner;
 use crate::probe::ask::{ProbeOptions, ProbeOutcome};
 use crate::probe::conn_url::Host;
 use crate::probe::refusal::HbaRefusal;
-use crate::probe::rest_api::PatroniReport;
+use crate::probe::rest_api::{self, PatroniReport};
 use crate::probe::schedule::ServerTally;
+use crate::probe::transport::TransportFallback;
 use crate::probe::{Health, ProbeAnswer, Report};
 use crate::reactor::{self, Instant, Timer};
 
@@ -24,6 +25,8 @@ pub(super) struct Server {
     report: RefCell<Report>,
     /// What stands for the answer to a startup packet, for a time.
     refusal: Cell<Option<Box<HbaRefusal>>>,
+    /// Set while only the second transport of `sslmode` works.
+    fallback: Cell<Option<TransportFallback>>,
     /// Number of probes started and completed.
     begun: Cell<u64>,
     ended: Cell<u64>,
@@ -38,9 +41,14 @@ impl Server {
     /// Begins to probe these addresses.
     pub(super) fn start(addresses: ServerAddresses, inner: Weak<Inner>) -> Rc<Self> {
         let name = addresses.0.first().map_or(String::new(), Host::to_string);
+        let report = Report {
+            rest_api_url: rest_api::origin(addresses.1.as_deref()).map(Into::into),
+            ..Report::unknown(name.as_str().into())
+        };
         let server = Rc::new(Self {
             addresses,
-            report: RefCell::new(Report::unknown(name.as_str().into())),
+            report: RefCell::new(report),
+            fallback: Cell::new(None),
             refusal: Cell::new(None),
             begun: Cell::new(0),
             ended: Cell::new(0),
@@ -74,7 +82,10 @@ impl Server {
     /// Drops its result, and wakes those who wait for one: probing was switched off.
     pub(super) fn forget(&self) {
         let mut report = self.report.borrow_mut();
-        *report = Report::unknown(report.target.clone());
+        *report = Report {
+            rest_api_url: report.rest_api_url.take(),
+            ..Report::unknown(report.target.clone())
+        };
         self.done.notify(usize::MAX);
     }
 
@@ -122,6 +133,9 @@ impl Server {
             latency: asked.latency.or(report.latency),
             answer: Some(asked.answer.clone()),
             login: asked.login.clone(),
+            protection: asked.protection,
+            tls_failure: asked.tls_failure(),
+            rest_api_url: report.rest_api_url.take(),
             patroni: Some(patroni),
             is_unresponsive: matches!(asked.answer, ProbeAnswer::Silent { connected } if connected || report.is_unresponsive),
             tries: tally.tries,
@@ -171,32 +185,30 @@ async fn watch(inner: Weak<Inner>, server: Weak<Server>) {
 /// Runs one probe and records its result. Returns when it began and ended.
 async fn probe(inner: &Inner, server: &Server, tally: &mut ServerTally) -> (Instant, Instant) {
     let _turn = inner.turns.acquire().await;
-    let (schedule, options) = {
+    let (schedule, mut options) = {
         let settings = inner.settings.borrow();
-        let options = ProbeOptions {
-            identity: settings.identity.clone(),
-            login_to: settings.login_to.clone(),
-            timeout: settings.timeout,
-        };
-        (settings.schedule, options)
+        (settings.schedule, settings.options.clone())
     };
+    options.fallback = server.fallback.take();
     if server.wanted.replace(false) {
         server.refusal.take();
+        options.fallback = None;
     }
     server.begun.set(server.begun.get().saturating_add(1));
     let began = Instant::now();
     let (asked, patroni) = ask(inner, server, &options).await;
     let ended = Instant::now();
     if inner.settings.borrow().enabled {
-        let before = tally.health;
+        let before = server.report();
+        server.fallback.set(asked.fallback.clone());
         match &asked.answer {
-            // A server that was not probed has not failed.
-            ProbeAnswer::NoTarget(_) => *tally = ServerTally::NEW,
+            // A server that could not be probed has not failed.
+            ProbeAnswer::NoTarget(_) | ProbeAnswer::TlsFailed(_) => *tally = ServerTally::NEW,
             answer => tally.add(&schedule, answer.is_accepting(), began),
         }
         server.note(&asked, patroni, tally, ended);
-        if tally.health != before {
-            inner.log_change(server, before);
+        if tally.health != before.health || asked.tls_failure() != before.tls_failure {
+            inner.log_change(server, &before);
         }
     }
     server.ended.set(server.ended.get().saturating_add(1));

@@ -85,10 +85,7 @@ fn is_primary(scope: &Scope, server: &PgMember, is_current: bool) -> Seen {
     // Without the DCS, Patroni demotes a primary before its key expires, unless one of these is set.
     let may_outlive_key = scope.failsafe_mode || scope.paused;
     let was_primary = server.says_primary || scope.is_primary(server);
-    match server
-        .probe_within(u64::MAX)
-        .filter(|it| it.answer.is_some())
-    {
+    match server.probe_within(u64::MAX).filter(|it| it.has_result()) {
         _ if !was_primary => Seen::No,
         Some(_) if server.accepts_connections() => Seen::Unknown,
         Some(_) => Seen::No,

@@ -152,8 +152,7 @@ pub(super) const SERVER: &[(&str, &str, OfServer)] = &[
         "pg_witness_postgresql_accepting",
         "Whether the probe found the server accepting connections.",
         |m| {
-            let probe = m.probe.as_ref()?;
-            probe.answer?;
+            let probe = m.probe.as_ref().filter(|it| it.has_result())?;
             Some(u8::from(probe.health == "healthy").to_string())
         },
     ),

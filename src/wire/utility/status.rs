@@ -52,16 +52,29 @@ pub struct ClientUrl {
 }
 
 impl ClientUrl {
+    /// Returns `true` if a client of this store can use `other` with the same settings.
+    pub fn is_compatible(&self, other: &Self) -> bool {
+        let is_tls = |it: &Self| it.url.starts_with("https:");
+        self.login == other.login && is_tls(self) == is_tls(other)
+    }
+
     fn decode(status: &Value) -> Option<Self> {
         let url = status.get("etcd3_url")?.as_str()?;
-        let place = url.strip_prefix("http://")?;
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_[]".contains(c);
+        let place = url
+            .strip_prefix("http://")
+            .or(url.strip_prefix("https://"))?;
         let login = status.get("etcd3_login")?.as_int()?.try_into().ok()?;
-        (place.len() <= PLACE_BYTES_MAX && place.chars().all(is_plain)).then(|| Self {
+        is_authority(place).then(|| Self {
             url: url.to_owned(),
             login,
         })
     }
+}
+
+/// Returns `true` if `text` has only the length and the characters of a `host:port`.
+pub fn is_authority(text: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_[]".contains(c);
+    (1..=PLACE_BYTES_MAX).contains(&text.len()) && text.chars().all(is_plain)
 }
 
 /// The longest name of a host, and a port.

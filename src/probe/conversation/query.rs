@@ -1,0 +1,47 @@
+//! The query of a probe that has logged in, and its result.
+
+use fallible_iterator::FallibleIterator as _;
+use postgres_protocol::message::backend::DataRowBody;
+
+use super::{Conversation, ConversationStage};
+use crate::probe::Login;
+
+/// The first row proves that queries work, and shows whether this is a standby. The second has the
+/// server's settings that affect a failover, except those that the probe's own role or database sets.
+pub(super) const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery(); \
+    SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
+    WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
+    'synchronous_standby_names', 'wal_sender_timeout') \
+    AND source IN ('default', 'configuration file', 'command line')";
+
+impl Conversation<'_> {
+    pub(super) fn on_row(&mut self, row: &DataRowBody) {
+        let values: Option<Vec<_>> = row
+            .ranges()
+            .map(|range| Ok(range.and_then(|range| row.buffer().get(range))))
+            .collect()
+            .ok();
+        if let ConversationStage::Querying(Some(Login::Queried {
+            settings: found @ None,
+            ..
+        })) = &mut self.stage
+            && let Some([json]) = values.as_deref()
+        {
+            *found = Some(String::from_utf8_lossy(json.unwrap_or_default()).into());
+            return;
+        }
+        let in_recovery = match values.as_deref() {
+            Some([Some(b"1"), Some(b"t")]) => true,
+            Some([Some(b"1"), Some(b"f")]) => false,
+            _ => return self.give_up("its query returned an unexpected row"),
+        };
+        if let ConversationStage::Querying(found @ None) = &mut self.stage {
+            *found = Some(Login::Queried {
+                in_recovery,
+                settings: None,
+            });
+        } else {
+            self.give_up("it sends what was not asked for");
+        }
+    }
+}
