@@ -101,10 +101,16 @@ impl<'a> ClientRequest<'a> {
         let sent = stream.write_all(&self.encode(server)).await;
         let mut parser = ResponseParser::new(limit);
         let head = read_until(stream, &mut parser, ResponseParser::has_head).await;
-        head.map_err(|error| {
-            let is_silent = error.kind() == io::ErrorKind::UnexpectedEof;
-            sent.err().filter(|_| is_silent).unwrap_or(error)
-        })?;
+        if let Err(error) = head {
+            let is_reset = error.kind() == io::ErrorKind::ConnectionReset;
+            let is_silent = is_reset || error.kind() == io::ErrorKind::UnexpectedEof;
+            let error = sent.err().filter(|_| is_silent).unwrap_or(error);
+            if is_silent && !stream.is_tls() {
+                let why = format!("{error}; if the port uses TLS, the URL needs https://");
+                return Err(io::Error::new(error.kind(), why));
+            }
+            return Err(error);
+        }
         let body = read_until(stream, &mut parser, ResponseParser::is_complete);
         match limit {
             BodyLimit::Whole(_) => body.await?,

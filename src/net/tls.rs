@@ -13,9 +13,11 @@
 #[cfg_attr(not(feature = "tls"), path = "tls/absent.rs")]
 mod backend;
 mod server;
-#[cfg(all(test, feature = "tls"))]
+#[cfg(test)]
+#[cfg(feature = "tls")]
 mod testing;
-#[cfg(all(test, feature = "tls"))]
+#[cfg(test)]
+#[cfg(feature = "tls")]
 mod tests;
 
 use std::path::PathBuf;

@@ -92,7 +92,7 @@ pub async fn request_alive_url(url: &HttpUrl) -> Delivery {
 /// The text says why that failed.
 pub async fn check_relay(relay: &MailRelay) -> Result<(), String> {
     let conversation = SmtpConversation::without_mail(&host_name());
-    match in_time(limits::NOTIFY_TIME_MAX, mail(relay, conversation)).await {
+    match in_time(limits::NOTIFY_TIME_MAX * 2, mail(relay, conversation)).await {
         Delivery::Accepted => Ok(()),
         Delivery::Refused(why) | Delivery::Failed(why) | Delivery::Partial { why, .. } => Err(why),
     }
@@ -136,8 +136,13 @@ async fn send_over_udp(server: &Endpoint, message: &[u8]) -> io::Result<Delivery
 async fn send_over_tcp(server: &Endpoint, frame: &[u8]) -> io::Result<Delivery> {
     let stream = server.connect().await?;
     stream.write_all(frame).await?;
-    stream.close().await?;
-    Ok(Delivery::Accepted)
+    match stream.close().await {
+        Err(error) if !stream.is_tls() => {
+            let why = format!("{error}; if the port uses TLS, write tls://");
+            Ok(Delivery::Failed(why))
+        }
+        closed => closed.map(|()| Delivery::Accepted),
+    }
 }
 
 /// Sends a request. `format` is that of its body.
@@ -167,7 +172,10 @@ async fn mail(relay: &MailRelay, conversation: SmtpConversation<'_>) -> io::Resu
             SmtpStep::Read => {
                 let limit = conversation.reply_time_max();
                 let read = within(limit, stream.read(&mut buffer)).await;
-                match read.ok_or_else(|| too_late(limit))? {
+                let Some(read) = read else {
+                    return Ok(conversation.timeout(stream.is_tls()));
+                };
+                match read {
                     Err(error) if TlsError::cause_of(&error).is_some() => return Err(error),
                     Ok(0) | Err(_) => conversation.on_end(),
                     Ok(count) => conversation.on_bytes(buffer.get(..count).unwrap_or_default()),

@@ -149,6 +149,15 @@ impl<'a> SmtpConversation<'a> {
         }
     }
 
+    /// Returns the result if no reply has arrived in [`Self::reply_time_max`].
+    pub fn timeout(&self, is_tls: bool) -> Delivery {
+        let mut why = format!("not done within {} s", self.reply_time_max().as_secs());
+        if self.stage == SmtpStage::Greeting && !is_tls {
+            why += "; if the port begins with TLS, set tls to implicit";
+        }
+        Delivery::Failed(why)
+    }
+
     /// Handles what was read.
     pub fn on_bytes(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);

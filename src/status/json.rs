@@ -35,7 +35,7 @@ pub fn encode<T: Serialize>(value: &T) -> Option<String> {
 /// A server of PostgreSQL's as `topology` and `health-check` list it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub struct Endpoint<'a> {
+pub struct ServerEndpoint<'a> {
     /// The cluster's name.
     pub cluster: &'a str,
     /// Patroni's name of the PostgreSQL cluster.
@@ -47,11 +47,11 @@ pub struct Endpoint<'a> {
 }
 
 /// Every PostgreSQL server.
-pub fn endpoints(overview: &Overview) -> impl Iterator<Item = Endpoint<'_>> {
+pub fn endpoints(overview: &Overview) -> impl Iterator<Item = ServerEndpoint<'_>> {
     overview.clusters.iter().flat_map(|cluster| {
         let scopes = cluster.postgresql.iter();
         scopes.flat_map(|scope| {
-            scope.members.iter().map(|member| Endpoint {
+            scope.members.iter().map(|member| ServerEndpoint {
                 cluster: &cluster.cluster,
                 scope: &scope.scope,
                 healthy: member.is_healthy(),

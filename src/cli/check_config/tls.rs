@@ -11,7 +11,7 @@ use crate::http::client::{PagePlace, own_endpoint};
 use crate::limits::{NOTIFY_TIME_MAX, PROBE_SERVERS_MAX};
 use crate::logging::utc_seconds;
 use crate::net::Endpoint;
-use crate::net::tls::{TlsClient, TlsServer};
+use crate::net::tls::{TlsClient, TlsError, TlsServer};
 use crate::notify::deliver::check_relay;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::conn_url::{self, Host};
@@ -20,8 +20,8 @@ use crate::probe::{Login, ProbeAnswer};
 use crate::reactor::{self, within};
 use crate::text::{authority, escaped};
 
-/// How long to wait for the alert with which a TLS 1.3 server rejects a client certificate.
-const ALERT_TIME: Duration = Duration::from_millis(300);
+/// Time limit for a server to close, or to send the alert with which TLS 1.3 rejects a client certificate.
+const ALERT_TIME: Duration = Duration::from_secs(3);
 
 /// Reads every configured file, and returns the results that are worth a line.
 pub fn files(config: &Config) -> Vec<CheckResult> {
@@ -123,10 +123,11 @@ fn described(name: &str, address: &dyn Display, result: Result<String, String>) 
 async fn handshake(name: String, server: Endpoint, is_own: bool) -> Vec<CheckResult> {
     let test = async {
         let stream = server.connect().await?;
-        let alert = within(ALERT_TIME, stream.read(&mut [0; 64])).await;
-        alert.transpose()?;
-        let _ = stream.close().await;
-        Ok::<_, std::io::Error>(())
+        stream.finish().await;
+        match within(ALERT_TIME, stream.drain()).await {
+            Some(Err(error)) if TlsError::cause_of(&error).is_some() => Err(error),
+            _ => Ok(()),
+        }
     };
     let result = match within(NOTIFY_TIME_MAX, test).await {
         Some(Ok(())) if is_own => Ok("TLS handshake completed".into()),
