@@ -38,6 +38,7 @@ def _settings(key: Key, example: str) -> dict[str, object]:
             "allowed_ips": ["10.99.0.1"]}
     settings = {**wired_board(key), "hostname": "witness-c", "gateway": Wire.host, "address6": f"{Wire.guest6}/64",
                 "gateway6": Wire.host6, "dns": [Wire.host], "ntp": [Wire.host], "update_hour": 3, "mdns": True,
+                "update_ca_file": "/etc/ssl/certs/ca-certificates.crt",
                 "factory_reset": "once", "wireguard": {"address": "10.99.0.9/24", "peers": [peer]}}
     return {name: value for name, value in settings.items() if f'"{name}"' in example}
 

@@ -11,7 +11,7 @@ use pg_witness::machine::start::StartCause;
 use super::notes::{self, Topic};
 use super::power::EndRequest;
 use super::update::Updates;
-use super::{CHECK_PERIOD, FILE, Machine, mounts, slips, wireguard};
+use super::{CHECK_PERIOD, FILE, Machine, mounts, page, slips, wireguard};
 
 /// How long a board may take to detect its card. Then it sets up a network without its
 /// configuration, for the page, and has to restart once the card is there: with a slower disk again
@@ -62,6 +62,9 @@ impl Machine {
                 self.data.factory_reset = settings.factory_reset.clone();
                 self.services.expect(slips::self_addrs(&config.clusters));
                 self.services.start(settings);
+                if let Some(http) = &config.http {
+                    self.page_config = page::settings(http);
+                }
                 self.config = Some(config);
                 self.stage = Stage::NoData;
                 self.go_on();

@@ -1,6 +1,6 @@
 //! Sets the wall clock from a time server, because boards have no battery for it. The log and
-//! the page use it, and WireGuard dates its handshakes by it; no vote depends on it. PID 1
-//! reports it as untrusted until a server has answered.
+//! the page use it, TLS checks the validity of certificates by it, and WireGuard dates its
+//! handshakes by it; no vote depends on it. PID 1 reports it as untrusted until a server has answered.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};

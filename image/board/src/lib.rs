@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use pg_witness::config::{self, Config, Env};
+use pg_witness::config::{self, Config, Env, HttpConfig};
 use pg_witness::logging;
 use pg_witness::machine;
 use pg_witness::machine::start::StartCause;
@@ -144,6 +144,8 @@ struct Machine {
     services: Services,
     env: Env,
     page: Option<Page>,
+    /// The settings of `page`. They are the defaults until a valid configuration is read.
+    page_config: HttpConfig,
     display: Display,
     power: Power,
     drivers: Drivers,
@@ -184,6 +186,7 @@ impl Machine {
             disk: BootDisk::of(&env),
             env,
             page: None,
+            page_config: config::appliance::page(),
             display: Display::default(),
             power,
             drivers: Drivers::default(),
@@ -373,7 +376,7 @@ impl Machine {
     }
 
     fn show_page(&mut self) {
-        let serve = || Page::serve(config::ProbeConfig::default());
+        let serve = || Page::serve(self.page_config.clone(), config::ProbeConfig::default());
         self.page.get_or_insert_with(serve);
     }
 

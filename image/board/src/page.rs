@@ -25,9 +25,9 @@ pub struct Page {
 
 impl Page {
     /// Starts the server.
-    pub fn serve(probe: ProbeConfig) -> Self {
+    pub fn serve(config: HttpConfig, probe: ProbeConfig) -> Self {
         let (end, ended) = channel();
-        let work = move || serve(&appliance::page(), &probe, ended);
+        let work = move || serve(&config, &probe, ended);
         Self {
             end: Some(end),
             server: Background::begin("page", work),
@@ -40,6 +40,16 @@ impl Drop for Page {
         drop(self.end.take());
         // It ends as soon as the channel is closed.
         self.server.wait(END_TIME_MAX, || ());
+    }
+}
+
+/// Returns the server's settings for a valid configuration. The page keeps its TLS settings and
+/// host names, so that its URL still works while the witness is down.
+pub fn settings(configured: &HttpConfig) -> HttpConfig {
+    HttpConfig {
+        tls: configured.tls.clone(),
+        hosts: configured.hosts.clone(),
+        ..appliance::page()
     }
 }
 

@@ -1,0 +1,73 @@
+"""TLS on a board, whose certificates, keys and password files are on the boot partition."""
+
+import functools
+import json
+from pathlib import Path
+
+import pytest
+from guest import BOOT_LIMIT_S, PAGE, Guest, Wire, insert, on
+from rig.certificates import Authority, https_server
+from rig.process import await_that
+from test_cards import on_data
+from updates import ENDS, HURRY, WEB_PORT, made, program
+
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+
+NAME = "witness.example.org"
+HTTP = {"listen": f":::{PAGE}", "hosts": [NAME], "cert_file": "/boot/witness.crt", "key_file": "/boot/witness.key"}
+
+
+@pytest.fixture
+def card(card):
+    """Always the program for tests, because the published one ignores `HURRY`."""
+    return functools.partial(card, trial=True)
+
+
+@pytest.fixture
+def ca(wired, tmp_path: Path) -> Authority:
+    """A CA whose certificate is on the card, with the certificate and key of the witness."""
+    authority = Authority(tmp_path)
+    for file in (authority.cert, *authority.issue("witness", NAME)):
+        insert(wired.witness.image, file.name, file.read_text())
+    return authority
+
+
+def notes(witness: Guest, ca: Authority) -> list[str] | None:
+    """Returns the notes from the page over HTTPS, or None if it does not answer."""
+    status = witness.fetch(f"https://{NAME}:{PAGE}/status.json", "--cacert", ca.cert,
+                           "--resolve", f"{NAME}:{PAGE}:{Wire.guest}")
+    return json.loads(status)["status"]["watcher"]["notes"] if status else None
+
+
+@on("virt", cluster="wired")
+def test_the_page_updates_and_notifications_use_tls(wired, ca, key, tmp_path):
+    witness, url = wired.witness, f"https://{Wire.host}:{WEB_PORT}"
+    web = tmp_path / "web"
+    web.mkdir()
+    file = made(tmp_path, key, "91.0.0", program(ENDS))
+    for end in ("", ".minisig"):
+        Path(f"{file}{end}").replace(web / f"pg-witness-aarch64{end}")
+    insert(witness.image, "probe.password", "secret\r\n")
+    witness.configure(
+        http=HTTP, probe={"user": "witness", "password_file": "/boot/probe.password"},
+        # The second target is verified with the image's bundle, which lacks this CA.
+        notify={"http": [{"url": f"{url}/private", "ca_file": "/boot/ca.crt"}, {"url": f"{url}/public"}]},
+        appliance={"address": f"{Wire.guest}/24", "update_keys": [key.public], "update_from": url,
+                   "update_ca_file": "/boot/ca.crt"})
+    with https_server(Wire.host, WEB_PORT, ca.issue("web", Wire.host), web, wired.machine) as log:
+        witness.start(HURRY)
+        await_that(lambda: "Version 91.0.0 waits" in str(notes(witness, ca)), BOOT_LIMIT_S, witness.output, every_s=1)
+        await_that(lambda: "POST /private" in log.read_text(), BOOT_LIMIT_S, witness.output)
+        witness.await_line("not issued by a trusted CA")
+        assert "POST /public" not in log.read_text()
+
+
+@on("virt", cluster="wired")
+def test_pid_1_serves_the_page_with_the_certificate_while_the_witness_is_down(wired, ca):
+    witness = wired.witness
+    witness.configure(http=HTTP, appliance={"address": f"{Wire.guest}/24"})
+    # The witness exits because this file is in the place of the cluster's directory.
+    on_data(witness.image, "debugfs", "-w", "-R", "write /dev/null main")
+    witness.start()
+    await_that(lambda: "The witness ended" in str(notes(witness, ca)), BOOT_LIMIT_S, witness.output, every_s=1)
+    assert "The witness ended" not in (witness.page("/status.json") or "")
