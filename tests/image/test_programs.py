@@ -1,10 +1,14 @@
 """The static program for each board: what it is, and that it votes."""
 
+import json
 import subprocess
 
 import pytest
-from harness import Cluster
+from harness import LIMIT_S, Cluster
+from rig.certificates import Authority, https_server
 from rig.paths import ROOT
+from rig.ports import free_port
+from rig.process import Process, await_that
 
 from kit.build import BYTES_MAX, prepare
 from kit.common import cache, target
@@ -14,6 +18,13 @@ BOARDS = ["x86_64", "aarch64",
           pytest.param("armv7", marks=pytest.mark.on_demand),
           pytest.param("armv6", marks=pytest.mark.on_demand)]
 MACHINES = {"x86_64": "Advanced Micro Devices X86-64", "aarch64": "AArch64", "armv7": "ARM", "armv6": "ARM"}
+
+
+#: Options of `openssl s_client`. Together they use each cipher and key exchange, for most of which ring
+#: selects assembly code by the processor.
+HANDSHAKES = ["-tls1_3 -ciphersuites TLS_AES_128_GCM_SHA256 -groups X25519",
+              "-tls1_3 -ciphersuites TLS_CHACHA20_POLY1305_SHA256 -groups P-256",
+              "-tls1_2 -cipher ECDHE-RSA-AES256-GCM-SHA384 -groups P-384"]
 
 
 def told(*argv):
@@ -44,6 +55,34 @@ def test_votes_in_a_cluster(as_witness, tmp_path, board):
     with Cluster(tmp_path, password="secret") as cluster:
         cluster.start()
         lead_lose_and_return(cluster)
+
+
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("board", BOARDS)
+def test_completes_tls_handshakes(built, tmp_path, board):
+    """As a server with an RSA key, and as a client of a server with an ECDSA key."""
+    program = [*target(board).runner, built(board)]
+    ca, page, hook = Authority(tmp_path), free_port(), free_port()
+    ours = ca.issue("witness", "127.0.0.1", key="rsa")
+    config = tmp_path / "config.json"
+    config.write_text(json.dumps({
+        "data_dir": str(tmp_path / "state"),
+        "clusters": [{"name": "alone", "self_addr": f"127.0.0.1:{free_port()}", "bootstrap": "new"}],
+        "http": {"listen": f"127.0.0.1:{page}", "cert_file": str(ours.cert), "key_file": str(ours.key)},
+        "notify": {"http": [{"url": f"https://127.0.0.1:{hook}/", "ca_file": str(ca.cert)}]}}))
+    witness = Process([*program, "run", config], tmp_path / "witness.log")
+    try:
+        await_that(lambda: "the status is at https://" in witness.log.read_text(), LIMIT_S, witness.log.read_text)
+        for options in HANDSHAKES:
+            done = subprocess.run(["openssl", "s_client", "-quiet", "-verify_return_error", "-CAfile", ca.cert,
+                                   "-connect", f"127.0.0.1:{page}", *options.split()], capture_output=True, text=True,
+                                  input="GET /metrics HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n", timeout=LIMIT_S)
+            assert "pg_witness_" in done.stdout, (options, done.stdout, done.stderr, witness.log.read_text())
+        with https_server("127.0.0.1", hook, ca.issue("hook", "127.0.0.1"), tmp_path) as log:
+            told(*program, "notify", "--test", "--config", config)
+            assert '"event":"test"' in log.read_text()
+    finally:
+        witness.kill()
 
 
 def lead_lose_and_return(cluster):
