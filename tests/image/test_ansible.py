@@ -2,12 +2,14 @@
 
 import json
 import re
+import ssl
 
 import pytest
 import yaml
 from debian import CONFIG, Debian
 from harness import Cluster
 from rig import paths
+from rig.certificates import Authority
 from rig.paths import ROOT, VENVS
 from rig.ports import free_port
 from rig.process import await_that
@@ -57,11 +59,26 @@ def test_role(debian, built, made, tmp_path, source):
         (file,) = made("packages", "x86_64").glob("*.deb")
     else:
         file = built("x86_64")
+    ca, port = Authority(tmp_path), free_port()
+
+    def issue():
+        """Puts a new certificate and its key on the controller, and returns the certificate."""
+        identity = ca.issue("witness", "127.0.0.1")
+        for part in identity:
+            debian.put(part, f"/root/play/{part.name}")
+        return identity.cert.read_text()
+
+    def serves(certificate):
+        return ssl.get_server_certificate(("127.0.0.1", port)) == certificate
+
+    first = issue()
     settings = {
         f"pg_witness_{source}": debian.put(file, f"/root/play/{file.name}"),
         "pg_witness_clusters": [{"name": "orders", "self_addr": f"127.0.0.1:{free_port()}", "password": "secret-4711",
                                  "partner_addrs": ["127.0.0.1:1", "127.0.0.1:2"]}],
-        "pg_witness_settings": {"http": {"listen": f"127.0.0.1:{free_port()}"}},
+        "pg_witness_settings": {"http": {"listen": f"127.0.0.1:{port}", "cert_file": "/etc/pg-witness/witness.crt",
+                                         "key_file": "/etc/pg-witness/witness.key"}},
+        "pg_witness_files": {name: f"/root/play/{name}" for name in ("witness.crt", "witness.key")},
         "pg_witness_environment": {"PATRONI_LOG_LEVEL": "DEBUG"},
     }
 
@@ -72,7 +89,7 @@ def test_role(debian, built, made, tmp_path, source):
         (tmp_path / "play.yml").write_text(json.dumps(playbook))
         debian.put(tmp_path / "play.yml", "/root/play/ansible/play.yml")
         status, said = run_playbook(debian, "/root/play/ansible/play.yml")
-        assert "secret-4711" not in said
+        assert "secret-4711" not in said and "PRIVATE KEY" not in said
         return status, int(re.search(r" changed=(\d+) ", said)[1]), said
 
     status, changes, said = play()
@@ -85,6 +102,14 @@ def test_role(debian, built, made, tmp_path, source):
     # Nothing changed, and the witness was not restarted.
     status, changes, said = play()
     assert (status, changes) == (0, 0), said
+    assert debian.unit("MainPID") == [pid]
+
+    # A renewed certificate is served without a restart.
+    assert serves(first)
+    renewed = issue()
+    status, _, said = play()
+    assert status == 0, said
+    await_that(lambda: serves(renewed), 30, debian.journal)
     assert debian.unit("MainPID") == [pid]
 
     # A configuration that is refused is not put in place, and the witness keeps running.

@@ -4,13 +4,16 @@ import ctypes
 import json
 import os
 import platform
+import ssl
 import subprocess
 import time
 
 import pytest
-from engine import ComposedWitness, ContainedWitness
+from engine import HELD, ComposedWitness, ContainedWitness
 from harness import Cluster
+from rig.certificates import Authority, https_server
 from rig.paths import ROOT
+from rig.ports import free_port
 from rig.process import await_that
 from test_programs import lead_lose_and_return
 
@@ -19,6 +22,8 @@ from kit.common import version
 from kit.debian import Archive, unpack
 
 pytestmark = pytest.mark.timeout(1500)
+
+BUNDLE = "/etc/ssl/certs/ca-certificates.crt"
 
 
 @pytest.fixture(scope="module")
@@ -83,6 +88,26 @@ def test_refuses_to_run_without_a_configuration(engine, image, words):
     assert done.returncode == 78
     for variable in ("PATRONI_RAFT_SELF_ADDR", "PATRONI_RAFT_PARTNER_ADDRS", "PATRONI_RAFT_DATA_DIR"):
         assert variable in done.stderr
+
+
+def test_the_ca_bundle_has_the_public_authorities(engine, image, tmp_path):
+    name = engine("create", image).stdout.strip()
+    engine("cp", f"{name}:{BUNDLE}", tmp_path / "bundle")
+    engine("rm", "--volumes", name)
+    trusted = ssl.create_default_context(cafile=tmp_path / "bundle").get_ca_certs()
+    assert len(trusted) > 100 and any("ISRG Root X1" in str(it["subject"]) for it in trusted)
+
+
+def test_a_server_is_verified_with_the_bundle_or_with_one_that_is_mounted(engine, image, tmp_path):
+    ca, port = Authority(tmp_path), free_port()
+    variables = ["PATRONI_RAFT_SELF_ADDR=127.0.0.1:1", "PATRONI_RAFT_PARTNER_ADDRS=127.0.0.1:2",
+                 "PATRONI_RAFT_DATA_DIR=/var/lib/pg-witness", f"PG_WITNESS_NOTIFY_HTTP_URL=https://127.0.0.1:{port}/"]
+    run = ["run", "--rm", *HELD, *(f"--env={variable}" for variable in variables)]
+    with https_server("127.0.0.1", port, ca.issue("hook", "127.0.0.1"), tmp_path) as log:
+        refused = engine(*run, image, "notify", "--test", check=False)
+        assert refused.returncode == 1 and "not issued by a trusted CA" in refused.stdout + refused.stderr, refused
+        engine(*run, f"--volume={ca.cert}:{BUNDLE}:ro", image, "notify", "--test")
+        assert '"event":"test"' in log.read_text()
 
 
 @pytest.mark.on_demand

@@ -17,5 +17,11 @@ pg_witness_unit: "{{ role_path }}/../../systemd/pg-witness.service"
 pg_witness_clusters: []
 # Other keys at the top of the configuration, such as {http: {listen: "0.0.0.0:8272", read_only: true}}.
 pg_witness_settings: {}
+# Files on the controller that the configuration names, such as certificates and keys. Each is copied to
+# /etc/pg-witness/NAME, where only the service can read it. A changed file reloads the service.
+#
+#   witness.crt: files/witness.crt
+#   witness.key: files/witness.key
+pg_witness_files: {}
 # Variables of the service; they override the configuration.
 pg_witness_environment: {}

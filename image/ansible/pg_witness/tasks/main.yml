@@ -64,6 +64,17 @@
   no_log: true
   notify: Restart pg-witness
 
+# Before the configuration, whose check reads them.
+- name: Copy certificates, keys and other files
+  ansible.builtin.copy:
+    src: "{{ item.value }}"
+    dest: /etc/pg-witness/{{ item.key }}
+    owner: pg-witness
+    mode: "0600"
+  loop: "{{ pg_witness_files | dict2items }}"
+  diff: false
+  notify: Reload pg-witness
+
 # It may hold passwords: no difference is shown, and others cannot read it.
 - name: Write the configuration
   ansible.builtin.copy:
@@ -76,7 +87,7 @@
   diff: false
   notify: Restart pg-witness
 
-- name: Restart it if something changed
+- name: Restart or reload it if something changed
   ansible.builtin.meta: flush_handlers
 
 - name: Start the service, now and at boot
