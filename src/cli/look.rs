@@ -248,7 +248,11 @@ fn request_path(place: &PagePlace, method: &str, path: &str) -> Result<Response,
             Some(_) => {
                 // The witness of our own configuration reads the same files.
                 let own = place.own_files.as_ref().map(TlsServer::check_files);
-                let why = own.and_then(Result::err).map_or(error, Into::into);
+                let why = match own {
+                    Some(Err(unusable)) => unusable.to_string(),
+                    Some(Ok(_)) => format!("{error}; if the files have changed, reload pg-witness"),
+                    None => error.to_string(),
+                };
                 LookFailure::Tls(Failure::Failed(format!(
                     "cannot establish TLS with {server}/: {why} (see pg-witness help tls)"
                 )))

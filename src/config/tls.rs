@@ -156,7 +156,7 @@ impl Config {
             add(&format!("notify: {}", target.name), client);
         }
         let alive_url = self.notify.alive_url.as_ref();
-        add("notify: alive_url", alive_url.and_then(of_url));
+        add("notify", alive_url.and_then(of_url));
         let updates = self
             .appliance
             .as_ref()

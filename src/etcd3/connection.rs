@@ -31,8 +31,8 @@ pub async fn serve(
 ) {
     let note = |protocol, about| service.member.note_wrong_protocol(protocol, about);
     if let Err(error) = connection.secure(tls).await {
-        // A load balancer's check connects and closes.
-        if error != TlsError::Closed {
+        // A load balancer's check connects and closes. An unusable file is reported by itself.
+        if !matches!(error, TlsError::Closed | TlsError::File(_)) {
             note(WrongProtocol::FailedTls, format!("{client}: {error}"));
         }
         return connection.reject(&error).await;

@@ -81,13 +81,19 @@ pub fn order(mode: SslMode, is_reversed: bool) -> (ProbeTransport, Option<ProbeT
 /// Returns `true` if the other transport might get a better answer than `first` got.
 pub fn is_rejected(first: ProbeTransport, protection: Protection, answer: &ProbeAnswer) -> bool {
     let was_declined = first == ProbeTransport::TlsIfOffered && protection == Protection::Off;
-    matches!(answer, ProbeAnswer::TlsFailed(_)) || (answer.is_hba_refusal() && !was_declined)
+    matches!(answer, ProbeAnswer::TlsFailed(_)) || (may_concern_transport(answer) && !was_declined)
 }
 
 /// Returns `true` if the answer of the second transport replaces that of the first.
 pub fn is_better(first: &ProbeAnswer, second: &ProbeAnswer) -> bool {
     let has_failed = |answer| matches!(answer, &ProbeAnswer::TlsFailed(_));
-    has_failed(first) || (!has_failed(second) && !second.is_hba_refusal())
+    has_failed(first) || (!has_failed(second) && !may_concern_transport(second))
+}
+
+/// Returns `true` for the errors with which servers reject a transport. PgBouncer uses 08P01 for all
+/// of its errors, including "SSL required".
+fn may_concern_transport(answer: &ProbeAnswer) -> bool {
+    answer.is_hba_refusal() || answer.error().is_some_and(|it| &*it.sqlstate == "08P01")
 }
 
 #[cfg(test)]

@@ -25,6 +25,9 @@ const TOUCH_TIME: Duration = Duration::from_secs(2);
 /// How often a standby looks whether the leader key is free; the real one is woken.
 const WATCH: Duration = Duration::from_millis(500);
 
+/// The length of an SSLRequest. Every other request is longer.
+const SSL_REQUEST_BYTES: usize = 8;
+
 /// `AuthenticationMD5Password`.
 const ASKS_FOR_PASSWORD: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
 
@@ -149,7 +152,11 @@ async fn serve(host: IpAddr, port: u16, answer: impl Fn() -> Option<Vec<u8>>) {
     while let Ok((stream, _)) = listener.accept().await {
         let answer = answer();
         reactor::spawn(async move {
-            let _ = stream.read(&mut [0; 1_024]).await;
+            let length = stream.read(&mut [0; 1_024]).await.unwrap_or(0);
+            if length == SSL_REQUEST_BYTES && answer.as_ref().is_some_and(|it| !it.is_empty()) {
+                let _ = stream.write_all(b"N").await;
+                let _ = stream.read(&mut [0; 1_024]).await;
+            }
             match answer {
                 Some(answer) => drop(stream.write_all(&answer).await),
                 None => drop(Timer::after(LOOP_WAIT).await),

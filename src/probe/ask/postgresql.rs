@@ -27,7 +27,7 @@ enum SslNegotiation {
     /// The startup packet may follow, in plain text or with TLS.
     Ready,
     /// The server sent this byte, which is neither consent nor refusal: it begins an error, or
-    /// another protocol.
+    /// another protocol. Nothing authenticates it, so it is not read if TLS is required.
     Unexpected(u8),
 }
 
@@ -209,6 +209,12 @@ async fn negotiate(
                 Some(Err(error)) => failed(error.to_string().into()),
                 None => failed("the TLS handshake did not complete in time".into()),
             }
+        }
+        (_, [b'R']) => Err(ProbeAnswer::NotPostgres(
+            "it requests authentication before the startup packet".into(),
+        )),
+        _ if transport == ProbeTransport::TlsOnly => {
+            failed("the server responded to the SSLRequest with an error or other data".into())
         }
         (_, [byte]) => Ok(SslNegotiation::Unexpected(byte)),
     }

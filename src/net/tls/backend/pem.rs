@@ -70,9 +70,7 @@ fn private_key(file: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = read(file)?;
     PrivateKeyDer::from_pem_slice(&text).map_err(|error| {
         let why = match error {
-            pem::Error::NoItemsFound => {
-                "no private key found; name a key in PEM format as key_file"
-            }
+            pem::Error::NoItemsFound => "no private key found; name a key in PEM format",
             _ => DAMAGED,
         };
         unusable(file, encryption(&text).unwrap_or(why))
@@ -91,7 +89,8 @@ fn read(file: &Path) -> Result<Zeroizing<Vec<u8>>, TlsError> {
         ErrorKind::NotFound => unusable(file, "no such file; copy it there, or correct the path"),
         ErrorKind::PermissionDenied => unusable(
             file,
-            "permission denied; make it readable for the user that runs pg-witness",
+            "permission denied; it must be readable for the service's user, and commands must run \
+             as that user or as root",
         ),
         _ => unusable(file, error),
     };
