@@ -170,7 +170,8 @@ def plan(options):
     stereo = [PYTHON, "tests/stereo/suite.py", "--witness", options.witness]
     # Each needs servers or programs that no other stage does.
     eyes = ["bash", "-c", 'tests/setup eyes && exec "$@"', "bash", *PYTEST, "tests/eyes"]
-    notify = ["bash", "-c", 'tests/setup notify && exec "$@"', "bash", *PYTEST, "tests/notify"]
+    notify = ["bash", "-c", 'tests/setup notify && exec "$@"', "bash", *PYTEST, "tests/notify",
+              *([] if options.long else ["-m", "not on_demand"])]
     etcd3 = ["bash", "-c", 'tests/setup etcd3 && exec "$@"', "bash", *PYTEST, "tests/etcd3"]
     # Downloads do not count towards the limits of the tests that need them.
     fetch = ["bash", "-c", "tests/setup notify && tests/setup etcd3"]

@@ -123,7 +123,7 @@ print(json.dumps([[f.name for f in families],
 
 
 def promtool(*args, **options):
-    done = subprocess.run([paths.VENVS.parent / "tools/promtool", *args], capture_output=True,
+    done = subprocess.run([paths.VENVS.parent / "tools/prometheus/usr/bin/promtool", *args], capture_output=True,
                           text=True, timeout=60, **options)
     assert done.returncode == 0 and not done.stderr, done.stdout + done.stderr
 

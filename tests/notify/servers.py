@@ -2,13 +2,18 @@
 `tests/setup notify`, and an HTTP server that records requests."""
 
 import email
+import email.message
 import email.policy
 import http.server
 import json
+import re
+import ssl
 import threading
 import urllib.request
+from pathlib import Path
 
 from rig import paths
+from rig.certificates import Identity
 from rig.ports import free_port
 from rig.process import Process, await_that
 
@@ -30,17 +35,33 @@ template(name="parts" type="string" string="%inputname%|%syslogseverity-text%|%a
 action(type="omfile" file="{folder}/messages" template="parts")
 """
 
-    def __init__(self, folder):
+    def __init__(self, folder, **settings):
         self.port = free_port()
         self.messages = folder / "messages"
-        (folder / "rsyslog.conf").write_text(self.CONFIG.format(folder=folder, port=self.port))
+        (folder / "rsyslog.conf").write_text(self.CONFIG.format(folder=folder, port=self.port, **settings))
         argv = [TOOLS / "usr/sbin/rsyslogd", "-n", "-i", "NONE", "-f", folder / "rsyslog.conf",
                 "-M", LIBRARIES / "rsyslog"]
         self.process = Process(argv, folder / "rsyslog.log", env={"LD_LIBRARY_PATH": str(LIBRARIES)})
         await_that(lambda: is_open(self.port), LIMIT_S, "rsyslog")
 
     def lines(self):
-        return self.messages.read_text().splitlines() if self.messages.exists() else []
+        return self.messages.read_text(errors="replace").splitlines() if self.messages.exists() else []
+
+
+class TlsRsyslog(Rsyslog):
+    """Accepts only TLS and, with `verifies_clients`, only clients with a certificate of `ca`."""
+
+    CONFIG = """
+global(workDirectory="{folder}" DefaultNetstreamDriverCAFile="{ca}"
+       DefaultNetstreamDriverCertFile="{identity.cert}" DefaultNetstreamDriverKeyFile="{identity.key}")
+module(load="imtcp" StreamDriver.Name="ossl" StreamDriver.Mode="1" StreamDriver.AuthMode="{mode}")
+input(type="imtcp" address="127.0.0.1" port="{port}")
+template(name="parts" type="string" string="%syslogseverity-text%|%app-name%|%msgid%|%msg%\\n")
+if $inputname == "imtcp" then action(type="omfile" file="{folder}/messages" template="parts")
+"""
+
+    def __init__(self, folder: Path, identity: Identity, ca: Path, verifies_clients: bool = False) -> None:
+        super().__init__(folder, identity=identity, ca=ca, mode="x509/certvalid" if verifies_clients else "anon")
 
 
 class Smtp:
@@ -59,39 +80,68 @@ class Smtp:
         return [email.message_from_bytes(file.read_bytes(), policy=email.policy.default) for file in files]
 
 
-class Alertmanager:
-    """`alerts()` returns the active alerts."""
+class Submission(Smtp):
+    """A provider's server, see `submission.py`. `commands()` returns what its clients have sent."""
 
-    def __init__(self, folder):
+    def __init__(self, folder: Path, tls: str, identity: Identity, login: str = "", mechanism: str = "PLAIN") -> None:
+        self.port = free_port()
+        self.folder = folder / "mails"
+        argv = ["/usr/bin/python3", Path(__file__).with_name("submission.py"), self.port, self.folder, tls, *identity,
+                login, mechanism]
+        self.process = Process(argv, folder / "smtp.log")
+        await_that(lambda: is_open(self.port), LIMIT_S, self.process.log.read_text)
+
+    def commands(self) -> list[str]:
+        return re.findall(r">> b'(\w+)", self.process.log.read_text())
+
+
+class Alertmanager:
+    """`alerts()` returns the active alerts. With `identity` it serves https. With `webhook` it notifies that URL."""
+
+    def __init__(self, folder, identity=None, webhook=None):
         self.port = free_port()
         config = folder / "alertmanager.yml"
-        config.write_text(json.dumps({"route": {"receiver": "none"}, "receivers": [{"name": "none"}]}))
+        route = {"receiver": "all", "group_by": ["alertname"], "group_wait": "0s", "group_interval": "1s"}
+        receiver = {"name": "all", "webhook_configs": [{"url": webhook}] if webhook else []}
+        config.write_text(json.dumps({"route": route, "receivers": [receiver]}))
         # It reads its templates from /usr/share only.
         argv = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /usr/share && exec "$@"', TOOLS / "usr/share",
                 TOOLS / "usr/bin/prometheus-alertmanager", f"--config.file={config}", "--cluster.listen-address=",
                 f"--storage.path={folder}/alertmanager", f"--web.listen-address=127.0.0.1:{self.port}"]
-        self.url = f"http://127.0.0.1:{self.port}/api/v2/alerts"
-        self.process = Process(argv, folder / "alertmanager.log")
-        await_that(lambda: is_open(self.port), LIMIT_S, "Alertmanager")
+        if identity:
+            web = {"tls_server_config": {"cert_file": str(identity.cert), "key_file": str(identity.key)}}
+            (folder / "web.yml").write_text(json.dumps(web))
+            argv.append(f"--web.config.file={folder}/web.yml")
+        self.url = f"{'https' if identity else 'http'}://127.0.0.1:{self.port}/api/v2/alerts"
+        self._argv, self._log = argv, folder / "alertmanager.log"
+        self.start()
+
+    def start(self) -> None:
+        self.process = Process(self._argv, self._log)
+        await_that(lambda: is_open(self.port), LIMIT_S, self._log.read_text)
 
     def alerts(self):
-        with urllib.request.urlopen(self.url, timeout=5) as answer:
+        unverified = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        unverified.check_hostname, unverified.verify_mode = False, ssl.CERT_NONE
+        with urllib.request.urlopen(self.url, timeout=5, context=unverified) as answer:
             return json.load(answer)
 
 
 class Recorder:
-    """An HTTP server that records each request: method, path, headers and body."""
+    """An HTTP server that records each request: method, path, headers and body. With `tls` it serves https."""
 
-    def __init__(self, port=None):
+    def __init__(self, port=None, tls=None):
         self.requests = requests = []
+        respond = self.respond
 
         class Handler(http.server.BaseHTTPRequestHandler):
             def do_POST(self):
                 body = self.rfile.read(int(self.headers.get("Content-Length", 0))).decode()
                 requests.append((self.command, self.path, self.headers, body))
-                self.send_response(200)
+                code, text = respond(self.path, self.headers, body)
+                self.send_response(code)
                 self.end_headers()
-                self.wfile.write(b"thanks\n")
+                self.wfile.write(text.encode())
 
             do_GET = do_POST
 
@@ -100,7 +150,13 @@ class Recorder:
 
         self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port or 0), Handler)
         self.port = self.server.server_port
+        if tls:
+            self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)
         threading.Thread(target=self.server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
+
+    def respond(self, path: str, headers: email.message.Message, body: str) -> tuple[int, str]:
+        """Returns the status code and the body of the response."""
+        return 200, "thanks\n"
 
     def notifications(self, path):
         """The JSON bodies that were posted to `path`."""

@@ -1,84 +1,15 @@
 """Notifications as real servers receive them."""
 
 import json
-import os
-import signal
 import socket
-import subprocess
-import urllib.request
 
-import pytest
 from harness import Cluster
-from rig import paths
 from rig.ports import free_port
-from rig.process import Process, await_that
+from rig.process import await_that
+from sender import Witness, member
 from servers import Alertmanager, Recorder, Rsyslog, Smtp
 
 LIMIT_S = 30
-
-
-@pytest.fixture
-def start():
-    """Starts a server that ends with the test."""
-    started = []
-
-    def one(kind, *arguments):
-        started.append(kind(*arguments))
-        return started[-1]
-
-    yield one
-    for server in started:
-        server.close() if isinstance(server, Recorder) else server.process.kill()
-
-
-@pytest.fixture
-def recorder(start):
-    return start(Recorder)
-
-
-class Witness:
-    """A witness alone, whose cluster Patroni has never written to: a failover would not work."""
-
-    def __init__(self, folder, notify):
-        self.file = folder / "pg-witness.json"
-        self.log = folder / "log"
-        self.page = f"127.0.0.1:{free_port()}"
-        self.address = f"127.0.0.1:{free_port()}"
-        self.configure(notify)
-
-    def configure(self, notify):
-        self.file.write_text(json.dumps({
-            "data_dir": str(self.file.parent / "data"),
-            "http": {"listen": self.page},
-            "clusters": [{"name": "orders", "self_addr": self.address, "bind_addr": self.address, "bootstrap": "new"}],
-            "notify": notify,
-        }))
-
-    def run(self):
-        self.process = Process([paths.pg_witness(), "run", self.file], self.log)
-        return self
-
-    def reload(self, notify):
-        self.configure(notify)
-        os.kill(self.process.pid, signal.SIGHUP)
-
-    def count(self, result):
-        """How many notifications of `http-1` had this result."""
-        try:
-            with urllib.request.urlopen(f"http://{self.page}/metrics", timeout=5) as answer:
-                text = answer.read().decode()
-        except OSError:
-            return 0
-        [value] = [line.split()[1] for line in text.splitlines()
-                   if line.startswith(f'pg_witness_notifications_total{{target="http-1",result="{result}"}}')]
-        return int(value)
-
-    def send_test(self, *words):
-        """`notify --test`: its exit status, the result for each target, and its errors."""
-        argv = [paths.pg_witness(), "notify", "--test", *words, "--config", str(self.file)]
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
-        lines = [line.split(maxsplit=1) for line in done.stdout.splitlines()]
-        return done.returncode, {name: result for name, result in lines}, done.stderr
 
 
 def test_every_target_accepts_a_test_notification(tmp_path, start, recorder):
@@ -163,12 +94,6 @@ def test_a_reload_sends_what_waits_to_the_new_target(tmp_path, start, recorder):
     await_that(lambda: recorder.notifications("/hunter2"), 5, witness.log.read_text)
     await_that(lambda: witness.count("accepted"), LIMIT_S, witness.log.read_text)
     assert "hunter2" not in witness.log.read_text()
-
-
-def member(role, state, timeline=1):
-    """What Patroni writes under a member's key."""
-    return json.dumps({"role": role, "state": state, "xlog_location": 1000, "timeline": timeline, "version": "4.1.5",
-                       "conn_url": "postgres://127.0.0.1:5432/postgres", "api_url": "http://127.0.0.1:8008/patroni"})
 
 
 def test_a_problem_its_end_and_a_failover_are_notified(tmp_path, start, recorder, monkeypatch):

@@ -2,6 +2,7 @@
 
 import contextlib
 import ipaddress
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -21,6 +22,11 @@ class Identity(NamedTuple):
 
     cert: Path
     key: Path
+
+    def server_context(self) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.load_cert_chain(self.cert, self.key)
+        return context
 
 
 class Authority:
