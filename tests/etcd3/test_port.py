@@ -137,4 +137,4 @@ def test_check_config_names_leftovers_in_the_file_of_patroni(tmp_path, has_raft)
     file.write_text("etcd: {host: 127.0.0.1}\netcd3: {host: 127.0.0.1, protocol: https}\n" + raft * has_raft)
     output = run("check-config", file).stdout
     assert f"warning: {file}: etcd: Patroni prefers this section" in output
-    assert f"warning: {file}: etcd3.protocol: Patroni connects with TLS" in output
+    assert "etcd3.protocol" not in output

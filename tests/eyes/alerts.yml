@@ -118,3 +118,25 @@ tests:
           - exp_labels: {severity: warning, instance: "w:8272", cluster: main}
             exp_annotations:
               summary: "The disk of w:8272 takes 1s for a sync"
+
+  # The clock of a test starts at 0. One certificate has 30 days left at 00:10, and is renewed at 00:20.
+  - name: a certificate that expires, and one that is unusable
+    interval: 1m
+    input_series:
+      - {series: 'pg_witness_certificate_expiry_timestamp_seconds{instance="w:8272", key="http.cert_file"}', values: "2592600x19 31536000x20"}
+      - {series: 'pg_witness_certificate_expiry_timestamp_seconds{instance="w:8272", cluster="main", key="etcd3.cert_file"}', values: "_x25 0x15"}
+    alert_rule_test:
+      - {eval_time: 14m, alertname: PgWitnessCertificateExpires}
+      - eval_time: 17m
+        alertname: PgWitnessCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "w:8272", key: http.cert_file}
+            exp_annotations:
+              summary: "The certificate http.cert_file on w:8272 expires within 30 days, or is unusable"
+      - {eval_time: 21m, alertname: PgWitnessCertificateExpires}
+      - eval_time: 32m
+        alertname: PgWitnessCertificateExpires
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "w:8272", cluster: main, key: etcd3.cert_file}
+            exp_annotations:
+              summary: "The certificate etcd3.cert_file on w:8272 expires within 30 days, or is unusable"
