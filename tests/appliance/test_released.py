@@ -1,13 +1,54 @@
-"""Today's system on the card of each released commit (`tests/contract`)."""
+"""Today's system and program on the card of each released commit (`tests/contract`)."""
+
+from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
-from contract import cards
+from contract import built, cards
 from contract.releases import HERE, RELEASES, surface
+from guest import BootedCluster, Wire
+from rig.network import Network
+from updates import HURRY, wired_board, writing
+
+from kit import build
+from kit.common import target
 
 pytestmark = pytest.mark.timeout(1800)
+
+#: The releases whose cards install updates.
+UPDATABLE = [release for release in RELEASES if "update_keys" in (HERE / release / "card" / cards.SETTINGS).read_text()]
 
 
 @pytest.mark.parametrize("release", RELEASES)
 def test_what_a_released_card_kept_opens_whole(card, release, tmp_path):
     facts = set(surface(release)["cards"]["card"])
     assert cards.opened(HERE / release / "card", card("pi"), tmp_path, facts) == facts
+
+
+@pytest.fixture(params=UPDATABLE)
+def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedCluster]:
+    """A cluster whose witness is the Raspberry Pi's card of a release."""
+    image = built.card(request.param)
+    with Network("released") as network, BootedCluster(tmp_path, network, "virt", image, "secret", Wire) as cluster:
+        yield cluster
+
+
+@pytest.mark.on_demand
+@pytest.mark.timeout(3600)
+def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
+    """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
+    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(build.BYTES_MAX, b"\0")
+    witness = wired.witness
+    witness.configure(appliance=wired_board(key))
+    web("91.0.0", program)
+    witness.start(HURRY)
+    for node in wired.nodes:
+        node.start()
+    wired.settle()
+    with writing(wired):
+        witness.await_line("version 91.0.0 is kept")
+    witness.kill()
+    web("92.0.0", program)
+    witness.start(HURRY)
+    witness.await_line("Version 92.0.0 waits")
+    wired.settle()
