@@ -11,6 +11,7 @@ from pathlib import Path
 import postgres
 import pytest
 from rig import paths
+from rig.certificates import Authority
 from rig.process import Process, await_that
 
 
@@ -67,6 +68,19 @@ def make(templates):
 @pytest.fixture
 def server(make, major):
     return make(major)
+
+
+@pytest.fixture
+def authority(tmp_path: Path) -> Authority:
+    return Authority(tmp_path)
+
+
+@pytest.fixture
+def password(tmp_path: Path) -> Path:
+    """A file with the password of the roles."""
+    file = tmp_path / "password"
+    file.write_text("pass word\n")
+    return file
 
 
 @pytest.fixture

@@ -17,6 +17,7 @@ from pathlib import Path
 sys.path[:0] = [str(Path(__file__).resolve().parent.parent), str(Path(__file__).resolve().parent.parent / "cluster")]
 
 from harness import Cluster  # noqa: E402
+from postgres import startup_packet  # noqa: E402
 from rig.process import await_that  # noqa: E402
 
 SERVERS = 100
@@ -44,7 +45,7 @@ class Servers:
         while True:
             connection, _ = listener.accept()
             try:
-                connection.recv(1000)
+                startup_packet(connection)
                 connection.sendall(REQUEST)
                 connection.recv(1)
             except OSError:

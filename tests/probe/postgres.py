@@ -10,12 +10,14 @@ import time
 from pathlib import Path
 
 from rig import paths
+from rig.certificates import Identity
 from rig.ports import free_port
 from rig.process import Process, await_that
 
 #: Debian's, and those that `tests/setup` could get beside it.
 OTHERS = Path(os.environ.get("PG_WITNESS_POSTGRES", "/opt/pg-witness-tests/postgres"))
 USER = "postgres"
+SSL_REQUEST = struct.pack("!II", 8, 80877103)
 
 
 def majors():
@@ -28,6 +30,15 @@ def majors():
 def as_user(argv, **kwargs):
     return subprocess.run(["setpriv", "--reuid", USER, "--regid", USER, "--init-groups", "--",
                            *map(str, argv)], capture_output=True, text=True, **kwargs)
+
+
+def startup_packet(connection: socket.socket) -> bytes:
+    """Returns the client's startup packet, after declining its SSLRequest as a server without TLS does."""
+    packet = connection.recv(1000)
+    if packet == SSL_REQUEST:
+        connection.sendall(b"N")
+        packet = connection.recv(1000)
+    return packet
 
 
 def template(major, folder):
@@ -72,6 +83,19 @@ class Server:
         with open(self.data / "postgresql.conf", "a") as conf:
             for name, value in settings.items():
                 conf.write(f"{name} = {value}\n")
+
+    def install(self, file: Path, name: str) -> Path:
+        """Copies a file into the data directory, readable only by the server."""
+        copy = self.data / name
+        shutil.copyfile(file, copy)
+        shutil.chown(copy, USER, USER)
+        copy.chmod(0o600)
+        return copy
+
+    def use_tls(self, identity: Identity) -> None:
+        self.install(identity.cert, "server.crt")
+        self.install(identity.key, "server.key")
+        self.set(ssl="on")
 
     def hba(self, *lines):
         (self.data / "pg_hba.conf").write_text("\n".join(lines) + "\n")

@@ -23,7 +23,7 @@ def bouncer(make, tmp_path_factory):
     folder.mkdir()
     processes = []
 
-    def start(auth_type):
+    def start(auth_type, **settings):
         (folder / "users").write_text('"postgres" "pass word"\n"plain" ""\n')
         (folder / "ini").write_text(f"""[databases]
 postgres = host=127.0.0.1 port={server.port}
@@ -35,7 +35,7 @@ auth_file = {folder}/users
 unix_socket_dir =
 server_login_retry = 1
 query_wait_timeout = 3
-""")
+""" + "".join(f"{name} = {value}\n" for name, value in settings.items()))
         for file in (folder, folder / "users", folder / "ini"):
             shutil.chown(file, USER, USER)
         log = server.data.parent / "pool.log"
@@ -80,3 +80,18 @@ def test_its_own_complaints_prove_nothing(bouncer, ask, tmp_path):
     password.write_text("pass word")
     said = ask(url, timeout=10, password_file=password)
     assert said["login"].startswith("failed:") or said["login"].endswith("(SQLSTATE 08P01)"), said
+
+
+def test_pool_that_requires_tls_accepts_the_probe(bouncer, ask, authority, password):
+    server, start = bouncer
+    identity = authority.issue("pool", "127.0.0.1")
+    url = start("scram-sha-256", client_tls_sslmode="require", client_tls_cert_file=server.install(identity.cert, "pool.crt"),
+                client_tls_key_file=server.install(identity.key, "pool.key"))
+    said = ask(url)
+    assert (said["text"], said["tls"]) == ("asked for SCRAM-SHA-256", "unverified"), said
+    said = ask(url, sslmode="verify-full", sslrootcert=authority.cert, password_file=password)
+    assert (said["answer"], said["login"], said["tls"]) == ("accepting", "primary", "verified"), said
+    # PgBouncer rejects plain text with 08P01, where PostgreSQL uses 28000.
+    said = ask(url, sslmode="allow")
+    assert (said["answer"], said["tls"]) == ("accepting", "unverified"), said
+    assert "SSL required" in ask(url, sslmode="disable")["message"]

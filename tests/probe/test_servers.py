@@ -8,11 +8,14 @@ import socket
 import subprocess
 import threading
 import time
+from collections.abc import Callable
 
 import pytest
 from conftest import asks
+from postgres import SSL_REQUEST, startup_packet
 from rig.network import Network
 from rig.ports import free_port
+from rig.process import await_that
 
 REQUEST = b"R\0\0\0\x08\0\0\0\x03"
 
@@ -75,23 +78,29 @@ def fake():
         server.close()
 
 
-def says(text, hangs_up=True):
+def says(text, hangs_up=True, read=startup_packet):
     def script(connection):
-        connection.recv(1000)
+        read(connection)
         connection.sendall(text)
         if not hangs_up:
             connection.recv(1)
     return script
 
 
+def first_packet(connection: socket.socket) -> bytes:
+    return connection.recv(1000)
+
+
 def endless(piece):
     def script(connection):
+        startup_packet(connection)
         while True:
             connection.sendall(piece)
     return script
 
 
 def slowly(connection):
+    startup_packet(connection)
     for byte in REQUEST:
         connection.sendall(bytes([byte]))
         time.sleep(0.5)
@@ -145,8 +154,11 @@ def test_unreachable_and_black_holes(ask):
     (b"R\x7f\xff\xff\xff" + b"x" * 100, "not PostgreSQL: it sends an invalid message length"),
     (b"E\0\0\0\x05\0", "not PostgreSQL: its error"),
 ])
-def test_no_postgresql(ask, fake, text, beginning):
-    said = ask(fake(says(text)).url())
+@pytest.mark.parametrize("read", [first_packet, startup_packet])
+def test_no_postgresql(ask, fake, text, beginning, read):
+    if read is first_packet and text.startswith(b"R"):
+        beginning = "not PostgreSQL: it requests authentication before the startup packet"
+    said = ask(fake(says(text, read=read)).url())
     assert said["answer"] == "not-postgresql"
     assert said["text"].startswith(beginning), said
 
@@ -161,7 +173,8 @@ def test_silence(ask, fake):
     said = ask(fake(lambda c: time.sleep(10)).url(), timeout=1)
     assert (said["answer"], said["text"]) == ("silent", "connected, but no answer")
     assert time.monotonic() - began < 5
-    assert ask(fake(says(b"")).url())["text"] == "connected, but no answer"
+    for read in (first_packet, startup_packet):
+        assert ask(fake(says(b"", read=read)).url())["text"] == "connected, but no answer"
     # Half an answer is none.
     assert ask(fake(says(b"R\0\0\0\x08\0", hangs_up=False)).url(), timeout=1)["answer"] == "silent"
 
@@ -190,7 +203,7 @@ def test_harm_costs_a_bounded_amount(fake, script):
 
 def test_never_two_probes_at_one_server(fake):
     def script(connection):
-        connection.recv(1000)
+        startup_packet(connection)
         time.sleep(0.1)
         connection.sendall(REQUEST)
         connection.recv(1)
@@ -220,7 +233,7 @@ def test_the_connection_is_watched_and_left(fake, ask):
     seen = {}
 
     def script(connection):
-        seen["startup"] = connection.recv(1000)
+        seen["startup"] = startup_packet(connection)
         connection.sendall(REQUEST)
         seen["behind"] = connection.recv(1000)
 
@@ -235,7 +248,7 @@ def test_health_follows_three_tries(fake):
     answers.set()
 
     def script(connection):
-        connection.recv(1000)
+        startup_packet(connection)
         if answers.is_set():
             connection.sendall(REQUEST)
 
@@ -284,7 +297,7 @@ def test_it_logs_in_only_where_it_may(ask, fake, tmp_path):
     heard = []
 
     def serve(connection):
-        connection.recv(1000)
+        startup_packet(connection)
         connection.sendall(md5)
         heard.append(connection.recv(1000))
 
@@ -307,3 +320,49 @@ def test_what_each_host_has_for_itself_is_not_asked(ask, fake):
     assert (said["answer"], said["health"]) == ("no-target", "unknown")
     assert said["text"].startswith("not probed: this address is local to each host"), said
     assert heard == []
+
+
+def after_ssl_request(reply: bytes, received: list[bytes]) -> Callable[[socket.socket], None]:
+    """Returns a script that sends `reply` to an SSLRequest, and then only records what else arrives.
+    It asks a client without TLS for a password."""
+    def script(connection: socket.socket) -> None:
+        if connection.recv(1000) != SSL_REQUEST:
+            connection.sendall(REQUEST)
+            return
+        connection.sendall(reply)
+        rest = b""
+        try:
+            while more := connection.recv(4096):
+                rest += more
+        finally:
+            received.append(rest)
+
+    return script
+
+
+@pytest.mark.parametrize("reply, cause", [
+    (b"S", "handshake did not complete in time"),
+    (b"S" + REQUEST, "TLS"),
+    (b"N", "does not offer TLS"),
+], ids=["stalled", "plain-text-after-consent", "declined"])
+def test_required_tls_that_fails_sends_no_startup_packet(ask, fake, password, reply, cause):
+    received = []
+    server = fake(after_ssl_request(reply, received))
+    said = ask(server.url(), sslmode="require", user="secret_role", password_file=password, timeout=2)
+    assert (said["answer"], said["health"]) == ("tls-failed", "unknown"), said
+    assert cause in said["tls_failure"]
+    await_that(lambda: received, 10, "the connection to close")
+    assert server.connections == 1 and b"secret_role" not in received[0]
+
+
+def test_prefer_falls_back_after_a_stalled_handshake(ask, fake):
+    said = ask(fake(after_ssl_request(b"S", [])).url(), timeout=3)
+    assert (said["answer"], said["health"], said["tls"]) == ("accepting", "healthy", "off"), said
+    assert "handshake did not complete in time" in said["tls_failure"]
+
+
+def test_unauthenticated_reply_to_the_ssl_request_is_not_healthy(ask, fake, authority):
+    error = b"SFATAL\0VFATAL\0C28000\0Mno entry\0\0"
+    for reply in (REQUEST, b"E" + (len(error) + 4).to_bytes(4, "big") + error):
+        said = ask(fake(after_ssl_request(reply, [])).url(), sslmode="verify-full", sslrootcert=authority.cert)
+        assert said["answer"] in ("tls-failed", "not-postgresql"), said

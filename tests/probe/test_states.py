@@ -5,6 +5,7 @@ import json
 import os
 import signal
 
+import pytest
 from rig.process import await_that
 
 HOST = "host all all all"
@@ -54,6 +55,19 @@ def test_a_server_without_a_line_for_us_logs_one_refusal_and_is_still_watched(ma
     server.process.pause()
     await_that(lambda: answers()[-1] == "silent", 30, answers)
     server.process.resume()
+
+
+@pytest.mark.parametrize("method, options", [("gss", {}), ("trust", {"user": "nobody"}), ("trust", {"database": "nowhere"})],
+                         ids=["gss", "missing-role", "missing-database"])
+def test_authentication_that_logs_fatal_is_not_repeated_at_each_probe(make, watch, method, options):
+    server = make()
+    server.hba(f"{HOST} {method}")
+    server.start()
+    answers = watch(server.url(), interval=0.2, timeout=5, **options)
+    await_that(lambda: server.output().count("connection received") >= 8, 30, server.output)
+    # A second one only if the machine stood still for the timeout.
+    assert server.output().count("FATAL") in (1, 2), server.output()
+    assert answers() == ["accepting"]
 
 
 def test_too_many_connections(server, ask, ask_until):
