@@ -17,7 +17,7 @@ from .cluster import RELAY_MARK, RELAY_PORT, await_that
 from .fault import await_yes
 from .host import DATABASE_DISK, PATRONI_CONFIG, WITNESS_CONFIG
 from .node import POSTGRES_PORT, REST_PORT
-from .production import ARCHIVE_WAL, DATA_DIR, SCOPE, Production, Server
+from .production import ARCHIVE_WAL, DATA_DIR, HBA_ROLE, SCOPE, Production, Server
 from .trouble import TAKES_OVER, cluster, what_follows
 
 Step = Callable[[Production], object]
@@ -213,34 +213,49 @@ def witness_behind_black_hole(s: Production) -> None:
     await_that(lambda: cluster(s), 30, "the witness to start")
 
 
-def probe_admitted(login: bool) -> Step:
-    """pg_hba admits the witness. With `login`, every pg-witness also has a role and its password,
-    and may log in on its own host."""
-    def make(s: Production) -> None:
-        primary, address = _server(s, "primary"), s.witness.machine.address
-        lines = yaml.safe_load(primary.config.read_text())["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
-        s.configure({"postgresql": {"pg_hba": [*lines, f"host all all {address}/32 scram-sha-256"]}})
-        await_that(lambda: all(address in (node.postgres_data / "pg_hba.conf").read_text() for node in s.nodes.values()),
-                   30, "Patroni to write pg_hba.conf")
-        if login:
-            password, file = "only-for-the-probe", "/etc/pg-witness/probe.password"
-            s.query(primary, f"CREATE ROLE probe LOGIN PASSWORD '{password}'")
-            for member in s.members.values():
-                member.host.install(file, password)
-                config = json.loads(member.host.path(WITNESS_CONFIG).read_text())
-                config["probe"] = {"user": "probe", "password_file": file}
-                member.host.install(WITNESS_CONFIG, json.dumps(config))
-        for member in s.members.values() if login else [s.witness]:
-            (member.program if member is s.witness else member.store).restart()
-            await_that(member.votes, 60, f"{member} to vote")
-        # After a restart of its store, Patroni may need its whole retry_timeout to refresh the leader key.
-        restarted = len(primary.log.read_bytes())
-        await_that(lambda: b"the leader with the lock" in primary.log.read_bytes()[restarted:], 60,
-                   "Patroni to refresh the leader key")
-        s.await_well()
-        await_yes(s)
+def _replace_probe_line(s: Production, *lines: str) -> None:
+    """Replaces the line for the witness that `new-cluster` has put into pg_hba."""
+    written = yaml.safe_load(_server(s, "primary").config.read_text())["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
+    s.configure({"postgresql": {"pg_hba": [*(line for line in written if HBA_ROLE not in line), *lines]}})
+    await_that(lambda: all(HBA_ROLE not in (node.postgres_data / "pg_hba.conf").read_text() for node in s.nodes.values()),
+               30, "Patroni to write pg_hba.conf")
 
-    return make
+
+def probe_rejected(s: Production) -> None:
+    _replace_probe_line(s)
+    await_that(lambda: all(map(Server.rejected_logins, s.nodes.values())), 60, "both servers to reject the probe", every_s=1)
+
+
+def probe_unnoticed(s: Production) -> None:
+    """No fault. Asserts that PostgreSQL has rejected no probe so far, after each was answered."""
+    def answers() -> list[str]:
+        return [server["probe"]["answer"] for server in cluster(s)["postgresql"][0]["members"]]
+
+    await_that(lambda: answers() == ["accepting"] * 2, 60, answers, every_s=1)
+    rejected = [line for node in s.nodes.values() for line in node.rejected_logins()]
+    assert not rejected, rejected[0]
+
+
+def probe_logs_in(s: Production) -> None:
+    """Every pg-witness gets a role and its password, and may log in on its own host."""
+    primary = _server(s, "primary")
+    password, file = "only-for-the-probe", "/etc/pg-witness/probe.password"
+    _replace_probe_line(s, f"host postgres probe {s.witness.machine.address}/32 scram-sha-256")
+    s.query(primary, f"CREATE ROLE probe LOGIN PASSWORD '{password}'")
+    for member in s.members.values():
+        member.host.install(file, password)
+        config = json.loads(member.host.path(WITNESS_CONFIG).read_text())
+        config["probe"] = {"user": "probe", "password_file": file}
+        member.host.install(WITNESS_CONFIG, json.dumps(config))
+    for member in s.members.values():
+        (member.program if member is s.witness else member.store).restart()
+        await_that(member.votes, 60, f"{member} to vote")
+    # After a restart of its store, Patroni may need its whole retry_timeout to refresh the leader key.
+    restarted = len(primary.log.read_bytes())
+    await_that(lambda: b"the leader with the lock" in primary.log.read_bytes()[restarted:], 60,
+               "Patroni to refresh the leader key")
+    s.await_well()
+    await_yes(s)
 
 
 def application_reconnects(s: Production) -> None:

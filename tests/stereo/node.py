@@ -7,6 +7,7 @@ import re
 import shlex
 import shutil
 import signal
+import ssl
 import time
 import urllib.request
 
@@ -22,6 +23,7 @@ POSTGRES_PORT = 5432
 REST_PORT = 8008
 #: Where a pg-witness beside Patroni serves it.
 STORE_PORT = 2379
+STATUS_PORT = 8272
 
 
 class Member:
@@ -32,6 +34,8 @@ class Member:
         self.machine = machine
         self.folder = folder
         self._step = step
+        #: Set if the status page of its pg-witness uses TLS.
+        self.status_tls: ssl.SSLContext | None = None
         folder.mkdir()
 
     def __str__(self):
@@ -43,12 +47,18 @@ class Member:
 
     def votes(self):
         """Whether the vote of the pg-witness there counts, as it says itself."""
-        def ask():
+        return self.get("readyz", timeout_s=5) is not None
+
+    def get(self, path: str, timeout_s: float = 10) -> str | None:
+        """Returns a page of the pg-witness there, or None if the request fails."""
+        url = f"{'https' if self.status_tls else 'http'}://127.0.0.1:{STATUS_PORT}/{path}"
+
+        def ask() -> str | None:
             try:
-                with urllib.request.urlopen("http://127.0.0.1:8272/readyz", timeout=5):
-                    return True
+                with urllib.request.urlopen(url, timeout=timeout_s, context=self.status_tls) as response:
+                    return str(response.read().decode())
             except OSError:
-                return False
+                return None
 
         return self.machine.do(ask)
 

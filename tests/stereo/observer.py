@@ -5,6 +5,7 @@ It is a read-only member, as patronictl is one, asks all members for their `stat
 all PostgreSQLs whether they are in recovery, and all Patronis who they think is what."""
 
 import json
+import ssl
 import sys
 import threading
 import time
@@ -36,6 +37,8 @@ class Observer:
         self._events = []
         self._offset = 0
         self.process = None
+        #: The files of a client certificate and its key, if the REST APIs use TLS.
+        self.rest_api_identity: list[str] | None = None
 
     def watch(self, members, nodes):
         """`members`: name -> Raft address; `nodes`: name -> PostgreSQL host."""
@@ -44,7 +47,7 @@ class Observer:
         self.notes.touch()
         root = str(Path(__file__).resolve().parent.parent)
         config = {"notes": str(self.notes), "members": members, "nodes": nodes, "password": self._password,
-                  "every_s": self._every_s}
+                  "every_s": self._every_s, "identity": self.rest_api_identity}
         self.process = Process([paths.python(), __file__, json.dumps(config)],
                                self.log, self.machine, env={"PYTHONPATH": root})
 
@@ -142,12 +145,18 @@ def watch_node(notes, name, host, every_s):
         time.sleep(every_s)
 
 
-def watch_patroni(notes, name, host, every_s):
+def watch_patroni(notes, name, host, every_s, identity):
     """`view`: the nodes' roles as this Patroni has them from the store, or none: it does
     not answer. `sync_standby` says that `/sync` names it."""
+    url, tls = f"http://{host}:8008/cluster", None
+    if identity:
+        # Not verified, so that it also sees a Patroni whose certificate has expired.
+        url, tls = f"https://{host}:8008/cluster", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+        tls.load_cert_chain(*identity)
     while True:
         try:
-            with urllib.request.urlopen(f"http://{host}:8008/cluster", timeout=2) as reply:
+            with urllib.request.urlopen(url, timeout=2, context=tls) as reply:
                 roles = {member["name"]: member["role"] for member in json.load(reply)["members"]}
         except (OSError, ValueError):
             roles = None
@@ -162,7 +171,7 @@ def main():
                for name, address in config["members"].items()]
     threads += [threading.Thread(target=watch_node, args=(notes, name, host, every_s))
                 for name, host in config["nodes"].items()]
-    threads += [threading.Thread(target=watch_patroni, args=(notes, name, host, every_s))
+    threads += [threading.Thread(target=watch_patroni, args=(notes, name, host, every_s, config["identity"]))
                 for name, host in config["nodes"].items()]
     for thread in threads:
         thread.start()

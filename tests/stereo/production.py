@@ -2,6 +2,7 @@
 archiving, a nested namespace and a write load. `_customize` has all changes to those files."""
 
 import json
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -24,6 +25,8 @@ SCOPE, NAMESPACE = "orders", "/prod/db"
 TIMING = "20/2/9"
 DATA_DIR = f"{DATABASE_DISK}/patroni/{SCOPE}"
 RAFT_PORT = 2222
+#: The role for which `new-cluster` admits the witness's probe. It does not exist.
+HBA_ROLE = "pg_witness_probe"
 
 #: Stand-ins for a backup tool. The archive keeps the newest eight segments.
 ARCHIVE_WAL, RESTORE_WAL = "/usr/local/bin/archive-wal", "/usr/local/bin/restore-wal"
@@ -46,7 +49,7 @@ class Server(Node):
         self.postgres_data = self.host.path(DATA_DIR)
         self.postgres = Postgres(self.name, self.postgres_data, self._step)
         self.patroni = Program(f"{self}'s Patroni", lambda: ["/usr/local/bin/patroni", PATRONI_CONFIG], self.log,
-                               self.machine, self._step, user="postgres")
+                               self.machine, self._step, user="postgres", env={"HOME": DATABASE_DISK})
 
     @property
     def raft_address(self) -> str:
@@ -61,6 +64,15 @@ class Server(Node):
         """Replaces top-level keys in Patroni's file."""
         self._step(f"{self}: {keys} in {PATRONI_CONFIG}")
         self.config.write_text(yaml.safe_dump({**yaml.safe_load(self.config.read_text()), **keys}))
+
+    def update(self, section: str, **keys: Any) -> None:
+        """Sets keys in one section of Patroni's file."""
+        self.edit(**{section: {**yaml.safe_load(self.config.read_text())[section], **keys}})
+
+    def rejected_logins(self) -> list[str]:
+        """Returns the lines of PostgreSQL's log about rejected logins and failed TLS handshakes."""
+        pattern = r"^.*(?:FATAL: .*(?:pg_hba|authentication|does not exist)|LOG: .*SSL connection).*$"
+        return re.findall(pattern, self.log.read_text(errors="replace"), re.M)
 
     def _store_of(self, kind: str) -> Program | None:
         if kind == "raft":

@@ -2,7 +2,6 @@
 power, and an operator pastes what the status offers. `scenarios/troubles.py` has the table."""
 
 import json
-import urllib.request
 from collections.abc import Callable, Iterable
 from contextlib import closing
 from dataclasses import dataclass
@@ -60,14 +59,7 @@ class Trouble:
 
 def page(s: Stereo, path: str, of: Member | None = None) -> str:
     """Returns a page of the witness, or of the pg-witness on the host `of`; empty without a response."""
-    def ask() -> str:
-        try:
-            with urllib.request.urlopen(f"http://127.0.0.1:8272/{path}", timeout=10) as response:
-                return str(response.read().decode())
-        except OSError:
-            return ""
-
-    return str((of or s.witness).machine.do(ask))
+    return (of or s.witness).get(path) or ""
 
 
 def cluster(s: Stereo, of: Member | None = None) -> dict[str, Any]:

@@ -6,4 +6,4 @@ the cluster is whole in the end, and that nothing was lost on the way, is not fo
 scenario to check: `judgement` does so after each. To add one, write it beside its
 like, and try it: `suite -k NAME`. Scenarios that name a `prepare` share their clusters."""
 
-from . import primary, standby, witness, lines, slow_disk, power, members, operator, clocks, asynchronous, etcd3, stores, troubles, faults, soak  # noqa: E401, F401, I001
+from . import primary, standby, witness, lines, slow_disk, power, members, operator, clocks, asynchronous, etcd3, stores, troubles, faults, tls, soak  # noqa: E401, F401, I001

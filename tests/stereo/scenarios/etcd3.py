@@ -21,8 +21,7 @@ def failovers_between_stores(s):
         s.await_well()
 
 
-@scenario(**ETCD3, raft=("primary", "standby", "witness"), pysyncobj=(paths.NEWEST, "0.3.14", "0.3.11"),
-          ci=("store_loses_power[primary leads Raft, PySyncObj 0.3.11, etcd3]",))
+@scenario(**ETCD3, raft=("primary", "standby", "witness"), pysyncobj=(paths.NEWEST, "0.3.14", "0.3.11"))
 def store_loses_power(s):
     # With all that is on the primary's machine. PySyncObj 0.3.11 stands for Patroni 3.0.2, as in Debian 12.
     old = s.primary()

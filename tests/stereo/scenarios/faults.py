@@ -13,7 +13,9 @@ from ..mishaps import (
     open_transaction,
     parameters,
     primary_renamed,
-    probe_admitted,
+    probe_logs_in,
+    probe_rejected,
+    probe_unnoticed,
     query_conflict,
     replaced_script,
     rest_api,
@@ -43,12 +45,11 @@ REST_CLOSED = both(closed("primary", REST_PORT, "witness"), closed("standby", RE
 FROM_PRIMARY = f"tcp sport {POSTGRES_PORT}"
 NEEDS_LOGIN = "only a probe login shows the setting"
 NEEDS_HBA = "where pg_hba rejects the probe, it starts a session only every five minutes"
-ADMITTED, LOGIN = probe_admitted(login=False), probe_admitted(login=True)
 COMMIT_LOCAL = alter_system("primary", "synchronous_commit = local")
 STANDBY_READ_ONLY = alter_system("standby", "default_transaction_read_only = on")
 
 HEALTHY = [
-    Fault("none", nothing, healthy=True, watch_s=10),
+    Fault("none", probe_unnoticed, healthy=True, watch_s=10),
     Fault("none, asynchronous", nothing, healthy=True, synchronous=False, watch_s=10),
     Fault("idle, Patroni 3.0.2", nothing, healthy=True, load=None, pysyncobj=OLDEST),
     Fault("1 MB/s, Patroni's default timers", nothing, healthy=True, load=MB, timing="30/10/10"),
@@ -100,8 +101,8 @@ POSTGRESQL = [
     Fault("the primary's postmaster hangs", both(hangs("primary", "postmaster"), application_reconnects)),
     Fault("a query blocks replay indefinitely, Patroni 3.0.2, raft",
           both(parameters(max_standby_streaming_delay=-1), query_conflict(600)), load=0, store="raft", pysyncobj=OLDEST),
-    Fault("the standby is stuck in a smart shutdown", smart_shutdown, limit=NEEDS_HBA),
-    Fault("the standby has no free connection", connections_exhausted, limit=NEEDS_HBA),
+    Fault("the standby is stuck in a smart shutdown", smart_shutdown),
+    Fault("the standby has no free connection", connections_exhausted),
     Fault("the standby's disk is full", disk_full("standby"), load=MB),
     Fault("the standby's pg_wal is not writable", wal_directory_unwritable, load=MB, synchronous=False),
     Fault("a tablespace's directory is missing on the standby",
@@ -138,13 +139,13 @@ POSTGRESQL = [
 ]
 
 WITH_ACCESS = [
-    Fault("smart shutdown; pg_hba admits the probe", both(ADMITTED, smart_shutdown)),
-    Fault("no free connection; pg_hba admits the probe", both(ADMITTED, connections_exhausted)),
-    Fault("none; the probe logs in", LOGIN, healthy=True, watch_s=30),
-    Fault("synchronous_commit local on the primary; the probe logs in", both(LOGIN, COMMIT_LOCAL)),
-    Fault("a read-only standby; the probe logs in", both(LOGIN, STANDBY_READ_ONLY)),
+    Fault("smart shutdown; pg_hba rejects the probe", both(probe_rejected, smart_shutdown), limit=NEEDS_HBA),
+    Fault("no free connection; pg_hba rejects the probe", both(probe_rejected, connections_exhausted), limit=NEEDS_HBA),
+    Fault("none; the probe logs in", probe_logs_in, healthy=True, watch_s=30),
+    Fault("synchronous_commit local on the primary; the probe logs in", both(probe_logs_in, COMMIT_LOCAL)),
+    Fault("a read-only standby; the probe logs in", both(probe_logs_in, STANDBY_READ_ONLY)),
     Fault("synchronous_standby_names on the standby; the probe logs in",
-          both(LOGIN, alter_system("standby", "synchronous_standby_names = 'pg3'")), synchronous=False),
+          both(probe_logs_in, alter_system("standby", "synchronous_standby_names = 'pg3'")), synchronous=False),
 ]
 
 for row in (*HEALTHY, *PATRONI_AND_DCS, *POSTGRESQL, *WITH_ACCESS):

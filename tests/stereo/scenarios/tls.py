@@ -1,0 +1,278 @@
+"""The production-like cluster with TLS everywhere (`secured.py`). Each scenario ends with a power cut of the primary."""
+
+import contextlib
+import re
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+from rig import clock, paths
+from rig.certificates import Identity
+from rig.process import Process
+
+from .. import truth
+from ..cluster import await_that
+from ..fault import Fault, Trial, await_yes, statuses
+from ..host import WITNESS_CONFIG
+from ..mishaps import probe_unnoticed
+from ..node import POSTGRES_PORT, REST_PORT, STATUS_PORT, STORE_PORT
+from ..production import SCOPE, TIMING, Server
+from ..scenario import scenario
+from ..secured import OURS, PATRONIS, Machine, Secured
+from ..trouble import NOBODY, NOTICE_S, TAKES_OVER, cluster, nothing, page, what_follows
+from ..truth import Status
+from .faults import OLDEST
+
+SECURED = {"cluster": Secured, "store": ("etcd3",), "timing": (TIMING,), "only_ours": True}
+#: The application writes five times a second. A busy machine can delay one write by itself, but not so long.
+DELAY_S = 3
+FLOOD_S = 30
+
+
+def _probes(status: Status) -> list[dict[str, Any]]:
+    return [server["probe"] or {} for scope in status.get("postgresql", []) for server in scope["members"]]
+
+
+def _text(s: Secured, member: Machine | None = None) -> str:
+    """Returns the output of `pg-witness status` on a host, in one line."""
+    done = (member or s.witness).host.shell("pg-witness status --verbose", check=False)
+    return " ".join((done.stdout + done.stderr).split())
+
+
+def _await_verified_yes(s: Secured) -> None:
+    """Waits for an unmarked Yes on every host, whose probes have logged in and verified both servers."""
+    def is_verified(status: Status) -> bool:
+        seen = [(probe.get("tls"), probe.get("rest-api-tls"), probe.get("in-recovery") is not None) for probe in _probes(status)]
+        return seen == [("verified", "verified", True)] * 2 and truth.label(status["failover"]) == "Yes, in sync"
+
+    await_that(lambda: sum(map(is_verified, statuses(s).values())) == len(s.members), NOTICE_S,
+               lambda: f"a verified Yes on every host:\n{_text(s)}", every_s=1)
+
+
+def _fails_over(s: Secured, make: Callable[[Secured], object] = nothing, watch_s: float = 0) -> None:
+    """Under load, every sample after `make` is Yes, and a power cut of the primary then loses no write."""
+    Trial(s, Fault("TLS", make, healthy=True, watch_s=watch_s)).run()
+    assert s.seen["then"] == TAKES_OVER, s.seen["then"]
+
+
+def _watch_connection(node: Server) -> str:
+    """Returns the local address of Patroni's watch: the one connection that receives long after its request."""
+    def response_delay_ms(line: str) -> int:
+        ago = dict(re.findall(r"last(snd|rcv):(\d+)", line))
+        return int(ago.get("snd", 0)) - int(ago.get("rcv", 0))
+
+    listed = node.machine.run("ss", "-HtniO", "state", "established", f"dport = :{STORE_PORT}",
+                              capture_output=True, text=True).stdout
+    return str(max(listed.splitlines(), key=response_delay_ms).split()[2])
+
+
+@contextlib.contextmanager
+def _undisturbed(s: Secured) -> Iterator[None]:
+    """Asserts that the block causes no election, no demotion, no new watch and no delayed write."""
+    def state() -> object:
+        return (await_that(s.leadership, 30, "a Raft leader"),
+                [(node.demotions(), _watch_connection(node)) for node in s.nodes.values()])
+
+    before, began = state(), clock.now()
+    yield
+    s.application.await_writes(5)
+    assert (after := state()) == before, f"leader and term, demotions and watches: {before}, then {after}"
+    s.seen["pause_s"] = round(s.application.longest_silence_s(s.application.last_before(began)), 2)
+    assert s.seen["pause_s"] < DELAY_S, f"no write was acknowledged for {s.seen['pause_s']} s"
+
+
+def _our_ports(s: Secured, member: Machine) -> list[int]:
+    return [STATUS_PORT] if member is s.witness else [STATUS_PORT, STORE_PORT]
+
+
+def _check_online(s: Secured) -> None:
+    for member in s.members.values():
+        done = member.host.shell("pg-witness check-config --online", check=False)
+        (member.folder / "check-config.txt").write_text(done.stdout + done.stderr)
+        expected = [rf"127\.0\.0\.1:{port}: TLS handshake completed" for port in _our_ports(s, member)]
+        expected += [rf"{node.machine.address}:{port}\S*: TLS, verified" for node in s.nodes.values()
+                     for port in (POSTGRES_PORT, REST_PORT)]
+        missing = [pattern for pattern in expected if not re.search(pattern, done.stdout)]
+        assert done.returncode == 0 and not missing, f"check-config on {member} lacks {missing}:\n{done.stdout}{done.stderr}"
+
+
+def _await_served(s: Secured, member: Machine, host: str, ports: list[int], identity: Identity) -> None:
+    await_that(lambda: all(s.serves(member, host, port, identity) for port in ports), 30,
+               f"{member} to serve {identity.cert.name} on {ports}", every_s=0.5)
+
+
+def _open_stores(s: Secured) -> None:
+    for node in s.nodes.values():
+        s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(listen=f"{node.machine.address}:{STORE_PORT}"))
+
+
+def _renew(s: Secured) -> None:
+    _await_verified_yes(s)
+    _check_online(s)
+    probe_unnoticed(s)
+    with _undisturbed(s):
+        renewed = {}
+        for member in s.members.values():
+            renewed[member] = s.issue(member, OURS)
+            s.reload(s.pg_witness(member))
+            _await_served(s, member, "127.0.0.1", _our_ports(s, member), renewed[member])
+        for node in s.nodes.values():
+            identity = s.issue(node, PATRONIS)
+            s.reload(node.patroni)
+            _await_served(s, node, node.machine.address, [REST_PORT, POSTGRES_PORT], identity)
+        # The standby gets a key that does not fit, and the primary an expired certificate.
+        unfit = Identity(s.authority.issue("unfit", "127.0.0.1").cert, s.authority.issue("another").key)
+        expired = s.authority.issue("expired", "127.0.0.1", age_days=400)
+        for node, bad in ((s.standby(), unfit), (s.primary(), expired)):
+            s.install(node, f"{OURS}/server", bad)
+            s.reload(node.store)
+            await_that(lambda: "previous certificate stays in use" in " ".join(page(s, "status.txt", node).split()), 30,
+                       lambda: f"{node} to report {bad.cert.name}:\n{page(s, 'status.txt', node)}")
+            assert all(s.serves(node, "127.0.0.1", port, renewed[node]) for port in _our_ports(s, node))
+    _await_verified_yes(s)
+
+
+@scenario(**SECURED, pysyncobj=(paths.NEWEST, OLDEST), ci=(f"tls_renewed[PySyncObj {OLDEST}, etcd3, {TIMING}]",))
+def tls_renewed(s: Secured) -> None:
+    _fails_over(s, _renew)
+
+
+@scenario(**SECURED, pysyncobj=(paths.NEWEST, OLDEST), formed=False)
+def tls_store_named_localhost(s: Secured) -> None:
+    for node in s.nodes.values():
+        s.install(node, f"{OURS}/store", s.authority.issue("store", "localhost"))
+        s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(cert_file=f"{OURS}/store.crt",
+                                                                          key_file=f"{OURS}/store.key"))
+        node.update("etcd3", hosts=f"localhost:{STORE_PORT}")
+    s.start()
+    _fails_over(s, _await_verified_yes)
+    assert not [node.name for node in s.nodes.values() if "SSLError" in node.log.read_text()]
+
+
+@scenario(**SECURED, pysyncobj=(paths.NEWEST, OLDEST), formed=False)
+def tls_both_stores(s: Secured) -> None:
+    """Each Patroni may use both stores, and keeps its keys while one of them is stopped."""
+    _open_stores(s)
+    for node in s.nodes.values():
+        node.update("etcd3", hosts=[f"{it.machine.address}:{STORE_PORT}" for it in s.nodes.values()])
+    s.start()
+    _await_verified_yes(s)
+    primary, s.began = s.primary(), clock.now()
+    for node in s.nodes.values():
+        node.store.stop()
+        s.endure(s.timing["ttl"] + 5)
+        assert cluster(s)["postgresql"][0]["primary"] == primary.name, _text(s)
+        node.store.start()
+        _await_verified_yes(s)
+    s.await_unchanged(primary)
+    assert primary.demotions() == 0
+    _fails_over(s)
+
+
+@scenario(**{**SECURED, "store": ("raft",)})
+def tls_standby_without_watchdog(s: Secured) -> None:
+    """Only the REST API shows that the standby's required watchdog is missing."""
+    primary, standby, witness = s.primary(), s.standby(), s.witness
+    standby.patroni.stop()
+    standby.edit(watchdog={"mode": "required", "device": "/nonexistent"})
+    standby.patroni.start()
+    await_that(lambda: s.roles()[standby.name] == "standby" and s.view(standby).get(standby.name) == "sync_standby",
+               90, s.describe)
+
+    def expect(verdict: str, protection: str | None, says: str) -> None:
+        witness.stop()
+        witness.start()
+
+        def is_shown() -> bool:
+            status = cluster(s)
+            return ([probe.get("rest-api-tls") for probe in _probes(status)] == [protection] * 2
+                    and truth.label(status["failover"]) == verdict and re.search(says, _text(s)) is not None)
+
+        await_that(is_shown, NOTICE_S, lambda: f"{verdict}, {protection}, {says!r}:\n{_text(s)}", every_s=1)
+
+    no = "No (no-candidate)"
+    expect(no, "verified", "watchdog")
+    s.edit(witness, lambda config: config["probe"].pop("rest_api_ca_file"))
+    expect(no, "unverified", "watchdog.* is not verified")
+
+    copy = yaml.safe_load(primary.config.read_text())
+    copy["raft"].update(self_addr=witness.raft_address, data_dir=f"/var/lib/pg-witness/{SCOPE}",
+                        partner_addrs=[node.raft_address for node in s.nodes.values()])
+    witness.host.install(WITNESS_CONFIG, yaml.safe_dump(copy))
+    witness.status_tls = None
+    for name in ("ca.crt", "client.crt", "client.key"):
+        witness.host.install(f"{PATRONIS}/{name}", primary.host.path(f"{PATRONIS}/{name}").read_text())
+    expect(no, "verified", "watchdog")
+    witness.host.shell(f"rm {PATRONIS}/*.crt {PATRONIS}/*.key")
+    expect("Yes, in sync, marked", None, "requires a client certificate")
+    for node in s.nodes.values():
+        node.update("restapi", verify_client="optional")
+        s.reload(node.patroni)
+    expect(no, "unverified", "watchdog.* is not verified")
+    assert witness.said(f"{PATRONIS}/ca.crt"), "the log does not name the missing file"
+    primary.crash()
+    assert what_follows(s, primary) == NOBODY
+
+
+@scenario(**SECURED)
+def tls_rest_api_expired(s: Secured) -> None:
+    def expire(s: Secured) -> None:
+        _await_verified_yes(s)
+        for node in s.nodes.values():
+            s.install(node, f"{PATRONIS}/expired", s.authority.issue("expired", node.machine.address, age_days=400))
+            node.update("restapi", certfile=f"{PATRONIS}/expired.crt", keyfile=f"{PATRONIS}/expired.key")
+            s.reload(node.patroni)
+
+    _fails_over(s, expire, watch_s=45)
+    assert set(s.seen["verdicts"].values()) == {"Yes, in sync, marked"}, s.seen["verdicts"]
+    assert "certificate expired on" in " ".join((s.folder / "before-witness.txt").read_text().split())
+    assert s.witness.said("REST API.*certificate expired on"), "the log does not name the cause"
+
+
+@scenario(**SECURED, formed=False)
+def tls_handshake_flood(s: Secured) -> None:
+    """The flooded pg-witness leads the Raft group, and is the only store of the primary's Patroni."""
+    def flood(s: Secured) -> None:
+        _await_verified_yes(s)
+        primary, log = s.primary(), s.folder / "flood.log"
+
+        def leads() -> bool:
+            leader, _ = await_that(s.leadership, 30, "a Raft leader")
+            if leader != primary.raft_address:
+                s.ask(next(it for it in s.members.values() if it.raft_address == leader), "transfer", primary.raft_address)
+            return bool(leader == primary.raft_address)
+
+        await_that(leads, 60, f"{primary} to lead the Raft group", every_s=2)
+        _await_verified_yes(s)
+        with _undisturbed(s):
+            s.step(f"a flood of handshakes at {primary}")
+            program = Process([paths.python(), "-I", Path(__file__).parent.with_name("handshake_flood.py"), FLOOD_S,
+                               primary.machine.address, STORE_PORT, STATUS_PORT], log, s.outside)
+            while program.alive():
+                answers = {host: status["failover"]["answer"] for host, status in statuses(s).items()}
+                assert answers == dict.fromkeys(s.members, "yes"), answers
+                time.sleep(1)
+        s.seen.update(handshakes=int(log.read_text()), rss_kib=primary.store.process.rss_kib())
+        assert s.seen["handshakes"] > 30 * FLOOD_S, "that was no flood"
+
+    _open_stores(s)
+    for node in s.nodes.values():
+        node.update("etcd3", hosts=f"{node.machine.address}:{STORE_PORT}", use_proxies=True)
+    s.start()
+    _fails_over(s, flood)
+
+
+@scenario(**SECURED)
+def tls_witness_clock_in_1970(s: Secured) -> None:
+    await_yes(s)
+    s.witness.stop()
+    s.witness.program.clock_ahead_s = 3600 - int(time.time())
+    s.witness.start()
+    # Its status page rejects the operator's certificate, which is not yet valid.
+    await_that(lambda: re.search(r"Yes\..*clock shows the year 1970", _text(s)), NOTICE_S,
+               lambda: f"a Yes, and the clock as the cause:\n{_text(s)}", every_s=1)
+    old = s.primary()
+    old.crash()
+    s.await_failover(old)
