@@ -201,6 +201,7 @@ fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
         let listener = TcpListener::bind(socket(&floods)).unwrap();
         let sent = reactor::spawn(async move {
             let (stream, _) = listener.accept().await.unwrap();
+            stream.write_all(b"HTTP/1.0 200 OK\r\n\r\n").await.unwrap();
             let mut sent = 0;
             while sent < 100 << 20 && stream.write_all(&[b' '; 1 << 16]).await.is_ok() {
                 sent += 1 << 16;
@@ -228,7 +229,10 @@ fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
             .collect();
         assert_eq!(
             failures,
-            ["connected, but no answer", "the response is too large"]
+            [
+                "connected, but no answer",
+                "the response is larger than 65536 bytes"
+            ]
         );
         assert!(sent.await < 10 << 20);
     });
