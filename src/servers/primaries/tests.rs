@@ -31,6 +31,10 @@ struct FixedRecords {
 }
 
 impl LossRecords for FixedRecords {
+    fn early_release(&self, _: f64) -> Option<FailoverCause> {
+        None
+    }
+
     fn switchpoint(&self, _: &str, timeline: u64) -> Option<u64> {
         let index = usize::try_from(timeline).unwrap().checked_sub(1)?;
         self.switchpoints.get(index).copied()
