@@ -149,11 +149,11 @@ pub const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 /// The default of `pg_witness.failure_timeout`.
 pub const FAILURE_TIMEOUT_DEFAULT: Duration = Duration::from_secs(2);
 
-/// Its lower bound. The witness tests the primary's host for half of it, which must allow for several
-/// attempts over a distant link.
+/// The minimum of `failure_timeout`. The witness tests the primary's host for half of it, which must allow
+/// for several attempts over a distant link.
 pub const FAILURE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 
-/// Its upper bound: half of the shortest `ttl`.
+/// The maximum of `failure_timeout`: half of the shortest `ttl`.
 pub const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
 /// How long fast failover stays usable after all checks last passed. They are evaluated every 10 s.

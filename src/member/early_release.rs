@@ -137,8 +137,8 @@ pub struct ReleaseCommands {
 }
 
 impl ReleaseCommands {
-    /// `wall` is the wall clock in seconds since the epoch.
-    fn new(store: &Store, suspicion: &Suspicion, wall: f64) -> Option<Self> {
+    /// `wall` is the wall clock at `now`, in seconds since the epoch.
+    fn new(store: &Store, suspicion: &Suspicion, now: Instant, wall: f64) -> Option<Self> {
         let plan = &suspicion.plan;
         let [leader_key, sync_key] = ["leader", "sync"].map(|it| format!("{}/{it}", plan.path));
         let (leader, sync) = (store.get(&leader_key)?, store.get(&sync_key)?);
@@ -146,9 +146,10 @@ impl ReleaseCommands {
         let Value::Float(renewed) = leader.get("updated")? else {
             return None;
         };
+        let detection = now.saturating_duration_since(suspicion.since);
         let record = Value::dict([
             ("value", Value::str(suspicion.cause().as_str())),
-            ("created", Value::Float(wall)),
+            ("created", Value::Float(wall - detection.as_secs_f64())),
             ("updated", Value::Float(wall)),
             (
                 "expire",
@@ -178,9 +179,18 @@ fn record_key(renewed: f64) -> String {
     format!("{RECORD_PREFIX}{:016x}", renewed.to_bits())
 }
 
-/// Returns the cause if the leader key that was last renewed at `renewed` was released early.
-pub(super) fn recorded_cause(store: &Store, renewed: f64) -> Option<FailoverCause> {
-    FailoverCause::named(store.get(&record_key(renewed))?.get("value")?.as_str()?)
+/// Returns the cause and the time of the detection, if the leader key that was last renewed at `renewed`
+/// was released early.
+pub(super) fn recorded(store: &Store, renewed: f64) -> Option<(FailoverCause, Duration)> {
+    let record = store.get(&record_key(renewed))?;
+    let cause = FailoverCause::named(record.get("value")?.as_str()?)?;
+    let (Value::Float(began), Value::Float(ended)) =
+        (record.get("created")?, record.get("updated")?)
+    else {
+        return None;
+    };
+    let detection = Duration::try_from_secs_f64(ended - began).ok()?;
+    Some((cause, detection.min(EARLY_RELEASES_TIME)))
 }
 
 /// Returns the number of recent releases, including those that a renewal has defeated.
@@ -229,7 +239,8 @@ impl Member {
             ReleaseStep::Abandon => ReleaseStep::Abandon,
             ReleaseStep::Wait(time) => ReleaseStep::Wait(time),
             ReleaseStep::Release(()) => {
-                let commands = ReleaseCommands::new(&self.replica.borrow().store, suspicion, wall);
+                let store = &self.replica.borrow().store;
+                let commands = ReleaseCommands::new(store, suspicion, self.now, wall);
                 commands.map_or(ReleaseStep::Abandon, ReleaseStep::Release)
             }
         }

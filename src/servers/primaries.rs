@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use litemap::LiteMap;
 
@@ -43,8 +43,9 @@ pub struct LeaderKey<'a> {
 
 /// The records from which the cause and the data loss of a failover are evaluated.
 pub trait LossRecords {
-    /// Returns the cause if the leader key with this [`LeaderKey::updated`] was released early.
-    fn early_release(&self, renewed: f64) -> Option<FailoverCause>;
+    /// Returns the cause and the time of the detection, if the leader key with this
+    /// [`LeaderKey::updated`] was released early.
+    fn early_release(&self, renewed: f64) -> Option<(FailoverCause, Duration)>;
 
     /// Returns the position at which a timeline ended, according to Patroni's `history` key.
     fn switchpoint(&self, path: &str, timeline: u64) -> Option<u64>;

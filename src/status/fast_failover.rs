@@ -36,7 +36,7 @@ pub struct FastFailover {
     pub reason: &'static str,
     /// The expected time from a power cut of the primary to the next commit, in milliseconds.
     pub expected_ms: u64,
-    /// All that as a sentence.
+    /// The time and the state as a sentence.
     pub sentence: String,
 }
 
@@ -51,7 +51,7 @@ pub struct KeyVersions {
     pub config: i64,
 }
 
-/// What a member needs to release the leader key. It holds only while the keys have these `versions`.
+/// The plan by which a member releases the leader key. It holds only while the keys have these `versions`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReleasePlan {
     /// The path of the scope's keys.
@@ -88,7 +88,7 @@ pub enum PrimaryWatch {
 /// Why fast failover is not armed: the reason, and a clause that explains it.
 type Disarmed = (&'static str, String);
 
-/// What was observed since the keys last changed.
+/// The observations since the keys last changed.
 #[derive(Debug, Default)]
 pub struct Arming {
     /// The versions of the keys, and when they were first seen.

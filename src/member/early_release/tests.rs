@@ -133,7 +133,7 @@ impl TestStore {
     fn commands(&self) -> ReleaseCommands {
         let (plan, since) = (plan(true), Instant::now());
         assert_eq!(key_versions(&self.0, &plan.path), Some(plan.versions));
-        ReleaseCommands::new(&self.0, &Suspicion { plan, since }, 2.0).unwrap()
+        ReleaseCommands::new(&self.0, &Suspicion { plan, since }, since + ms(2_250), 9.0).unwrap()
     }
 }
 
@@ -147,10 +147,10 @@ fn rewrite_defeats_a_write_of_sync_that_is_in_flight() {
     assert!(store.apply(&commands.delete));
     assert_eq!(recent_releases(&store.0), 1);
     assert_eq!(
-        recorded_cause(&store.0, 1.0),
-        Some(FailoverCause::EarlyUnreachable)
+        recorded(&store.0, 1.0),
+        Some((FailoverCause::EarlyUnreachable, ms(2_250)))
     );
-    assert_eq!(recorded_cause(&store.0, 1.5), None);
+    assert_eq!(recorded(&store.0, 1.5), None);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 //! the promotion of the new holder is observed.
 
 use std::rc::Rc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use super::{LeaderKey, LossRecords, Moment, PrimaryChange};
 use crate::raft::replica::Freed;
@@ -45,8 +45,8 @@ pub(super) struct Takeover {
     cause: FailoverCause,
     /// The last sign of `from`, if this witness was there.
     lost: Option<Instant>,
-    /// The last renewal of `from`: its [`LeaderKey::updated`], and when it was seen.
-    renewal: (f64, Option<Instant>),
+    /// [`LeaderKey::updated`] at the last renewal of `from`.
+    renewed: f64,
     at: SystemTime,
     /// The last WAL position of `from`, if this witness was there.
     old_lsn: Option<u64>,
@@ -140,7 +140,7 @@ impl Primary {
             from: from.clone(),
             cause,
             lost: lost.filter(|_| is_seen),
-            renewal: (renewed, refreshed.filter(|_| is_seen)),
+            renewed,
             at,
             old_lsn: self.lsn.filter(|_| is_seen),
         });
@@ -167,12 +167,12 @@ impl Primary {
         let positions = [fork, switchpoint, key.lsn].into_iter().flatten();
         let was_synchronous =
             takeover.old_lsn.is_some() && records.was_synchronous(path, &takeover.from, &self.last);
-        let (renewed, refreshed) = takeover.renewal;
-        let (cause, lost) = match records.early_release(renewed) {
-            Some(early) if takeover.cause == FailoverCause::Released => (early, refreshed),
-            _ => (takeover.cause, takeover.lost),
-        };
-        let without = lost.map(|it| now.saturating_duration_since(it));
+        let early = records.early_release(takeover.renewed);
+        let early = early.filter(|_| takeover.cause == FailoverCause::Released);
+        let (cause, detection) = early.unwrap_or((takeover.cause, Duration::ZERO));
+        let without = takeover
+            .lost
+            .map(|it| now.saturating_duration_since(it) + detection);
         Some(Failover {
             timeline: key.timeline,
             at: takeover.at,

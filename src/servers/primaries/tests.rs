@@ -1,7 +1,5 @@
 //! What is told of leader keys that change hands.
 
-use std::time::Duration;
-
 use super::*;
 use crate::raft::replica::leader_path;
 use crate::servers::list::of_store;
@@ -31,7 +29,7 @@ struct FixedRecords {
 }
 
 impl LossRecords for FixedRecords {
-    fn early_release(&self, _: f64) -> Option<FailoverCause> {
+    fn early_release(&self, _: f64) -> Option<(FailoverCause, Duration)> {
         None
     }
 

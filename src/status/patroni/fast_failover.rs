@@ -13,12 +13,12 @@ const TIMEOUT: &str = "failure_timeout";
 /// Whether the operator has enabled fast failover.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum FastFailoverSetting {
-    /// It is disabled.
+    /// Fast failover is disabled.
     #[default]
     Off,
-    /// It is enabled, with this `failure_timeout`.
+    /// Fast failover is enabled, with this `failure_timeout`.
     On(Duration),
-    /// It is disabled, because the section has this error.
+    /// Fast failover is disabled, because the section has this error.
     Invalid(String),
 }
 
