@@ -1,5 +1,4 @@
-//! What Patroni's REST API says of its own server (`GET /patroni`): where to ask, and what the
-//! response means. Pure.
+//! Builds the request `GET /patroni` for Patroni's REST API, and interprets the response. Pure.
 //!
 //! The store does not show whether a standby can use its watchdog, nor what a server does whose key
 //! has run out. `api_url` comes from the store, where any member can write anything: only its host and
