@@ -69,8 +69,8 @@ def measure(s: Stereo, failure: PrimaryFailure, leader: str, is_fast: bool) -> N
     failed = s.steps[-1][0]
     last_read = old.machine.do(lambda: _last_read(old, 3 * s.timing["ttl"])) if failure is PARTITION else None
     s.await_failover(old)
-    commit = await_that(lambda: new.application.first_after(failed), 60, s.describe)
     client = next(it.end for it in s.application.acknowledged() if it.end > failed and it.server == new.machine.address)
+    commit = min(client, await_that(lambda: new.application.first_after(failed), 60, s.describe))
     times = {"commit": commit, "client": client, "taken": _key_taken(new, logged)}
     if elected := elections(s, failed):
         times["elected"] = elected[0].time
