@@ -38,6 +38,12 @@ fn a_node_that_returns_causes_no_election_of_the_witness() {
     play(Script::NodeReturns, [2], |_| {});
 }
 
+/// S22: each way to lose the leader, with three different election timeouts.
+#[test]
+fn a_lost_leader_of_stores_is_replaced_within_one_timeout() {
+    play(Script::StoreLeaderDies, 0..12, |_| {});
+}
+
 /// S23
 #[test]
 fn a_slow_disk_delays_no_election() {

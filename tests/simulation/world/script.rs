@@ -2,10 +2,12 @@
 //! hold *during* that fault (S22 to S25). The seed chooses a row of the script, and all else.
 //!
 //! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` those about
-//! what it says amid `troubles`, and `machines` the others. This file sets the stage.
+//! what it says amid `troubles`, `elections` the one about the time of an election, and `machines` the
+//! others. This file sets the stage.
 
 mod answers;
 mod disks;
+mod elections;
 mod lines;
 mod machines;
 mod troubles;
@@ -59,11 +61,13 @@ pub enum Script {
     Answer,
     /// It is asked each second while its disk keeps it behind a healthy cluster.
     Behind,
+    /// The Raft leader of three pg-witness is lost.
+    StoreLeaderDies,
 }
 
 impl Script {
     /// All of them.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::LeaderDies,
@@ -74,6 +78,7 @@ impl Script {
         Self::Twin,
         Self::Answer,
         Self::Behind,
+        Self::StoreLeaderDies,
     ];
 }
 
@@ -129,6 +134,7 @@ impl World {
             Script::Twin => self.twin(rows),
             Script::Answer => self.answer(rows),
             Script::Behind => self.behind(rows),
+            Script::StoreLeaderDies => self.store_leader_dies(rows),
         }
     }
 
