@@ -4,6 +4,7 @@
 //! has run out. `api_url` comes from the store, where any member can write anything: only its host and
 //! port are used, and no redirect is followed.
 
+use std::fmt;
 use std::rc::Rc;
 
 use super::conn_url::{self, Host};
@@ -72,8 +73,30 @@ impl WalSender {
     }
 }
 
+/// Why a request to the REST API failed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RestApiError {
+    /// TLS failed, usually because of a certificate. The operator must correct that.
+    Tls(Rc<str>),
+    /// Any other cause, such as a stopped Patroni or a firewall.
+    Other(Rc<str>),
+}
+
+impl<T: Into<Rc<str>>> From<T> for RestApiError {
+    fn from(text: T) -> Self {
+        Self::Other(text.into())
+    }
+}
+
+impl fmt::Display for RestApiError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (Self::Tls(text) | Self::Other(text)) = self;
+        f.write_str(text)
+    }
+}
+
 /// What Patroni says, or why that is not known.
-pub type PatroniReport = Result<Rc<PatroniAnswer>, Rc<str>>;
+pub type PatroniReport = Result<Rc<PatroniAnswer>, RestApiError>;
 
 /// Returns the host of the API at this URL, and whether it uses TLS.
 ///
