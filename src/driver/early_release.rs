@@ -23,6 +23,9 @@ impl Driver {
     /// Watches the primary until it is dropped. It runs only while fast failover is enabled.
     pub(super) async fn watch_primary(self: Rc<Self>, prober: Prober) {
         loop {
+            if let Some(test) = self.ask(Member::suspect_isolation) {
+                Box::pin(self.test_isolation(&test)).await;
+            }
             let wait = match self.ask(Member::suspect_primary) {
                 Ok(suspicion) => {
                     // Boxed, because this task nearly always sleeps.
@@ -61,7 +64,7 @@ impl Driver {
             .saturating_duration_since(Instant::now());
         let (postgresql, second) = ((&*plan.postgresql.0, plan.postgresql.1), plan.timeout / 2);
         match &plan.watch {
-            PrimaryWatch::Processes { rest_api } => {
+            PrimaryWatch::Processes { rest_api, .. } => {
                 let both = [postgresql, (&*rest_api.0, rest_api.1)];
                 Some(
                     stays(PortState::Refusing, &[postgresql], first).await?

@@ -23,6 +23,7 @@ pub mod error;
 mod face;
 mod history;
 mod initial_state;
+mod isolation;
 mod joining;
 pub mod liveness;
 pub mod offline;
@@ -81,6 +82,8 @@ pub struct Driver {
     newcomer_questions: Semaphore,
     /// Held while this member tests a host for another.
     reach_test: Semaphore,
+    /// Whether this host is isolated while it runs the primary (S26).
+    isolation: isolation::IsolationSignal,
     /// The lines that others cause (S16).
     tallies: Tallies,
     cluster_progress: Rc<ClusterProgress>,

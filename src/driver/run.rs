@@ -87,6 +87,7 @@ impl Driver {
             sockets: RefCell::default(),
             newcomer_questions: Semaphore::new(limits::NEWCOMERS_ASKED_MAX),
             reach_test: Semaphore::new(1),
+            isolation: super::isolation::IsolationSignal::default(),
             tallies: Tallies::default(),
         });
         if fresh || driver.has_yet_to_begin() {

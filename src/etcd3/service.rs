@@ -192,7 +192,10 @@ impl Etcd3Service {
             Etcd3Request::Authenticate { name, password } => self.authenticate(name, password),
             Etcd3Request::GrantLease { ttl } => self.grant(*ttl).await,
             Etcd3Request::KeepAlive(id) => {
-                let ttl = self.keep_alive(*id).await?.map(|ttl| ttl.as_secs());
+                let renewal = self.member.unless_isolated(self.keep_alive(*id)).await;
+                let ttl = renewal
+                    .ok_or(Etcd3Error::Isolated)??
+                    .map(|ttl| ttl.as_secs());
                 Ok(response::renewal(self.header_now()?, *id, ttl))
             }
             Etcd3Request::Range { keys, linearizable } => {

@@ -156,6 +156,10 @@ pub const FAILURE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 /// The maximum of `failure_timeout`: half of the shortest `ttl`.
 pub const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
+/// How long the store of an isolated primary refuses renewals at once. Patroni attempts one in each
+/// `loop_wait`.
+pub const ISOLATION_TIME_MAX: Duration = Duration::from_secs(30);
+
 /// How long fast failover stays usable after all checks last passed. They are evaluated every 10 s.
 pub const ARMED_GRACE_TIME: Duration = Duration::from_secs(15);
 

@@ -257,7 +257,7 @@ impl Member {
     }
 
     /// Returns the plan, unless one of its keys has changed since the last evaluation.
-    fn armed_plan(&self) -> Option<&ReleasePlan> {
+    pub(super) fn armed_plan(&self) -> Option<&ReleasePlan> {
         let plan = self.servers.memory.arming.plan(self.now)?;
         let versions = key_versions(&self.replica.borrow().store, &plan.path);
         (versions == Some(plan.versions)).then_some(plan)
@@ -288,4 +288,4 @@ impl Member {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -82,6 +82,8 @@ pub enum PrimaryWatch {
     Processes {
         /// The host and port of Patroni's REST API.
         rest_api: (String, u16),
+        /// The host and port of the standby's PostgreSQL, for `member::isolation`.
+        standby: (String, u16),
     },
 }
 

@@ -6,7 +6,7 @@ const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
 }
 
-fn plan(is_on_standby: bool) -> ReleasePlan {
+pub fn plan(is_on_standby: bool) -> ReleasePlan {
     ReleasePlan {
         path: "/service/orders".into(),
         primary: "pg1".into(),
@@ -25,6 +25,7 @@ fn plan(is_on_standby: bool) -> ReleasePlan {
         } else {
             PrimaryWatch::Processes {
                 rest_api: ("pg1".into(), 8008),
+                standby: ("pg2".into(), 5432),
             }
         },
     }

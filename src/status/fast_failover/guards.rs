@@ -135,6 +135,7 @@ impl ServerPair<'_> {
             let (host, _) = rest_api::host(url).ok()?;
             PrimaryWatch::Processes {
                 rest_api: (host.name.to_string(), host.port),
+                standby: self.standby.host.clone().zip(self.standby.port)?,
             }
         };
         Some(ReleasePlan {

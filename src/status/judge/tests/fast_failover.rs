@@ -89,11 +89,15 @@ fn each_member_watches_for_the_failure_that_it_can_prove() {
         member: "10.0.0.1:5010".into(),
         witness: "10.0.0.9:5010".into(),
     };
-    let rest_api = ("10.0.0.1".into(), 8008);
+    let (rest_api, standby) = (("10.0.0.1".into(), 8008), ("10.0.0.2".into(), 5432));
     let watches = [0, 1, 2].map(|this| Timeline::armed(this).watch(30));
     assert_eq!(
         watches,
-        [Some(PrimaryWatch::Processes { rest_api }), Some(host), None]
+        [
+            Some(PrimaryWatch::Processes { rest_api, standby }),
+            Some(host),
+            None
+        ]
     );
 }
 
