@@ -1,20 +1,25 @@
 """Fast failover: the failures that release the leader key early, and those that must not."""
 
+import os
+import random
 import re
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 
 from rig import clock
 
+from .. import soak
 from ..cluster import Stereo, await_that
 from ..cuts import Cut, await_whole, ways
 from ..early_release import (Notifying, arm, await_history, await_reason, enable, hosts, patronictl, releases,
                              state)
 from ..failover_time import FAILURE_TIMEOUT_S, FAILURES, KILLED, PARTITION, POWER_CUT, PrimaryFailure, measure
-from ..node import POSTGRES_PORT, REST_PORT, Node
+from ..node import POSTGRES_PORT, REST_PORT, Member, Node
 from ..production import TIMING
 from ..scenario import Variant, scenario
 from ..trouble import cluster, page
+from .slow_disk import worn_card
 
 ROLES = ("primary", "standby", "witness")
 ETCD3 = {"store": ("etcd3",), "timing": (TIMING,)}
@@ -84,6 +89,27 @@ def _repair(node: Node, failure: PrimaryFailure) -> None:
         node.patroni.start()
     else:
         node.start()
+
+
+@scenario(**OURS)
+def fast_failover_demotes_an_isolated_primary(s: Stereo) -> None:
+    arm(s)
+    measure(s, PARTITION, "primary", is_fast=True)
+    # Patroni alone would retry for `retry_timeout`, which is 4 to 6 s past the new primary's first commit.
+    assert s.seen["overlap"] < 2, s.seen
+
+
+@scenario(**OURS)
+def fast_failover_disarms_after_three_releases(s: Stereo) -> None:
+    enable(s)
+    for _ in range(3):
+        await_reason(s, "armed")
+        old = s.await_well()
+        old.crash()
+        s.await_failover(old)
+        old.start()
+    await_reason(s, "repeated")
+    assert len(releases(s, s.began)) == 3, releases(s, s.began)
 
 
 @scenario(**OURS, leader=ROLES)
@@ -202,6 +228,60 @@ def no_release_if_patroni_restarts(s: Stereo, how: str) -> None:
         s.endure(FAULT_S)
 
 
+def _flap(s: Stereo, one: Member, other: Member) -> None:
+    for _ in range(5):
+        s.cut(one, other)
+        s.endure(random.uniform(1, 3))
+        s.heal()
+        s.endure(random.uniform(0, 1))
+
+
+def _starve(s: Stereo) -> None:
+    """Lets the witness run for a twentieth of the time."""
+    for _ in range(8):
+        s.witness.pause()
+        time.sleep(pause_s := random.uniform(0.2, 3))
+        s.witness.resume()
+        time.sleep(pause_s / 20)
+
+
+def _disturb(s: Stereo, nuisance: str) -> None:
+    one, other = random.sample([*s.members.values()], 2)
+    with worn_card(s, 1.2) if nuisance == "slow disk" else nullcontext():
+        match nuisance:
+            case "cut link":
+                s.cut(one, other, one_way=random.random() < 0.5)
+            case "flapping link":
+                _flap(s, one, other)
+            case "packet loss":
+                s.step(f"{one}: 5 % of the packets are lost")
+                one.machine.lose(5)
+            case "witness restart":
+                s.witness.kill()
+                s.endure(random.uniform(0, FAULT_S))
+                s.witness.start()
+            case "starved witness":
+                _starve(s)
+        s.endure(FAULT_S)
+
+
+@scenario(**OURS, delay_ms=(0, 150))
+def no_release_amid_nuisances(s: Stereo, delay_ms: int) -> None:
+    # It lasts for --soak-minutes. Each nuisance begins while fast failover is armed.
+    if delay_ms:
+        s.slow(s.witness, delay_ms)
+    arm(s)
+    nuisances = ("cut link", "flapping link", "packet loss", "slow disk", "witness restart", "starved witness")
+    began, minutes, count = clock.now(), float(os.environ.get(soak.MINUTES, 2)), 0
+    while clock.now() < began + 60 * minutes:
+        await_reason(s, "armed")
+        with _no_release(s):
+            _disturb(s, nuisances[count % len(nuisances)])
+        count += 1
+        s.seen = {"minutes": round((clock.now() - began) / 60, 1), "nuisances": count}
+    assert not releases(s, began), releases(s, began)[0].text
+
+
 def _expect_expiry(s: Stereo) -> None:
     old = s.await_well()
     old.crash()
@@ -234,10 +314,13 @@ def no_release_with_an_invalid_value(s: Stereo) -> None:
 
 @scenario(**ETCD3, rival="etcd", failure=FAILURES, leader=("primary",), option=("off",))
 @scenario(**OURS, failure=FAILURES, leader=ROLES, option=("fast",))
+@scenario(**OURS, failure=(POWER_CUT,), leader=("primary",), option=("fast, quorum mode",))
 def failover_time(s: Stereo, failure: PrimaryFailure, leader: str, option: str) -> None:
-    new = s.standby()
-    if option == "fast":
+    new, is_fast = s.standby(), option != "off"
+    if option.endswith("quorum mode"):
+        patronictl(s, "edit-config", "-s", "synchronous_mode=quorum")
+    if is_fast:
         arm(s)
-    measure(s, failure, leader, option == "fast")
-    if option == "fast":
+    measure(s, failure, leader, is_fast)
+    if is_fast:
         _expect_early_release(s, new, failure, s.seen["commit"])
