@@ -118,17 +118,17 @@ impl Bug {
             (
                 "release-without-rewrite",
                 Self::ReleaseWithoutRewrite,
-                Nowhere,
+                Script("release-race"),
             ),
             (
                 "release-ignores-renewal",
                 Self::ReleaseIgnoresRenewal,
-                Nowhere,
+                Script("release-race"),
             ),
             (
                 "release-without-settling",
                 Self::ReleaseWithoutSettling,
-                Nowhere,
+                Script("release-race"),
             ),
             ("never-a-voter", Self::NeverAVoter, Nowhere),
             ("never-catches-up", Self::NeverCatchesUp, Nowhere),

@@ -72,7 +72,8 @@ impl Plan {
             return Some(Kind::Stores);
         }
         if self.script.is_some() {
-            return self.kind.or(Some(Kind::TwoDataNodes));
+            let stores = self.has_sync_pair().then_some(Kind::Stores);
+            return stores.or(self.kind).or(Some(Kind::TwoDataNodes));
         }
         let mut rng = SmallRng::seed_from_u64(self.seed);
         self.kind.or_else(|| match (self.only, self.seed % 10) {
@@ -82,6 +83,15 @@ impl Plan {
             (None, 3) if self.operators => Some(Kind::ForgetfulNodes),
             (None, _) => None,
         })
+    }
+
+    /// Returns `true` if its script is played by two stores with a `sync_pair`, and a witness.
+    pub fn has_sync_pair(&self) -> bool {
+        use Script::{PrimaryFails, PrimaryFalters, PrimaryIsHealthy, ReleaseRace};
+        matches!(
+            self.script,
+            Some(PrimaryFails | PrimaryFalters | PrimaryIsHealthy | ReleaseRace)
+        )
     }
 
     /// The command that runs this world again with its whole log.
