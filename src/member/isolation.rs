@@ -13,7 +13,7 @@ use crate::status::fast_failover::{PrimaryWatch, ReleasePlan};
 /// that returns within this time keeps its role, so it must not be demoted sooner.
 const REST_API_WAIT: Duration = Duration::from_secs(2);
 
-/// What the primary's member knows about the isolation of its host.
+/// The primary's member uses this evidence to decide whether its host is isolated.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Isolation {
     /// Nothing indicates it.

@@ -41,7 +41,7 @@ struct Patroni<'a> {
     pair: &'a SyncPair,
     host: IpAddr,
     dcs: Dcs<'a>,
-    /// What the current cycle has read, with its own writes of `sync`.
+    /// The keys as the current cycle has read them, with its own writes of `sync`.
     keys: Keys,
 }
 

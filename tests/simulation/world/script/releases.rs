@@ -36,7 +36,7 @@ pub(super) enum Outage {
     Deaf,
     /// Nothing leaves its host.
     Mute,
-    /// Its virtual machine is paused. Open connections continue without a retransmission delay.
+    /// The primary's VM is paused. Open connections continue without a retransmission delay.
     Pause,
 }
 
