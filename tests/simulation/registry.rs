@@ -32,7 +32,7 @@ pub struct Registry {
     pub patronis: Rc<Patronis>,
     /// The same where the Patronis decide that.
     pub ha: Rc<Ha>,
-    /// The same in a world with fast failover.
+    /// The primary and the standby of a world with fast failover.
     pub pair: Rc<SyncPair>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
