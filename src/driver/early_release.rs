@@ -126,8 +126,7 @@ impl Driver {
             log::warn!("{name}: fast failover: released the leader key of {primary}: {evidence}");
         } else {
             log::warn!(
-                "{name}: fast failover: the release of the leader key of {primary} was defeated by \
-                 another write, or not confirmed; the ttl applies: {evidence}"
+                "{name}: fast failover: the release of the leader key of {primary} conflicted with another write, or was not confirmed; the ttl applies: {evidence}"
             );
         }
     }

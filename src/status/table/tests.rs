@@ -94,6 +94,7 @@ fn healthy() -> ClusterOverview {
         raft,
         postgresql: vec![Scope {
             scope: "orders".into(),
+            failover: Verdict::new(FailoverAnswer::Yes, "ready", sentence),
             writes: Writes::on("pg1"),
             primary: Some("pg1".into()),
             leader_key: Some(KEY),
