@@ -35,13 +35,13 @@ pub(super) fn text(cluster: &ClusterOverview, style: Style) -> String {
     out
 }
 
-/// Returns the sentence about the failover time, if a failover would work or fast failover is enabled.
+/// Returns the sentence about the failover time, for a fully checked Yes or if fast failover is enabled.
 fn failover_time(cluster: &ClusterOverview) -> Option<&str> {
     let [scope] = cluster.postgresql.as_slice() else {
         return None;
     };
-    let is_of_interest =
-        scope.failover.answer == FailoverAnswer::Yes || scope.fast_failover.enabled;
+    let is_checked_yes = scope.failover.answer == FailoverAnswer::Yes && !marked(&cluster.failover);
+    let is_of_interest = is_checked_yes || scope.fast_failover.enabled;
     Some(scope.fast_failover.sentence.as_str()).filter(|it| is_of_interest && !it.is_empty())
 }
 
