@@ -38,7 +38,7 @@ pub enum CertificateCheck {
     None,
     /// A trusted CA must have issued it, as with `verify-ca`.
     Issuer,
-    /// The certificate must also name the host, as with `verify-full`.
+    /// It must also name the host, as with `verify-full`.
     #[default]
     Full,
 }

@@ -211,11 +211,7 @@ impl ClustersWatch {
             .map(|failover| Notification {
                 title: failover.to_string(),
                 text: format!(
-                    "{}Data lost: {}. Would another failover work now? {}",
-                    failover
-                        .early_release()
-                        .map(|it| it + " ")
-                        .unwrap_or_default(),
+                    "Data lost: {}. Would another failover work now? {}",
                     failover.loss.text,
                     text(state.verdict)
                 ),

@@ -25,7 +25,6 @@ mod certificates;
 pub mod charm;
 mod check;
 mod failover;
-pub mod fast_failover;
 pub mod history;
 pub mod json;
 pub mod judge;

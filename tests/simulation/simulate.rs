@@ -25,7 +25,6 @@ mod patroni;
 mod promises;
 mod pysyncobj;
 mod registry;
-mod sync_pair;
 mod trial;
 mod witness;
 mod world;
