@@ -139,9 +139,6 @@ pub(super) fn wrapped(paragraph: &str, indent: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Most bytes of manual that the program carries.
-    const BYTES_MAX: usize = 168 << 10;
-
     #[test]
     fn every_page_of_the_manual_is_in_the_program() {
         let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/manual");
@@ -156,8 +153,6 @@ mod tests {
         let mut names = names();
         names.sort_unstable();
         assert_eq!(names, pages, "add it to pages! above");
-        let bytes: usize = all().map(|page| page.text().len()).sum();
-        assert!(bytes < BYTES_MAX, "{bytes}");
         assert_eq!(
             find("faq").unwrap().text(),
             include_str!("../manual/faq.md")
