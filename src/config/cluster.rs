@@ -174,7 +174,7 @@ fn patroni_config(said: &Located<String>) -> Result<String, ConfigError> {
 }
 
 /// The password, which may be empty in Patroni's file, or that of the file that is named for it.
-fn password(cluster: &Section, env: &Env) -> Result<Option<Secret>, ConfigError> {
+pub(super) fn password(cluster: &Section, env: &Env) -> Result<Option<Secret>, ConfigError> {
     match (cluster.text("password"), cluster.path("password_file")) {
         (Some(_), Some(file)) => Err(file.place.refuse("password is given too; keep one of them")),
         (Some(password), None) => Ok(Some(Secret::verbatim(&password.value))),

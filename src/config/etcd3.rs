@@ -8,7 +8,7 @@ use sha2::{Digest as _, Sha256};
 use super::env::Env;
 use super::error::ConfigError;
 use super::section::Section;
-use super::{Bind, address, file, tls};
+use super::{Bind, address, cluster, tls};
 use crate::net::tls::TlsServerFiles;
 use crate::util::secret::Secret;
 use crate::util::text::authority;
@@ -36,9 +36,12 @@ impl Etcd3Config {
         let remedy = "for the Patroni of this machine, give 127.0.0.1:2379";
         let listen = etcd3.required("listen", remedy)?;
         let bind = address::bind(listen)?;
-        let login = match (etcd3.text("user"), etcd3.path("password_file")) {
+        if let Some(empty) = etcd3.text("password").filter(|it| it.value.is_empty()) {
+            return Err(empty.place.refuse("empty; write the user's password"));
+        }
+        let login = match (etcd3.text("user"), cluster::password(etcd3, env)?) {
             (None, None) => None,
-            (Some(user), Some(file)) => Some((user.value.clone(), file::password_of(&file, env)?)),
+            (Some(user), Some(password)) => Some((user.value.clone(), password)),
             (Some(_), None) => {
                 return Err(etcd3.missing("password_file", "name the user's password"));
             }

@@ -83,6 +83,7 @@ const fn raft_time(name: &'static str) -> Setting {
 pub const ETCD3: &[Setting] = &[
     text("listen"),
     text("user"),
+    text("password"),
     text("password_file"),
     text("cert_file"),
     text("key_file"),

@@ -281,7 +281,7 @@ fn check_privacy(
     env: &Env,
     warnings: &mut Vec<String>,
 ) {
-    if cluster.has("password") {
+    if cluster.has_anywhere("password") {
         warnings.extend(file.exposure(path, env));
     }
 }

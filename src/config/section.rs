@@ -73,6 +73,14 @@ impl Section {
         self.get(key).is_some()
     }
 
+    /// Returns `true` if the key has a value in this section or in a nested one.
+    pub fn has_anywhere(&self, key: &str) -> bool {
+        self.values.iter().any(|(name, value)| match value {
+            Written::Sections(nested) => nested.iter().any(|it| it.has_anywhere(key)),
+            _ => *name == key,
+        })
+    }
+
     fn get(&self, key: &str) -> Option<&Written> {
         debug_assert!(self.keys.iter().any(|it| it.name == key), "{key}");
         let found = self.values.iter().find(|(name, _)| *name == key);

@@ -91,6 +91,11 @@ def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> 
     *blocks, (status,) = commands(output)
     if case.tls:
         subprocess.run(["sh", "-ec", "\n".join(blocks.pop(0))], cwd=directory, check=True)
+    watchdog = blocks.pop(0)
+    # The hosts share a kernel, so only its absence is safe to test: Patroni must start without the device.
+    for server in hosts[:2]:
+        assert server("sh", "-c", "test -e /dev/watchdog -o -e /sbin/modprobe", check=False).returncode != 0
+        output += "".join(map(server.type, watchdog))
     for host, lines in zip(hosts, blocks, strict=True):
         host.put(directory / "orders" / host.name, "/root/")
         host.put(package, "/root/")
@@ -103,7 +108,7 @@ def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> 
 def check_hosts(hosts: list[Machine], output: str) -> None:
     files = hosts[0].type("cat /etc/pg-witness/config /etc/patroni/config.yml")
     passwords = set(re.findall(r'password"?: "(\w+)"', files))
-    assert len(passwords) == 3
+    assert len(passwords) == 5
     for host in hosts:
         checked = host.type("pg-witness check-config")
         assert "\nok\n" in checked and "\nwarning: " not in checked, checked
@@ -117,6 +122,9 @@ def check_hosts(hosts: list[Machine], output: str) -> None:
         assert server.type("pg-witness raft members").count(":2222") >= 3
         assert "Sync Standby" in server.type("patronictl list")
         assert "check_timeline: true" in server.type("runuser -l postgres -c 'patronictl show-config'")
+        limit = re.search(r"max_slot_wal_keep_size: (\d+)MB", server.type("patronictl show-config"))
+        assert int(limit[1]) == int(server.type("df -m --output=size ~postgres").split()[-1]) // 4
+        assert "modprobe softdog" in server.type("systemctl show -p ExecStartPre patroni")
         assert server.type("patronictl reload --force orders").count("Reload request received") == 2
 
 

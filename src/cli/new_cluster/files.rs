@@ -13,15 +13,20 @@ pub(super) const STATUS_PORT: u16 = 8272;
 /// The address at which Patroni reaches the pg-witness on its own host.
 const DCS: &str = "127.0.0.1:2379";
 
+/// The user name for Patroni's REST API and for the `etcd3` port.
+const USER: &str = "patroni";
+
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
 const PROBE_ROLE: &str = "pg_witness_probe";
 
-/// The secrets of a cluster, which must need no escaping. The witness host gets no password of
-/// PostgreSQL.
+/// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
+/// `status_token`.
 pub(super) struct ClusterSecrets {
     pub(super) raft: Zeroizing<String>,
     pub(super) superuser: Zeroizing<String>,
     pub(super) replication: Zeroizing<String>,
+    pub(super) rest_api: Zeroizing<String>,
+    pub(super) etcd3: Zeroizing<String>,
     pub(super) status_token: Zeroizing<String>,
 }
 
@@ -35,7 +40,7 @@ pub(super) fn all(
         let mut add = |file: &str, text: String| {
             files.push((format!("{}/{file}", host.name), text.into()));
         };
-        add("pg-witness.json", pg_witness(cluster, host, &secrets.raft));
+        add("pg-witness.json", pg_witness(cluster, host, secrets));
         if cluster.tls {
             add("token", format!("{}\n", *secrets.status_token));
         }
@@ -57,10 +62,14 @@ fn only_if(condition: bool, text: &str) -> &str {
     if condition { text } else { "" }
 }
 
-fn pg_witness(cluster: &NewCluster, host: &NewHost, password: &str) -> String {
+fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {
     let address = |host: &NewHost| format!("\"{}:{RAFT_PORT}\"", host.address);
     let partners: Vec<_> = cluster.partners(host).map(address).collect();
-    let etcd3 = format!(",\n      \"etcd3\": {{\"listen\": \"{DCS}\"}}");
+    let etcd3 = Zeroizing::new(format!(
+        r#",
+      "etcd3": {{"listen": "{DCS}", "user": "{USER}", "password": "{}"}}"#,
+        *secrets.etcd3
+    ));
     let http = format!(
         r#"
   "http": {{
@@ -96,6 +105,7 @@ fn pg_witness(cluster: &NewCluster, host: &NewHost, password: &str) -> String {
         name = cluster.name,
         own = address(host),
         partners = partners.join(", "),
+        password = *secrets.raft,
         etcd3 = only_if(cluster.is_server(host), &etcd3),
     )
 }
@@ -128,7 +138,9 @@ ctl:
     let fast_failover = "
     # See pg-witness help fast-failover.
     pg_witness:
-      fast_failover: true";
+      fast_failover: true
+    # After a crash of PostgreSQL, fail over instead of waiting for crash recovery.
+    primary_start_timeout: 0";
     format!(
         include_str!("patroni.yml.in"),
         scope = cluster.name,
@@ -136,11 +148,9 @@ ctl:
         dcs = DCS,
         rest_api_listen = server.address.listen(REST_API_PORT),
         rest_api = server.address.with_port(REST_API_PORT),
-        first = first,
-        second = second,
-        loopback = only_if(has_names, ", \"127.0.0.1\""),
-        // Patroni resolves the allowlist once, but the members' names at each request.
-        members = only_if(has_names, "\n  allowlist_include_members: true"),
+        user = USER,
+        etcd3_password = *secrets.etcd3,
+        rest_api_password = *secrets.rest_api,
         rest_api_tls = only_if(cluster.tls, rest_api_tls),
         fast_failover = only_if(cluster.fast_failover, fast_failover),
         hba_servers = hba("all", "all", &servers) + &hba("replication", "replicator", &servers),

@@ -1,15 +1,19 @@
 //! The commands that set up the hosts of a new cluster, as printed for the operator. Pure.
 
+use super::address::HostAddress;
 use super::args::{NewCluster, NewHost};
 use super::files::{POSTGRESQL_PORT, RAFT_PORT, REST_API_PORT, STATUS_PORT};
 use super::os::{PINNED_PATRONI, PackageManager};
 use crate::config::{Commands, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
 
 const FAST_FAILOVER_PRICE: &str = "
-Fast failover is on. The price: an interruption of the primary of about 5 s causes a failover,
+Fast failover is on. The price: an interruption of the primary of about 3 s causes a failover,
 commits that do not wait for the standby can be lost, and a partitioned former primary can serve
 stale reads until Patroni demotes it. See pg-witness help fast-failover.
 ";
+
+const WATCHDOG: &str = "Optional, first on each server: a watchdog resets the primary's host if Patroni hangs for 15 s.
+Without it, libpq sessions stay on a former primary whose Patroni hangs";
 
 /// Returns the output of the command. Only shell commands are indented.
 pub(super) fn text(cluster: &NewCluster) -> String {
@@ -36,6 +40,7 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     }
     text += "\nCopy each subdirectory and the pg-witness package to its freshly installed host. Run these\n\
              commands as root in the directory that contains both. The order of the hosts does not matter.\n";
+    text += &block(WATCHDOG, &enable_watchdog());
     for host in cluster.hosts() {
         let commands = if cluster.is_server(host) {
             set_up_server(cluster, host)
@@ -88,7 +93,7 @@ fn set_up_witness(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         PackageManager::Dnf => "dnf install -y ./pg-witness-*.rpm".into(),
     }];
     commands.extend(configure_pg_witness(cluster, host));
-    commands.extend(open_firewall(cluster, &[RAFT_PORT]));
+    commands.extend(open_firewall(cluster, host, &[RAFT_PORT]));
     commands.push("systemctl enable --now pg-witness".into());
     commands
 }
@@ -107,17 +112,37 @@ fn set_up_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     commands.extend(configure_patroni(cluster, host));
     commands.extend(open_firewall(
         cluster,
+        host,
         &[RAFT_PORT, POSTGRESQL_PORT, REST_API_PORT],
     ));
     commands.push("systemctl enable --now pg-witness patroni".into());
     commands
 }
 
+/// Returns the commands that give Patroni a watchdog device, which its default mode `automatic`
+/// then uses. Ubuntu excludes `softdog` from `modules-load.d`, so the unit loads it.
+fn enable_watchdog() -> [String; 2] {
+    let directory = "/etc/systemd/system/patroni.service.d";
+    [
+        format!("mkdir -p {directory}"),
+        format!(
+            "printf '%s\\n' '[Service]' 'ExecStartPre=-+/sbin/modprobe softdog' \
+             'ExecStartPre=-+/bin/chown postgres /dev/watchdog' > {directory}/watchdog.conf"
+        ),
+    ]
+}
+
+/// Returns a shell expression for the first IPv4 address of a host name.
+fn lookup(name: &HostAddress) -> String {
+    format!("$(getent ahostsv4 {name} | awk 'NR == 1 {{print $1}}')")
+}
+
 /// Returns a command that reports a host name which would not match in `pg_hba.conf`.
 fn check_reverse_lookup(NewHost { address, .. }: &NewHost) -> String {
     format!(
-        "getent hosts \"$(getent ahostsv4 {address} | awk 'NR == 1 {{print $1}}')\" | awk '{{print $2}}' \
-         | grep -qixF {address} || echo 'ERROR: no forward and reverse lookup of {address}; add it to /etc/hosts'"
+        "getent hosts \"{}\" | awk '{{print $2}}' \
+         | grep -qixF {address} || echo 'ERROR: no forward and reverse lookup of {address}; add it to /etc/hosts'",
+        lookup(address)
     )
 }
 
@@ -142,6 +167,10 @@ fn install_with_apt(cluster: &NewCluster) -> Vec<String> {
         ),
         // A package upgrade would otherwise start this cluster on Patroni's port.
         format!("echo manual > /etc/postgresql/{version}/main/start.conf"),
+        "mkdir -p /etc/needrestart/conf.d".into(),
+        "echo '$nrconf{override_rc}{qr(^patroni)} = 0;' > /etc/needrestart/conf.d/patroni.conf   \
+         # library updates must not restart Patroni"
+            .into(),
     ]);
     commands
 }
@@ -193,9 +222,17 @@ fn configure_pg_witness(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
 
 fn configure_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let (install, name) = ("install -b -o postgres -m 600", &host.name);
-    let mut commands = vec![format!(
-        "{install} -D {name}/patroni.yml {DEFAULT_PATRONI_FILE}"
-    )];
+    let disk_mb = format!(
+        "$(df -Pm {} | awk 'NR == 2 {{print $2}}')",
+        cluster.os.postgres_home()
+    );
+    let mut commands = vec![
+        format!("{install} -D {name}/patroni.yml {DEFAULT_PATRONI_FILE}"),
+        format!(
+            "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 $(({disk_mb} / 4))MB/\" \
+             {DEFAULT_PATRONI_FILE}   # a quarter of the disk"
+        ),
+    ];
     if cluster.tls {
         commands.push(format!("{install} {} /etc/patroni/", certificates(host)));
     }
@@ -207,15 +244,27 @@ fn configure_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     commands
 }
 
-/// Returns the command for firewalld, which only RHEL enables by default.
-fn open_firewall(cluster: &NewCluster, ports: &[u16]) -> Option<String> {
+/// Returns the command that admits the two other hosts through firewalld, which only RHEL enables
+/// by default.
+fn open_firewall(cluster: &NewCluster, host: &NewHost, ports: &[u16]) -> Option<String> {
     let ports = ports.iter().chain(cluster.tls.then_some(&STATUS_PORT));
-    let options: Vec<_> = ports.map(|port| format!("--add-port={port}/tcp")).collect();
+    let ports: Vec<_> = ports.map(u16::to_string).collect();
+    let source = |NewHost { address, .. }: &NewHost| {
+        if address.is_name() {
+            lookup(address)
+        } else {
+            address.to_string()
+        }
+    };
+    let sources: Vec<_> = cluster.partners(host).map(source).collect();
+    let family = if host.address.is_ipv6() { 6 } else { 4 };
     (cluster.os.packages == PackageManager::Dnf).then(|| {
         format!(
-            "if systemctl -q is-active firewalld; then firewall-cmd --permanent {} && \
-             firewall-cmd --reload; fi",
-            options.join(" ")
+            "if systemctl -q is-active firewalld; then for from in {}; do for port in {}; do \
+             firewall-cmd --permanent --add-rich-rule=\"rule family=ipv{family} source address=$from \
+             port port=$port protocol=tcp accept\"; done; done; firewall-cmd --reload; fi",
+            sources.join(" "),
+            ports.join(" ")
         )
     })
 }

@@ -47,6 +47,8 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         raft: password(),
         superuser: password(),
         replication: password(),
+        rest_api: password(),
+        etcd3: password(),
         status_token: password(),
     };
     for (name, text) in files::all(cluster, &secrets) {

@@ -1,5 +1,6 @@
 //! The arguments, files and output of `new-cluster`.
 
+use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt as _;
 
@@ -23,6 +24,8 @@ fn secrets() -> ClusterSecrets {
         raft: Zeroizing::default(),
         superuser: Zeroizing::default(),
         replication: Zeroizing::default(),
+        rest_api: Zeroizing::default(),
+        etcd3: Zeroizing::default(),
         status_token: Zeroizing::default(),
     }
 }
@@ -50,7 +53,7 @@ fn os_and_version_select_packages_and_paths() {
         let text = generated(options);
         assert!(text.contains(&format!("bin_dir: /usr/{bin_dir}/bin\n")));
         assert_eq!(text.contains(os::PINNED_PATRONI), pinned, "{options}");
-        assert_eq!(text.contains("[Service]"), pinned, "{options}");
+        assert_eq!(text.contains("[Install]"), pinned, "{options}");
         assert_eq!(text.contains(" patroni python3-etcd"), !pinned, "{options}");
         assert_eq!(text.contains("pgdg"), pgdg, "{options}");
         assert_eq!(text.contains("has not run"), !tested, "{options}");
@@ -66,6 +69,7 @@ fn tls_and_fast_failover_are_off_unless_requested() {
         ("--tls", "check-ssl"),
         ("--tls", "subjectAltName=IP:10.0.3.9 "),
         ("--fast-failover", "fast_failover: true"),
+        ("--fast-failover", "primary_start_timeout: 0"),
         ("--fast-failover", "The price"),
     ] {
         assert!(generated(option).contains(effect), "{effect}");
@@ -87,12 +91,76 @@ fn printed_commands_are_valid_shell_on_every_os() {
 }
 
 #[test]
-fn superuser_and_replicator_get_different_passwords() {
+fn each_service_has_its_own_password_and_the_witness_has_none_of_them() {
     let here = tempfile::tempdir().unwrap();
     write(&ordered(ORDERS).unwrap(), &here.path().join("orders")).unwrap();
-    let text = fs::read_to_string(here.path().join("orders/pg1/patroni.yml")).unwrap();
-    let passwords: Vec<_> = text.lines().filter(|it| it.contains("password:")).collect();
-    assert!(matches!(passwords[..], [one, other] if one != other));
+    let read = |file: &str| fs::read_to_string(here.path().join("orders").join(file)).unwrap();
+    let passwords = |server: &str| -> Vec<String> {
+        let text = read(&format!("{server}/patroni.yml"));
+        let lines = text.lines().filter_map(|it| it.split_once("password: "));
+        lines.map(|(_, password)| password.into()).collect()
+    };
+    let all = passwords("pg1");
+    assert_eq!(all, passwords("pg2"));
+    assert_eq!(BTreeSet::from_iter(&all).len(), 4);
+    let [of_server, of_witness] =
+        ["pg1", "witness"].map(|host| read(&format!("{host}/pg-witness.json")));
+    let found_in = |text: &str| Vec::from_iter(all.iter().map(|it| text.contains(it)));
+    // The etcd3 password comes first.
+    assert_eq!(found_in(&of_server), [true, false, false, false]);
+    assert_eq!(found_in(&of_witness), [false; 4]);
+}
+
+/// Runs the first printed command that contains `word`, after `prelude`, and returns its output.
+fn run_printed(words: &str, word: &str, prelude: &str) -> String {
+    let text = instructions::text(&ordered(words).unwrap());
+    let command = text.lines().find(|it| it.contains(word)).unwrap();
+    let mut shell = std::process::Command::new("sh");
+    let output = shell.arg("-ec").arg(format!("{prelude}\n{command}"));
+    let output = output.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn printed_command_limits_slots_to_a_quarter_of_the_disk() {
+    let here = tempfile::tempdir().unwrap();
+    write(&ordered(ORDERS).unwrap(), &here.path().join("orders")).unwrap();
+    let file = here.path().join("orders/pg1/patroni.yml");
+    let prelude = format!(
+        r#"df() {{ printf 'Filesystem 1048576-blocks\n/dev/sda1 100001 9 99992 1%% /\n'; }}
+        sed() {{ command sed "$2" '{}'; }}"#,
+        file.display()
+    );
+    let before = fs::read_to_string(&file).unwrap();
+    let after = run_printed(ORDERS, "max_slot_wal_keep_size", &prelude);
+    assert_ne!(after, before);
+    assert_eq!(after, before.replace("size: 4GB\n", "size: 25000MB\n"));
+}
+
+#[test]
+fn firewall_admits_only_the_other_hosts() {
+    let bin = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink("/bin/echo", bin.path().join("firewall-cmd")).unwrap();
+    let prelude = format!(
+        "PATH={}:$PATH; systemctl() {{ :; }}; getent() {{ echo 10.0.0.2 STREAM; }}",
+        bin.path().display()
+    );
+    for (hosts, family, sources) in [
+        ("b=10.0.0.1 c=c d=10.0.0.3", 4, ["10.0.0.2", "10.0.0.3"]),
+        ("b=fd00::1 c=fd00::2 d=fd00::3", 6, ["fd00::2", "fd00::3"]),
+    ] {
+        let rules = sources.map(|source| {
+            [2222, 5432, 8008].map(|port| {
+                format!(
+                    "--permanent --add-rich-rule=rule family=ipv{family} source address={source} \
+                     port port={port} protocol=tcp accept\n"
+                )
+            })
+        });
+        let calls = run_printed(&format!("a {hosts} --os rhel-9"), "firewalld", &prelude);
+        assert_eq!(calls, rules.as_flattened().concat() + "--reload\n");
+    }
 }
 
 #[test]
@@ -182,6 +250,7 @@ fn the_files_are_private_and_make_one_group() {
             assert_eq!(patroni.is_ok(), *host != cluster.witness);
             assert_eq!(patroni.is_ok(), member.etcd3.is_some());
             if let (Ok(patroni), Some(store)) = (patroni, &member.etcd3) {
+                assert!(store.login.is_some());
                 let is_ours = |server: &Bind| *server == store.listen;
                 assert!(patroni.has_etcd3() && patroni.check_etcd3(&store.listen, is_ours).is_ok());
                 let is_first = *host == cluster.servers[0];
