@@ -25,5 +25,5 @@ mod table;
 pub use call::{Call, call_of};
 pub use poison::Poison;
 pub use recent::{RecentChange, RecentChanges};
-pub use speculative::{ProposalError, SpeculativeStore};
+pub use speculative::{ProposalError, SpeculativeStore, UNCHANGED_SINCE};
 pub use store::{Applied, Change, ExpiringWrite, KeyLifetime, Store};

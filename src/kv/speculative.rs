@@ -3,6 +3,7 @@
 //! delete that is harmless now can be poison after another one that is not applied yet.
 
 use pysyncobj::ids::LogIndex;
+use pysyncobj::value::Value;
 
 use super::age::lifetime;
 use super::call::Call;
@@ -13,6 +14,13 @@ use super::table::{RowNumber, Table};
 use crate::util::limits::{
     KV_BYTES_QUOTA, KV_BYTES_QUOTA_EXPIRING, KV_EXPIRING_BYTES_MAX, KV_EXPIRING_TIME_MAX,
 };
+
+/// The keyword argument of a write that depends on an earlier read: a tuple of the log index at
+/// which the store was read, and the keys that must not have been written since.
+///
+/// Only the leader evaluates it, before the write enters the log. Every release of pg-witness and
+/// Patroni ignores it when it applies the entry, so their stores remain identical.
+pub const UNCHANGED_SINCE: &str = "pgWitnessUnchangedSince";
 
 /// Why a proposal must not enter the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +49,9 @@ pub struct SpeculativeStore {
     table: Table<()>,
     /// Memory of keys and values in bytes, as [`Store::bytes`] counts it.
     bytes: u64,
+    /// No key that is absent now was written after this log index. It is `None` until the first
+    /// entry shows the index from which this copy knows the history.
+    absent_since: Option<i64>,
 }
 
 impl SpeculativeStore {
@@ -49,12 +60,14 @@ impl SpeculativeStore {
         Self {
             table: store.without_ages(),
             bytes: store.bytes(),
+            absent_since: None,
         }
     }
 
     /// Applies an entry that is already in the log. Poison changes nothing, as in the
     /// store.
     pub fn append(&mut self, index: LogIndex, call: &Call) {
+        self.note_first(index);
         if let Ok(decision) = decide(&self.table, index, call) {
             self.apply(decision);
         }
@@ -71,6 +84,7 @@ impl SpeculativeStore {
     ///
     /// Why the call must not enter the log. Nothing has changed.
     pub fn propose(&mut self, index: LogIndex, call: &Call) -> Result<(), ProposalError> {
+        self.note_first(index);
         let decision = decide(&self.table, index, call).map_err(ProposalError::Poison)?;
         if let Some(harm) = decision.harm {
             return Err(ProposalError::Poison(harm));
@@ -81,6 +95,31 @@ impl SpeculativeStore {
         }
         self.apply(decision);
         Ok(())
+    }
+
+    fn note_first(&mut self, index: LogIndex) {
+        let previous = || i64::try_from(index.get()).map_or(i64::MAX, |index| index - 1);
+        self.absent_since.get_or_insert_with(previous);
+    }
+
+    /// Returns `true` if a call that would become entry `index` has the argument
+    /// [`UNCHANGED_SINCE`], and one of its keys may have been written since. A key that was written
+    /// and removed again counts.
+    pub fn is_outdated(&mut self, index: LogIndex, call: &Call) -> bool {
+        self.note_first(index);
+        let mut arguments = call.kwargs.iter();
+        let found = arguments.find(|(name, _)| name.as_str() == Some(UNCHANGED_SINCE));
+        let Some((_, Value::Tuple(read))) = found else {
+            return false;
+        };
+        let Some((read_at, keys)) = read.split_first() else {
+            return false;
+        };
+        let written = |key: &Value| match key.as_str().and_then(|_| self.table.find(key)) {
+            Some(place) => self.table.at(place)?.stored.get("index")?.as_int(),
+            None => self.absent_since,
+        };
+        keys.iter().any(|key| written(key) > read_at.as_int())
     }
 
     /// Memory of the store after this change, in bytes.
@@ -109,15 +148,15 @@ impl SpeculativeStore {
             Effect::Put(key, stored) => {
                 self.table.put(key, stored, ());
             }
-            Effect::Delete(places) => {
-                for place in places {
-                    self.table.remove(place);
-                }
-            }
-            Effect::Expire(place) => {
-                self.table.remove(place);
-            }
+            Effect::Delete(places) => places.into_iter().for_each(|place| self.remove(place)),
+            Effect::Expire(place) => self.remove(place),
         }
+    }
+
+    fn remove(&mut self, place: RowNumber) {
+        let removed = self.table.remove(place);
+        let written = removed.and_then(|row| row.stored.get("index")?.as_int());
+        self.absent_since = self.absent_since.max(written);
     }
 }
 

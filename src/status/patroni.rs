@@ -293,6 +293,13 @@ pub fn switchpoint(history: &str, timeline: u64) -> Option<u64> {
     })
 }
 
+/// Returns the cluster's timeline according to the value of the `history` key, as Patroni does.
+pub fn last_timeline(history: &str) -> u64 {
+    let entry = elements(history).last().unwrap_or_default();
+    let ended = elements(entry).next().and_then(|it| it.parse::<u64>().ok());
+    ended.unwrap_or(0).saturating_add(1)
+}
+
 /// The host of an `api_url`.
 pub fn api_host(url: &str) -> Option<String> {
     host_and_port(&format!("postgres://{}", url.split_once("://")?.1)).0
@@ -374,22 +381,33 @@ fn sync_mode(config: &Object<'_>, release: impl Fn() -> Option<PatroniRelease>) 
 /// The `sync` key; none while nobody is named as its leader, as Patroni has it.
 fn sync(row: &StoreRow<'_>) -> Option<Sync> {
     let json = &Object::parse(row.value)?;
-    let leader: String = json.get(&["leader"])?;
-    let standbys: String = json.get(&["sync_standby"]).unwrap_or_default();
-    let each = standbys.split(',').map(str::trim);
+    let (leader, standbys) = sync_names(json)?;
+    let standbys = standbys.iter().take(STATUS_MEMBERS_MAX);
     Some(Sync {
         leader: shown(&leader),
-        standbys: each
-            .filter(|name| !name.is_empty())
-            .take(STATUS_MEMBERS_MAX)
-            .map(shown)
-            .collect(),
+        standbys: standbys.map(|name| shown(name)).collect(),
         quorum: integer(json, &["quorum"])
             .and_then(|it| it.try_into().ok())
             .unwrap_or(0),
         age: row.age,
     })
-    .filter(|sync| !sync.leader.is_empty())
+}
+
+/// Returns the leader and the standbys that the `sync` key names, or `None` if it names no leader.
+pub fn sync_names(sync: &Object<'_>) -> Option<(String, Vec<String>)> {
+    let leader = sync
+        .get::<String>(&["leader"])
+        .filter(|it| !it.is_empty())?;
+    let standbys: String = sync.get(&["sync_standby"]).unwrap_or_default();
+    let each = standbys.split(',').map(str::trim);
+    let standbys = each.filter(|name| !name.is_empty()).map(String::from);
+    Some((leader, standbys.collect()))
+}
+
+/// Returns `true` if the `sync` key restricts the automatic promotion of `member`.
+pub fn is_bound_by_sync(config: &Object<'_>, member: &Object<'_>) -> bool {
+    let mode = sync_mode(config, || release(member));
+    mode != SyncMode::Off && !is_standby(config) && !is_on(config, "pause")
 }
 
 fn requested(json: &Object<'_>) -> Option<Requested> {

@@ -53,6 +53,8 @@ pub enum Bug {
     ReleaseIgnoresRenewal,
     /// `release-without-settling`: fast failover is armed as soon as `sync` names the standby (S26).
     ReleaseWithoutSettling,
+    /// `old-primary-retakes-key`: any member may create a free leader key, as with etcd (S27).
+    OldPrimaryRetakesKey,
     /// `never-a-voter`: however long a witness follows its leader, its vote does not count.
     NeverAVoter,
     /// `never-catches-up`: a witness answers its leader, and takes nothing from it.
@@ -76,7 +78,7 @@ enum FoundIn {
 #[cfg(feature = "deliberate-bugs")]
 impl Bug {
     /// All bugs with their names in `PG_WITNESS_BUG`.
-    const ALL: [(&str, Self, FoundIn); 19] = {
+    const ALL: [(&str, Self, FoundIn); 20] = {
         use FoundIn::{Any, Kind, Nowhere, Script};
         [
             (
@@ -129,6 +131,11 @@ impl Bug {
                 "release-without-settling",
                 Self::ReleaseWithoutSettling,
                 Script("release-race"),
+            ),
+            (
+                "old-primary-retakes-key",
+                Self::OldPrimaryRetakesKey,
+                Script("old-primary"),
             ),
             ("never-a-voter", Self::NeverAVoter, Nowhere),
             ("never-catches-up", Self::NeverCatchesUp, Nowhere),

@@ -103,6 +103,12 @@ fn a_release_that_races_with_the_primary_loses_no_commit() {
     play(Script::ReleaseRace, 0..3, |_| {});
 }
 
+/// S27: each way in which a server that lacks commits asks for the free leader key.
+#[test]
+fn an_old_primary_does_not_take_the_key_over_newer_commits() {
+    play(Script::OldPrimary, [0, 5, 10, 3], |_| {});
+}
+
 /// S26
 #[test]
 fn repeated_interruptions_of_the_primary_lose_no_commit() {

@@ -87,10 +87,10 @@ impl Plan {
 
     /// Returns `true` if its script is played by two stores with a `sync_pair`, and a witness.
     pub fn has_sync_pair(&self) -> bool {
-        use Script::{PrimaryFails, PrimaryFalters, PrimaryIsHealthy, ReleaseRace};
+        use Script::{OldPrimary, PrimaryFails, PrimaryFalters, PrimaryIsHealthy, ReleaseRace};
         matches!(
             self.script,
-            Some(PrimaryFails | PrimaryFalters | PrimaryIsHealthy | ReleaseRace)
+            Some(PrimaryFails | PrimaryFalters | PrimaryIsHealthy | ReleaseRace | OldPrimary)
         )
     }
 

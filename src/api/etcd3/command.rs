@@ -11,6 +11,7 @@ use pysyncobj::value::{Str, Value};
 
 use super::leases::LeaseId;
 use super::request::{KeyRange, WriteCondition};
+use crate::kv::UNCHANGED_SINCE;
 
 /// When a write is made, by the wall clock: seconds since 1970, as Patroni has them.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -31,6 +32,21 @@ pub fn put(
     let created = created.unwrap_or(Value::Float(now.0));
     let stored = stored(Value::str(value), created, lease, now);
     command::set(&key.into(), &Value::dict(stored), &arguments(condition))
+}
+
+/// Creates a key if it is absent. The Raft leader rejects the command if that key or `other_key` has
+/// been written after the entry `read_at`.
+pub fn create(
+    (key, value): (&str, &str),
+    lease: KeyLease,
+    (read_at, other_key): (LogIndex, &str),
+    now: Stamp,
+) -> Arc<[u8]> {
+    let stored = stored(Value::str(value), Value::Float(now.0), lease, now);
+    let read = [integer(read_at), Value::str(key), Value::str(other_key)];
+    let mut arguments = arguments(Some(&WriteCondition::Absent));
+    arguments.push((UNCHANGED_SINCE, Value::Tuple(read.into())));
+    command::set(&key.into(), &Value::dict(stored), &arguments)
 }
 
 /// Writes a key again as it is, so that it lives for the lease's time from now on; only if
@@ -97,19 +113,20 @@ fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> Vec<(&'s
 fn arguments(condition: Option<&WriteCondition>) -> Vec<(&'static str, Value)> {
     let argument = condition.map(|condition| match condition {
         WriteCondition::Absent => ("prevExist", Value::Bool(false)),
-        WriteCondition::WrittenBy(index) => {
-            let index = i64::try_from(index.get()).unwrap_or(i64::MAX);
-            ("prevIndex", Value::Int(index))
-        }
+        WriteCondition::WrittenBy(index) => ("prevIndex", integer(*index)),
         WriteCondition::Value(value) => ("prevValue", Value::str(value)),
     });
     argument.into_iter().collect()
 }
 
+fn integer(index: LogIndex) -> Value {
+    Value::Int(i64::try_from(index.get()).unwrap_or(i64::MAX))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kv::{Change, Store, call_of};
+    use crate::kv::{Change, SpeculativeStore, Store, call_of};
     use crate::reactor::Instant;
 
     const NOW: Stamp = Stamp(1_000.5);
@@ -162,6 +179,43 @@ mod tests {
                 "deleted", "nothing", "deleted"
             ]
         );
+    }
+
+    #[test]
+    fn leader_rejects_a_creation_whose_keys_were_written_after_the_read() {
+        let index = |index| LogIndex::new(index).unwrap();
+        let write = |key| put((key, "b"), None, None, None, NOW);
+        let remove = |key: &str| delete(&KeyRange::One(key.into()), None);
+        // The entries from 10 on, the last entry that the proposer had applied, and whether it is outdated.
+        for (entries, read_at, expected) in [
+            (vec![write("k"), remove("k")], 11, false),
+            (vec![write("k"), remove("k")], 10, false),
+            (vec![write("k"), remove("k")], 9, true),
+            (vec![write("sync"), write("other")], 10, false),
+            (vec![write("other"), write("sync")], 10, true),
+            // The leader's copy of the store does not show what happened before entry 10.
+            (vec![], 9, false),
+            (vec![], 8, true),
+        ] {
+            let mut tail = SpeculativeStore::of(&Store::new(Instant::now()));
+            let mut next = index(10);
+            for entry in &entries {
+                tail.append(next, &call_of(entry).unwrap().unwrap());
+                next = next.next();
+            }
+            let creation = create(("k", "a"), Some(LEASE), (index(read_at), "sync"), NOW);
+            let found = tail.is_outdated(next, &call_of(&creation).unwrap().unwrap());
+            assert_eq!(found, expected, "{} entries, {read_at}", entries.len());
+        }
+    }
+
+    #[test]
+    fn committed_creation_is_applied_whenever_it_was_read() {
+        let mut store = Store::new(Instant::now());
+        let creation = || create(("k", "a"), None, (LogIndex::FIRST, "sync"), NOW);
+        let sync = put(("sync", "b"), None, None, None, NOW);
+        let effects = applied(&mut store, &[sync, creation(), creation()]);
+        assert_eq!(effects, ["set", "set", "nothing"]);
     }
 
     #[test]

@@ -7,7 +7,7 @@
 
 use pysyncobj::Value;
 
-use super::request::{Put, WriteCondition};
+use super::request::Put;
 
 /// The holder of a leader key, from the point of view of a writer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -28,15 +28,6 @@ impl Holder {
             None => Self::Nobody,
             Some(Some(name)) if name == put.value => Self::Writer,
             Some(_) => Self::Other,
-        }
-    }
-
-    /// Returns the condition for the log entry. It is safe even if this holder was read from a stale
-    /// store, because neither condition is true of another member's key.
-    pub fn condition(self, put: &Put) -> WriteCondition {
-        match self {
-            Self::Nobody => WriteCondition::Absent,
-            Self::Writer | Self::Other => WriteCondition::Value(put.value.clone()),
         }
     }
 }

@@ -11,6 +11,7 @@
 //! * [`response`]: what is answered; pure;
 //! * [`command`]: a write as a command for the log; pure;
 //! * [`leader_key`]: the conditions that protect Patroni's leader key; pure;
+//! * [`succession`]: which member may create a free leader key; pure;
 //! * [`leases`]: which leases live; pure;
 //! * [`service`]: carries out a request on the cluster's member;
 //! * [`response_memory`]: the memory of responses that clients have not read yet;
@@ -28,6 +29,7 @@ pub mod response;
 pub mod response_memory;
 mod server;
 pub mod service;
+mod succession;
 mod watch;
 
 pub use server::serve;

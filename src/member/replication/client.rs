@@ -6,6 +6,7 @@ use pysyncobj::utility::ClientUrl;
 
 use crate::kv::{RecentChanges, Store};
 use crate::member::Member;
+use crate::raft::holders::LastHolders;
 use crate::status::Etcd3Overview;
 
 /// A consistent, read-only view of the key-value store.
@@ -15,6 +16,8 @@ pub struct StoreView<'a> {
     pub store: &'a Store,
     /// The most recent changes to the store.
     pub recent: &'a RecentChanges,
+    /// The last holder of each of Patroni's leader keys.
+    pub holders: &'a LastHolders,
     /// The index of the last log entry applied to the store.
     pub applied: LogIndex,
     /// The term of this member.
@@ -34,6 +37,7 @@ impl Member {
             read(StoreView {
                 store: &local.store,
                 recent,
+                holders: &local.holders,
                 applied: local.applied,
                 term: local.vote.term.term,
                 reopened: self.counts.rebuilds,

@@ -23,6 +23,7 @@ use super::counted_cell::CountedCell;
 use super::epoch::{EpochId, EpochTerm};
 use super::expiries::ServerExpiries;
 use super::follower::{EngineAppend, VoteView};
+use super::holders::LastHolders;
 use super::log::{Log, id_of};
 use super::proposals::StateView;
 use super::reservation::TermReservation;
@@ -69,6 +70,8 @@ pub struct LocalState {
     pub applied: LogIndex,
     /// Recent changes to the key-value store, if they are recorded for watch clients.
     pub recent: Option<Box<RecentChanges>>,
+    /// The last holder of each of Patroni's leader keys, as of `applied`.
+    pub holders: LastHolders,
     /// The last entry that openraft considers purged. `log` may still retain it.
     pub purged: Option<LogId>,
     /// Handle to the cluster's persistent storage.
@@ -156,6 +159,7 @@ impl LocalState {
             voter_status,
             diverged,
             peer_evidence,
+            holders: LastHolders::of(&store, applied),
             store,
             applied,
             recent: None,
@@ -233,6 +237,7 @@ impl LocalState {
             None => nothing(None),
         };
         self.applied = index;
+        self.holders.record(&applied.change, &self.store);
         if let Some(recent) = &mut self.recent {
             recent.record(index, &applied.change, &self.store);
         }
@@ -381,6 +386,7 @@ impl LocalState {
         self.applied = self.log.commit();
         self.purged = self.log.id_at(self.applied).map(log_id);
         self.store = Store::load(state.data, now);
+        self.holders = LastHolders::of(&self.store, self.applied);
         if self.recent.is_some() {
             self.follow_changes();
         }

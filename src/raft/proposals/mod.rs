@@ -153,6 +153,10 @@ impl Proposals {
             // S6: never append a command that would permanently stop every PySyncObj node.
             Some(call) => {
                 let call = call.map_err(|_| ApplyError::RequestDenied)?;
+                // S27 (no return of an old primary): the proposer must read the store again.
+                if self.tail.is_outdated(self.next, &call) {
+                    return Err(ApplyError::RequestDenied);
+                }
                 let judged = self.tail.propose(self.next, &call);
                 judged.map_err(|error| match error {
                     ProposalError::Poison(_) => ApplyError::RequestDenied,

@@ -76,6 +76,12 @@ pub const KV_FULL_PAUSE: Duration = Duration::from_secs(60);
 /// Leader keys that were freed and not looked at yet.
 pub const LEADERS_FREED_MAX: usize = 64;
 
+/// Leader keys whose last holder is remembered. The one that was written longest ago is forgotten.
+pub const LAST_HOLDERS_MAX: usize = 128;
+
+/// Bytes of such a key and its holder's name together.
+pub const LAST_HOLDER_BYTES_MAX: usize = 1024;
+
 /// Expiries of the servers' keys that are remembered.
 pub const SERVER_EXPIRIES_MAX: usize = 64;
 

@@ -1,15 +1,17 @@
 //! Worlds with a script: a healthy cluster with a primary and a standby, one fault, and rules that
-//! hold *during* that fault (S22 to S26). The seed chooses a row of the script, and all else.
+//! hold *during* that fault (S22 to S27). The seed chooses a row of the script, and all else.
 //!
 //! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` those about
 //! what it says amid `troubles`, `elections` the one about the time of an election, `releases` and
-//! `races` those about fast failover, and `machines` the others. This file sets the stage.
+//! `races` those about fast failover, `old_primary` the one about its return, and `machines` the others.
+//! This file sets the stage.
 
 mod answers;
 mod disks;
 mod elections;
 mod lines;
 mod machines;
+mod old_primary;
 mod races;
 mod releases;
 mod troubles;
@@ -65,6 +67,8 @@ pub enum Script {
     PrimaryIsHealthy,
     /// The primary drops its standby while its leader key is released.
     ReleaseRace,
+    /// A server that lacks commits finds the leader key free.
+    OldPrimary,
     /// A second machine starts with the witness's address.
     Twin,
     /// The witness is asked whether a failover would work, and then there is one.
@@ -77,7 +81,7 @@ pub enum Script {
 
 impl Script {
     /// All of them.
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::LeaderDies,
@@ -89,6 +93,7 @@ impl Script {
         Self::PrimaryFalters,
         Self::PrimaryIsHealthy,
         Self::ReleaseRace,
+        Self::OldPrimary,
         Self::Twin,
         Self::Answer,
         Self::Behind,
@@ -149,6 +154,7 @@ impl World {
             Script::PrimaryFalters => self.primary_falters(),
             Script::PrimaryIsHealthy => self.primary_is_healthy(rows),
             Script::ReleaseRace => self.release_race(rows),
+            Script::OldPrimary => self.old_primary(rows),
             Script::Twin => self.twin(rows),
             Script::Answer => self.answer(rows),
             Script::Behind => self.behind(rows),

@@ -31,8 +31,11 @@ pub enum Etcd3Error {
     Exhausted(&'static str),
     /// Fast failover is armed, and the host of the primary reaches no other (S26).
     Isolated,
-    /// An unconditional put would replace another member's leader key (S19).
+    /// An unconditional put would replace another member's leader key (S19), or recreate the key
+    /// after another member has held it (S27).
     LeaderKeyHeld,
+    /// An update would recreate the leader key, and a snapshot hides its last holder (S27).
+    LastLeaderUnknown,
     /// The leader refuses the write: too many wait.
     TooManyRequests,
     /// The leader refuses the write: the store has reached its quota (S15).
@@ -94,6 +97,13 @@ impl Etcd3Error {
                 "503 Service Unavailable",
                 14,
                 "another member holds the leader key",
+            ),
+            // Patroni retries until `retry_timeout`. It then applies `failsafe_mode` or demotes
+            // cleanly, and reads the store again.
+            Self::LastLeaderUnknown => (
+                "503 Service Unavailable",
+                14,
+                "pg-witness: the leader key is free, and its last holder is unknown",
             ),
             Self::TooManyRequests => ("429 Too Many Requests", 8, "etcdserver: too many requests"),
             Self::StoreFull { is_retried: false } => ("429 Too Many Requests", 8, NO_SPACE),

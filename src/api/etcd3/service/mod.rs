@@ -9,12 +9,13 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use pysyncobj::ids::LogIndex;
 
-use super::command::{self, Stamp};
+use super::command::{self, KeyLease, Stamp};
 use super::head::Head;
-use super::leader_key::{self, Holder};
+use super::leader_key;
 use super::leases::Leases;
 use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteCondition};
 use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
+use super::succession::Claim;
 use crate::api::http::token::Token;
 use crate::config::Etcd3Config;
 use crate::driver::Driver;
@@ -29,6 +30,7 @@ use crate::util::limits::{ETCD3_WRITE_TIME_MAX, KV_BYTES_QUOTA};
 use crate::util::logging::throttle::LogThrottles;
 use crate::util::text;
 
+mod claiming;
 mod leasing;
 
 /// Keys of a lease that are written at once, and how often a renewal or a transaction may look at
@@ -113,7 +115,7 @@ impl Etcd3Service {
         // Throttled separately, so that the timeouts of a network partition do not hide the others.
         let kind = match (refusal, cause) {
             (_, Some(_)) => "needed",
-            (Some(Etcd3Error::LeaderKeyHeld), _) => "leader key",
+            (Some(Etcd3Error::LeaderKeyHeld | Etcd3Error::LastLeaderUnknown), _) => "leader key",
             _ => "refused",
         };
         if let Some(refusal) = refusal
@@ -208,7 +210,7 @@ impl Etcd3Service {
             }
             Etcd3Request::Put(put) => {
                 let put = if leader_key::is_claim(put) {
-                    self.claim_leader_key(put).await?
+                    self.put_leader_key(put).await?
                 } else {
                     self.put(put, None).await?
                 };
@@ -276,70 +278,46 @@ impl Etcd3Service {
         put: &Put,
         condition: Option<&WriteCondition>,
     ) -> Result<Committed, Etcd3Error> {
-        let lease = match put.lease {
-            None => None,
-            Some(id) => {
-                let ttl = self.leases.borrow().ttl(id, Instant::now());
-                let ttl = ttl.or(id.foreign_ttl(self.grantor()));
-                Some((id, ttl.ok_or(Etcd3Error::LeaseNotFound)?))
-            }
-        };
-        let pair = (put.key.as_str(), put.value.as_str());
+        let (pair, lease) = ((&*put.key, &*put.value), self.lease_of(put)?);
         let command = self.view(|view| {
             let old = view.store.get(&put.key);
             command::put(pair, old, lease, condition, stamp())
         })?;
-        let put = self.commit(command).await;
-        let Some((id, _)) = lease else { return put };
-        match put {
-            Ok(Committed { changes: 0, .. })
-            | Err(Etcd3Error::TooManyRequests | Etcd3Error::StoreFull { .. }) => {}
-            // What became of it may be unknown. Patroni then writes again under this lease.
-            Ok(_) | Err(_) => self.leases.borrow_mut().wrote(id, pair.0.into()),
-        }
-        // Patroni tries that again. At any other error it gives up its leader key at once.
-        put.map_err(|error| match error {
-            Etcd3Error::StoreFull { .. } => Etcd3Error::StoreFull { is_retried: true },
-            _ => Etcd3Error::Unavailable,
-        })
+        let committed = self.commit_put(put, command).await;
+        committed.map_err(|error| lease.map_or(error, |_| as_retried(error)))
     }
 
-    /// Writes a leader key unless another member holds it (S19). The local store may be stale, so it
-    /// only selects the condition, which is evaluated when the log entry is applied.
-    async fn claim_leader_key(&self, put: &Put) -> Result<Committed, Etcd3Error> {
-        let holder = || self.view(|view| Holder::of(view.store.get(&put.key), put));
-        for _ in 0..RENEWALS_MAX {
-            match self.put(put, Some(&holder()?.condition(put))).await {
-                // The local store now includes the failed entry, so it is current.
-                Ok(Committed { changes: 0, .. }) if holder()? == Holder::Other => {
-                    return Err(Etcd3Error::LeaderKeyHeld);
-                }
-                Ok(Committed { changes: 0, .. }) => {}
-                // Patroni 3.0.2 ignores this error, which is safe only while the key has its name.
-                Err(Etcd3Error::LeaseNotFound) => {
-                    self.barrier().await.map_err(|_| Etcd3Error::Unavailable)?;
-                    return Err(match holder()? {
-                        Holder::Writer => Etcd3Error::LeaseNotFound,
-                        Holder::Other => Etcd3Error::LeaderKeyHeld,
-                        Holder::Nobody => Etcd3Error::Unavailable,
-                    });
-                }
-                result => return result,
-            }
+    /// Returns the lease of `put` with its time to live.
+    fn lease_of(&self, put: &Put) -> Result<KeyLease, Etcd3Error> {
+        let Some(id) = put.lease else { return Ok(None) };
+        let ttl = self.leases.borrow().ttl(id, Instant::now());
+        let ttl = ttl.or(id.foreign_ttl(self.grantor()));
+        Ok(Some((id, ttl.ok_or(Etcd3Error::LeaseNotFound)?)))
+    }
+
+    /// Commits the `command` that carries out `put`, and attaches the key to its lease.
+    async fn commit_put(&self, put: &Put, command: Arc<[u8]>) -> Result<Committed, Etcd3Error> {
+        let committed = self.commit(command).await;
+        match (put.lease, committed) {
+            (None, _)
+            | (_, Ok(Committed { changes: 0, .. }))
+            | (_, Err(Etcd3Error::TooManyRequests | Etcd3Error::StoreFull { .. })) => {}
+            // The outcome may be unknown. Patroni then writes again under this lease.
+            (Some(id), _) => self.leases.borrow_mut().wrote(id, put.key.as_str().into()),
         }
-        Err(Etcd3Error::Unavailable)
+        committed
     }
 
     async fn transact(&self, first: &Transaction) -> Result<String, Etcd3Error> {
-        let (header, done) = self.attempt(first).await?;
+        let (header, done) = self.attempt(first, Claim::Acquisition).await?;
         let (None, Some(second)) = (done, &first.otherwise) else {
             return Ok(response::transaction(header, done));
         };
-        let (header, done) = self.attempt(second).await?;
+        let (header, done) = self.attempt(second, Claim::Update).await?;
         // The attempts are separate entries. A write between them, such as an earlier one of Patroni
         // that timed out, can make the second condition false and the first one true.
         if done.is_none()
-            && let (header, done @ Some(_)) = self.attempt(first).await?
+            && let (header, done @ Some(_)) = self.attempt(first, Claim::Acquisition).await?
         {
             return Ok(response::transaction(header, done));
         }
@@ -347,11 +325,22 @@ impl Etcd3Service {
         Ok(response::second_transaction(header, &second))
     }
 
-    /// What a transaction did, its alternative left aside; none if its condition did not hold.
+    /// What a transaction did, its alternative left aside; none if its condition did not hold. `claim`
+    /// applies if the transaction creates a leader key.
     async fn attempt(
         &self,
         tried: &Transaction,
+        claim: Claim,
     ) -> Result<(Header, Option<WriteEffect>), Etcd3Error> {
+        if let (WriteCondition::Absent, Operation::Put(put)) = (&tried.condition, &tried.operation)
+            && leader_key::is_claim(put)
+        {
+            let Some(created) = self.create_leader_key(put, claim).await? else {
+                return Ok((self.header_now()?, None));
+            };
+            let done = (created.changes > 0).then_some(WriteEffect::Put);
+            return Ok((self.header_at(created.index)?, done));
+        }
         let key = tried.operation.key();
         let meant =
             || self.view(|view| command::past_renewals(&tried.condition, view.store.get(key)));
@@ -414,6 +403,14 @@ impl Etcd3Service {
             true => Ok(()),
             false => self.barrier().await,
         }
+    }
+}
+
+/// Returns the form of `error` that Patroni retries. Any other makes it give up its leader key at once.
+const fn as_retried(error: Etcd3Error) -> Etcd3Error {
+    match error {
+        Etcd3Error::StoreFull { .. } => Etcd3Error::StoreFull { is_retried: true },
+        _ => Etcd3Error::Unavailable,
     }
 }
 

@@ -1,8 +1,8 @@
 //! S26 (early release): the races between a release and a primary that drops its standby, staged from the
 //! counterexamples in `tests/fast_failover`. Each loses a commit with one of the bugs in `src/util/bugs.rs`.
 //!
-//! In each race the standby sees the free key while `sync` names it, and takes it only after the old
-//! primary has tried to stop waiting for it. No cycle of Patroni takes as long as `ttl`.
+//! In each race the standby takes the free key while `sync` names it, and reads `sync` again only after
+//! the old primary has tried to stop waiting for it. No cycle of Patroni takes as long as `ttl`.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -48,6 +48,8 @@ impl World {
             KeyTakenBack => self.key_taken_back(roles)?,
         }
         self.await_held(standby, seconds(3))?;
+        self.hold(standby, Some(Step::Reload));
+        self.await_held(standby, seconds(1))?;
         // A primary whose next cycle is overdue would take the free key first.
         self.hold(primary, Some(Step::Acquire));
         self.pass(seconds(1))?;
@@ -108,14 +110,14 @@ impl World {
         self.pause_until_released(roles)
     }
 
-    fn pause_until_released(&mut self, roles: Roles) -> Result<(), Violation> {
+    pub(super) fn pause_until_released(&mut self, roles: Roles) -> Result<(), Violation> {
         self.set_outage(roles, Outage::Pause, true);
         self.time_until(RELEASE_TIME_MAX, |it| it.registry.pair.holder().is_none())?;
         self.set_outage(roles, Outage::Pause, false);
         Ok(())
     }
 
-    fn stop_replication(&mut self, standby: IpAddr) -> Result<(), Violation> {
+    pub(super) fn stop_replication(&mut self, standby: IpAddr) -> Result<(), Violation> {
         self.registry
             .pair
             .change(standby, |it| it.is_receiver_down = true);
@@ -123,14 +125,14 @@ impl World {
     }
 
     /// Makes the Patroni on this host stall before a step, and lets it continue from any other.
-    fn hold(&self, host: IpAddr, step: Option<Step>) {
+    pub(super) fn hold(&self, host: IpAddr, step: Option<Step>) {
         self.registry
             .pair
             .change(host, |it| (it.held_at, it.is_held) = (step, false));
     }
 
     /// Lets the Patroni on this host run until it stalls before this step, for one cycle at most.
-    fn await_step(&mut self, host: IpAddr, step: Step) -> Result<(), Violation> {
+    pub(super) fn await_step(&mut self, host: IpAddr, step: Step) -> Result<(), Violation> {
         self.hold(host, Some(step));
         self.await_held(
             host,
@@ -138,7 +140,7 @@ impl World {
         )
     }
 
-    fn await_held(&mut self, host: IpAddr, limit: Duration) -> Result<(), Violation> {
+    pub(super) fn await_held(&mut self, host: IpAddr, limit: Duration) -> Result<(), Violation> {
         self.time_until(limit, |it| it.registry.pair.server(host).is_held)?;
         Ok(())
     }

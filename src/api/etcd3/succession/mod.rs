@@ -1,0 +1,178 @@
+//! Decides whether a Patroni member may create a free leader key: S27 (no return of an old
+//! primary). Pure.
+//!
+//! Patroni makes that decision from its cached copy of the store, which can predate a whole
+//! failover. etcd checks only that the key is absent, so an old primary can take the key after its
+//! successor has acknowledged commits and stopped. Two rules refuse that:
+//!
+//! * An *update* of the key recreates it only for its last holder.
+//! * In synchronous mode, only a member that the `sync` key names may create it, unless an operator
+//!   has chosen another.
+//!
+//! The rules must never refuse what Patroni decides from current data on an operator's behalf.
+
+use std::fmt;
+
+use pysyncobj::Value;
+
+use super::request::Put;
+use crate::kv::Store;
+use crate::raft::holders::LastHolder;
+use crate::status::patroni::{is_bound_by_sync, last_timeline, says_primary, sync_names};
+use crate::util::bugs::{Bug, planted};
+use crate::util::json::Object;
+use crate::util::text;
+
+/// The keys that only a leader writes.
+const WRITTEN_BY_LEADER: [&str; 4] = ["status", "optime/leader", "sync", "history"];
+
+/// The request with which Patroni creates the leader key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Claim {
+    /// A transaction on condition that the key is absent: the member has won the leader race.
+    Acquisition,
+    /// The second branch of a nested transaction: the member believes that it holds the key.
+    Update,
+    /// A put without a condition: the end of a bootstrap, or an update by Patroni 3.0.2.
+    Unconditional,
+}
+
+/// The decision about a claim.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ruling {
+    /// The key may be created.
+    Allow,
+    /// The key must not be created.
+    Refuse(Refusal),
+    /// The last holder is unknown. Patroni must read the store again and enter the leader race.
+    Undecidable,
+}
+
+/// The reason why a member may not create the leader key.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Refusal {
+    /// This other member has held the key since.
+    Succeeded(String),
+    /// The `sync` key names this other member as the leader, and omits the claimant.
+    NotSynchronous(String),
+}
+
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (name, why) = match self {
+            Self::Succeeded(name) => (name, "has been the leader since"),
+            Self::NotSynchronous(name) => {
+                (name, "was the leader without it as a synchronous standby")
+            }
+        };
+        write!(f, "{} {why}", text::escaped(name))
+    }
+}
+
+/// The keys of the PostgreSQL cluster whose leader key is claimed.
+pub struct ClusterKeys<'a> {
+    store: &'a Store,
+    /// The common prefix of the keys, with its trailing slash.
+    prefix: &'a str,
+    /// The name of the claimant.
+    name: &'a str,
+}
+
+impl<'a> ClusterKeys<'a> {
+    /// Returns the keys beside the leader key that `put` claims.
+    pub fn new(store: &'a Store, put: &'a Put) -> Self {
+        Self {
+            store,
+            prefix: put.key.strip_suffix("leader").unwrap_or_default(),
+            name: &put.value,
+        }
+    }
+
+    /// Returns the full name of the `sync` key.
+    pub fn sync_key(&self) -> String {
+        format!("{}sync", self.prefix)
+    }
+
+    /// Decides a claim, whether or not the leader key exists in this state of the store.
+    pub fn decide(&self, claim: Claim, holder: LastHolder<'_>) -> Ruling {
+        if planted(Bug::OldPrimaryRetakesKey) {
+            return Ruling::Allow;
+        }
+        let is_new = self.is_new(holder);
+        let is_update = claim == Claim::Update || (claim == Claim::Unconditional && !is_new);
+        if let LastHolder::Member { name, .. } = holder
+            && is_update
+            && name != self.name
+        {
+            Ruling::Refuse(Refusal::Succeeded(name.into()))
+        } else if is_new {
+            Ruling::Allow
+        } else if let Some(leader) = self.leader_that_excludes_claimant() {
+            Ruling::Refuse(Refusal::NotSynchronous(leader))
+        } else if is_update && holder == LastHolder::Unknown {
+            Ruling::Undecidable
+        } else {
+            Ruling::Allow
+        }
+    }
+
+    /// Returns `true` if the cluster has had no leader since it was initialized. After a restore or
+    /// a major upgrade, the keys of the previous cluster may remain.
+    fn is_new(&self, holder: LastHolder<'_>) -> bool {
+        let led = WRITTEN_BY_LEADER.iter().filter_map(|key| self.written(key));
+        let held = match holder {
+            LastHolder::Member { written, .. } => Some(written),
+            LastHolder::Nobody | LastHolder::Unknown => None,
+        };
+        match self.written("initialize") {
+            Some(initialized) => led.chain(held).all(|written| written < initialized),
+            None => led.count() == 0,
+        }
+    }
+
+    /// Returns the leader in the `sync` key if that leader may have commits that the claimant lacks,
+    /// and no operator has accepted their loss.
+    fn leader_that_excludes_claimant(&self) -> Option<String> {
+        let (leader, standbys) = sync_names(&self.object("sync"))?;
+        let is_claimant = |name: &String| name.to_lowercase() == self.name.to_lowercase();
+        let is_named = is_claimant(&leader) || standbys.iter().any(is_claimant);
+        let candidate = self.object("failover").get::<String>(&["member"]);
+        let member_key = format!("members/{}", self.name);
+        let may_lead = is_named
+            || !is_bound_by_sync(&self.object("config"), &self.object(&member_key))
+            || candidate.as_ref().is_some_and(is_claimant)
+            || self.has_current_reason(&member_key);
+        (!may_lead).then_some(leader)
+    }
+
+    /// Returns `true` if the claimant has reported since `sync` last changed, and is not an old
+    /// primary. Patroni has then applied its own rules to the current `sync`: the member has won a
+    /// vote in quorum mode, or an operator has promoted it with `pg_ctl`.
+    fn has_current_reason(&self, member_key: &str) -> bool {
+        let member = self.object(member_key);
+        let timeline = last_timeline(self.value("history").unwrap_or_default());
+        let is_old_primary = says_primary(&member) && member.get(&["timeline"]) <= Some(timeline);
+        self.written(member_key) > self.written("sync") && !is_old_primary
+    }
+
+    fn stored(&self, key: &str) -> Option<&'a Value> {
+        self.store.get(&format!("{}{key}", self.prefix))
+    }
+
+    fn value(&self, key: &str) -> Option<&'a str> {
+        self.stored(key)?.get("value")?.as_str()
+    }
+
+    fn object(&self, key: &str) -> Object<'a> {
+        self.value(key).and_then(Object::parse).unwrap_or_default()
+    }
+
+    /// Returns the log index of the key's last write by a client. A lease renewal is none.
+    fn written(&self, key: &str) -> Option<i64> {
+        let stored = self.stored(key)?;
+        stored.get("written").or(stored.get("index"))?.as_int()
+    }
+}
+
+#[cfg(test)]
+mod tests;

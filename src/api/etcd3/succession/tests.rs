@@ -1,0 +1,129 @@
+use super::Claim::{Acquisition, Unconditional, Update};
+use super::*;
+use crate::reactor::Instant;
+
+type Key = (&'static str, &'static str);
+
+const INITIALIZE: Key = ("initialize", "7311");
+const STATUS: Key = ("status", r#"{"optime":1}"#);
+const SYNCHRONOUS: Key = ("config", r#"{"synchronous_mode":true}"#);
+const QUORUM: Key = ("config", r#"{"synchronous_mode":"quorum"}"#);
+const ONLY_NEW: Key = ("sync", r#"{"leader":"new","sync_standby":null}"#);
+const BOTH: Key = ("sync", r#"{"leader":"old","sync_standby":"new"}"#);
+const OLD_PRIMARY: Key = ("members/old", r#"{"role":"primary","timeline":1}"#);
+const OLD_STANDBY: Key = ("members/old", r#"{"role":"replica","timeline":1}"#);
+const PROMOTED: Key = ("members/old", r#"{"role":"primary","timeline":2}"#);
+
+/// Returns a holder whose write is later than that of any other key.
+const fn held_by(name: &str) -> LastHolder<'_> {
+    LastHolder::Member { name, written: 99 }
+}
+
+/// Decides a claim of the member `old`. The keys were written in the given order, from entry 10 on.
+fn ruling(claim: Claim, holder: LastHolder<'_>, keys: &[Key]) -> Ruling {
+    let pairs = keys.iter().zip(10..).map(|((key, value), index)| {
+        let stored = Value::dict([("value", Value::str(value)), ("index", Value::Int(index))]);
+        (Value::str(&format!("/service/orders/{key}")), stored)
+    });
+    let store = Store::load(pairs, Instant::now());
+    let put = Put {
+        key: "/service/orders/leader".into(),
+        value: "old".into(),
+        lease: None,
+    };
+    ClusterKeys::new(&store, &put).decide(claim, holder)
+}
+
+#[test]
+fn update_is_refused_after_another_holder_whatever_sync_says() {
+    let refused = Ruling::Refuse(Refusal::Succeeded("new".into()));
+    let paused = ("config", r#"{"pause":true}"#);
+    for keys in [
+        &[INITIALIZE][..],
+        &[INITIALIZE, paused],
+        // In quorum mode, `sync` lags the promotion.
+        &[INITIALIZE, QUORUM, BOTH],
+        &[INITIALIZE, SYNCHRONOUS, ONLY_NEW, OLD_STANDBY],
+        &[ONLY_NEW],
+    ] {
+        for claim in [Update, Unconditional] {
+            assert_eq!(ruling(claim, held_by("new"), keys), refused, "{keys:?}");
+        }
+    }
+    assert_eq!(ruling(Update, held_by("new"), &[]), refused);
+}
+
+#[test]
+fn last_holder_takes_its_own_key_back() {
+    for claim in [Acquisition, Update, Unconditional] {
+        let keys = [INITIALIZE, SYNCHRONOUS, OLD_PRIMARY, BOTH];
+        assert_eq!(ruling(claim, held_by("old"), &keys), Ruling::Allow);
+    }
+}
+
+#[test]
+fn update_is_undecidable_if_a_snapshot_hides_the_holder() {
+    let unknown = |claim, keys: &[Key]| ruling(claim, LastHolder::Unknown, keys);
+    for claim in [Update, Unconditional] {
+        assert_eq!(unknown(claim, &[INITIALIZE, STATUS]), Ruling::Undecidable);
+        let refused = unknown(claim, &[INITIALIZE, SYNCHRONOUS, ONLY_NEW]);
+        assert!(matches!(refused, Ruling::Refuse(_)), "{refused:?}");
+        // The store was reset while Patroni was running.
+        assert_eq!(unknown(claim, &[]), Ruling::Allow);
+    }
+    assert_eq!(unknown(Acquisition, &[INITIALIZE, STATUS]), Ruling::Allow);
+}
+
+#[test]
+fn keys_of_a_previous_cluster_do_not_prevent_a_bootstrap() {
+    let previous = LastHolder::Member {
+        name: "new",
+        written: 9,
+    };
+    for holder in [previous, LastHolder::Unknown, LastHolder::Nobody] {
+        for claim in [Acquisition, Unconditional] {
+            let keys = [STATUS, ONLY_NEW, INITIALIZE, SYNCHRONOUS];
+            assert_eq!(ruling(claim, holder, &keys), Ruling::Allow, "{holder:?}");
+        }
+    }
+}
+
+#[test]
+fn member_that_sync_omits_acquires_the_key_only_for_a_current_reason() {
+    let refused = || Ruling::Refuse(Refusal::NotSynchronous("new".into()));
+    let allowed = || Ruling::Allow;
+    let config = |json| ("config", json);
+    let failover = |json| ("failover", json);
+    let paused = config(r#"{"synchronous_mode":true,"pause":true}"#);
+    let follows = config(r#"{"synchronous_mode":true,"standby_cluster":{"host":"a"}}"#);
+    let named = ("sync", r#"{"leader":"new","sync_standby":"third,OLD"}"#);
+    let history = ("history", r#"[[1,96,"no recovery target specified"]]"#);
+    for (keys, expected) in [
+        // An old primary skips Patroni's check of `sync`, and `history` may lag.
+        (&[SYNCHRONOUS, ONLY_NEW, OLD_PRIMARY][..], refused()),
+        (&[QUORUM, ONLY_NEW, OLD_PRIMARY], refused()),
+        (&[SYNCHRONOUS, ONLY_NEW, history, PROMOTED], refused()),
+        // A standby has stalled since it won the race.
+        (&[SYNCHRONOUS, OLD_STANDBY, ONLY_NEW], refused()),
+        (&[SYNCHRONOUS, ONLY_NEW], refused()),
+        (
+            &[SYNCHRONOUS, ONLY_NEW, failover(r#"{"member":"new"}"#)],
+            refused(),
+        ),
+        (
+            &[SYNCHRONOUS, ONLY_NEW, failover(r#"{"member":"old"}"#)],
+            allowed(),
+        ),
+        (&[QUORUM, ONLY_NEW, OLD_STANDBY], allowed()),
+        (&[SYNCHRONOUS, ONLY_NEW, PROMOTED], allowed()),
+        (&[SYNCHRONOUS, named], allowed()),
+        (&[SYNCHRONOUS, ("sync", "{}")], allowed()),
+        (&[config("{}"), ONLY_NEW], allowed()),
+        (&[paused, ONLY_NEW], allowed()),
+        (&[follows, ONLY_NEW], allowed()),
+    ] {
+        let keys = [&[INITIALIZE], keys].concat();
+        let found = ruling(Acquisition, held_by("new"), &keys);
+        assert_eq!(found, expected, "{keys:?}");
+    }
+}
