@@ -4,8 +4,10 @@ it and cut off from one another. Needs root, iproute2 and nftables.
 The switch is a bridge in a namespace of its own, so nothing of all this shows
 in the host's network, and any number of networks can use the same addresses."""
 
+import contextlib
 import ctypes
 import ipaddress
+import itertools
 import os
 import signal
 import subprocess
@@ -16,6 +18,7 @@ PREFIX = "pgw"
 #: Of linux/sched.h.
 CLONE_NEWNET = 0x4000_0000
 _SETS = ("from4", "to4", "from6", "to6")
+_partitions = itertools.count()
 
 
 def _ip(*argv, check=True):
@@ -130,6 +133,26 @@ class Machine:
             return
         self._everywhere("drop" if by == "drop" else "meta l4proto tcp reject with tcp reset")
         self._everywhere("drop" if by == "drop" else "reject")
+
+    @contextlib.contextmanager
+    def partitioned(self, others, how):
+        """Cuts the machine off from `others` until the end of the `with`, independently of all other rules.
+        `how`: `drop`, `reject`, or `one way`, which drops only what it receives."""
+        table, addresses = f"inet partition{next(_partitions)}", ", ".join(other.address for other in others)
+        # The rule for the output must not stop the resets that the rule for the input sends.
+        inward, outward = {
+            "drop": ("drop", "drop"),
+            "reject": ("meta l4proto tcp reject with tcp reset", "tcp flags & rst == 0 reject with tcp reset"),
+            "one way": ("drop", "accept"),
+        }[how]
+        chains = "".join(
+            f"chain {hook} {{ type filter hook {hook} priority 0; ip {field} {{ {addresses} }} {verdict}; }}\n"
+            for hook, field, verdict in (("input", "saddr", inward), ("output", "daddr", outward)))
+        self._nft(f"table {table} {{\n{chains}}}")
+        try:
+            yield
+        finally:
+            self._nft(f"delete table {table}")
 
     def lose(self, percent):
         """From now on so many of a hundred packets are lost on the way in, and on the way out."""

@@ -9,6 +9,7 @@ VENVS = Path(os.environ.get("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"))
 POSTGRES_BIN = max((server.parent for server in Path("/usr/lib/postgresql").glob("*/bin/postgres")),
                    key=lambda folder: (folder.parent.name == "15", float(folder.parent.name)),
                    default=Path("/usr/lib/postgresql/15/bin"))
+HAPROXY = VENVS.parent / "tools/haproxy/usr/sbin/haproxy"
 #: The loader puts the machine's own library folder in place of `$LIB`.
 FAKETIME = "/usr/$LIB/faketime/libfaketime.so.1"
 
@@ -23,8 +24,8 @@ def python(pysyncobj=NEWEST):
 
 
 def venv(pysyncobj=NEWEST):
-    """The environment made by `tests/setup` for this pysyncobj."""
-    return VENVS / f"patroni-{PATRONI[pysyncobj]}"
+    """The environment made by `tests/setup` for this pysyncobj, or for this release of Patroni."""
+    return VENVS / f"patroni-{PATRONI.get(pysyncobj, pysyncobj)}"
 
 
 def pg_witness():

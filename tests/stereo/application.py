@@ -1,9 +1,8 @@
 """An application that writes all the time and remembers what was acknowledged.
 
-As a program (on its machine): application.py NAME JOURNAL HOSTS PAUSE_S. One row after
-the other through libpq's own choice among the hosts (`target_session_attrs=read-write`),
-which the file HOSTS names, joined by commas, and may name anew; a line in the journal
-for each commit that was acknowledged: see `Write`."""
+As a program (on its machine): application.py NAME JOURNAL CONNINFO PAUSE_S PATIENCE_S BATCH_MB.
+It commits one row after the other, and reads the file CONNINFO before each connection. The
+journal has a line for each commit that was acknowledged: see `Write`."""
 
 import sys
 import time
@@ -22,13 +21,16 @@ PATIENCE_S = 5
 TABLE = """CREATE TABLE IF NOT EXISTS writes (
     client text, id bigint, server inet, timeline text, PRIMARY KEY (client, id))"""
 INSERT = """INSERT INTO writes
-    VALUES (%s, %s, inet_server_addr(), substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8))
+    SELECT %s, %s, inet_server_addr(), substr(pg_walfile_name(pg_current_wal_insert_lsn()), 1, 8) {source}
     RETURNING host(server), timeline, pg_current_wal_insert_lsn() - '0/0'::pg_lsn"""
+#: A batch replaces the previous one, in the transaction of its row in `writes`.
+BATCH = """CREATE TABLE IF NOT EXISTS batch (line text);
+    CREATE OR REPLACE FUNCTION load_batch(mb int) RETURNS void LANGUAGE sql AS
+    $$ TRUNCATE batch; INSERT INTO batch SELECT repeat('x', 950) FROM generate_series(1, 1000 * mb) $$"""
 
 
 def conninfo(hosts):
-    """As an application of a two-node cluster should have it: all hosts, writable only,
-    and no long faith in a silent one."""
+    """For the clusters with `raft:`. The reference cluster uses the manual's string."""
     return (f"host={','.join(hosts)} port=5432 user=postgres dbname=postgres "
             "target_session_attrs=read-write connect_timeout=2 tcp_user_timeout=2000 "
             "keepalives_idle=1 keepalives_interval=1 keepalives_count=2")
@@ -51,23 +53,26 @@ class Write:
 class Application:
     """The writing application `name` on `machine`, and what it has seen."""
 
-    def __init__(self, name, machine, folder, hosts, pause_s):
+    def __init__(self, name, machine, folder, hosts, pause_s, batch_mb=0):
         self.name = name
         self.machine = machine
         self.journal = folder / f"{name}.acknowledged"
         self.log = folder / f"{name}.application.log"
-        self._hosts = folder / f"{name}.hosts"
+        #: Returns the connection string for the hosts of the next `tell`.
+        self.conninfo = conninfo
+        self._conninfo_file = folder / f"{name}.conninfo"
         self.tell(hosts)
-        self._pause_s = pause_s
+        #: These take effect at the next start.
+        self.pause_s, self.patience_s, self.batch_mb = pause_s, PATIENCE_S, batch_mb
         self._parsed = []
         self._offset = 0
         self.process = None
 
     def tell(self, hosts):
         """Where the database is, from its next connection on."""
-        new = self._hosts.with_suffix(".new")
-        new.write_text(",".join(hosts))
-        new.rename(self._hosts)
+        new = self._conninfo_file.with_suffix(".new")
+        new.write_text(self.conninfo(hosts))
+        new.rename(self._conninfo_file)
 
     def start(self):
         """Begins to write, or goes on where it ended."""
@@ -76,7 +81,8 @@ class Application:
         self.journal.touch()
         root = str(Path(__file__).resolve().parent.parent)
         self.process = Process(
-            [paths.python(), __file__, self.name, self.journal, self._hosts, self._pause_s],
+            [paths.python(), __file__, self.name, self.journal, self._conninfo_file, self.pause_s, self.patience_s,
+             self.batch_mb],
             self.log, self.machine, env={"PYTHONPATH": root})
 
     def ended(self):
@@ -132,20 +138,23 @@ def _parse(client, line):
     return Write(client, float(begin), float(end), int(id_), server, int(timeline, 16), int(lsn))
 
 
-def write(name, journal, hosts, pause_s):
-    patience = Patience(PATIENCE_S)
+def write(name, journal, conninfo_file, pause_s, patience_s, batch_mb):
+    patience = Patience(patience_s)
+    insert = INSERT.format(source=f"FROM load_batch({batch_mb})" if batch_mb else "")
     # What was under way when we ended may be committed: never the same id again.
     id_ = max((int(line.split()[2]) for line in open(journal) if line.endswith("\n")), default=0) + 10
     with open(journal, "a", buffering=1) as acknowledged:
         while True:
             try:
-                with psycopg.connect(conninfo(Path(hosts).read_text().split(",")), autocommit=True) as connection:
-                    connection.execute(TABLE)
+                with psycopg.connect(Path(conninfo_file).read_text(), autocommit=True) as connection:
+                    while patience.row(connection, "SELECT pg_is_in_recovery()")[0]:
+                        time.sleep(pause_s)
+                    connection.execute(BATCH if batch_mb else TABLE)
                     while True:
                         # Also after an error: whether the last one was committed is unknown.
                         id_ += 1
                         began = clock.now()
-                        row = patience.row(connection, INSERT, (name, id_))
+                        row = patience.row(connection, insert, (name, id_))
                         acknowledged.write(f"{began:.4f} {clock.now():.4f} {id_} {' '.join(map(str, row))}\n")
                         time.sleep(pause_s)
             except psycopg.Error as error:
@@ -154,4 +163,4 @@ def write(name, journal, hosts, pause_s):
 
 
 if __name__ == "__main__":
-    write(sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4]))
+    write(sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4]), float(sys.argv[5]), int(sys.argv[6]))

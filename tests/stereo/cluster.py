@@ -21,9 +21,9 @@ from rig.network import Network
 from rig.process import Process
 
 from . import judgement
-from .application import Application, conninfo
+from .application import Application
 from .history import two_primaries
-from .node import POSTGRES_PORT, RAFT_PORT, REST_PORT, Node
+from .node import POSTGRES_PORT, REST_PORT, Node
 from .observer import Observer
 from .store import read_store
 from .witness_machine import WitnessMachine
@@ -55,6 +55,8 @@ class Stereo:
     is written to and observed a fifth as often, so that many can run side by side."""
 
     NODE, THIRD, NAMES = Node, WitnessMachine, ("a", "b")
+    #: Of the addresses of the two nodes and the witness.
+    LAST_BYTES = (11, 12, 13)
     #: A scenario begins after so many writes.
     FIRST_WRITES = 50
 
@@ -67,6 +69,9 @@ class Stereo:
         self.synchronous = synchronous
         self.failsafe = False
         self.password = password
+        #: Further passwords that no log may contain.
+        self.secrets = set()
+        self.database = "postgres"
         self._slower = 5 if frugal else 1
         self._stores = {"a": "etcd3"} if store == "mixed" else dict.fromkeys(self.NAMES, store)
         self.folder = Path(folder or tempfile.mkdtemp(prefix=f"{FOLDER_PREFIX}{os.getpid()}-"))
@@ -101,7 +106,7 @@ class Stereo:
         self.outside = self.network.machine("app", 20)
         self.observer = Observer(self.outside, self.folder, self.password, every_s=0.2 * self._slower)
         self.application = Application("app", self.outside, self.folder, [], pause_s=0.04 * self._slower)
-        for name, byte in zip(self.NAMES, (11, 12)):
+        for name, byte in zip(self.NAMES, self.LAST_BYTES):
             self._make_node(name, byte)
         for name, node in self.nodes.items():
             if self._stores.get(name) == "two hosts":
@@ -110,7 +115,7 @@ class Stereo:
             return
         # The witness has the greatest address: it dials both (spec 1.2).
         self.witness = self.THIRD(
-            "witness", self.network.machine("witness", 13), self.folder / "witness", self.step,
+            "witness", self.network.machine("witness", self.LAST_BYTES[2]), self.folder / "witness", self.step,
             self.kind, self._partners, self.password, self.pysyncobj)
 
     def _make_node(self, name, byte):
@@ -218,7 +223,7 @@ class Stereo:
         await_that(lambda: "LISTEN" in member.machine.run(
             "ss", "-lnt", f"sport = :{RELAY_PORT}", capture_output=True, text=True).stdout,
             10, "the relay to listen")
-        member.machine.turn(RAFT_PORT, RELAY_PORT, RELAY_MARK)
+        member.machine.turn(member.RAFT_PORT, RELAY_PORT, RELAY_MARK)
 
     def give_raft_to(self, name):
         """Hands the leadership of the Raft group to `name` (PySyncObj 0.3.16 and later)."""
@@ -259,8 +264,9 @@ class Stereo:
         self.step(f"operator: {str(change)[:200]}")
         node = self.primary() or next(node for node in self.nodes.values() if node.running)
         request = urllib.request.Request(f"http://{node.machine.address}:{REST_PORT}/config",
-                                         json.dumps(change).encode(), method="PATCH")
+                                         json.dumps(change).encode(), node.rest_api_headers(), method="PATCH")
         node.machine.do(lambda: urllib.request.urlopen(request, timeout=30).close())
+        self.failsafe = change.get("failsafe_mode", self.failsafe)
 
     def switch_over(self, old, new):
         """`patronictl switchover`, which may return before it is carried out."""
@@ -289,11 +295,11 @@ class Stereo:
         members = [member.raft_address for member in self.members.values()]
         return self.outside.do(lambda: read_store(members, self.password, 15))
 
-    def query(self, node, sql):
+    def query(self, node, sql, database=None):
         """The rows of a node's PostgreSQL, as psql prints them."""
         done = self.outside.run(
             paths.POSTGRES_BIN / "psql", "-X", "-A", "-t", "-F", " ", "-c", sql,
-            f"host={node.machine.address} port={POSTGRES_PORT} user=postgres dbname=postgres "
+            f"host={node.machine.address} port={POSTGRES_PORT} user=postgres dbname={database or self.database} "
             "connect_timeout=3", capture_output=True, text=True, timeout=30, check=False)
         assert done.returncode == 0, f"{node}: {sql}: {done.stderr}"
         return done.stdout.strip()
@@ -451,7 +457,7 @@ class Stereo:
 
 def connection_string(stereo):
     """For a person who keeps the cluster up."""
-    return conninfo([node.machine.address for node in stereo.nodes.values()])
+    return stereo.application.conninfo([node.machine.address for node in stereo.nodes.values()])
 
 
 def _sweep():

@@ -55,8 +55,7 @@ def prepare(stereo: Stereo, variant: Variant) -> None:
 
 def prepare_store(stereo: Stereo, variant: Variant) -> None:
     """The same behind `etcd3:`. With one store in its `hosts`, Patroni needs `failsafe_mode`."""
-    stereo.failsafe = variant.store == "etcd3" and stereo.witness.ours
-    stereo.configure({"failsafe_mode": stereo.failsafe})
+    stereo.configure({"failsafe_mode": variant.store == "etcd3" and stereo.witness.ours})
     prepare(stereo, variant)
 
 

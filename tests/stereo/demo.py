@@ -10,8 +10,11 @@ sys.path[0] = str(Path(__file__).resolve().parent.parent)
 from stereo import DEFAULTS, FAST, Stereo, fail_over  # noqa: E402
 from stereo.application import Write  # noqa: E402
 from stereo.cluster import connection_string  # noqa: E402
-from stereo.early_release import arm, releases  # noqa: E402
+from stereo.early_release import await_reason, releases  # noqa: E402
+from stereo.failover_time import first_commit  # noqa: E402
+from stereo.host import PATRONI_CONFIG  # noqa: E402
 from stereo.outage import lose_the_primary  # noqa: E402
+from stereo.reference import TIMING, FastReference  # noqa: E402
 
 THIRD_MEMBER = {
     "rust": "pg-witness as the third vote",
@@ -29,9 +32,9 @@ def main():
     parser.add_argument("--kill-while", choices=["witness", "node"], default="node",
                         help="who leads the Raft group then: the witness, or the node whose power is cut")
     parser.add_argument("--patroni-defaults", action="store_true",
-                        help="ttl 30, loop_wait 10, retry_timeout 10, instead of 20, 2 and 5")
+                        help="ttl 30, loop_wait 10, retry_timeout 10, instead of 20, 2 and 5 (9 with --fast)")
     parser.add_argument("--fast", action="store_true",
-                        help="with pg-witness as the etcd3 store on both nodes, and fast failover enabled")
+                        help="the cluster that pg-witness new-cluster --fast-failover writes, behind HAProxy")
     parser.add_argument("--keep", action="store_true",
                         help="leave the cluster up afterwards, to play with, until Ctrl-C")
     given = parser.parse_args()
@@ -40,11 +43,13 @@ def main():
     # However this process ends, the cluster ends with it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
-    timing = DEFAULTS if given.patroni_defaults else FAST
+    cluster, timing = (FastReference, dict(zip(FAST, map(int, TIMING.split("/"))))) if given.fast else (Stereo, FAST)
+    if given.patroni_defaults:
+        timing = DEFAULTS
     words = ", ".join(f"{name} {seconds} s" for name, seconds in timing.items())
     print(f"Starting two Patroni nodes with PostgreSQL, and {THIRD_MEMBER[given.witness]} ({words}) ...", flush=True)
     try:
-        with Stereo(given.witness, timing=timing, store="etcd3" if given.fast else "raft") as stereo:
+        with cluster(given.witness, timing=timing) as stereo:
             stereo.start()
             print(f"Node {stereo.primary()} is the primary, node {stereo.standby()} its synchronous standby. "
                   "An application writes.\n", flush=True)
@@ -76,16 +81,18 @@ The same failure with fast failover: tests/demo --fast
     return told.lost
 
 
-def show_fast_failover(stereo: Stereo, raft_leader: str) -> list[Write]:
+def show_fast_failover(stereo: FastReference, raft_leader: str) -> list[Write]:
     """With fast failover. Returns the writes that were lost."""
-    print(f"""  patronictl edit-config stereo --force -s pg_witness.fast_failover=true
+    print(f"""The configuration is the output of: pg-witness new-cluster --fast-failover
 
 Waiting until fast failover is armed, which takes at least one ttl ({stereo.timing["ttl"]} s) ...
 """, flush=True)
-    arm(stereo)
+    await_reason(stereo, "armed")
     told = fail_over(stereo, raft_leader)
     assert releases(stereo, told.cut), f"the leader key was not released early:\n{told.told()}"
+    resumed = first_commit(stereo.proxied, stereo.nodes[told.survivor], told.cut)
     print(f"""{told.told()}
+  through HAProxy, writes resumed after {resumed - told.cut:.1f} s
 
 Node {told.survivor} did not wait for the ttl: node {told.victim} could not acknowledge a commit without it.
 The price of that: pg-witness help fast-failover
@@ -111,14 +118,18 @@ The same failure with a third vote: tests/demo
 def keep(stereo):
     """Until Ctrl-C: how to reach what runs."""
     others = ", ".join(f"-{name}" for name in stereo.members)
+    if isinstance(stereo, FastReference):
+        patronictl = f"{' '.join(stereo.await_well().machine.enter)} patronictl -c {PATRONI_CONFIG}"
+    else:
+        patronictl = f"{' '.join(stereo.outside.enter)} {sys.prefix}/bin/patronictl -c {stereo.patronictl_config}"
     logs = f", {stereo.witness.log}" if stereo.witness else ""
     print(f"""
 The cluster stays up until Ctrl-C. From another terminal:
 
-  enter a machine:  {' '.join(stereo.outside.enter)} bash      (the application's; also {others})
-  patronictl:       {' '.join(stereo.outside.enter)} {sys.prefix}/bin/patronictl -c {stereo.patronictl_config} list
+  enter a machine:  ip netns exec {stereo.outside.namespace} bash      (the application's; also {others})
+  patronictl:       {patronictl} list
   psql:             {' '.join(stereo.outside.enter)} psql '{connection_string(stereo)}'
-  logs:             {stereo.folder}/{{a,b}}/patroni.log{logs}
+  logs:             {stereo.folder}/{{{','.join(stereo.nodes)}}}/patroni.log{logs}
 """, flush=True)
     try:
         signal.pause()

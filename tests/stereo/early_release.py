@@ -8,19 +8,18 @@ from rig import paths
 
 from .cluster import Stereo, await_that
 from .node import Member, Node
+from .reference import Reference, Witness
 from .trouble import cluster, page
 from .witness_log import LogLine, said
-from .witness_machine import WitnessMachine
 
 SYSLOG_PORT = 514
 
 
-class NotifyingWitness(WitnessMachine):
-    """A witness that sends its notifications by syslog to its own machine."""
+class NotifyingWitness(Witness):
+    """A witness whose host receives notifications by syslog."""
 
     def __init__(self, *arguments: Any) -> None:
         super().__init__(*arguments)
-        self.config = self.folder / "witness.json"
         self._syslog = self.machine.do(lambda: socket.socket(type=socket.SOCK_DGRAM))
         self._syslog.bind(("127.0.0.1", SYSLOG_PORT))
         self._syslog.setblocking(False)
@@ -34,21 +33,15 @@ class NotifyingWitness(WitnessMachine):
         except BlockingIOError:
             return self._received
 
-    def _command(self) -> list[str]:
-        self.config.touch(0o600)
-        self.config.write_text(json.dumps({
-            "data_dir": str(self.data),
-            "clusters": [{"name": "stereo", "self_addr": self.raft_address, "partner_addrs": self._partners(self),
-                          "password": self.raft_password}],
-            "notify": {"syslog": [f"udp://127.0.0.1:{SYSLOG_PORT}"]},
-        }))
-        return [paths.pg_witness(), "run", str(self.config)]
 
-
-class Notifying(Stereo):
+class Notifying(Reference):
     """A cluster with a `NotifyingWitness`."""
 
     THIRD = NotifyingWitness
+
+    def _make(self) -> None:
+        super()._make()
+        self.edit(self.witness, lambda config: config.update(notify={"syslog": [f"udp://127.0.0.1:{SYSLOG_PORT}"]}))
 
 
 def patronictl(s: Stereo, command: str, *options: str) -> None:

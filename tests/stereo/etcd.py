@@ -1,31 +1,32 @@
-"""The same cluster with three of Debian's etcd servers as its store, to compare with: each Patroni
+"""The reference cluster with three of Debian's etcd servers as its store, to compare with: each Patroni
 has all three in `hosts`, and etcd its default timers. `tests/setup etcd3` fetches it."""
 
 import json
 import shutil
 import urllib.request
-from pathlib import Path
+from typing import Any
 
 from rig import paths
 
-from .cluster import Stereo, await_that
-from .node import STORE_PORT, Member, Node
+from .cluster import await_that
+from .node import STORE_PORT, Member
 from .parts import Program
-from .witness_machine import WitnessMachine
+from .reference import STORE_DIR, Reference, Server, Witness
 
 ETCD = paths.VENVS.parent / "tools/etcd3/usr/bin/etcd"
 
 
-def _command(member: Member, partners: list[str], data: Path, state: str = "new") -> list[str | Path]:
+def _command(member: Member, partners: list[str], state: str = "new") -> list[str]:
     """Each server has its address as its name, and its peers on the port of Raft."""
     host, peers = member.machine.address, [member.raft_address, *partners]
     clients, own = f"http://{host}:{STORE_PORT}", f"http://{member.raft_address}"
-    return [ETCD, "--name", host, "--data-dir", data, "--listen-client-urls", clients, "--advertise-client-urls", clients,
+    return [str(ETCD), "--name", host, "--data-dir", STORE_DIR, "--listen-client-urls", clients,
+            "--advertise-client-urls", clients,
             "--listen-peer-urls", own, "--initial-advertise-peer-urls", own, "--initial-cluster-state", state,
             "--initial-cluster", ",".join(f"{peer.partition(':')[0]}=http://{peer}" for peer in peers)]
 
 
-class EtcdNode(Node):
+class EtcdNode(Server):
     """A data node with an etcd server beside its Patroni."""
 
     #: Its write-ahead log takes 128 MB from the start.
@@ -34,30 +35,22 @@ class EtcdNode(Node):
     cluster_state = "new"
 
     def _store_of(self, kind: str) -> Program:
-        return Program(f"{self}'s store", lambda: _command(self, self._partners(self), self.raft_data, self.cluster_state),
+        return Program(f"{self}'s store", lambda: _command(self, self._partners(self), self.cluster_state),
                        self.folder / "store.log", self.machine, self._step)
 
-    def _store_section(self) -> dict:
-        hosts = [self.machine.address, *(partner.partition(":")[0] for partner in self._partners(self))]
-        return {"etcd3": {"hosts": [f"{host}:{STORE_PORT}" for host in hosts]}}
 
-
-class EtcdMachine(WitnessMachine):
+class EtcdMachine(Witness):
     """The third machine, with an etcd server."""
 
-    def _command(self) -> list[str | Path]:
-        return _command(self, self._partners(self), self.data)
+    def _command(self) -> list[str]:
+        return _command(self, self._partners(self))
 
 
-class EtcdStereo(Stereo):
+class EtcdStereo(Reference):
     """What `Stereo` asks by PySyncObj's protocol is asked of etcd's gateway."""
 
     NODE, THIRD = EtcdNode, EtcdMachine
-
-    def watch(self) -> None:
-        hosts = {name: node.machine.address for name, node in self.nodes.items()}
-        self.application.tell(list(hosts.values()))
-        self.observer.watch({}, hosts)
+    OBSERVES_RAFT = False
 
     def leadership(self) -> tuple[str, int] | None:
         statuses = {member: self._post(member, "maintenance/status") for member in self.members.values()}
@@ -92,6 +85,11 @@ class EtcdStereo(Stereo):
                        f"etcd to {request} the member", every_s=1)
         node.cluster_state = "existing"
         node.store.start()
+
+    def _customize(self, patroni: dict[str, Any], node: Server) -> None:
+        super()._customize(patroni, node)
+        members = [node, self.other(node), self.witness]
+        patroni["etcd3"] = {"hosts": [f"{member.machine.address}:{STORE_PORT}" for member in members]}
 
     def _id_of(self, member: Member) -> str:
         return await_that(lambda: self._post(member, "maintenance/status"), 30, self.describe)["header"]["member_id"]

@@ -12,11 +12,12 @@ from statistics import median
 import psycopg
 from rig import clock
 
-from .application import conninfo
-from .cluster import Stereo, await_that
+from .application import Application
+from .cluster import await_that
 from .cuts import await_whole
 from .early_release import await_reason, elections, releases
 from .node import Node
+from .reference import Reference
 from .scenario import Outcome, Variant
 from .table import markdown
 
@@ -25,7 +26,7 @@ FAILURE_TIMEOUT_S = 2
 
 #: The keys of a measurement whose medians the table has, and their headings.
 STEPS = {"detected": "detected", "elected": "Raft elected", "released": "released", "taken": "key taken",
-         "client": "client"}
+         "client": "client", "proxied": "HAProxy"}
 
 
 @dataclass(frozen=True)
@@ -52,7 +53,7 @@ KILLED = PrimaryFailure("processes killed", _kill_processes, "early-stopped")
 FAILURES = (POWER_CUT, PARTITION, KILLED)
 
 
-def measure(s: Stereo, failure: PrimaryFailure, leader: str, is_fast: bool) -> None:
+def measure(s: Reference, failure: PrimaryFailure, leader: str, is_fast: bool) -> None:
     """Lets the primary fail while the role `leader` leads Raft. `s.seen` receives the seconds from the
     failure to each step. The old primary is left without power."""
     old = s.await_well()
@@ -69,9 +70,9 @@ def measure(s: Stereo, failure: PrimaryFailure, leader: str, is_fast: bool) -> N
     failed = s.steps[-1][0]
     last_read = old.machine.do(lambda: _last_read(old, 3 * s.timing["ttl"])) if failure is PARTITION else None
     s.await_failover(old)
-    client = next(it.end for it in s.application.acknowledged() if it.end > failed and it.server == new.machine.address)
-    commit = min(client, await_that(lambda: new.application.first_after(failed), 60, s.describe))
-    times = {"commit": commit, "client": client, "taken": _key_taken(new, logged)}
+    client, proxied, local = (first_commit(it, new, failed) for it in (s.application, s.proxied, new.application))
+    times = {"commit": (commit := min(client, proxied, local)), "client": client, "proxied": proxied,
+             "taken": _key_taken(new, logged)}
     if elected := elections(s, failed):
         times["elected"] = elected[0].time
     if released := releases(s, failed):
@@ -83,11 +84,19 @@ def measure(s: Stereo, failure: PrimaryFailure, leader: str, is_fast: bool) -> N
     old.crash()
 
 
+def first_commit(application: Application, node: Node, since: float) -> float:
+    """Waits until the node acknowledges a commit of the application after `since`. Returns the time of the first."""
+    def first() -> float | None:
+        return next((it.end for it in application.acknowledged() if it.end > since and it.server == node.machine.address), None)
+
+    return float(await_that(first, 60, f"{node} to acknowledge a commit of {application.name}"))
+
+
 def _last_read(node: Node, limit_s: float) -> float:
     """Reads from the node until it is no longer a primary. Returns the time of the last such read."""
     began = last = clock.now()
     try:
-        with psycopg.connect(conninfo([node.machine.address]), autocommit=True) as connection:
+        with psycopg.connect(node.application.conninfo([node.machine.address]), autocommit=True) as connection:
             while connection.execute("SELECT NOT pg_is_in_recovery()").fetchone()[0]:
                 last = clock.now()
                 assert last - began < limit_s, f"{node} is still a primary after {limit_s} s"

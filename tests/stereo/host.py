@@ -1,8 +1,10 @@
 """The file system of one host: a mount namespace, so that each machine has its own /etc/patroni/config.yml,
 /var/lib/postgresql and installed programs. It is kept in memory and survives a power cut of the machine."""
 
+import contextlib
 import subprocess
 from pathlib import Path
+from typing import Self
 
 from rig import paths
 from rig.network import Machine
@@ -20,7 +22,7 @@ mount --bind "$1/bin" /usr/local/bin
 mount -t tmpfs -o mode=755 tmpfs /var/lib
 mount -t tmpfs tmpfs /dev/shm
 mkdir -p /etc/patroni /etc/pg-witness /run/postgresql {DATABASE_DISK} {ARCHIVE}
-mount -t tmpfs -o mode=755,size=1g tmpfs {DATABASE_DISK}
+mount -t tmpfs -o mode=755,size=8g tmpfs {DATABASE_DISK}
 mount -t tmpfs -o mode=755 tmpfs /run/postgresql
 chown postgres: {DATABASE_DISK} /run/postgresql
 echo mounted; exec sleep infinity"""
@@ -56,3 +58,26 @@ class Host:
         """Runs `command` as root, with no environment variable except PATH and with no input."""
         return self._machine.run("env", "-i", "PATH=/usr/local/bin:/usr/bin:/bin", "sh", "-c", command, check=check,
                                  stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+
+
+class LimitedDisk:
+    """Limits the size of a host's /var/lib until the end of the `with`. PostgreSQL has a separate disk."""
+
+    def __init__(self, host: Host, size_bytes: int) -> None:
+        self._host, self._size_bytes = host, size_bytes
+        self._filler = host.path("/var/lib/filler")
+
+    def __enter__(self) -> Self:
+        self._host.shell(f"mount -o remount,size={self._size_bytes} /var/lib")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.free()
+        self._host.shell("mount -o remount,size=50% /var/lib")
+
+    def fill(self) -> None:
+        with contextlib.suppress(OSError):
+            self._filler.write_bytes(bytes(self._size_bytes))
+
+    def free(self) -> None:
+        self._filler.unlink(missing_ok=True)

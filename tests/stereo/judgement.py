@@ -176,7 +176,8 @@ def sound_logs(stereo):
     logs = [*stereo.folder.rglob("*log"), stereo.observer.notes]
     for log in logs:
         text = log.read_text(errors="replace")
-        assert stereo.password not in text, f"{log.relative_to(stereo.folder)} shows the password"
+        assert not any(secret in text for secret in (stereo.password, *stereo.secrets)), \
+            f"{log.relative_to(stereo.folder)} shows a password"
         assert "panicked at" not in text, f"{log.relative_to(stereo.folder)} tells of a panic"
     if stereo.witness.ours:
         wrong = stereo.witness.said("DIVERGED|a member voted twice|none of its entries are accepted")

@@ -107,7 +107,7 @@ def standby_tagged(**tags: object) -> Step:
 def _session(s: Production, server: Server, *statements: str) -> None:
     """Starts a session that runs the statements in the background."""
     options = [word for statement in statements for word in ("-c", statement)]
-    Process([paths.POSTGRES_BIN / "psql", "-X", "-h", server.machine.address, "-U", "postgres", *options],
+    Process([paths.POSTGRES_BIN / "psql", "-X", "-h", server.machine.address, "-U", "postgres", *options, s.database],
             s.folder / "sessions.log", s.outside)
 
 

@@ -1,7 +1,6 @@
 """One data node: Patroni and the PostgreSQL that it runs, as the user `postgres`, and
 an application on the same machine."""
 
-import contextlib
 import json
 import re
 import shlex
@@ -16,7 +15,7 @@ from rig import paths
 from rig.process import await_that
 
 from .application import Application
-from .parts import Postgres, Program, SmallDisk, signal_all
+from .parts import Postgres, Program, signal_all
 
 RAFT_PORT = 5010
 POSTGRES_PORT = 5432
@@ -28,6 +27,8 @@ STATUS_PORT = 8272
 
 class Member:
     """A machine with a member of the Raft group on it: what both kinds have in common."""
+
+    RAFT_PORT = RAFT_PORT
 
     def __init__(self, name, machine, folder, step):
         self.name = name
@@ -43,7 +44,7 @@ class Member:
 
     @property
     def raft_address(self):
-        return f"{self.machine.address}:{RAFT_PORT}"
+        return f"{self.machine.address}:{self.RAFT_PORT}"
 
     def votes(self):
         """Whether the vote of the pg-witness there counts, as it says itself."""
@@ -84,7 +85,7 @@ class Node(Member):
     Raft group is a pg-witness beside Patroni, else Patroni itself. `pause_s`: between two writes of
     its application."""
 
-    STORE_DISK_BYTES = SmallDisk.SIZE_BYTES
+    STORE_DISK_BYTES = 8 << 20
 
     def __init__(self, name, machine, folder, step, partners, raft_password, dcs, pysyncobj, store, pause_s):
         super().__init__(name, machine, folder, step)
@@ -113,6 +114,10 @@ class Node(Member):
     @property
     def running(self):
         return self.patroni.running
+
+    def rest_api_headers(self):
+        """Returns the headers of a request that changes the cluster."""
+        return {}
 
     def demotions(self):
         """How often its Patroni has demoted PostgreSQL, also if it promoted it again at once."""
@@ -187,15 +192,6 @@ class Node(Member):
             await_that(self.votes, 60, f"the store of {self} to have a vote")
         self.patroni.start()
 
-    @contextlib.contextmanager
-    def small_disk_for_store(self):
-        """The state of its pg-witness is on a small disk meanwhile, which is yielded."""
-        self._step(f"{self}: a small disk for its store")
-        self.store.stop()
-        with SmallDisk(self.raft_data, self.STORE_DISK_BYTES) as disk:
-            self.store.start()
-            yield disk
-
     def migrate(self, *options):
         """Does what `pg-witness migrate` says, step by step. Returns its last words."""
         migrate = [paths.pg_witness(), "migrate", *options, "--config", self.folder / "store.json", self.config]
@@ -256,15 +252,14 @@ class Node(Member):
             "clusters": [{
                 "name": "stereo", "self_addr": self.raft_address, "partner_addrs": self._partners(self),
                 "password": self._raft_password,
-                "etcd3": {"listen": f"{self.store_hosts[0]}:{STORE_PORT}", "user": "patroni",
+                "etcd3": {"listen": f"127.0.0.1:{STORE_PORT}", "user": "patroni",
                           "password_file": str(self.folder / "store.password")},
             }],
         }
 
     def _store_section(self):
         if self.store:
-            hosts = ",".join(f"{host}:{STORE_PORT}" for host in self.store_hosts)
-            return {"etcd3": {"hosts": hosts, "username": "patroni", "password": self._store_password}}
+            return {"etcd3": {"hosts": f"127.0.0.1:{STORE_PORT}", "username": "patroni", "password": self._store_password}}
         return {"raft": {
             "self_addr": self.raft_address, "partner_addrs": self._partners(self),
             "password": self._raft_password, "data_dir": str(self.raft_data),

@@ -1,9 +1,7 @@
 """What runs on a machine and can be killed, stopped and continued one by one: a
 process that we started, and the PostgreSQL that Patroni started."""
 
-import contextlib
 import os
-import shutil
 import signal
 import subprocess
 
@@ -125,19 +123,18 @@ class Postgres:
 
     def pause(self):
         self._step(f"{self.name}: SIGSTOP")
-        signal_all(self._all(), signal.SIGSTOP)
+        signal_all(self.processes(), signal.SIGSTOP)
 
     def resume(self):
         self._step(f"{self.name}: SIGCONT")
-        signal_all(self._all(), signal.SIGCONT)
+        signal_all(self.processes(), signal.SIGCONT)
 
     def stop(self):
         """A clean stop behind Patroni's back."""
-        self._step(f"{self.name}: pg_ctl stop")
-        subprocess.run(
-            ["setpriv", "--reuid", "postgres", "--regid", "postgres", "--init-groups", "--",
-             paths.POSTGRES_BIN / "pg_ctl", "stop", "-D", self._data, "-m", "fast", "-t", "30"],
-            check=True, capture_output=True, cwd="/")
+        self._step(f"{self.name}: fast shutdown")
+        postmaster = self.postmaster()
+        os.kill(postmaster, signal.SIGINT)
+        await_that(lambda: self.postmaster() != postmaster, 30, f"{self.name} to stop")
 
     def child(self, title):
         """Returns the process id of the child whose title contains `title`, such as `walreceiver`."""
@@ -148,48 +145,13 @@ class Postgres:
 
         return await_that(find, 30, f"the {title} of {self.name}", every_s=0.5)
 
-    def _all(self):
+    def processes(self):
+        """Returns the ids of the postmaster and its children, in that order."""
         postmaster = self.postmaster()
+        if postmaster is None:
+            return []
         told = subprocess.run(["ps", "-o", "pid=", "--ppid", str(postmaster)], capture_output=True, text=True)
         return [postmaster, *map(int, told.stdout.split())]
-
-
-class SmallDisk:
-    """A file system of its own for a folder and what is in it, which returns to the folder in the end."""
-
-    SIZE_BYTES = 8 << 20
-
-    def __init__(self, folder, size_bytes=SIZE_BYTES):
-        self._folder = folder
-        self._size_bytes = size_bytes
-        self._filler = folder / "filler"
-
-    def __enter__(self):
-        with self._carried_over():
-            subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={self._size_bytes}", "tmpfs", self._folder], check=True)
-        return self
-
-    def __exit__(self, *_):
-        with self._carried_over():
-            subprocess.run(["umount", "--lazy", self._folder], check=True)
-            shutil.rmtree(self._folder)
-
-    @contextlib.contextmanager
-    def _carried_over(self):
-        aside = self._folder.with_name("aside")
-        try:
-            shutil.copytree(self._folder, aside, ignore=shutil.ignore_patterns(self._filler.name))
-        finally:
-            yield
-        shutil.copytree(aside, self._folder, dirs_exist_ok=True)
-        shutil.rmtree(aside)
-
-    def fill(self):
-        with contextlib.suppress(OSError):
-            self._filler.write_bytes(bytes(self._size_bytes))
-
-    def free(self):
-        self._filler.unlink()
 
 
 def signal_all(pids, number):

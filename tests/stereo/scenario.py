@@ -15,6 +15,7 @@ from rig import clock, paths
 
 from .cluster import Stereo
 from .etcd import EtcdStereo
+from .reference import TIMING, Reference
 from .timeline import merged
 
 #: The witness leads Raft, will be gone or not be heard, and nobody shall notice. The nodes
@@ -65,7 +66,8 @@ class Variant:
     def can_follow(self, other):
         """Whether it can run on the cluster that `other` has left."""
         return bool(self.prepare and other.prepare) and (
-            (self.timing, self.pysyncobj, self.store) == (other.timing, other.pysyncobj, other.store))
+            (self.timing, self.pysyncobj, self.store, self.cluster)
+            == (other.timing, other.pysyncobj, other.store, other.cluster))
 
     @property
     def name(self):
@@ -73,7 +75,7 @@ class Variant:
         if self.raft:
             told.append(f"{self.raft} leads Raft")
         if self.pysyncobj != paths.NEWEST:
-            told.append(f"PySyncObj {self.pysyncobj}")
+            told.append(f"{'PySyncObj' if self.pysyncobj in paths.PATRONI else 'Patroni'} {self.pysyncobj}")
         if not self.synchronous:
             told.append("asynchronous")
         if self.wal_sender_timeout:
@@ -109,19 +111,23 @@ class Outcome:
     remains: str = ""
 
 
-def scenario(raft=(None,), timing=("20/2/5",), pysyncobj=(paths.NEWEST,), synchronous=(True,), formed=True,
+def scenario(raft=(None,), timing=(None,), pysyncobj=(paths.NEWEST,), synchronous=(True,), formed=True,
              ci=False, only_ours=False, reference=None, store=("raft",), wal_sender_timeout=None,
-             prepare=None, expect=None, rival="python", cluster=Stereo, **arguments):
+             prepare=None, expect=None, rival="python", cluster=None, **arguments):
     """Registers the function, once for each combination. `ci`: True, or the names of the
-    variants that CI runs. `arguments`: further parameters of the function and their values."""
+    variants that CI runs. `arguments`: further parameters of the function and their values.
+    By default, a variant whose nodes both use `etcd3:` runs on the reference cluster, with its timers."""
     def register(steps):
         for leader, timers, version, sync, kind, *values in itertools.product(
                 raft, timing, pysyncobj, synchronous, store, *arguments.values()):
             bound = functools.partial(steps, **dict(zip(arguments, values)))
             functools.update_wrapper(bound, steps)
-            compared = None if only_ours or kind == "two hosts" else rival
+            class_ = cluster or (Reference if kind in ("etcd3", "two hosts") else Stereo)
+            is_generated = issubclass(class_, Reference)
+            timers = timers or (TIMING if is_generated else "20/2/5")
+            compared = None if only_ours or kind == "two hosts" or (is_generated and rival == "python") else rival
             variant = Variant(bound, leader, timers, version, sync, formed, False, compared, reference,
-                              kind, tuple(values), wal_sender_timeout, prepare, expect, cluster)
+                              kind, tuple(values), wal_sender_timeout, prepare, expect, class_)
             chosen = ci is True or (ci is not False and variant.name in ci)
             variant = Variant(**{**vars(variant), "ci": chosen})
             assert variant.name not in _registry, variant.name

@@ -1,18 +1,15 @@
 """The production-like cluster with TLS on every connection that can have it, configured as the manual says.
 Every server requires a client certificate or a password, and every client verifies the server."""
 
-import json
 import os
 import signal
 import socket
 import ssl
 import struct
-from collections.abc import Callable
 from typing import Any
 
 from rig.certificates import Authority, Identity
 
-from .host import WITNESS_CONFIG
 from .node import POSTGRES_PORT, STATUS_PORT
 from .parts import Program
 from .production import HBA_ROLE, Production, Server, Witness
@@ -63,12 +60,6 @@ class Secured(Production):
 
     def directories(self, member: Machine) -> list[str]:
         return [OURS] if member is self.witness else [OURS, PATRONIS]
-
-    def edit(self, member: Machine, change: Callable[[dict[str, Any]], object]) -> None:
-        """Lets `change` modify the configuration of a pg-witness."""
-        config = json.loads(member.host.path(WITNESS_CONFIG).read_text())
-        change(config)
-        member.host.install(WITNESS_CONFIG, json.dumps(config))
 
     def issue(self, member: Machine, directory: str) -> Identity:
         """Installs new certificates in a directory. Returns the server's."""

@@ -20,6 +20,9 @@ def merged(stereo):
     told = [*_steps(stereo), *_observed(stereo)]
     for name, member in stereo.members.items():
         told += _log(name, member.log)
+    for name, node in stereo.nodes.items():
+        if node.store:
+            told += _log(f"{name}'s store", node.store.log)
     for application in stereo.applications():
         told += _silences(application)
     # Stable: the lines of one log keep their order.

@@ -6,5 +6,6 @@ the cluster is whole in the end, and that nothing was lost on the way, is not fo
 scenario to check: `judgement` does so after each. To add one, write it beside its
 like, and try it: `suite -k NAME`. Scenarios that name a `prepare` share their clusters."""
 
+from . import nemesis  # noqa: F401  First, because its runs are the longest.
 from . import primary, standby, witness, lines, slow_disk, power, members, operator, clocks, asynchronous, etcd3, stores, troubles, faults, tls, soak  # noqa: E401, F401, I001
-from . import fast_failover, fast_failover_cost  # noqa: F401
+from . import batch_load, fast_failover, fast_failover_cost  # noqa: F401

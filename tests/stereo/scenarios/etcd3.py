@@ -1,5 +1,7 @@
 """pg-witness on all three machines, in place of an etcd server beside each Patroni."""
 
+import json
+
 from rig import clock, paths
 from rig.process import await_that
 
@@ -50,7 +52,8 @@ def store_restarted(s):
 
 @scenario(**ETCD3)
 def store_killed(s):
-    # Without a store the primary may not go on.
+    # Without a store and without failsafe_mode, the primary may not go on.
+    _set_failsafe_mode(s, False)
     old = s.primary()
     old.store.kill()
     s.await_failover(old)
@@ -59,6 +62,7 @@ def store_killed(s):
 
 @scenario(**ETCD3)
 def store_frozen(s):
+    _set_failsafe_mode(s, False)
     old = s.primary()
     old.store.pause()
     s.await_failover(old)
@@ -83,7 +87,7 @@ def store_password_wrong(s):
     standby = s.standby()
     right = standby.config.read_text()
     standby.patroni.stop()
-    standby.config.write_text(right.replace("-etcd3", "-typo"))
+    standby.update("etcd3", password="mistyped")
     standby.patroni.start()
     await_that(lambda: "invalid user ID or password" in standby.log.read_text(), 30, s.describe)
     standby.config.write_text(right)
@@ -134,7 +138,7 @@ def _rejoin_during_lock_update(s: Stereo, old: Node) -> None:
     old.rejoin()
 
 
-@scenario(**ETCD3, pysyncobj=("0.3.11",), timing=("20/2/9",), raft=("standby",), synchronous=(True, False),
+@scenario(**ETCD3, pysyncobj=("0.3.11",), raft=("standby",), synchronous=(True, False),
           fault=("partitioned", "frozen", "frozen with failsafe_mode"))
 def old_primary_returns_with_stale_store(s, fault):
     # S19: Patroni 3.0.2 then writes the leader key without a condition. A store that has been the Raft leader
@@ -144,8 +148,7 @@ def old_primary_returns_with_stale_store(s, fault):
     s.await_following(old)
     restarted = len(old.log.read_text())
     await_that(lambda: "the leader with the lock" in old.log.read_text()[restarted:], 60, s.describe)
-    if "failsafe_mode" in fault:
-        _enable_failsafe_mode(s)
+    _set_failsafe_mode(s, "failsafe_mode" in fault)
     if fault != "partitioned":
         # Without a watchdog, any thawed primary accepts local writes until Patroni demotes it.
         old.application.stop()
@@ -173,17 +176,19 @@ def old_primary_returns_with_stale_store(s, fault):
         assert "another member holds the leader key" in log.read_text(), f"{log.name} shows no refusal"
 
 
-def _enable_failsafe_mode(s: Stereo) -> None:
-    s.configure({"failsafe_mode": True})
-    s.failsafe = True
-    await_that(lambda: "/service/stereo/failsafe" in (s.store() or {"store": {}})["store"], 60, s.describe)
+def _set_failsafe_mode(s: Stereo, enabled: bool) -> None:
+    s.configure({"failsafe_mode": enabled})
+    saved = [node.postgres_data / "patroni.dynamic.json" for node in s.nodes.values()]
+    await_that(lambda: all(f'"failsafe_mode": {json.dumps(enabled)}' in file.read_text() for file in saved), 60, s.describe)
+    if enabled:
+        await_that(lambda: "/service/stereo/failsafe" in (s.store() or {"store": {}})["store"], 60, s.describe)
 
 
-@scenario(**ETCD3, pysyncobj=tuple(paths.PATRONI), timing=("20/2/9",))
+@scenario(**ETCD3, pysyncobj=tuple(paths.PATRONI))
 def leader_key_is_written_when_free_or_own(s):
     # S19: after the bootstrap, under a new lease, after it has expired in failsafe mode, and in a switchover.
     old = s.primary()
-    _enable_failsafe_mode(s)
+    _set_failsafe_mode(s, True)
     old.store.restart()
     s.await_following(old)
     s.endure(2 * s.timing["loop_wait"])

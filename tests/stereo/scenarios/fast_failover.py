@@ -33,7 +33,7 @@ from ..failover_time import (
     measure,
 )
 from ..node import POSTGRES_PORT, REST_PORT, Member, Node
-from ..production import TIMING
+from ..reference import TIMING, FastReference
 from ..scenario import Variant, scenario
 from ..trouble import cluster, page
 from .slow_disk import worn_card
@@ -55,9 +55,9 @@ def _expect_early_release(s: Stereo, new: Node, failure: PrimaryFailure, promote
         assert (entry["cause"], entry["loss"]["kind"]) == (failure.cause, "synchronous"), f"on {host}: {entry}"
 
 
-@scenario(**OURS, ci=True)
+@scenario(**OURS, cluster=FastReference, ci=True)
 def fast_failover_after_a_power_cut(s: Stereo) -> None:
-    arm(s)
+    await_reason(s, "armed")
     old = s.await_well()
     old.crash()
     failed, new = s.steps[-1][0], s.other(old)
@@ -318,14 +318,12 @@ def no_release_with_an_invalid_value(s: Stereo) -> None:
 
 
 @scenario(**ETCD3, rival="etcd", failure=FAILURES, leader=("primary",), option=("off",))
-@scenario(**OURS, failure=FAILURES, leader=ROLES, option=("fast",))
-@scenario(**OURS, failure=(POWER_CUT,), leader=("primary",), option=("fast, quorum mode",))
+@scenario(**OURS, cluster=FastReference, failure=FAILURES, leader=ROLES, option=("fast",))
+@scenario(**OURS, cluster=FastReference, failure=(POWER_CUT,), leader=("primary",), option=("fast, quorum mode",))
 def failover_time(s: Stereo, failure: PrimaryFailure, leader: str, option: str) -> None:
     new, is_fast = s.standby(), option != "off"
     if option.endswith("quorum mode"):
         patronictl(s, "edit-config", "-s", "synchronous_mode=quorum")
-    if is_fast:
-        arm(s)
     measure(s, failure, leader, is_fast)
     if is_fast:
         _expect_early_release(s, new, failure, s.seen["commit"])

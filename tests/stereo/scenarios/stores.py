@@ -2,7 +2,6 @@
 set up as its manual recommends."""
 
 from ..cuts import await_whole, prepare_store
-from ..node import RAFT_PORT
 from ..scenario import scenario
 from ..store_table import GRAIN_S
 
@@ -114,8 +113,8 @@ def primarys_store_cut_off(s):
     # Patroni still reaches it, and all else.
     primary = s.primary()
     for other in s.members.values():
-        primary.machine.close_port(RAFT_PORT, other.machine)
-        other.machine.close_port(RAFT_PORT, primary.machine)
+        primary.machine.close_port(primary.RAFT_PORT, other.machine)
+        other.machine.close_port(primary.RAFT_PORT, primary.machine)
     s.step(f"{primary}'s store: cut off from its partners")
     s.endure(FAULT_S)
     s.heal()

@@ -1,0 +1,108 @@
+"""Runs a schedule on one cluster, and checks the cluster after each episode.
+
+Every commit that a client saw acknowledged counts as synchronous: all writers use `synchronous_commit = on` and
+never cancel a statement. That includes commits made while Patroni had dropped the standby, because Patroni must
+then not promote it. A statement that failed or was abandoned may or may not have committed, and is not checked."""
+
+import os
+from typing import Any
+
+from rig import clock
+
+from .. import history, judgement
+from ..cluster import await_that
+from ..early_release import releases, state
+from ..reference import FastReference, Reference
+from .faults import Injector
+from .schedule import Schedule, schedules
+
+#: The environment variable by which the suite passes `--seed` and `--faults` to its workers.
+REQUEST = "STEREO_NEMESIS"
+
+
+def requested() -> list[Schedule]:
+    seed, faults = map(int, os.environ.get(REQUEST, "1 30").split())
+    return schedules(seed, faults)
+
+
+class Target(Reference):
+    """The reference cluster with little observation. Each application writes five times a second."""
+
+    OBSERVES_RAFT, FIRST_WRITES = False, 5
+
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **{**keywords, "frugal": True})
+
+    def judge(self) -> int:
+        """`run` has checked the commits and the redundancy."""
+        judgement.alive(self)
+        judgement.sound_logs(self)
+        return 0
+
+    def _make_applications(self) -> None:
+        super()._make_applications()
+        for node in self.nodes.values():
+            node.application.pause_s = self.application.pause_s
+
+
+class FastTarget(Target, FastReference):
+    """A `Target` with fast failover."""
+
+
+def run(s: Target, schedule: Schedule) -> None:
+    """Raises AssertionError after the first episode with a violation. `s.seen` receives the counts."""
+    s.seen = {"faults": [], "episodes": 0, "armed": 0, "recovery_s": [], "lost": 0, "split_brain": 0}
+    for episode in schedule.episodes():
+        if schedule.is_fast:
+            s.seen["armed"] += _await_arming(s)
+        s.seen["episodes"] += 1
+        s.step(f"episode {s.seen['episodes']}")
+        injector = Injector(s)
+        injector.run(episode)
+        s.seen["faults"] += [fault.kind for fault in injector.injected]
+        violations = _check(s)
+        assert not violations, f"episode {s.seen['episodes']}: {'; '.join(violations)}"
+
+
+def _await_arming(s: Target) -> bool:
+    """Returns False if fast failover has disarmed itself after repeated releases."""
+    def reason() -> str | None:
+        return state(s, s.other(s.await_well())).get("reason")
+
+    await_that(lambda: reason() in ("armed", "repeated"), s.timing["ttl"] + 120,
+               lambda: f"fast failover to be armed: {reason()}", every_s=1)
+    return reason() == "armed"
+
+
+def _check(s: Target) -> list[str]:
+    """Returns the violations. Nobody intervenes after the last repair."""
+    violations, repaired = [], clock.now()
+    try:
+        _await_redundancy(s)
+        s.seen["recovery_s"].append(round(clock.now() - repaired, 1))
+        lost = judgement.lost_writes(s)
+    except AssertionError as error:
+        violations.append(f"redundancy did not return: {error}")
+        lost = []
+    writes = [write for application in s.applications() for write in application.acknowledged()]
+    split_brain = history.two_primaries(writes)
+    s.seen.update(commits=len(writes), batches=len(s.batches.acknowledged()), lost=len(lost), split_brain=len(split_brain),
+                  promotions=len({write.timeline for write in writes}) - 1, releases=len(releases(s, s.began)))
+    if split_brain:
+        violations.insert(0, f"two primaries acknowledged commits: {split_brain[0]}")
+    if lost:
+        violations.insert(0, f"{len(lost)} acknowledged commits are lost, the first: {lost[0]}")
+    return violations
+
+
+def _await_redundancy(s: Target) -> None:
+    """Waits for a streaming synchronous standby, three connected voters, and commits by every route."""
+    def is_redundant() -> bool:
+        judgement.alive(s)
+        return bool(s.well() and s.leadership() and all(member.votes() for member in s.members.values()))
+
+    assert s.haproxy.running, "HAProxy died"
+    await_that(is_redundant, judgement.WELL_S, s.describe, every_s=1)
+    judgement.streaming(s)
+    for application in (s.application, s.proxied, s.await_well().application):
+        application.await_writes(1)
