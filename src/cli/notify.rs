@@ -44,7 +44,10 @@ pub fn main(config: Config, only: Option<&str>) -> Result<ExitCode, Failure> {
 /// Sends to all at the same time and prints the results in order. Returns whether all
 /// succeeded.
 async fn test(notify: NotifyConfig) -> bool {
-    let notification = Notification::test(&host_name(), reactor::wall_clock());
+    let notification = Notification {
+        sequence: std::process::id().into(),
+        ..Notification::test(&host_name(), reactor::wall_clock())
+    };
     let mut attempts = Vec::new();
     for target in notify.targets {
         let notification = notification.clone();

@@ -27,11 +27,13 @@ pub fn mail(notification: &Notification, from: &str, to: &[String]) -> String {
         .at
         .duration_since(UNIX_EPOCH)
         .unwrap_or_default();
-    // Equal for each attempt, so that a mailbox can detect duplicates.
+    // Equal for each attempt, so that a mailbox can detect duplicates. The beginning and the end of a
+    // problem have the same fingerprint.
     let id = format!(
-        "{}.{:016x}",
+        "{}.{:016x}.{}",
         since_epoch.as_millis(),
-        notification.fingerprint()
+        notification.fingerprint(),
+        notification.event.as_str()
     );
     let mut text = format!(
         "{}\n\nCluster: {}\nWitness: {}\nSince: {}\n",
@@ -137,6 +139,27 @@ mod tests {
         let expected = "No.\r\n.\r\n\r\nCluster: orders\r\nWitness: w1\r\n\
              Since: 2026-06-29T12:34:56.000Z\r\n";
         assert_eq!(body, expected);
+    }
+
+    #[test]
+    fn mails_of_the_same_millisecond_have_different_message_ids() {
+        use crate::api::notify::notification::NotificationEvent as Event;
+        let id = |(event, sequence)| {
+            let notification = Notification {
+                event,
+                sequence,
+                ..Notification::test("w1", UNIX_EPOCH)
+            };
+            let mail = mail(&notification, "w@example.org", &[]);
+            let id = mail.lines().find(|line| line.starts_with("Message-ID"));
+            id.unwrap().to_owned()
+        };
+        for [first, second] in [
+            [(Event::Failover, 1), (Event::Failover, 2)],
+            [(Event::WritesDown, 0), (Event::WritesResumed, 0)],
+        ] {
+            assert_ne!(id(first), id(second));
+        }
     }
 
     #[test]

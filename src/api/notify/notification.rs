@@ -100,6 +100,9 @@ pub struct Notification {
     /// When it ends unless another notification follows, by the wall clock. If it is over, a
     /// while before `at`, which is the past for a receiver whose clock is behind too.
     pub until: SystemTime,
+    /// Distinguishes single occurrences of one event whose `since` is equal. The wall clock cannot:
+    /// it may be stepped back, and the creation time of a leader key has whole seconds.
+    pub sequence: u64,
 }
 
 /// How long an event without duration is an alert. Alertmanager does not report an alert
@@ -110,13 +113,8 @@ impl Notification {
     /// What `pg-witness notify --test` sends.
     pub fn test(witness: &str, at: SystemTime) -> Self {
         let text = format!("Sent by pg-witness notify --test on {witness}. Nothing has happened.");
-        Self::of_machine(
-            NotificationEvent::Test,
-            "test notification",
-            text,
-            witness,
-            at,
-        )
+        let (event, title) = (NotificationEvent::Test, "test notification");
+        Self::of_machine(event, title, text, witness, at)
     }
 
     /// What has become of a new version.
@@ -128,7 +126,11 @@ impl Notification {
             UpdateStep::Refused => (NotificationEvent::UpdateRefused, "update refused"),
         };
         let title = format!("{witness}: {title}");
-        Self::of_machine(event, &title, update.sentence.clone(), witness, at)
+        Self {
+            // PID 1 gives each step a different millisecond.
+            sequence: u64::try_from(update.uptime.as_millis()).unwrap_or(u64::MAX),
+            ..Self::of_machine(event, &title, update.sentence.clone(), witness, at)
+        }
     }
 
     fn of_machine(
@@ -147,6 +149,7 @@ impl Notification {
             since: at,
             at,
             until: at.checked_add(EVENT_TIME).unwrap_or(at),
+            sequence: 0,
         }
     }
 
@@ -155,26 +158,25 @@ impl Notification {
         self.event != self.event.beginning()
     }
 
-    /// Returns the time of a single occurrence, which distinguishes it from others of its kind.
-    /// Receivers would otherwise take a second failover for a repetition of the first.
-    pub fn occurrence(&self) -> Option<String> {
-        (!self.event.is_of_problem()).then(|| utc(self.since))
+    /// Returns the time and the sequence number of a single occurrence. Together they distinguish it
+    /// from others of its kind. Receivers would otherwise take a second failover for a repetition of
+    /// the first.
+    pub fn occurrence(&self) -> Option<(String, String)> {
+        (!self.event.is_of_problem()).then(|| (utc(self.since), self.sequence.to_string()))
     }
 
     /// Equal for the beginning and the end of the same problem (FNV-1a over event, cluster, witness
     /// and occurrence).
     pub fn fingerprint(&self) -> u64 {
-        let (event, occurrence) = (
-            self.event.beginning(),
-            self.occurrence().unwrap_or_default(),
-        );
+        let (time, sequence) = self.occurrence().unwrap_or_default();
         let words = [
-            event.as_str(),
+            self.event.beginning().as_str(),
             "\n",
             &self.cluster,
             "\n",
             &self.witness,
-            &occurrence,
+            &time,
+            &sequence,
         ];
         let bytes = words.iter().flat_map(|word| word.bytes());
         bytes.fold(0xcbf2_9ce4_8422_2325, |hash, byte| {

@@ -21,6 +21,8 @@ struct AlertLabels<'a> {
     witness: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     occurrence: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<String>,
 }
 
 #[derive(Serialize)]
@@ -91,12 +93,14 @@ pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'st
 
 fn labels(notification: &Notification) -> AlertLabels<'_> {
     let (alertname, severity) = name_and_severity(notification.event);
+    let (occurrence, sequence) = notification.occurrence().unzip();
     AlertLabels {
         alertname,
         cluster: &notification.cluster,
         severity,
         witness: &notification.witness,
-        occurrence: notification.occurrence(),
+        occurrence,
+        sequence,
     }
 }
 

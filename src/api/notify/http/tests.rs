@@ -16,6 +16,7 @@ fn notification(event: NotificationEvent) -> Notification {
         since: UNIX_EPOCH,
         at: UNIX_EPOCH + Duration::from_secs(60),
         until: UNIX_EPOCH + Duration::from_secs(30),
+        sequence: 1,
     }
 }
 
@@ -46,8 +47,13 @@ fn end_of_a_problem_has_the_labels_of_its_beginning() {
 #[test]
 fn second_failover_is_another_alert() {
     let first = notification(NotificationEvent::Failover);
-    let second = Notification {
+    // The numbers restart if the history is lost.
+    let later = Notification {
         since: first.at,
+        ..first.clone()
+    };
+    let simultaneous = Notification {
+        sequence: 2,
         ..first.clone()
     };
     for (format, pointer) in [
@@ -56,7 +62,8 @@ fn second_failover_is_another_alert() {
         (HttpFormat::PagerDuty, "/dedup_key"),
     ] {
         let identity = |it| body(it, format).pointer(pointer).unwrap().clone();
-        assert_ne!(identity(&first), identity(&second), "{format}");
+        assert_ne!(identity(&first), identity(&later), "{format}");
+        assert_ne!(identity(&first), identity(&simultaneous), "{format}");
     }
 }
 

@@ -96,6 +96,8 @@ struct ClusterWatch {
     last_failover: Option<u64>,
     /// [`ClusterState::has_diverged`] at the last look.
     has_diverged: bool,
+    /// How many divergences were reported.
+    divergences: u64,
 }
 
 /// The reports about one kind of problem.
@@ -220,15 +222,18 @@ impl ClustersWatch {
                     text(state.verdict)
                 ),
                 since: failover.at,
+                sequence: failover.number,
                 ..template.clone()
             })
             .collect();
         let had_diverged = std::mem::replace(&mut watch.has_diverged, state.has_diverged);
         if state.has_diverged && !had_diverged {
+            watch.divergences = watch.divergences.saturating_add(1);
             notifications.push(Notification {
                 event: NotificationEvent::Diverged,
                 title: format!("{}: committed entries are lost", state.name),
                 text: text(state.verdict),
+                sequence: watch.divergences,
                 ..template.clone()
             });
         }
@@ -269,6 +274,7 @@ fn template(witness: &str, cluster: &str, moment: BothClocks) -> Notification {
         since: moment.wall,
         at: moment.wall,
         until: moment.wall_after(EVENT_TIME),
+        sequence: 0,
     }
 }
 

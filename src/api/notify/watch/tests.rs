@@ -356,3 +356,32 @@ fn lasting_problem_is_refreshed_every_minute_also_after_a_restart() {
     let alert = |at| (at, NotificationEvent::FailoverImpossible, UNIX_EPOCH);
     assert_eq!(refreshed, [alert(60), alert(120)]);
 }
+
+#[test]
+fn events_with_the_same_wall_clock_time_have_different_fingerprints() {
+    let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
+    let moment = BothClocks {
+        now: Instant::now(),
+        wall: UNIX_EPOCH,
+    };
+    let refusals = [1, 2].map(|uptime_ms| UpdateEvent {
+        uptime: Duration::from_millis(uptime_ms),
+        step: UpdateStep::Refused,
+        sentence: "A new version was refused.".into(),
+    });
+    let mut reported = watch.observe_updates(&refusals, moment.wall);
+    let failovers = [failover(1, Some("pg2")), failover(2, Some("pg1"))];
+    for (known, has_diverged) in [(0, true), (1, false), (2, true)] {
+        let state = ClusterState {
+            name: "orders",
+            verdict: &verdict('+'),
+            writes: &Writes::default(),
+            failovers: Some(&failovers[..known]),
+            has_diverged,
+        };
+        reported.extend(watch.observe(state, moment));
+    }
+    let fingerprints = reported.iter().map(Notification::fingerprint);
+    let fingerprints: std::collections::BTreeSet<_> = fingerprints.collect();
+    assert_eq!((reported.len(), fingerprints.len()), (6, 6), "{reported:?}");
+}
