@@ -91,6 +91,7 @@ const PURE: &[&str] = &[
     "src/cli/new_cluster/instructions.rs",
     "src/cli/new_cluster/args.rs",
     "src/cli/new_cluster/os.rs",
+    "src/config/port_reload/mod.rs",
     "src/disk/write_latency.rs",
     "src/kv",
     "src/raft/epoch.rs",

@@ -46,6 +46,7 @@ mod patroni_directory;
 mod patroni_file;
 mod patronictl;
 mod placement;
+mod port_reload;
 mod probe;
 mod raft_conflict;
 mod reload;
@@ -83,6 +84,7 @@ pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHE
 pub use patroni_file::PatroniFile;
 pub use patronictl::Patronictl;
 pub use placement::{PlacementConfig, VotePolicy, ZonePolicy};
+pub use port_reload::{PortChange, PortFiles, port_change};
 pub use probe::{LoginHost, ProbeConfig, SslMode};
 pub use reload::{ClusterChange, ReloadPlan, reload};
 pub use remote::{HttpUrl, endpoint};

@@ -1,6 +1,6 @@
 //! Open connections with their slots.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::rc::Rc;
 
@@ -20,9 +20,15 @@ const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\
 pub struct HttpConnections {
     slots: RefCell<Slots>,
     streams: RefCell<LiteMap<Id, Rc<Stream>>>,
+    is_retired: Cell<bool>,
 }
 
 impl HttpConnections {
+    /// Records that the server has stopped, so that its settings admit no further request.
+    pub fn retire(&self) {
+        self.is_retired.set(true);
+    }
+
     /// Closes all connections.
     pub fn close(&self) {
         for stream in self.streams.borrow().values() {
@@ -61,10 +67,14 @@ impl HttpConnection {
     /// # Errors
     /// The handshake has failed. The caller reports that, and then calls [`Self::reject`].
     pub async fn secure(&self, tls: Option<&TlsServer>) -> Result<(), TlsError> {
-        match tls {
-            Some(tls) => self.stream.accept_tls(tls).await,
-            None => Ok(()),
-        }
+        let Some(tls) = tls else { return Ok(()) };
+        tls.register(&self.stream);
+        self.stream.accept_tls(tls).await
+    }
+
+    /// Returns `true` if the server that accepted this connection has stopped.
+    pub fn is_retired(&self) -> bool {
+        self.all.is_retired.get()
     }
 
     /// Closes the connection after a failed handshake, so that the client learns the cause.

@@ -24,6 +24,7 @@ const LISTEN_AGAIN: Duration = Duration::from_secs(5);
 /// retries: the vote does not need us.
 pub async fn serve(site: Rc<Site>, config: HttpConfig) {
     let connections = Rc::new(HttpConnections::default());
+    let _retirement = RetireOnDrop(&connections);
     let tls = match (&config.tls, site.tls.clone()) {
         (Some(files), None) => Some(TlsServer::with_files(files, HandshakeQueue::Status).await),
         (_, reloaded) => reloaded,
@@ -46,6 +47,15 @@ pub async fn serve(site: Rc<Site>, config: HttpConfig) {
         }
     };
     smol::future::zip(configured, former).await;
+}
+
+/// Connections outlive their server, so that a reload interrupts no response.
+struct RetireOnDrop<'a>(&'a HttpConnections);
+
+impl Drop for RetireOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.retire();
+    }
 }
 
 /// Accepts connections for ever, and has each answered.
@@ -124,6 +134,8 @@ async fn serve_one(
     }
     let answer = async {
         match head {
+            // `site` has the token from before the reload.
+            Some(Ok(_)) if connection.is_retired() => Ok(()),
             Some(Ok(request)) => answer_one(site, connection, &request).await,
             Some(Err(Some(refusal))) => response::refuse(refusal, true, stream).await,
             // Gone, evicted, or too slow (slowloris): nothing is owed.

@@ -1,11 +1,12 @@
-//! The certificates of the running witness. They are read at the start and at each reload, and a
-//! listener keeps its connections when they change. An unusable file never stops the witness.
+//! The certificates of the running witness. They are read at the start and at each reload, and
+//! `config::port_change` decides what each port does with them. An unusable file never stops the
+//! witness.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::UNIX_EPOCH;
 
-use crate::config::{Config, TlsListener};
+use crate::config::{Config, PortChange, PortFiles, TlsListener, port_change};
 use crate::net::tls::{HandshakeQueue, TlsServer};
 use crate::reactor;
 use crate::status::CertificateOverview;
@@ -25,41 +26,65 @@ struct LoadedListener {
 }
 
 impl Certificates {
-    /// Reads the files that `config` names, and logs those that are unusable or about to expire.
-    pub async fn load(&self, config: &Config) {
-        let (mut listeners, mut errors) = (Vec::new(), Vec::new());
-        for listener in config.tls_listeners() {
+    /// Reads the files that `new` names, and logs those that are unusable or about to expire. `old`
+    /// is the configuration in effect; at the start, that is `new`.
+    ///
+    /// # Errors
+    /// A port's new settings need a file that is unusable. Nothing has changed.
+    pub async fn load(&self, old: &Config, new: &Config) -> Result<(), String> {
+        let mut planned = Vec::new();
+        for listener in new.tls_listeners() {
             let queue = listener
                 .cluster
                 .map_or(HandshakeQueue::Status, |_| HandshakeQueue::Store);
-            let server = self.server(listener.cluster);
-            let server = server.unwrap_or_else(|| Rc::new(TlsServer::new(queue)));
-            if let Err(error) = server.load(listener.files).await {
-                let effect = if server.expiries().is_empty() {
-                    "The port rejects all clients"
-                } else {
-                    "The previous certificate stays in use"
-                };
-                let label = listener.label();
-                errors.push(format!("{label}: {error}. {effect} until the next reload."));
+            let fresh = || Rc::new(TlsServer::new(queue));
+            let current = self.server(listener.cluster).unwrap_or_else(fresh);
+            let renewal = current.read(listener.files).await;
+            let error = renewal.error();
+            let error = error.map(|error| format!("{}: {error}", listener.label()));
+            let files = PortFiles {
+                has_previous: !current.expiries().is_empty(),
+                is_usable: error.is_none(),
+            };
+            let server = match port_change(old, new, listener.cluster, files) {
+                PortChange::Renew => current,
+                PortChange::Replace => fresh(),
+                PortChange::Refuse => {
+                    let error = error.unwrap_or_default();
+                    return Err(format!("{error}. The port's new settings need this file."));
+                }
+            };
+            planned.push((listener, server, renewal, error));
+        }
+        let mut client_errors = Vec::new();
+        // A client reads its files at each connection, which may be the first alert in months.
+        for (name, client) in new.tls_clients() {
+            if let Err(error) = smol::unblock(move || client.check_files()).await {
+                client_errors.push(format!("{name}: {error}."));
             }
+        }
+        let (mut listeners, mut errors) = (Vec::new(), Vec::new());
+        for (listener, server, renewal, error) in planned {
+            server.install(renewal);
+            let effect = if server.expiries().is_empty() {
+                "The port rejects all clients"
+            } else {
+                "The previous certificate stays in use"
+            };
+            errors.extend(error.map(|error| format!("{error}. {effect} until the next reload.")));
             listeners.push(LoadedListener {
                 cluster: listener.cluster.map(Into::into),
                 files: overview(&listener, &server),
                 server,
             });
         }
-        // A client reads its files at each connection, which may be the first alert in months.
-        for (name, client) in config.tls_clients() {
-            if let Err(error) = smol::unblock(move || client.check_files()).await {
-                errors.push(format!("{name}: {error}."));
-            }
-        }
+        errors.extend(client_errors);
         self.listeners.replace(listeners);
         self.errors.replace(errors);
         for note in self.notes() {
             log::warn!("TLS: {note}");
         }
+        Ok(())
     }
 
     /// Returns the state of the `etcd3` port of `cluster` or, with `None`, of the status port.

@@ -16,6 +16,7 @@ use crate::driver::Driver;
 use crate::driver::error::StartError;
 use crate::driver::liveness::{ClusterProgress, ProgressWatch};
 use crate::driver::{derive_keys, repair_requests};
+use crate::net::tls::TlsServer;
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
 use crate::status::reason::VoteState;
@@ -195,10 +196,12 @@ impl RunningClusters {
     fn add(&self, cluster: ClusterConfig) -> oneshot::Receiver<Result<(), String>> {
         let (started, first_start) = oneshot::channel();
         let member = Rc::default();
+        // Taken now, because a later reload may replace it with that of other settings.
+        let tls = self.certificates.server(Some(&cluster.name));
         let running = Running {
             name: cluster.name.clone(),
             member: Rc::clone(&member),
-            life: reactor::spawn(self.clone().live(Box::new(cluster), member, started)),
+            life: reactor::spawn(self.clone().live(Box::new(cluster), tls, member, started)),
         };
         self.running.borrow_mut().push(running);
         first_start
@@ -208,11 +211,11 @@ impl RunningClusters {
     async fn live(
         self,
         cluster: Box<ClusterConfig>,
+        tls: Option<Rc<TlsServer>>,
         slot: Rc<RefCell<Option<Rc<Driver>>>>,
         started: oneshot::Sender<Result<(), String>>,
     ) {
         let etcd3 = cluster.etcd3.clone();
-        let tls = self.certificates.server(Some(&cluster.name));
         // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
         let member = Box::pin(self.start_member(*cluster, started)).await;
         *slot.borrow_mut() = Some(member.clone());

@@ -19,7 +19,7 @@ use crate::api::http;
 use crate::api::http::site::{ConfiguredCluster, Site};
 use crate::api::notify::{ClusterNotifier, NotifierSources};
 use crate::appliance::host;
-use crate::config::{self, Config, ConfigSource, Env, HttpConfig, Source, reload};
+use crate::config::{self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, Source, reload};
 use crate::disk::Worker;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
@@ -78,7 +78,8 @@ async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
         .map_err(|error| Failure::Failed(format!("cannot start the disk's thread: {error}")))?;
     let notify = Rc::new(ServiceNotifier::new(&Env::of_process()));
     let certificates = Rc::new(Certificates::default());
-    certificates.load(&config).await;
+    let loaded = certificates.load(&config, &config).await;
+    loaded.map_err(Failure::Failed)?;
     let mut witness = Witness::new(config, worker, sandbox, certificates);
     witness.serve_http();
     // Before the start, which takes seconds where a key is derived: a signal that
@@ -321,18 +322,22 @@ impl Witness {
         }
     }
 
-    /// SIGHUP: takes over a new configuration. One that is refused changes nothing.
-    async fn reload(&mut self, source: &ConfigSource) {
+    /// Reads the configuration, and installs its certificates if it is accepted.
+    async fn accept_reload(&self, source: &ConfigSource) -> Result<(Config, ReloadPlan), String> {
         // It may wait for a disk or a name server, and this thread votes.
         let source = source.clone();
         let read = smol::unblock(move || config::load(&source, &Env::of_process())).await;
-        let read = read.map_err(|error| error.to_string());
-        let planned = read.and_then(|new| {
-            self.sandbox.allows(&new)?;
-            let plan = reload(&self.config.borrow(), &new)?;
-            Ok((new, plan))
-        });
-        let (new, plan) = match planned {
+        let new = read.map_err(|error| error.to_string())?;
+        self.sandbox.allows(&new)?;
+        let old = self.config.borrow().clone();
+        let plan = reload(&old, &new)?;
+        self.clusters.certificates.load(&old, &new).await?;
+        Ok((new, plan))
+    }
+
+    /// SIGHUP: takes over a new configuration. One that is refused changes nothing.
+    async fn reload(&mut self, source: &ConfigSource) {
+        let (new, plan) = match self.accept_reload(source).await {
             Ok(planned) => planned,
             Err(error) => {
                 log::error!("configuration not reloaded: {error}");
@@ -351,7 +356,6 @@ impl Witness {
         }
         memory::check(&new);
         descriptors::raise(&new);
-        self.clusters.certificates.load(&new).await;
         if let Some(probe) = &plan.probe {
             self.clusters.prober.configure(probe);
         }

@@ -30,6 +30,10 @@ impl Impossible {
         match *self {}
     }
 
+    pub fn admits_clients_of(&self, _: &Self) -> bool {
+        match *self {}
+    }
+
     pub async fn connect(_: &TcpStream, _: &TlsClient, _: &str) -> Result<Self, TlsError> {
         unsupported()
     }

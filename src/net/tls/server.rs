@@ -2,11 +2,12 @@
 
 use std::cell::RefCell;
 use std::path::PathBuf;
-use std::rc::Rc;
+use std::rc::{Rc, Weak};
 use std::time::SystemTime;
 
 use super::backend::ServerIdentity;
 use super::{TlsError, TlsServerFiles};
+use crate::net::Stream;
 use crate::reactor;
 
 /// Selects the queue in which a handshake waits for a thread. Each queue occupies at most one
@@ -32,21 +33,33 @@ pub struct CertificateExpiry {
     pub not_after: SystemTime,
 }
 
-/// The TLS state of a listener. A renewal affects new connections only.
+/// The files of a server that have been read, but are not in use yet.
+pub struct TlsRenewal(Result<ServerIdentity, TlsError>);
+
+impl TlsRenewal {
+    /// Returns the reason why the files are unusable, if they are.
+    pub fn error(&self) -> Option<&TlsError> {
+        self.0.as_ref().err()
+    }
+}
+
+/// The TLS state of a listener.
 pub struct TlsServer {
     queue: HandshakeQueue,
     identity: RefCell<Option<ServerIdentity>>,
     /// The error of the last load.
     error: RefCell<Option<TlsError>>,
+    connections: RefCell<Vec<Weak<Stream>>>,
 }
 
 impl TlsServer {
-    /// Creates a server that rejects every client until [`Self::load`] succeeds.
+    /// Creates a server that rejects every client until usable files are installed.
     pub fn new(queue: HandshakeQueue) -> Self {
         Self {
             queue,
             identity: RefCell::default(),
             error: RefCell::default(),
+            connections: RefCell::default(),
         }
     }
 
@@ -54,7 +67,7 @@ impl TlsServer {
     /// unusable, each handshake fails with that error.
     pub async fn with_files(files: &TlsServerFiles, queue: HandshakeQueue) -> Rc<Self> {
         let server = Self::new(queue);
-        let _ = server.load(files).await;
+        server.install(server.read(files).await);
         server.into()
     }
 
@@ -66,21 +79,35 @@ impl TlsServer {
         ServerIdentity::load(files).map(|identity| identity.expiries().to_vec())
     }
 
-    /// Reads the files, and uses them from now on.
-    ///
-    /// # Errors
-    /// A file is unusable, or would replace a valid certificate with an expired one. The previous
-    /// certificate then stays in use.
-    pub async fn load(&self, files: &TlsServerFiles) -> Result<(), TlsError> {
+    /// Reads the files, and changes nothing. They count as unusable if they would replace a valid
+    /// certificate of this server with an expired one.
+    pub async fn read(&self, files: &TlsServerFiles) -> TlsRenewal {
         let files = files.clone();
         let loaded = smol::unblock(move || ServerIdentity::load(&files)).await;
-        let replaced = loaded.and_then(|new| {
+        TlsRenewal(loaded.and_then(|new| {
             check_renewal(&self.expiries(), new.expiries(), reactor::wall_clock())?;
-            self.identity.replace(Some(new));
-            Ok(())
-        });
-        self.error.replace(replaced.clone().err());
-        replaced
+            Ok(new)
+        }))
+    }
+
+    /// Uses the files from now on; if they are unusable, the previous ones stay in use. Connections
+    /// stay open, unless the new files no longer trust a CA, or begin to require a certificate.
+    pub fn install(&self, renewal: TlsRenewal) {
+        self.error.replace(renewal.error().cloned());
+        let Ok(new) = renewal.0 else { return };
+        let old = self.identity.replace(Some(new.clone()));
+        if old.is_some_and(|old| !new.admits_clients_of(&old)) {
+            for stream in self.connections.take().iter().filter_map(Weak::upgrade) {
+                stream.abort();
+            }
+        }
+    }
+
+    /// Registers a connection before its handshake, so that [`Self::install`] can close it.
+    pub fn register(&self, stream: &Rc<Stream>) {
+        let mut connections = self.connections.borrow_mut();
+        connections.retain(|it| it.strong_count() > 0);
+        connections.push(Rc::downgrade(stream));
     }
 
     /// Returns the expiries of the certificates in use; none if no load has succeeded.

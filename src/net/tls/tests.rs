@@ -228,11 +228,13 @@ fn bad_renewal_keeps_the_previous_certificate() {
         ("mixed", "not match"),
         ("expired", "expired"),
     ] {
-        let error = block_on(server.load(&files(&pki, name))).unwrap_err();
+        let renewal = block_on(server.read(&files(&pki, name)));
+        let error = renewal.error().unwrap();
         assert!(error.to_string().contains(why), "{error}");
+        server.install(renewal);
         assert_eq!(exchange(&client, "old", &server).0, "");
     }
-    block_on(server.load(&files(&pki, "new"))).unwrap();
+    server.install(block_on(server.read(&files(&pki, "new"))));
     assert_eq!(exchange(&client, "new", &server).0, "");
 }
 

@@ -75,6 +75,7 @@ fn client_config(client: &TlsClient) -> Result<ClientConfig, TlsError> {
 pub struct ServerIdentity {
     config: Arc<ServerConfig>,
     expiries: Arc<[CertificateExpiry]>,
+    client_cas: Option<Arc<TrustStore>>,
 }
 
 impl ServerIdentity {
@@ -86,9 +87,11 @@ impl ServerIdentity {
         let builder = ServerConfig::builder_with_provider(provider().into())
             .with_safe_default_protocol_versions()
             .map_err(|error| cause::explain(&error))?;
+        let mut client_cas = None;
         let builder = match &files.client_ca_file {
             Some(file) => {
-                let trusted = TrustStore::read(file)?;
+                let trusted = Arc::new(TrustStore::read(file)?);
+                client_cas = Some(trusted.clone());
                 expiries.push(expiry("client_ca_file", file, trusted.certificates()));
                 builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted, own)))
             }
@@ -102,7 +105,17 @@ impl ServerIdentity {
         Ok(Self {
             config: config.into(),
             expiries: expiries.into(),
+            client_cas,
         })
+    }
+
+    /// Returns `true` if these files trust every client CA that `old` trusted.
+    pub fn admits_clients_of(&self, old: &Self) -> bool {
+        match (&self.client_cas, &old.client_cas) {
+            (None, _) => true,
+            (Some(_), None) => false,
+            (Some(new), Some(old)) => new.includes(old),
+        }
     }
 
     /// Returns the expiry of the certificate and, if clients are verified, of their CAs.

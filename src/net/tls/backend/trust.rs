@@ -71,6 +71,16 @@ impl TrustStore {
         &self.certificates
     }
 
+    /// Returns `true` if every certificate of `other`, or a renewal with the same key, is trusted.
+    pub fn includes(&self, other: &Self) -> bool {
+        let own = parse_all(&self.certificates);
+        parse_all(&other.certificates).iter().all(|old| {
+            let identity = (old.subject, old.public_key_info, old.is_ca);
+            own.iter()
+                .any(|it| (it.subject, it.public_key_info, it.is_ca) == identity)
+        })
+    }
+
     /// Verifies the certificate `leaf` of a peer.
     pub fn verify(
         &self,

@@ -1,6 +1,7 @@
 //! The verifiers that rustls calls during a handshake. Its own cannot read version 1 certificates.
 
 use std::fmt;
+use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
@@ -21,7 +22,7 @@ pub struct ServerVerifier {
 
 /// Verifies a client's certificate.
 pub struct ClientVerifier {
-    trusted: TrustStore,
+    trusted: Arc<TrustStore>,
     own_public_key: Option<Vec<u8>>,
 }
 
@@ -29,7 +30,7 @@ impl ClientVerifier {
     /// Accepts the clients of `trusted`, and whoever holds the private key of the server's `own`
     /// certificate. pg-witness's commands on this host log in with that key, also after the
     /// certificate has expired.
-    pub fn new(trusted: TrustStore, own: &[CertificateDer<'_>]) -> Self {
+    pub fn new(trusted: Arc<TrustStore>, own: &[CertificateDer<'_>]) -> Self {
         Self {
             trusted,
             own_public_key: own.first().and_then(public_key),
