@@ -34,7 +34,7 @@ _RUN_WITNESS = ["/usr/local/bin/pg-witness", "run", WITNESS_CONFIG]
 
 def documented_conninfo() -> str:
     """Returns the libpq connection string of the manual."""
-    found = re.search(r"^    ((?:host=|postgresql://).*)$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
+    found = re.search(r"^    (host=.*)$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
     assert found, "clients.md has no connection string"
     return found[1]
 
@@ -77,9 +77,7 @@ class Server(Node):
         self.edit(**{section: {**self.settings()[section], **keys}})
 
     def rest_api_headers(self) -> dict[str, str]:
-        login = self.settings()["restapi"].get("authentication")
-        if not login:
-            return {}
+        login = self.settings()["restapi"]["authentication"]
         return {"Authorization": "Basic " + base64.b64encode(f"{login['username']}:{login['password']}".encode()).decode()}
 
     def rejected_logins(self) -> list[str]:
