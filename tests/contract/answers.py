@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
@@ -44,7 +45,7 @@ def missing(recorded: Facts, found: Facts) -> Facts:
 
 
 def command(machine: Machine, line: str, folder: Path) -> Facts:
-    """The exit status of a command line, and the fields of what it prints."""
+    """The exit status of a command line, the fields of what it prints, and the files that `new-cluster` writes."""
     with tempfile.TemporaryDirectory(dir=folder) as home:
         child = machine.do(lambda: subprocess.Popen(
             [os.path.abspath(paths.pg_witness()), *line.split()], cwd=folder, env={"HOME": home}, text=True,
@@ -53,7 +54,11 @@ def command(machine: Machine, line: str, folder: Path) -> Facts:
             # `--watch` ends with its reader.
             printed = child.stdout.readline() if "--watch" in line else child.stdout.read()
     (folder / "report").unlink(missing_ok=True)
-    return {f"exit {child.returncode}", *(of_text(printed) if "--watch" not in line else ())}
+    generated = folder / "orders"
+    written = [f"writes {file.relative_to(generated)}" for file in generated.rglob("*") if file.is_file()]
+    if generated.exists():
+        shutil.rmtree(generated)
+    return {f"exit {child.returncode}", *written, *(of_text(printed) if "--watch" not in line else ())}
 
 
 def fetch(machine: Machine, request: str) -> tuple[int, str, str]:

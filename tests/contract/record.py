@@ -26,12 +26,16 @@ FORMS = [
     "completions bash", "completions zsh", "completions fish", "help", "help status", "--version", "-V", "--help", "-h",
     "status --help", "raft --help", "status --json --json", "list", "version",
     "raft status -c witness.yml", "raft members -c witness.yml",
+    "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13",
 ]
 OPTIONS = [
     "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
     "--config witness.yml", "--url http://10.77.0.11:1", "--token-file missing",
     "--password-file missing", *(f"--format {name}" for name in ("text", "json", "charm", "nagios")),
     *(f"--log-format {name}" for name in ("text", "json", "logfmt")),
+    "--ca-file missing", "--cert-file missing --key-file missing", "--tls", "--fast-failover",
+    *(f"--os {name}" for name in ("debian-12", "debian-13", "ubuntu-24.04", "rhel-9")),
+    *(f"--postgresql {major}" for major in (14, 18)),
 ]
 QUERIES = ["?cluster=stereo", "?format=charm", "?format=text"]
 EXIT_USAGE = "exit 2"
