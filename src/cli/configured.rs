@@ -5,7 +5,7 @@ use super::output::complain;
 use crate::config::{
     self, ClusterConfig, Config, ConfigSource, DEFAULT_FILE, Env, Source, nearest, shown,
 };
-use crate::disk::Worker;
+use crate::disk::{Worker, relocation};
 use crate::reactor;
 use crate::util::logging;
 
@@ -17,6 +17,17 @@ pub(super) fn configured(source: &ConfigSource, env: &Env) -> Result<Config, Fai
     for warning in &config.warnings {
         log::warn!("configuration: {warning}");
     }
+    Ok(config)
+}
+
+/// Loads the configuration of the service. On an appliance, also moves Raft state out of RAM.
+pub(super) fn to_run(source: &ConfigSource, env: &Env) -> Result<Config, Failure> {
+    let mut config = configured(source, env)?;
+    relocation::relocate(&mut config.clusters).map_err(|error| {
+        Failure::Failed(format!(
+            "cannot move the Raft state to the data partition: {error}"
+        ))
+    })?;
     Ok(config)
 }
 

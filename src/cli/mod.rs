@@ -159,7 +159,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             return notify::main(config::load(&config, env)?, target.as_deref());
         }
         Invocation::Migrate(order) => return migrate::main(&order, env),
-        Invocation::Run(source) => run::main(configured(&source, env)?, &source),
+        Invocation::Run(source) => run::main(configured::to_run(&source, env)?, &source),
         Invocation::CheckConfig { config, online } => {
             return Ok(check_config::main(
                 &check_config::load(&config, env)?,

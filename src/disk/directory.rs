@@ -94,7 +94,13 @@ fn move_to(storage: &dyn Storage, dir: &Path, name: &str) -> Result<PathBuf, Dis
 
 /// Returns `true` for the name of a file in a cluster's directory, including other modules' records.
 pub(super) fn is_our_file(name: &str) -> bool {
-    let records = ["history", "addresses", "notified", "repair-code"];
+    let records = [
+        "history",
+        "addresses",
+        "notified",
+        "notified-writes",
+        "repair-code",
+    ];
     let mut files = records.iter().chain(&SEGMENTS).chain(&[HARD_STATE, LOCK]);
     files.any(|ours| name == *ours) || is_set_aside(name)
 }

@@ -2,7 +2,7 @@
 //! simulated one in the tests, with torn, reordered and dropped writes and failures at
 //! every call.
 //!
-//! No other file of this module touches the file system. This one does not interpret the
+//! An open cluster reaches the file system only through this file, which does not interpret the
 //! bytes.
 
 use std::cell::RefCell;
@@ -41,6 +41,10 @@ pub(super) trait Storage: Send + Sync {
     fn lock(&self, path: &Path) -> io::Result<Lock>;
     /// A random number that peers cannot guess.
     fn nonce(&self) -> u64;
+    /// Returns `true` if a power cut erases `dir`.
+    fn is_volatile(&self, _dir: &Path) -> bool {
+        false
+    }
     /// Minimum number of bytes to reserve for a segment.
     fn segment_bytes(&self) -> u64 {
         DISK_SEGMENT_BYTES
@@ -111,7 +115,22 @@ pub fn create_folder(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
+/// Returns `true` if `dir` is on a file system in RAM, or would be if it were created.
+pub fn is_volatile(dir: &Path) -> bool {
+    /// `TMPFS_MAGIC` and `RAMFS_MAGIC` of `statfs(2)`. An initramfs is one of the two.
+    const IN_RAM: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+    let dir = std::path::absolute(dir).unwrap_or_default();
+    let found = dir.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
+    // The type is signed on some targets.
+    let kind = found.and_then(|it| u32::try_from(i128::from(it.f_type) & 0xffff_ffff).ok());
+    kind.is_some_and(|kind| IN_RAM.contains(&kind))
+}
+
 impl Storage for RealStorage {
+    fn is_volatile(&self, dir: &Path) -> bool {
+        is_volatile(dir)
+    }
+
     fn create_dir(&self, dir: &Path) -> io::Result<bool> {
         create_folder(dir)
     }

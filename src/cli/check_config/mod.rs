@@ -6,12 +6,14 @@ use std::process::ExitCode;
 
 use super::commands;
 use super::output::print;
+use crate::appliance::host;
 use crate::config::{
     self, Channel, ClusterConfig, Config, ConfigError, ConfigSource, Env, HttpConfig, NotifyConfig,
     NotifyTarget, PlacementConfig, ProbeConfig, VotePolicy, etcd_leftovers, shown,
 };
 use crate::net::tls::{CertificateCheck, TlsClient, TlsServerFiles};
-use crate::reactor;
+use crate::status::reason::Concern;
+use crate::{disk, reactor};
 
 pub(super) mod check;
 pub(super) mod online;
@@ -93,7 +95,31 @@ fn write(config: &Config, text: &mut String) -> std::fmt::Result {
         writeln!(text, "\nwarning: {warning}")?;
     }
     for cluster in &config.clusters {
+        write_storage_note(cluster, text)?;
         write_dial_note(cluster, text)?;
+    }
+    Ok(())
+}
+
+/// Reports a `data_dir` in RAM. The appliance's configuration may be checked on another host, whose
+/// file systems are irrelevant.
+fn write_storage_note(cluster: &ClusterConfig, text: &mut String) -> std::fmt::Result {
+    let (name, directory) = (shown(&cluster.name), &cluster.data_dir);
+    if cluster.commands.are_for_a_board() && !host::is_board() {
+        if let Some(stored) = disk::relocation::location_on_appliance(directory) {
+            let stored = stored.display();
+            writeln!(
+                text,
+                "\nnote: cluster {name}: the appliance stores the Raft state in {stored}, because data_dir is in its RAM"
+            )?;
+        }
+    } else if disk::is_volatile(directory) {
+        let directory = directory.display().to_string();
+        let sentence = Concern::VolatileState.sentence(&directory, cluster.commands.subject());
+        writeln!(
+            text,
+            "\nwarning: cluster {name}: {sentence} Set data_dir to a directory on a disk."
+        )?;
     }
     Ok(())
 }

@@ -21,7 +21,8 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::thread::set_no_new_privs;
 use seccompiler::{apply_filter_all_threads, sock_filter};
 
-use crate::config::{Channel, Config, Source};
+use crate::appliance::host;
+use crate::config::{Channel, Config, Source, appliance};
 use crate::disk::create_folder;
 
 /// Calls that start a program; with `on_change` the witness makes them.
@@ -78,8 +79,11 @@ impl Sandbox {
     /// Restricts this process for its whole life. It must still have one thread. What the kernel
     /// does not know is logged, and no error.
     pub fn enter(config: &Config) -> Self {
+        let mut writable = state_folders(config);
+        // An appliance stores received updates on its data partition, wherever `data_dir` is.
+        writable.extend(host::is_board().then(|| appliance::DATA.into()));
         let sandbox = Self {
-            writable: state_folders(config),
+            writable,
             runs_programs: runs_programs(config),
         };
         let missing = [

@@ -82,6 +82,10 @@ impl Member {
         if let Some(about) = self.slow_write().filter(|_| !self.is_disk_unavailable()) {
             add(Concern::SlowDisk, &about, None);
         }
+        if self.local.borrow().disk.is_volatile() {
+            let directory = self.config.data_dir.display().to_string();
+            add(Concern::VolatileState, &directory, None);
+        }
         if let Some(listen) = self.unused_store() {
             add(Concern::StoreUnused, &listen, None);
         }

@@ -29,6 +29,8 @@ pub enum Concern {
     StoreUnused,
     /// A write has not ended for seconds, now or lately.
     SlowDisk,
+    /// `data_dir` is on a file system in RAM.
+    VolatileState,
     /// Two members that this witness hears do not hear each other.
     CutLine,
     /// Nobody hears a member, and the group can do without it.
@@ -62,6 +64,7 @@ impl Concern {
             Self::VoteNotWanted => "vote-not-wanted",
             Self::StoreUnused => "store-unused",
             Self::SlowDisk => "slow-disk",
+            Self::VolatileState => "volatile-state",
             Self::CutLine => "cut-line",
             Self::DeadMember => "dead-member",
             Self::NotDialled => "not-dialled",
@@ -87,6 +90,7 @@ impl Concern {
             | Self::StoreUnused
             | Self::SecondWitness
             | Self::SlowDisk
+            | Self::VolatileState
             | Self::CutLine
             | Self::StoreV2Client
             | Self::StoreTlsClient
@@ -110,7 +114,7 @@ impl Concern {
     /// A sentence. `about`: the port and the error; what became of which connection;
     /// our port and who may reach it; what speaks against an election; that member; the other
     /// witness; the data nodes, and when the vote is withdrawn or why it is not; the slow write;
-    /// who does not hear whom; for the rest, that member.
+    /// the directory; who does not hear whom; for the rest, that member.
     /// `subject` is [`Commands::subject`](crate::config::Commands::subject).
     pub fn sentence(self, about: &str, subject: &str) -> String {
         let opening = capital(subject);
@@ -156,6 +160,9 @@ impl Concern {
                 "The partner {about} is {subject} itself: its configuration may be a data node's."
             ),
             Self::StoreUnused => format!("No Patroni is connected to the etcd3 store at {about}."),
+            Self::VolatileState => format!(
+                "The Raft state in {about} is in RAM. A reboot erases it, and {subject} then cannot vote until the other members are up."
+            ),
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
             ),
@@ -180,6 +187,12 @@ impl Concern {
                 "Check that self_addr in pg-witness.json on the card is this board's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
             }
             Self::SlowDisk if is_board => NEW_CARD,
+            Self::VolatileState if is_board => {
+                "The log shows why the data partition is not used. If it is too small, serve fewer clusters on this appliance"
+            }
+            Self::VolatileState => {
+                "While all members are up, set data_dir to a directory on a disk, and restart pg-witness"
+            }
             Self::StorePortUnusable if is_board => {
                 "Correct etcd3.listen in pg-witness.json on the SD card"
             }
