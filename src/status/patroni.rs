@@ -10,7 +10,7 @@ use super::release::{PatroniRelease, has};
 use super::scope::{Requested, Scope, Sync, SyncMode};
 use super::server::{KeyLife, PgMember};
 use super::settings::values::{integer, is_on, truth};
-use super::settings::{FastFailoverSetting, PostgresSettings};
+use super::settings::{FastFailoverSetting, PostgresSettings, Timers};
 use crate::probe::conn_url;
 use crate::util::json::{Object, count, elements};
 use crate::util::limits::{
@@ -133,15 +133,16 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
     let config_is_unreadable = config.is_none() && value("config").is_some();
     let config = &config.unwrap_or_default();
     let status = &object("status").unwrap_or_default();
-    let number = |name| u64::try_from(integer(config, &[name])?).ok();
     let lag_max = integer(config, &["maximum_lag_on_failover"]);
     let standby_cluster = is_standby(config);
     let leader = keys.leader();
     let settings = PostgresSettings::read(config);
-    // The primary's release decides whether commits wait.
+    // The primary's release decides whether commits wait, and which timers apply.
     let primary = leader.and_then(|leader| keys.members.get(leader.value));
     let deciding = primary.or(keys.members.values().next());
-    let mode = sync_mode(config, || release(&Object::parse(deciding?.value)?));
+    let deciding_release = || release(&Object::parse(deciding?.value)?);
+    let mode = sync_mode(config, deciding_release);
+    let timers = Timers::applied(config, deciding_release);
     let mut scope = Scope {
         scope: shown(name_of(path)),
         namespace: shown(path.strip_suffix(name_of(path)).unwrap_or_default())
@@ -176,8 +177,8 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),
-        ttl_s: number("ttl").unwrap_or(30),
-        loop_wait_s: number("loop_wait").unwrap_or(10),
+        ttl_s: timers.ttl_s,
+        loop_wait_s: timers.loop_wait_s,
         requested: object("failover").and_then(|it| requested(&it)),
         history: value("history").and_then(count),
         system_identifier: value("initialize").filter(|id| !id.is_empty()).map(shown),
@@ -281,7 +282,8 @@ pub fn replicates(json: &Object<'_>) -> Option<bool> {
     is_reported.then(|| state.as_deref() == Some("streaming"))
 }
 
-fn release(json: &Object<'_>) -> Option<PatroniRelease> {
+/// Returns the release of Patroni that wrote this member key.
+pub fn release(json: &Object<'_>) -> Option<PatroniRelease> {
     PatroniRelease::parse(&json.get::<String>(&["version"])?)
 }
 

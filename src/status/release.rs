@@ -12,6 +12,8 @@ impl PatroniRelease {
     /// Keeps `synchronous_standby_names` when Patroni alone is restarted. Earlier releases can lose
     /// acknowledged synchronous commits.
     pub const KEEPS_SYNCHRONOUS_COMMITS: Self = Self([3, 1, 2]);
+    /// Raises `ttl` to 20 s, and lowers a `loop_wait` that leaves no time for two retries.
+    pub const ADJUSTED_TIMERS: Self = Self([3, 2, 0]);
     /// Honours the tag `failover_priority`.
     pub const FAILOVER_PRIORITY: Self = Self([3, 2, 0]);
     /// Allows a manual failover to an asynchronous standby in synchronous mode.

@@ -2,7 +2,9 @@
 
 mod fast_failover;
 mod postgresql;
+mod timers;
 pub(super) mod values;
 
 pub use self::fast_failover::FastFailoverSetting;
 pub use self::postgresql::{PostgresSettings, SynchronousCommit};
+pub use self::timers::Timers;

@@ -4,6 +4,7 @@
 //! Every Raft member can write to the key-value store, so the values are untrusted. Malformed
 //! fields are skipped, and memory use is bounded by the size of the store.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +12,10 @@ use std::time::Duration;
 use pysyncobj::Value;
 
 use crate::kv::Store;
-use crate::status::patroni::{is_promoted, name_of, replicates, says_primary};
+use crate::status::patroni::{is_promoted, name_of, release, replicates, says_primary};
+use crate::status::settings::Timers;
 use crate::util::json::Object;
 use crate::util::limits::{CONN_URL_BYTES_MAX, ZONE_BYTES_MAX};
-
-/// Patroni's default `loop_wait`, in seconds.
-const LOOP_WAIT_S: u64 = 10;
 
 /// The cap on `loop_wait`, in seconds. No practical cluster uses a longer interval.
 const LOOP_WAIT_S_MAX: u64 = 300;
@@ -87,14 +86,24 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<
 pub fn expected_commit_interval<'a>(
     pairs: impl Iterator<Item = (&'a Value, &'a Value)>,
 ) -> Duration {
-    let loop_wait = |(key, stored): (&Value, &Value)| {
-        let path = key.as_str()?.strip_suffix("/config")?;
-        let json = Object::parse(stored.get("value")?.as_str()?)?;
-        json.get::<u64>(&["loop_wait"])
-            .filter(|_| !name_of(path).is_empty())
+    let text = |(key, stored): (&'a Value, &'a Value)| {
+        Some((key.as_str()?, stored.get("value")?.as_str()?))
     };
-    let seconds = pairs.filter_map(loop_wait).min();
-    Duration::from_secs(seconds.unwrap_or(LOOP_WAIT_S).min(LOOP_WAIT_S_MAX))
+    let (mut configs, mut members) = (Vec::new(), BTreeMap::new());
+    for (key, json) in pairs.filter_map(text) {
+        if let Some((path, _)) = member_key(key) {
+            members.entry(path).or_insert(json);
+        } else if let Some(path) = key.strip_suffix("/config") {
+            configs.extend((!name_of(path).is_empty()).then_some((path, json)));
+        }
+    }
+    let loop_wait = |(path, config): (&str, &str)| {
+        let release = || release(&Object::parse(members.get(path)?)?);
+        Some(Timers::applied(&Object::parse(config)?, release).loop_wait_s)
+    };
+    let seconds = configs.into_iter().filter_map(loop_wait).min();
+    let seconds = seconds.unwrap_or(Timers::DEFAULT.loop_wait_s);
+    Duration::from_secs(seconds.min(LOOP_WAIT_S_MAX))
 }
 
 /// Splits `/NAMESPACE/SCOPE/members/NAME` into the path of the scope and the member name.
@@ -183,8 +192,17 @@ mod tests {
         assert_eq!(pause(&[("/service/main/status", r#"{"loop_wait":1}"#)]), 10);
         assert_eq!(pause(&[slow]), 30);
         assert_eq!(pause(&[slow, fast]), 5);
+        assert_eq!(pause(&[slow, ("/service/other/config", "{}")]), 10);
+        let quoted = ("/service/main/config", r#"{"ttl":"90","loop_wait":"30"}"#);
+        assert_eq!(pause(&[quoted]), 30);
+        let too_long = ("/service/main/config", r#"{"loop_wait":25}"#);
+        let old_release = ("/service/main/members/a", r#"{"version":"3.0.2"}"#);
         assert_eq!(
-            pause(&[("/service/main/config", r#"{"loop_wait":86400}"#)]),
+            (pause(&[too_long]), pause(&[too_long, old_release])),
+            (10, 25)
+        );
+        assert_eq!(
+            pause(&[("/service/main/config", r#"{"ttl":90000,"loop_wait":86400}"#)]),
             300
         );
     }
