@@ -10,6 +10,7 @@ use pysyncobj::message::Message;
 use pysyncobj::utility::NodeState;
 
 use crate::fake::{Fake, fresh_status, id, noop, set, term};
+use crate::hostile::linked;
 use crate::rig::{Rig, Running, addresses, during, run, until};
 use crate::storage::following;
 
@@ -291,6 +292,35 @@ fn a_stale_past_is_set_aside() {
         assert!(!answer.success, "{answer:?}");
         let voted = |m: &Message| matches!(m, Message::ResponseVote { .. });
         assert!(!fake_b.drain().iter().any(voted));
+    });
+}
+
+#[test]
+fn status_from_before_a_reconnect_does_not_verify_the_peer() {
+    // S13, H7: the peer may have restarted, and forgotten its term, while its reply travelled.
+    run(async {
+        let (rig, all) = (Rig::new(), addresses());
+        let (witness, a, _b) = linked(&rig, &all).await;
+        let reconnect = async || {
+            let asked = a.asked.get();
+            a.hang_up();
+            a.dial(&witness.address).await;
+            until("a request for its status", async || a.asked.get() > asked).await;
+        };
+        a.status_delay.set(Duration::from_secs(1));
+        reconnect().await;
+        let status = a.status.take();
+        reconnect().await;
+
+        let is_vote = |m: &Message| matches!(m, Message::ResponseVote { .. });
+        let mut terms = 5..;
+        let mut is_elected = || {
+            a.ask_vote(terms.next().unwrap(), id(1, 0));
+            a.drain().iter().any(is_vote)
+        };
+        during(Duration::from_secs(2), async || assert!(!is_elected())).await;
+        a.status.replace(status);
+        until("a vote", async || is_elected()).await;
     });
 }
 

@@ -111,6 +111,8 @@ pub struct Fake {
     pub looked_at: Cell<u32>,
     /// What it answers to `status`; none: it keeps silent.
     pub status: RefCell<Option<StatusReply>>,
+    /// How long a reply to `status` travels.
+    pub status_delay: Cell<Duration>,
     pub members: RefCell<Vec<Address>>,
     /// Whom it was asked to add.
     pub added: RefCell<Vec<Address>>,
@@ -138,6 +140,7 @@ impl Fake {
             asked: Cell::new(0),
             looked_at: Cell::new(0),
             status: RefCell::new(Some(fresh_status(address))),
+            status_delay: Cell::default(),
             members: RefCell::default(),
             added: RefCell::default(),
             last_entry: RefCell::default(),
@@ -317,13 +320,22 @@ impl Fake {
         self.linked.notify(usize::MAX);
     }
 
-    fn on_utility(&self, connection: &Connection, request: &UtilityRequest) {
+    fn on_utility(&self, connection: &Rc<Connection>, request: &UtilityRequest) {
         match request {
             UtilityRequest::Status => {
                 self.asked.set(self.asked.get() + 1);
-                if let Some(status) = &*self.status.borrow() {
-                    connection.send(status);
+                let Some(status) = self.status.borrow().clone() else {
+                    return;
+                };
+                let (connection, delay) = (connection.clone(), self.status_delay.get());
+                if delay.is_zero() {
+                    return connection.send(&status);
                 }
+                reactor::spawn(async move {
+                    reactor::Timer::after(delay).await;
+                    connection.send(&status);
+                })
+                .detach();
             }
             UtilityRequest::Members => {
                 self.looked_at.set(self.looked_at.get() + 1);

@@ -1,6 +1,8 @@
 //! Handles the peers' `status` replies. A reply is valid only if it comes from the requested
 //! member.
 
+use std::rc::Rc;
+
 use pysyncobj::address::Address;
 use pysyncobj::utility::StatusReply;
 
@@ -13,6 +15,7 @@ use crate::member::{Member, RebuildReason};
 use crate::reactor::Instant;
 use crate::status::reason::Reason;
 use crate::status::shown;
+use crate::transport::connection::Connection;
 use crate::transport::utility_client::NoReply;
 use crate::util::limits;
 
@@ -66,6 +69,11 @@ impl Member {
         reply: Result<&StatusReply, &NoReply>,
     ) {
         self.note_status(peer, asked, reply);
+        // S13: the peer may have restarted since it replied. The new connection has its own request.
+        let is_newer = |connection: &Rc<Connection>| connection.age(self.now) < self.since(asked);
+        if self.connection(peer).is_some_and(is_newer) {
+            return;
+        }
         match reply {
             Ok(status) => {
                 if self.is_recovering() {
