@@ -9,7 +9,7 @@ use futures_lite::future::or;
 
 use super::Driver;
 use crate::member::replication::isolation::{Isolation, IsolationTest};
-use crate::reactor::Instant;
+use crate::reactor::{Instant, Timer};
 use crate::transport::reach::{PortState, stays};
 use crate::util::limits::ISOLATION_TIME_MAX;
 
@@ -49,13 +49,24 @@ impl Drop for RunningTest<'_> {
 
 impl Driver {
     /// Marks this host as isolated if neither the standby nor the witness responds to connection
-    /// attempts. The mark stays until one responds or `ISOLATION_TIME_MAX` has passed.
+    /// attempts. The mark stays until one responds, Raft traffic arrives, or `ISOLATION_TIME_MAX`
+    /// has passed.
     pub(super) async fn test_isolation(&self, test: &IsolationTest) {
+        let has_traffic = || self.ask(|it| it.receives_raft_traffic(test));
+        let traffic = async {
+            while !has_traffic() {
+                Timer::after(test.silence_min / 4).await;
+            }
+        };
+        or(traffic, self.probe_other_hosts(test, has_traffic)).await;
+    }
+
+    async fn probe_other_hosts(&self, test: &IsolationTest, has_traffic: impl Fn() -> bool) {
         let ports: Vec<_> = test.ports.iter().map(|it| (&*it.0, it.1)).collect();
         let is_silent = async |time| stays(PortState::Silent, &ports, time).await == Some(true);
         let running = RunningTest(&self.isolation);
         running.0.set(Isolation::Suspected);
-        if !is_silent(test.time).await {
+        if !is_silent(test.time).await || has_traffic() {
             return;
         }
         log::warn!(

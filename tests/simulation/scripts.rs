@@ -120,3 +120,9 @@ fn repeated_interruptions_of_the_primary_lose_no_commit() {
 fn the_key_of_a_healthy_primary_is_not_released() {
     play(Script::PrimaryIsHealthy, [2], |_| {});
 }
+
+/// S26: the standby led the Raft group, so all connections are silent until the next election.
+#[test]
+fn a_primary_that_receives_raft_traffic_is_not_isolated() {
+    play(Script::PrimaryCannotConnect, [1], |_| {});
+}

@@ -87,10 +87,17 @@ impl Plan {
 
     /// Returns `true` if its script is played by two stores with a `sync_pair`, and a witness.
     pub fn has_sync_pair(&self) -> bool {
-        use Script::{OldPrimary, PrimaryFails, PrimaryFalters, PrimaryIsHealthy, ReleaseRace};
+        use Script::*;
         matches!(
             self.script,
-            Some(PrimaryFails | PrimaryFalters | PrimaryIsHealthy | ReleaseRace | OldPrimary)
+            Some(
+                PrimaryFails
+                    | PrimaryFalters
+                    | PrimaryIsHealthy
+                    | PrimaryCannotConnect
+                    | ReleaseRace
+                    | OldPrimary
+            )
         )
     }
 

@@ -2,16 +2,20 @@
 //!
 //! With fast failover, the standby is promoted while an isolated primary still retries the renewal
 //! of its lease. To shorten the time with two primaries, the store then refuses the renewal with an
-//! error that Patroni does not retry. A demotion loses no commit, so safety does not depend on this
-//! decision.
+//! error that Patroni does not retry, but treats as an outage of the DCS: it applies `failsafe_mode`,
+//! and otherwise shuts PostgreSQL down cleanly. A demotion loses no commit, so safety does not depend
+//! on this decision.
 
 use std::time::Duration;
+
+use pysyncobj::address::Address;
 
 use crate::member::Member;
 use crate::status::fast_failover::{PrimaryWatch, ReleasePlan};
 
 /// How long the standby's Patroni waits for the old primary's REST API before it takes the free
 /// leader key. A primary that responds in time keeps its role, so it must not be demoted sooner.
+/// With `failsafe_mode`, Patroni itself waits longer than this for the standby before it demotes.
 const REST_API_WAIT: Duration = Duration::from_secs(2);
 
 /// The state of the test for whether the primary's host is partitioned from the other hosts.
@@ -26,7 +30,8 @@ pub enum Isolation {
     Confirmed,
 }
 
-/// A connectivity test: this host is isolated if none of the `ports` responds within `time`.
+/// A connectivity test: this host is isolated if none of the `ports` responds within `time`, and no
+/// Raft traffic arrives.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct IsolationTest {
     /// The Raft ports of both other hosts, and the standby's PostgreSQL port. If only the Raft
@@ -35,6 +40,8 @@ pub struct IsolationTest {
     pub ports: Vec<(String, u16)>,
     /// How long to probe: the time left until the standby may take Patroni's leader key.
     pub time: Duration,
+    /// A Raft connection that has been silent for less than this shows that the host is not isolated.
+    pub silence_min: Duration,
 }
 
 impl IsolationTest {
@@ -50,14 +57,22 @@ impl IsolationTest {
         };
         let quarter = plan.timeout / 4;
         let silent = links.map(|((host, port), silence)| {
-            let is_silent = silence.is_none_or(|it| it >= quarter);
-            is_silent.then(|| (host.to_owned(), port))
+            is_silent(silence, quarter).then(|| (host.to_owned(), port))
         });
         let mut ports: Vec<_> = silent.collect::<Option<_>>()?;
         ports.push(standby.clone());
-        let time = (plan.timeout + REST_API_WAIT).saturating_sub(quarter);
-        Some(Self { ports, time })
+        let wait = REST_API_WAIT * u32::from(!plan.has_failsafe_mode);
+        Some(Self {
+            ports,
+            time: (plan.timeout + wait).saturating_sub(quarter),
+            silence_min: quarter,
+        })
     }
+}
+
+/// Returns `true` if a Raft connection is closed, or has been silent for at least `least`.
+fn is_silent(silence: Option<Duration>, least: Duration) -> bool {
+    silence.is_none_or(|it| it >= least)
 }
 
 impl Member {
@@ -65,11 +80,22 @@ impl Member {
     /// met, this member runs on the primary's host, and all its peers are silent.
     pub(crate) fn suspect_isolation(&self) -> Option<IsolationTest> {
         let (plan, local) = (self.armed_plan()?, self.local.borrow());
-        let links = local.others().map(|peer| {
-            let silence = self.connection(peer).and_then(|it| it.peer_silence());
-            ((peer.host(), peer.port()), silence)
-        });
+        let links = local
+            .others()
+            .map(|peer| ((peer.host(), peer.port()), self.silence(peer)));
         IsolationTest::start(plan, links)
+    }
+
+    /// Returns `true` if Raft traffic contradicts `test`. A firewall may drop new connections and
+    /// still pass the established ones.
+    pub(crate) fn receives_raft_traffic(&self, test: &IsolationTest) -> bool {
+        let local = self.local.borrow();
+        let mut peers = local.others();
+        peers.any(|peer| !is_silent(self.silence(peer), test.silence_min))
+    }
+
+    fn silence(&self, peer: &Address) -> Option<Duration> {
+        self.connection(peer)?.peer_silence()
     }
 }
 
@@ -93,5 +119,15 @@ mod tests {
         let ports = [("pg2", 2222), ("w", 2222), ("pg2", 5432)];
         assert_eq!(test.ports, ports.map(|(host, port)| (host.into(), port)));
         assert_eq!(test.time, Duration::from_millis(3_500));
+    }
+
+    #[test]
+    fn failsafe_mode_replaces_the_wait_for_the_standby() {
+        let plan = ReleasePlan {
+            has_failsafe_mode: true,
+            ..plan(false)
+        };
+        let test = IsolationTest::start(&plan, std::iter::empty()).unwrap();
+        assert_eq!(test.time, Duration::from_millis(1_500));
     }
 }

@@ -144,6 +144,7 @@ impl ServerPair<'_> {
             primary: primary.name.clone(),
             versions: scope.key_versions?,
             timeout,
+            has_failsafe_mode: scope.failsafe_mode,
             postgresql: primary.host.clone().zip(primary.port)?,
             watch,
         })

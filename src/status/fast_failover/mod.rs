@@ -63,6 +63,8 @@ pub struct ReleasePlan {
     pub versions: KeyVersions,
     /// `failure_timeout`.
     pub timeout: Duration,
+    /// Whether `failsafe_mode` is on.
+    pub has_failsafe_mode: bool,
     /// The host and port of the primary's PostgreSQL.
     pub postgresql: (String, u16),
     /// Which failure this member watches for.

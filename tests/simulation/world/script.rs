@@ -65,6 +65,8 @@ pub enum Script {
     PrimaryFalters,
     /// The primary stays healthy while single links and the witness fail.
     PrimaryIsHealthy,
+    /// The standby loses its power while the primary's host cannot open connections.
+    PrimaryCannotConnect,
     /// The primary drops its standby while its leader key is released.
     ReleaseRace,
     /// A server that lacks commits finds the leader key free.
@@ -81,7 +83,7 @@ pub enum Script {
 
 impl Script {
     /// All of them.
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 17] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::LeaderDies,
@@ -92,6 +94,7 @@ impl Script {
         Self::PrimaryFails,
         Self::PrimaryFalters,
         Self::PrimaryIsHealthy,
+        Self::PrimaryCannotConnect,
         Self::ReleaseRace,
         Self::OldPrimary,
         Self::Twin,
@@ -153,6 +156,7 @@ impl World {
             Script::PrimaryFails => self.primary_fails(rows),
             Script::PrimaryFalters => self.primary_falters(),
             Script::PrimaryIsHealthy => self.primary_is_healthy(rows),
+            Script::PrimaryCannotConnect => self.primary_cannot_connect(rows),
             Script::ReleaseRace => self.release_race(rows),
             Script::OldPrimary => self.old_primary(rows),
             Script::Twin => self.twin(rows),

@@ -85,7 +85,7 @@ impl Etcd3Error {
                 "etcdserver: request timed out",
             ),
             Self::Exhausted(text) => ("503 Service Unavailable", 14, text),
-            // Patroni 4.0.6 and later does not retry this code, and demotes the primary.
+            // Patroni 4.0.6 and later does not retry this code. See also `body`.
             Self::Isolated => (
                 "409 Conflict",
                 10,
@@ -158,7 +158,15 @@ impl Etcd3Error {
     /// The body: etcd 3.4 has the text as `error`, etcd 3.5 as `message`.
     pub fn body(self) -> String {
         let (_, code, text) = self.parts();
-        format!(r#"{{"error":"{text}","message":"{text}","code":{code}}}"#)
+        // Patroni responds to an etcd error that it does not retry with an immediate shutdown, which
+        // needs crash recovery. A header that is not an object raises another kind of exception, which
+        // it treats as an outage of the DCS: it applies `failsafe_mode`, or shuts down cleanly.
+        let header = if self == Self::Isolated {
+            r#""header":"isolated","#
+        } else {
+            ""
+        };
+        format!(r#"{{{header}"error":"{text}","message":"{text}","code":{code}}}"#)
     }
 }
 

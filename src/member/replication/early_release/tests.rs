@@ -17,6 +17,7 @@ pub fn plan(is_on_standby: bool) -> ReleasePlan {
             config: 3,
         },
         timeout: ms(2_000),
+        has_failsafe_mode: false,
         postgresql: ("pg1".into(), 5432),
         watch: if is_on_standby {
             PrimaryWatch::Host {

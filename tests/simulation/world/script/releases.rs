@@ -328,6 +328,26 @@ impl World {
         Ok(self.count_releases("worlds".into(), simulated::passed()))
     }
 
+    /// Fails if the primary is demoted as isolated, although an open Raft connection gives it a quorum.
+    pub(super) fn primary_cannot_connect(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        self.start_pair(false);
+        let leader = rows.pick(&Role::ALL);
+        let roles = self.stage_pair(leader)?;
+        let row = self.begin_row(format!("Raft leader {leader:?}"));
+        let [primary, _, witness] = self.hosts_of(roles);
+        let before = self.registry.pair.server(primary).postgres.end.timeline;
+        network::set_line(primary, witness, |line| line.loses_openings = true);
+        self.stop(roles[Role::Standby], true);
+        self.pass(seconds(20))?;
+        let after = self.registry.pair.server(primary).postgres;
+        ensure(after.is_primary && after.end.timeline == before, || {
+            format!("S26: {row}: a primary with a quorum was demoted")
+        })?;
+        self.heal_pair(roles);
+        self.pass(seconds(10))?;
+        Ok(self.count_releases(row, seconds(20)))
+    }
+
     /// Draws 5 % packet loss on all links, 150 ms of delay to the witness, and a slow disk there.
     fn degrade_witness(&mut self, roles: Roles) {
         let hosts = self.hosts_of(roles);
