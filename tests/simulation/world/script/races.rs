@@ -49,9 +49,9 @@ impl World {
         }
         self.await_held(standby, seconds(3))?;
         self.hold(standby, Some(Step::Reload));
-        self.await_held(standby, seconds(1))?;
-        // A primary whose next cycle is overdue would take the free key first.
-        self.hold(primary, Some(Step::Acquire));
+        self.await_held(standby, seconds(3))?;
+        // A primary whose next cycle is overdue would be demoted before it acknowledges a commit.
+        self.hold(primary, Some(Step::Read));
         self.pass(seconds(1))?;
         self.hold(standby, None);
         self.pass(seconds(5))?;
