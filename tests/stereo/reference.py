@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
-from rig import paths
+from rig import clock, paths
 
 from .application import Application
 from .cluster import Stereo
@@ -55,6 +55,9 @@ class Server(Node):
                                self.machine, self._step, user="postgres", env={"HOME": DATABASE_DISK})
         #: Whether `start` also starts the application on this host.
         self.has_application = False
+        #: `RestartSec` of the generated unit.
+        self.restart_s = 0
+        self._exited_at: float | None = None
 
     def start(self) -> None:
         self.machine.plug()
@@ -62,6 +65,17 @@ class Server(Node):
             program.start()
         if self.has_application:
             self.application.start()
+
+    def supervise(self, at_once: bool = False) -> bool:
+        """Restarts a Patroni that has exited with an error, as systemd does with the generated unit. Patroni exits if
+        the DCS has no quorum when it starts. Returns whether it had exited."""
+        if not self.patroni.died or self.patroni.process.exit_status != 1:
+            return False
+        self._exited_at = self._exited_at or clock.now()
+        if at_once or clock.now() >= self._exited_at + self.restart_s:
+            self._exited_at = None
+            self.patroni.start()
+        return True
 
     def settings(self) -> dict[str, Any]:
         """Returns the contents of Patroni's file."""
@@ -197,6 +211,8 @@ class Reference(Stereo):
             patroni = yaml.safe_load(text)
             self._customize(patroni, node)
             self.failsafe = patroni["bootstrap"]["dcs"].get("failsafe_mode", False)
+            unit = (self.generated / name / "patroni.service").read_text()
+            [node.restart_s] = map(int, re.findall(r"^Restart=on-failure\nRestartSec=(\d+)$", unit, re.MULTILINE))
             node.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
         self._install_haproxy()
         self._make_applications()

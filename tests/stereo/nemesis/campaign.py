@@ -18,10 +18,14 @@ from .schedule import Schedule, schedules
 
 #: The environment variable by which the suite passes `--seed` and `--faults` to its workers.
 REQUEST = "STEREO_NEMESIS"
+#: The schedule that CI runs. It loses commits with `PG_WITNESS_BUG=old-primary-retakes-key`.
+SHORT = Schedule(seed=127, faults=2)
 
 
 def requested() -> list[Schedule]:
-    seed, faults = map(int, os.environ.get(REQUEST, "1 30").split())
+    if REQUEST not in os.environ:
+        return [SHORT, *schedules(1, 30)]
+    seed, faults = map(int, os.environ[REQUEST].split())
     return schedules(seed, faults)
 
 
@@ -98,6 +102,9 @@ def _check(s: Target) -> list[str]:
 def _await_redundancy(s: Target) -> None:
     """Waits for a streaming synchronous standby, three connected voters, and commits by every route."""
     def is_redundant() -> bool:
+        awaiting_restart = [node for node in s.nodes.values() if node.supervise()]
+        if awaiting_restart:
+            return False
         judgement.alive(s)
         return bool(s.well() and s.leadership() and all(member.votes() for member in s.members.values()))
 

@@ -45,7 +45,12 @@ class Injector:
         if episode.batch_s is not None:
             running.append(self._batch_load(episode.batch_s))
         while running := [steps for steps in running if next(steps, True) is None]:
+            self._supervise()
             time.sleep(0.05)
+
+    def _supervise(self, at_once: bool = False) -> None:
+        for node in self._s.nodes.values():
+            node.supervise(at_once)
 
     def _at(self, seconds: float) -> Steps:
         while clock.now() < self._began + seconds:
@@ -64,6 +69,8 @@ class Injector:
             yield from _until(self._members[fault.role].postgres.postmaster, max(10, fault.end_s - fault.start_s))
             if not self._members[fault.role].postgres.postmaster():
                 return
+        # A fault needs a process, and systemd restarts nothing on a paused host.
+        self._supervise(at_once=True)
         self._s.step(f"fault on {self._machines[fault.role].name}, {fault}")
         self.injected.append(fault)
         inject = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}.get(fault.kind) or {

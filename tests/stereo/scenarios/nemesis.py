@@ -8,6 +8,7 @@ from ..scenario import scenario
 ETCD3 = {"store": ("etcd3",), "only_ours": True}
 
 for requested in campaign.requested():
-    @scenario(**ETCD3, cluster=FastTarget if requested.is_fast else Target, schedule=(requested,))
+    @scenario(**ETCD3, cluster=FastTarget if requested.is_fast else Target, schedule=(requested,),
+              ci=requested == campaign.SHORT)
     def nemesis(s: Target, schedule: Schedule) -> None:
         campaign.run(s, schedule)
