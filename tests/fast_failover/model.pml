@@ -2,7 +2,7 @@
  * Two Patroni nodes in synchronous mode, their store, and a witness that releases the leader key early.
  * Property: the primary that holds the leader key has every acknowledged synchronous commit.
  *
- * README.md has the assumptions (A1 to A4), the preconditions (R1 to R6) and the results.
+ * README.md has the assumptions (A1 to A3), the preconditions (R1 to R6) and the results.
  * test_early_release.py selects a variant with the macros that are tested by #ifdef in these files.
  *
  * Each option of a `do` loop is one indivisible step, and no step has to be taken. A stall, a partition
@@ -38,23 +38,22 @@ end:
 /* ---- The store's own steps ---- */
 
 #ifdef LONG_STALL
-#define a1_holds true
+#define may_expire true
+#elif defined(PROMPT_NODES)
+#define may_expire (only_follows(1 - holder) && !node[1 - holder].primary && knows_holder(holder) && !node[holder].plan)
 #else
-#define a1_holds (only_follows(1 - holder) && knows_holder(holder) && !node[holder].plan)
-#endif
-#ifdef SURVIVING_PRIMARY
-#define a2_holds true
-#else
-#define a2_holds (!node[1 - holder].primary)
+#define may_expire (!acts_as_leader(holder))
 #endif
 
 proctype store() {
 end:
     do
 #ifndef RELEASE_ONLY
-    :: d_step { holder != NOBODY && a1_holds && a2_holds ->
+    :: d_step { holder != NOBODY && may_expire ->
         printf("the leader key expires\n");
+#ifdef PROMPT_NODES
         forget_late_writes(1 - holder);
+#endif
         node[holder].late_sync = 0;
         node[holder].lease_is_blind = 0;
         delete_leader_key() }

@@ -18,6 +18,7 @@ inline load_view() {
 inline end_cycle(n) {
     node[n].plan = 0;
     node[n].cycle_is_unsettled = 0;
+    node[n].race_is_current = 0;
     set_sync(node[n].view, 0, 0, 0)
 }
 
@@ -83,7 +84,29 @@ inline choose_plan() {
 #define may_race (is_primary || is_named)
 #endif
 
-#define writes_key (step == RENEW && holder != other || step == ACQUIRE && holder == NOBODY)
+/*
+ * The guard: the store's rules for creating the leader key, in src/api/etcd3/succession. They admit a standby
+ * that `sync` omits if it has written its member key since. By A2, its race is then current.
+ */
+#ifdef STALE_RACE
+#define has_current_reason (!is_primary)
+#else
+#define has_current_reason (!is_primary && node[me].race_is_current)
+#endif
+#if defined(NO_GUARD) || defined(RAFT)
+#define may_acquire true
+#define may_recreate true
+#else
+#ifdef ONLY_UPDATES_GUARDED
+#define may_acquire true
+#else
+#define may_acquire (sync_leader == me || sync_standby || has_current_reason)
+#endif
+#define may_recreate (last_holder == me && may_acquire)
+#endif
+
+#define creates_key (holder == NOBODY && (step == RENEW && may_recreate || step == ACQUIRE && may_acquire))
+#define writes_key (step == RENEW && holder == me || creates_key)
 #define writes_sync ((step == DROP || step == NAME) && node[me].view.is_current)
 
 proctype patroni(bit me) {
@@ -97,12 +120,15 @@ end:
         printf("node %d reads that it has the leader key\n", me);
         load_view();
         node[me].cycle_is_unsettled = (holder == me && !agrees_on_sync(me));
-        node[me].late_key_write = 1;
+        node[me].late_key_write = node[me].late_key_write || may_recreate;
         node[me].plan = PLAN(RENEW, NEXT_ROUND, 0, 0) }
 
     :: d_step { !step && node[me].cache.leader_key == NOBODY && may_race ->
         printf("node %d reads that the leader key is free, and may take it\n", me);
         node[me].late_key_write = 1;
+#ifdef QUORUM
+        node[me].race_is_current = (holder == NOBODY && node[me].cache.is_current && !is_named);
+#endif
         node[me].plan = PLAN(ACQUIRE, RELOAD, NEXT_ROUND, 0) }
 
     :: d_step { writes_key ->
@@ -110,6 +136,10 @@ end:
         :: holder == me -> printf("node %d renews the leader key\n", me); node[me].lease_is_blind = 0
         :: else -> printf("node %d takes the leader key\n", me); node[me].lease_is_blind = 1
         fi;
+#ifndef STALE_RELOAD
+        /* A2: the cache has caught up when Patroni learns that it has won the race. */
+        if :: step == ACQUIRE -> read_store(node[me].cache) :: else fi;
+#endif
         write_leader_key(me);
         node[me].cache.leader_key = me;
         next_step() }
@@ -160,9 +190,18 @@ end:
 #endif
 
     /* A write that has timed out is applied at any later time, or never. */
-    :: d_step { node[me].late_key_write && holder != other ->
+    :: d_step { node[me].late_key_write && (holder == me || holder == NOBODY && may_acquire) ->
         printf("the late write of the leader key by node %d is applied\n", me);
         write_leader_key(me) }
+
+#ifdef UNVALIDATED_WRITE
+    /* The Raft leader does not check that the keys are unchanged since the guard read them. */
+    :: d_step { creates_key -> printf("the guard admits node %d\n", me); node[me].is_admitted = 1 }
+    :: d_step { node[me].is_admitted && holder == NOBODY ->
+        printf("the admitted write of the leader key by node %d is applied\n", me);
+        node[me].is_admitted = 0;
+        write_leader_key(me) }
+#endif
 
 #ifdef UNSEEN_NAME
     :: d_step { writes_sync ->
@@ -177,18 +216,21 @@ end:
         printf("the late write of sync with %d standbys by node %d is applied\n", node[me].late_sync == NAME, me);
         write_sync(me, (node[me].late_sync == NAME)) }
 
-    /* Patroni stops PostgreSQL and deletes its key (A4). */
-#ifdef EARLY_RESIGNATION
-#define a4_holds true
-#elif defined(RELEASE_ONLY)
-#define a4_holds false
+    /* Patroni stops PostgreSQL and deletes its key. */
+#ifdef RELEASE_ONLY
+#define may_resign false
+#elif defined(PROMPT_NODES)
+#define may_resign (only_follows(other) && !node[other].primary)
 #else
-#define a4_holds (only_follows(other) && !node[other].primary)
+#define may_resign true
 #endif
-    :: d_step { !step && holder == me && !is_primary && a4_holds ->
+    :: d_step { !step && holder == me && !is_primary && may_resign ->
         printf("node %d deletes its leader key\n", me);
-        forget_late_writes(0);
-        forget_late_writes(1);
+        /* The writes of one node enter the log in order. */
+        forget_late_writes(me);
+#ifdef PROMPT_NODES
+        forget_late_writes(other);
+#endif
         delete_leader_key();
         node[me].lease_is_blind = 0;
         read_store(node[me].cache) }

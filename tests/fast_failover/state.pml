@@ -6,6 +6,7 @@
 /* ---- The store ---- */
 
 byte holder = 0;        /* The leader key: node 0, node 1 or NOBODY. */
+bit last_holder = 0;    /* The node that has, or last had, that key. */
 bit sync_leader = 0;    /* The `sync` key: its field `leader`, */
 bit sync_standby = 1;   /* and whether it names the other node as the synchronous standby. */
 
@@ -40,6 +41,8 @@ typedef Node {
     Reading view;           /* The copy on which the running cycle acts. */
     unsigned plan : 16;     /* The remaining steps of that cycle; 0 between cycles. */
     bit cycle_is_unsettled; /* That cycle began before the last event that restarts the timer of R2. */
+    bit race_is_current;    /* It has won the race, and neither `sync` nor the leader key was written since. */
+    bit is_admitted;        /* The guard has let its write pass, which may be applied at any later time. */
     bit late_key_write;     /* A write of the leader key may have timed out, and may still be applied. */
     unsigned late_sync : 4; /* The same for `sync`, while the version is current: DROP, NAME or 0. */
     bit is_ready;           /* SyncHandler._ready_replicas contains the other node. */
@@ -53,12 +56,13 @@ Node node[2];
 #define step (node[me].plan & 15)
 
 /*
- * There is no clock. By A1, nothing that was read before an event is still in use one ttl later. The steps
- * that wait for a ttl require these consequences of that.
+ * There is no clock. The steps that wait for a ttl require what A1 says has happened by then, in these
+ * terms.
  */
 #define knows_holder(n) (node[n].cache.leader_key == holder)
 #define agrees_on_sync(n) (node[n].cache.leader == sync_leader && node[n].cache.standby == sync_standby)
 #define only_follows(n) (knows_holder(n) && !node[n].plan)
+#define acts_as_leader(n) ((node[n].plan & 15) > ACQUIRE)
 
 inline forget_late_writes(n) {
     node[n].late_key_write = 0;
@@ -126,7 +130,17 @@ inline change_index() {
 }
 
 inline write_leader_key(n) {
-    if :: holder == NOBODY -> holder = n; unsettle() :: else fi;
+    if
+    :: holder == NOBODY ->
+        holder = n;
+        last_holder = n;
+        /* The Raft leader rejects a creation that was checked before this write. */
+        node[1 - n].late_key_write = 0;
+        node[0].race_is_current = 0;
+        node[1].race_is_current = 0;
+        unsettle()
+    :: else
+    fi;
 #ifndef DELETE_IGNORES_RENEWALS
     change_index()
 #endif
@@ -141,6 +155,7 @@ inline delete_leader_key() {
 inline outdate(n) {
     node[n].cache.is_current = 0;
     node[n].view.is_current = 0;
+    node[n].race_is_current = 0;
     node[n].late_sync = 0
 }
 

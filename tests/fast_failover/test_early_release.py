@@ -54,6 +54,11 @@ def test_release_loses_no_commit(tmp_path, mode):
     assert counterexample(tmp_path, "", mode, optimize=True) is None
 
 
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+def test_old_primary_takes_the_key_back_without_the_guard(tmp_path, mode):
+    assert counterexample(tmp_path, "NO_GUARD NO_RELEASE", mode)[-1].startswith("LOST")
+
+
 def test_release_leads_to_a_failover(tmp_path):
     assert DELETION in counterexample(tmp_path, "RELEASE_ONLY REACH_FAILOVER")
 
@@ -84,7 +89,6 @@ def test_release_loses_a_commit_with_a_fault_of_pysyncobj(tmp_path, fault):
     "RAFT PHANTOM_WRITE=0 ONLY_AS_RAFT_LEADER",
     "RAFT PHANTOM_WRITE=1 ONLY_AS_RAFT_LEADER",
     "RAFT ROLLBACK POWER_CUT_OF_BOTH",
-    "EARLY_RESIGNATION",
 ])
 def test_release_loses_a_commit_outside_its_assumptions(tmp_path, variant):
     assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {variant}")
@@ -92,7 +96,7 @@ def test_release_loses_a_commit_outside_its_assumptions(tmp_path, variant):
 
 @pytest.mark.on_demand
 @pytest.mark.parametrize("mode", ["on", "quorum"])
-@pytest.mark.parametrize("variant", ["NO_RELEASE", "RAFT", "RELEASE_ONLY UNSEEN_NAME"])
+@pytest.mark.parametrize("variant", ["NO_RELEASE", "RAFT PROMPT_NODES", "NO_GUARD PROMPT_NODES", "RELEASE_ONLY UNSEEN_NAME"])
 def test_variant_loses_no_commit(tmp_path, variant, mode):
     assert counterexample(tmp_path, variant, mode, optimize=True) is None
 
@@ -100,12 +104,15 @@ def test_variant_loses_no_commit(tmp_path, variant, mode):
 @pytest.mark.on_demand
 @pytest.mark.parametrize("variant", [
     "LONG_STALL",
-    "SURVIVING_PRIMARY",
+    "STALE_RACE",
+    "STALE_RELOAD",
     "UNSEEN_NAME",
-    "EARLY_RESIGNATION",
     "RESTART_EMPTIES_NAMES",
-    "RAFT PHANTOM_WRITE=0",
-    "RAFT ROLLBACK",
+    "ONLY_UPDATES_GUARDED",
+    "UNVALIDATED_WRITE",
+    "RAFT",
+    "RAFT PROMPT_NODES PHANTOM_WRITE=0",
+    "RAFT PROMPT_NODES ROLLBACK",
 ])
 def test_patroni_alone_loses_a_commit_outside_the_assumptions(tmp_path, variant):
     assert counterexample(tmp_path, f"NO_RELEASE {variant}")[-1].startswith("LOST")
