@@ -91,8 +91,49 @@ impl Patronictl<'_> {
     /// Makes the primary disconnect an unreachable standby sooner.
     pub fn shorten_wal_sender_timeout(self) -> RemedyAction {
         let helps = "Commits wait for a standby that is unreachable.";
-        let costs = "A standby that does not reply for that long has to reconnect.";
+        let costs = "Any replication client that stalls for 4 s is disconnected, including pg_basebackup \
+                     and logical subscribers; pg-witness help tuning shows how to exempt them.";
         self.edit_config(&[["-p", "wal_sender_timeout=4s"]], [helps, costs])
+    }
+
+    /// Lets Patroni promote a synchronous standby that lags by up to `bytes`.
+    pub fn set_lag_limit(self, bytes: u64) -> RemedyAction {
+        let helps = "A failover must work during a batch load.";
+        let costs =
+            "The limit no longer bounds the loss of commits that do not wait for the standby.";
+        let setting = format!("maximum_lag_on_failover={bytes}");
+        self.edit_config(&[["-s", &setting]], [helps, costs])
+    }
+
+    /// Restores Patroni's default of `maximum_lag_on_failover`.
+    pub fn reset_lag_limit(self) -> RemedyAction {
+        let helps = "A standby that lacks many commits must not be promoted.";
+        let costs = "There is no failover while the standby lags by more than 1 MB.";
+        self.edit_config(&[["-s", "maximum_lag_on_failover=null"]], [helps, costs])
+    }
+
+    /// Keeps the replication slot of an absent standby for a week.
+    pub fn keep_member_slots(self) -> RemedyAction {
+        let helps = "A standby must be able to return after a long absence.";
+        let costs =
+            "The slot of a removed standby retains WAL for 7 days, up to max_slot_wal_keep_size.";
+        self.edit_config(&[["-s", "member_slots_ttl=7d"]], [helps, costs])
+    }
+
+    /// Keeps the WAL that `pg_rewind` reads.
+    pub fn keep_wal(self, megabytes: i32) -> RemedyAction {
+        let helps = "A former primary must rejoin without a new base backup.";
+        let costs = "Each server keeps that much more WAL on its disk.";
+        let setting = format!("wal_keep_size={megabytes}MB");
+        self.edit_config(&[["-p", &setting]], [helps, costs])
+    }
+
+    /// Makes a crash of PostgreSQL cause a failover at once.
+    pub fn skip_crash_recovery(self) -> RemedyAction {
+        let helps = "Crash recovery takes longer than a failover.";
+        let costs = "A crash of PostgreSQL causes a failover, which loses the commits that did not \
+                     wait for the standby.";
+        self.edit_config(&[["-s", "primary_start_timeout=0"]], [helps, costs])
     }
 
     /// Deletes the keys of a removed cluster. The command asks for confirmation.

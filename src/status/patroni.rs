@@ -10,7 +10,7 @@ use super::release::{PatroniRelease, has};
 use super::scope::{Requested, Scope, Sync, SyncMode};
 use super::server::{KeyLife, PgMember};
 use super::settings::values::{integer, is_on, truth};
-use super::settings::{FastFailoverSetting, PostgresSettings, Timers};
+use super::settings::{FastFailoverSetting, PostgresSettings, RecoverySettings, Timers};
 use crate::probe::conn_url;
 use crate::util::json::{Object, count, elements};
 use crate::util::limits::{
@@ -45,6 +45,10 @@ struct ScopeKeys<'a> {
 impl<'a> ScopeKeys<'a> {
     fn value(&self, word: &str) -> Option<&'a str> {
         self.words.get(word).map(|row| row.value)
+    }
+
+    fn age(&self, word: &str) -> Duration {
+        self.words.get(word).map_or(Duration::ZERO, |row| row.age)
     }
 
     /// The leader key, if somebody holds it.
@@ -170,10 +174,8 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         sync: keys.words.get("sync").and_then(sync),
         configured: settings.clone(),
         settings,
-        config_age: keys
-            .words
-            .get("config")
-            .map_or(Duration::ZERO, |row| row.age),
+        recovery: RecoverySettings::read(config),
+        config_age: keys.age("config"),
         maximum_lag_on_failover: lag_max.map_or(1 << 20, |lag| lag.try_into().unwrap_or(0)),
         maximum_lag_is_negative: lag_max.is_some_and(i64::is_negative),
         check_timeline: is_on(config, "check_timeline"),

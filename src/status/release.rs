@@ -20,6 +20,8 @@ impl PatroniRelease {
     pub const FORCED_FAILOVER: Self = Self([3, 2, 0]);
     /// Understands `synchronous_mode: quorum`. Earlier releases read that value as "off".
     pub const QUORUM_MODE: Self = Self([4, 0, 0]);
+    /// Keeps the slot of an absent member for `member_slots_ttl`.
+    pub const SLOTS_TTL: Self = Self([4, 0, 0]);
     /// The oldest release with which the early release of the leader key was modelled.
     pub const FAST_FAILOVER: Self = Self([4, 0, 6]);
     /// Honours the tag `sync_priority`.

@@ -11,7 +11,7 @@ use super::release::PatroniRelease;
 use super::risk::{LinkRisk, MachineRisk};
 use super::seen::Seen;
 use super::server::{KeyLife, PgMember};
-use super::settings::{FastFailoverSetting, PostgresSettings, SynchronousCommit};
+use super::settings::{FastFailoverSetting, PostgresSettings, RecoverySettings, SynchronousCommit};
 use super::verdict::Verdict;
 use super::writes::Writes;
 use crate::config::Patronictl;
@@ -84,6 +84,9 @@ pub struct Scope {
     /// The settings of the primary, as far as they are known.
     #[serde(skip)]
     pub settings: PostgresSettings,
+    /// Patroni's settings for the return of a failed server.
+    #[serde(skip)]
+    pub recovery: RecoverySettings,
     /// The time since the dynamic configuration was written.
     #[serde(skip)]
     pub config_age: Duration,

@@ -11,7 +11,8 @@ use crate::probe::Login;
 pub(super) const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery(); \
     SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
     WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
-    'synchronous_standby_names', 'wal_sender_timeout') \
+    'synchronous_standby_names', 'wal_sender_timeout', 'max_slot_wal_keep_size', 'max_wal_size', \
+    'wal_keep_size') \
     AND source IN ('default', 'configuration file', 'command line')";
 
 impl Conversation<'_> {

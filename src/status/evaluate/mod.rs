@@ -38,6 +38,7 @@ mod quorum;
 mod replication;
 mod standby;
 mod takeover;
+mod tuning;
 mod vacancy;
 mod writes;
 

@@ -1,11 +1,10 @@
 //! What does not fit together, or should be known: Raft's view, Patroni's keys and
 //! the probes' answers held against each other.
 
-use std::time::Duration;
-
 use pysyncobj::utility::keeps_its_term;
 
 use super::commits::local_setting;
+use super::tuning;
 use crate::probe::transport::Protection;
 use crate::status::reason::Remedy;
 use crate::status::release::PatroniRelease;
@@ -17,10 +16,6 @@ use crate::util::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
 pub const CLOCK_MS_MAX: i64 = 5_000;
-
-/// Up to here `wal_sender_timeout` is worth no word: with Patroni's next loop, a cut line then stops writes
-/// for no longer than a failover does.
-const WAL_SENDER_TIMEOUT_MAX: Duration = Duration::from_secs(20);
 
 /// The notes of one PostgreSQL cluster.
 pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
@@ -45,7 +40,7 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
         of_member(member, &mut notes);
     }
     of_primary(scope, &mut notes);
-    notes.extend(of_wal_sender_timeout(scope));
+    notes.extend(tuning::advice(scope));
     notes.extend(of_strict_mode(scope));
     notes.extend(of_synchronous_commit(scope));
     notes.extend(of_old_releases(scope));
@@ -113,30 +108,6 @@ pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
             reason: Some("old-pysyncobj"),
             ..Note::new(Level::Advice, text).with_remedy(Remedy::new(advice, None))
         }
-    })
-}
-
-/// With synchronous replication a cut line between the servers costs no failover (S22), and so stops
-/// commits until the primary gives up its standby.
-fn of_wal_sender_timeout(scope: &Scope) -> Option<Note> {
-    let timeout = scope.settings.wal_sender_timeout;
-    let is_short = !timeout.is_zero() && timeout <= WAL_SENDER_TIMEOUT_MAX;
-    let waits = scope.settings.synchronous_commit != SynchronousCommit::None;
-    if scope.synchronous_mode == SyncMode::Off || !waits || is_short {
-        return None;
-    }
-    let time = match timeout.is_zero() {
-        true => "until it is repaired".into(),
-        false => format!("for {}", format::seconds(format::ms(timeout))),
-    };
-    let text = format!(
-        "If the network between the servers fails, commits wait {time} (wal_sender_timeout)."
-    );
-    let advice = "Unless the servers set a shorter time themselves, run on one of them";
-    let remedy = Remedy::running(advice, scope.patronictl().shorten_wal_sender_timeout());
-    Some(Note {
-        reason: Some("wal-sender-timeout"),
-        ..Note::new(Level::Advice, text).with_remedy(remedy)
     })
 }
 

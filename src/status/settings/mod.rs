@@ -2,9 +2,11 @@
 
 mod fast_failover;
 mod postgresql;
+mod recovery;
 mod timers;
 pub(super) mod values;
 
 pub use self::fast_failover::FastFailoverSetting;
 pub use self::postgresql::{PostgresSettings, SynchronousCommit};
+pub use self::recovery::RecoverySettings;
 pub use self::timers::Timers;

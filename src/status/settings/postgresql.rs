@@ -3,13 +3,20 @@
 
 use std::time::Duration;
 
-use super::values::{is_on, milliseconds};
+use super::values::{is_on, megabytes, milliseconds};
 use crate::status::format::shown;
 use crate::util::json::Object;
 use crate::util::limits::STATUS_MEMBERS_MAX;
 
 /// PostgreSQL's default of `wal_sender_timeout`.
 const WAL_SENDER_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// PostgreSQL's default of `max_wal_size`, and Patroni's of `wal_keep_size`.
+const MAX_WAL_MB: i32 = 1024;
+const WAL_KEEP_MB: i32 = 128;
+
+/// The default size of a WAL segment, which Patroni assumes when it converts `wal_keep_segments`.
+const SEGMENT_MB: i32 = 16;
 
 const READ_ONLY: &str = "default_transaction_read_only";
 
@@ -26,6 +33,12 @@ pub struct PostgresSettings {
     pub apply_delay: Duration,
     /// `default_transaction_read_only`.
     pub is_read_only: bool,
+    /// `true` if `max_slot_wal_keep_size` is a limit.
+    pub limits_slots: bool,
+    /// `wal_keep_size`.
+    pub wal_keep_mb: i32,
+    /// `max_wal_size`.
+    pub max_wal_mb: i32,
 }
 
 /// The event on a synchronous standby for which a commit waits.
@@ -55,6 +68,8 @@ impl PostgresSettings {
         let section = |name| postgresql.object(name).unwrap_or_default();
         let defaults = Self {
             wal_sender_timeout: WAL_SENDER_TIMEOUT,
+            wal_keep_mb: WAL_KEEP_MB,
+            max_wal_mb: MAX_WAL_MB,
             ..Self::default()
         };
         let settings = defaults.overridden_by(&section("parameters"));
@@ -65,7 +80,14 @@ impl PostgresSettings {
     pub fn overridden_by(&self, parameters: &Object<'_>) -> Self {
         let time = |name| milliseconds(parameters, &[name]);
         let text = |name| text(parameters, name);
+        let size = |name| megabytes(parameters, &[name]);
+        let segments = || Some(size("wal_keep_segments")?.saturating_mul(SEGMENT_MB));
         Self {
+            limits_slots: size("max_slot_wal_keep_size").map_or(self.limits_slots, |it| it >= 0),
+            wal_keep_mb: size("wal_keep_size")
+                .or_else(segments)
+                .unwrap_or(self.wal_keep_mb),
+            max_wal_mb: size("max_wal_size").unwrap_or(self.max_wal_mb),
             wal_sender_timeout: time("wal_sender_timeout").unwrap_or(self.wal_sender_timeout),
             synchronous_commit: text("synchronous_commit")
                 .map_or(self.synchronous_commit, |it| SynchronousCommit::parse(&it)),

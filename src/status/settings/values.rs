@@ -16,10 +16,8 @@ pub(in crate::status) fn is_on(config: &Object<'_>, mode: &str) -> bool {
 
 /// A time as PostgreSQL reads a parameter whose own unit is the millisecond.
 pub(in crate::status) fn milliseconds(config: &Object<'_>, path: &[&str]) -> Option<Duration> {
-    let number = || Some(config.get::<f64>(path)?.to_string());
-    let text = config.get::<String>(path).or_else(number)?;
-    let number = text.trim_end().trim_end_matches(char::is_alphabetic);
-    let unit_s = match text.trim_end().strip_prefix(number)? {
+    let (number, unit) = quantity(config, path)?;
+    let unit_s = match &*unit {
         "us" => 1e-6,
         "" | "ms" => 1e-3,
         "s" => 1.0,
@@ -28,7 +26,31 @@ pub(in crate::status) fn milliseconds(config: &Object<'_>, path: &[&str]) -> Opt
         "d" => 86_400.0,
         _ => return None,
     };
-    Duration::try_from_secs_f64(number.trim().parse::<f64>().ok()? * unit_s).ok()
+    Duration::try_from_secs_f64(number * unit_s).ok()
+}
+
+/// Reads a size as PostgreSQL reads a parameter whose own unit is the megabyte.
+pub(in crate::status) fn megabytes(config: &Object<'_>, path: &[&str]) -> Option<i32> {
+    let (number, unit) = quantity(config, path)?;
+    let exponent = match &*unit {
+        "B" => -2,
+        "kB" => -1,
+        "" | "MB" => 0,
+        "GB" => 1,
+        "TB" => 2,
+        _ => return None,
+    };
+    let size = number * 1024_f64.powi(exponent);
+    format!("{size:.0}").parse().ok()
+}
+
+/// Splits a value into its number and its unit.
+fn quantity(config: &Object<'_>, path: &[&str]) -> Option<(f64, String)> {
+    let number = || Some(config.get::<f64>(path)?.to_string());
+    let text = config.get::<String>(path).or_else(number)?;
+    let number = text.trim_end().trim_end_matches(char::is_alphabetic);
+    let unit = text.trim_end().strip_prefix(number)?;
+    Some((number.trim().parse().ok()?, unit.into()))
 }
 
 /// A truth as Python sees it, in any of the shapes that YAML gives it.

@@ -7,12 +7,20 @@ use super::layout::{Style, caption, wrap};
 use crate::status::{Level, Note, Remedy};
 
 /// Advice that a default setup gets permanently, by the note's reason, and its summary.
-const SUMMARIES: [(&str, &str); 4] = [
+const SUMMARIES: [(&str, &str); 9] = [
     ("no-password", "set a Raft password"),
     ("old-pysyncobj", "upgrade PySyncObj"),
-    ("wal-sender-timeout", "lower wal_sender_timeout"),
     ("no-failsafe-mode", "enable failsafe_mode"),
+    ("wal-sender-timeout", TUNE),
+    ("lag-limit", TUNE),
+    ("no-slot-limit", TUNE),
+    ("member-slots-ttl", TUNE),
+    ("wal-keep-size", TUNE),
+    ("primary-start-timeout", TUNE),
 ];
+
+/// The shared summary that keeps the advice on one line. Its rows above must be adjacent.
+const TUNE: &str = "tune Patroni";
 
 pub(super) fn warnings(notes: &[Note], style: Style) -> String {
     let mut out = String::new();
@@ -45,11 +53,12 @@ pub(super) fn advice(notes: &[Note], detail: Detail) -> String {
         let more = note.remedy.as_ref().map_or("", |_| " (see status -v)");
         caption(&format!("Note: {}{more}", note.text), &mut out);
     }
-    let summaries: Vec<&str> = SUMMARIES
+    let mut summaries: Vec<&str> = SUMMARIES
         .iter()
         .filter(|(reason, _)| notes().any(|note| is_about(note, *reason)))
         .map(|(_, summary)| *summary)
         .collect();
+    summaries.dedup();
     if !summaries.is_empty() {
         let line = format!("Advice: {} (see status -v)", summaries.join(", "));
         caption(&line, &mut out);

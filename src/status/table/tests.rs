@@ -161,7 +161,13 @@ fn a_healthy_cluster_fits_in_15_lines_without_cutting_a_name() {
     ];
     for change in cases {
         let mut cluster = healthy();
-        let usual = ["no-password", "old-pysyncobj", "wal-sender-timeout"];
+        let usual = [
+            "no-password",
+            "old-pysyncobj",
+            "wal-sender-timeout",
+            "lag-limit",
+            "no-slot-limit",
+        ];
         cluster.notes = usual.map(|reason| note(Level::Advice, reason)).into();
         change(&mut cluster);
         let text = text(&cluster, Detail::Normal);
@@ -197,7 +203,7 @@ fn verbose_adds_passed_checks_what_if_rows_advice_and_the_process() {
     ] {
         assert!(!normal.contains(more) && verbose.contains(more), "{more}");
     }
-    assert!(normal.ends_with("Advice: lower wal_sender_timeout (see status -v)\n"));
+    assert!(normal.ends_with("Advice: tune Patroni (see status -v)\n"));
 }
 
 #[test]

@@ -359,7 +359,7 @@ const TABLE: &[Row3] = &[
     (
         "a limit that is no \"off\"",
         |c| {
-            let config = CONFIG.replace("1048576", "-1");
+            let config = CONFIG.replace("1073741824", "-1");
             c.set("config", config);
         },
         "No. The only replica, b, is promoted only if it is ahead of the primary's last report: \

@@ -21,6 +21,7 @@ mod progress;
 mod promises;
 mod schema;
 mod several_scopes;
+mod tuning;
 mod what_if;
 mod writes;
 
@@ -37,8 +38,11 @@ struct Case {
 }
 
 const CONFIG: &str = r#"{"ttl": 30, "loop_wait": 10, "retry_timeout": 10,
-    "maximum_lag_on_failover": 1048576, "synchronous_mode": true,
-    "postgresql": {"parameters": {"wal_sender_timeout": "5s"}}}"#;
+    "maximum_lag_on_failover": 1073741824, "synchronous_mode": true, "member_slots_ttl": "7d",
+    "postgresql": {"parameters": {"wal_sender_timeout": "5s", "max_slot_wal_keep_size": "9GB"}}}"#;
+
+/// The part of [`CONFIG`] that [`Case::config`] replaces.
+const SYNCHRONOUS: &str = r#""maximum_lag_on_failover": 1073741824, "synchronous_mode": true"#;
 
 fn replica(more: &str) -> String {
     format!(
@@ -149,7 +153,7 @@ impl Case {
     }
 
     fn config(&mut self, more: &str) {
-        self.set("config", CONFIG.replace("\"synchronous_mode\": true", more));
+        self.set("config", CONFIG.replace(SYNCHRONOUS, more));
     }
 
     fn probe(&mut self, name: &'static str, health: &'static str, answer: &'static str) {

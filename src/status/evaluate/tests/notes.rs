@@ -129,7 +129,10 @@ fn synchronous_commits_need_a_short_wal_sender_timeout() {
             format!(r#"{{"synchronous_mode": {mode}, "postgresql": {parameters}}}"#),
         );
         let notes = case.judged().notes;
-        let Some(note) = notes.first() else {
+        let Some(note) = notes
+            .iter()
+            .find(|it| it.reason == Some("wal-sender-timeout"))
+        else {
             assert_eq!(waits, "", "{timeout}");
             continue;
         };
