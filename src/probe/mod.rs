@@ -65,6 +65,8 @@ pub struct Report {
     pub target: Rc<str>,
     /// End of the last probe; none before the first.
     pub asked: Option<Instant>,
+    /// Time from the start of the last probe to its end.
+    pub duration: Duration,
     /// Time from the start of the connection to the first response, in the last probe
     /// that got one.
     pub latency: Option<Duration>,
@@ -279,6 +281,7 @@ impl Report {
         Self {
             target,
             asked: None,
+            duration: Duration::ZERO,
             latency: None,
             answer: None,
             login: None,

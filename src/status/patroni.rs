@@ -159,6 +159,7 @@ fn scope(path: &str, keys: &ScopeKeys<'_>) -> Scope {
         lsn: integer(status, &["optime"])
             .and_then(|lsn| lsn.try_into().ok())
             .or_else(|| value("status").or(value("optime/leader"))?.parse().ok()),
+        lsn_age: keys.age("status"),
         config_is_unreadable,
         fast_failover_setting: FastFailoverSetting::read(config),
         paused: is_on(config, "pause"),

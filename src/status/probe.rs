@@ -22,6 +22,9 @@ pub struct ProbeOverview {
     pub target: String,
     /// How long ago, in milliseconds.
     pub age_ms: Option<u64>,
+    /// The duration of the probe, which ended `age_ms` ago.
+    #[serde(skip)]
+    pub duration: Duration,
     /// Until the first answer, in microseconds.
     pub latency_us: Option<u64>,
     /// Probes in a row that found it not accepting.
@@ -75,6 +78,7 @@ impl ProbeOverview {
             answer: answer.map(ProbeAnswer::as_str),
             target: report.target.to_string(),
             age_ms: age.map(ms),
+            duration: report.duration,
             latency_us: report.latency.map(us),
             tries: report.tries,
             sqlstate: error.map(|error| error.sqlstate.to_string()),

@@ -13,6 +13,8 @@ pub struct Replication {
     pub sender: SenderView,
     /// The WAL that it is not known to have.
     pub at_risk: Option<AtRisk>,
+    /// The lag that it has had repeatedly under the current load, in bytes.
+    pub recurring_lag_bytes: u64,
 }
 
 impl Replication {

@@ -60,6 +60,9 @@ pub struct Scope {
     pub timeline: Option<u64>,
     /// The position in the write-ahead log that the primary last reported.
     pub lsn: Option<u64>,
+    /// The time since the `status` key was written.
+    #[serde(skip)]
+    pub lsn_age: Duration,
     /// Whether Patroni was told to do nothing by itself.
     pub paused: bool,
     /// Whether it follows another cluster.

@@ -121,6 +121,7 @@ impl Server {
         asked: &ProbeOutcome,
         patroni: PatroniReport,
         tally: &ProbeHistory,
+        began: Instant,
         ended: Instant,
     ) {
         let mut report = self.report.borrow_mut();
@@ -130,6 +131,7 @@ impl Server {
         *report = Report {
             target: asked.host.to_string().into(),
             asked: Some(ended),
+            duration: ended.saturating_duration_since(began),
             latency: asked.latency.or(report.latency),
             answer: Some(asked.answer.clone()),
             login: asked.login.clone(),
@@ -206,7 +208,7 @@ async fn probe(inner: &Inner, server: &Server, tally: &mut ProbeHistory) -> (Ins
             ProbeAnswer::NoTarget(_) | ProbeAnswer::TlsFailed(_) => *tally = ProbeHistory::NEW,
             answer => tally.add(&schedule, answer.is_accepting(), began),
         }
-        server.note(&asked, patroni, tally, ended);
+        server.note(&asked, patroni, tally, began, ended);
         if server.report.borrow().is_change_from(&before) {
             inner.log_change(server, &before);
         }

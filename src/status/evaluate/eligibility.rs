@@ -153,21 +153,44 @@ fn election_bar(scope: &Scope, member: &PgMember) -> Option<CheckFinding> {
         let advice = "Bring back the other synchronous standbys";
         return barred("cannot be shown to have every commit", advice);
     }
-    if request.is_none() && scope.maximum_lag_is_negative {
+    if request.is_some() {
+        return None;
+    }
+    if scope.maximum_lag_is_negative {
         let why = "is promoted only if it is ahead of the primary's last report: \
                    maximum_lag_on_failover is negative";
         return barred(why, "Set maximum_lag_on_failover to a number of bytes");
     }
     let allowed = scope.maximum_lag_on_failover;
-    let lag = member
-        .lag_bytes
-        .filter(|lag| request.is_none() && *lag > allowed)?;
-    let why = format!(
-        "is {} behind, and {} are allowed",
-        bytes(lag),
-        bytes(allowed)
-    );
+    let lasting = member.lag_bytes.filter(|lag| *lag > allowed);
+    let lasting = lasting.map(|lag| {
+        format!(
+            "is {} behind, and {} are allowed",
+            bytes(lag),
+            bytes(allowed)
+        )
+    });
+    let why = lasting.or_else(|| recurring_lag(scope, member))?;
+    if scope.has_every_commit(member) {
+        let advice = format!(
+            "{name} has every acknowledged commit, so raise maximum_lag_on_failover: see pg-witness \
+             help tuning"
+        );
+        return barred(&why, &advice);
+    }
     barred(&why, replication)
+}
+
+/// Describes a standby that keeps exceeding `maximum_lag_on_failover` for short times.
+pub(super) fn recurring_lag(scope: &Scope, member: &PgMember) -> Option<String> {
+    let (lag, allowed) = (
+        member.wal.recurring_lag_bytes,
+        scope.maximum_lag_on_failover,
+    );
+    (lag > allowed).then(|| {
+        let (lag, allowed) = (bytes(lag), bytes(allowed));
+        format!("repeatedly lags by {lag}, more than maximum_lag_on_failover ({allowed})")
+    })
 }
 
 /// Returns `true` unless a `sync` key is in force that does not name the server.

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::candidates::{nobody, principal};
 use super::vacancy::{self, key_holder};
-use super::{commits, quorum, standby};
+use super::{commits, eligibility, quorum, standby};
 use crate::status::check::CheckFinding;
 use crate::status::format::{bytes, capital, seconds};
 use crate::status::seen::Seen;
@@ -241,7 +241,14 @@ fn no_candidate(scope: &Scope, primary: &str, no_quorum: Option<Verdict>) -> Ver
         let why = format!("{cause}. If {primary} fails now, the promotion hangs.");
         Verdict::no("replay-stalled", &why)
     } else {
-        let why = format!("{cause}. If {primary} fails now, nobody takes over.");
+        let lags_at_times =
+            |it: &PgMember| it.candidacy.why == eligibility::recurring_lag(scope, it);
+        let when = if scope.replicas().any(lags_at_times) {
+            "during such a lag"
+        } else {
+            "now"
+        };
+        let why = format!("{cause}. If {primary} fails {when}, nobody takes over.");
         Verdict::no("no-candidate", &why)
     };
     advised(verdict, scope)

@@ -12,6 +12,7 @@ use super::format::shown;
 use super::{ClusterOverview, PgMember, Raft, Scope};
 use crate::reactor::Instant;
 
+mod bursts;
 mod progress;
 mod raft_logs;
 mod senders;

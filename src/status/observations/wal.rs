@@ -3,16 +3,17 @@
 //! Each Patroni reports its position once in a loop, so the latest two reports are of different ages,
 //! and their difference means nothing. A standby's position is therefore compared only with positions
 //! that the primary had reported before the standby was sampled. Every lag is a lower bound, and is
-//! zero for a healthy standby at any write rate.
+//! zero for a healthy standby at any write rate. `bursts` adds the lags that last only seconds.
 //!
-//! Receiving is measured from the DCS alone. The REST API supplies only the replay position, where
-//! the DCS lacks it, and is not believed if it contradicts the DCS.
+//! Progress in receiving is measured from the DCS alone. The REST API supplies the replay position,
+//! where the DCS lacks it, and is not believed if it contradicts the DCS.
 
 use std::time::Duration;
 
 use litemap::LiteMap;
 
 use super::ago;
+use super::bursts::BurstHistory;
 use super::progress::{Lead, PositionHistory, Sample};
 use super::senders::SenderHistory;
 use crate::reactor::Instant;
@@ -46,6 +47,7 @@ struct ServerHistory {
     ahead_of_primary: Lead,
     rest_api_ahead: Lead,
     sender: SenderHistory,
+    bursts: BurstHistory,
     /// The server's state when it last did not hold the leader key.
     as_standby: FormerStandby,
 }
@@ -77,9 +79,15 @@ impl WalHistory {
         let loop_wait = scope.loop_wait();
         let primary = scope.primary_member().filter(|it| !it.gone);
         let reported = ago(now, primary.map_or(Duration::ZERO, PgMember::key_age));
-        // The `status` key outlives the primary's member key.
-        if let Some(position) = primary.and_then(|it| it.lsn).max(scope.lsn) {
-            self.written.observe(position, reported);
+        // The `status` key is written before the primary's member key, and outlives it.
+        let in_member_key = primary.and_then(|it| it.lsn);
+        if let Some(position) = in_member_key.max(scope.lsn) {
+            let at = if scope.lsn > in_member_key {
+                reported.max(ago(now, scope.lsn_age))
+            } else {
+                reported
+            };
+            self.written.observe(position, at);
         }
         let running = primary.filter(|it| it.is_running());
         let doubt = if self.written.latest().is_none() || running.is_some_and(|it| it.lsn.is_none())
@@ -138,6 +146,14 @@ impl ServerHistory {
             Some(position) => self.receive(member, position, source),
             None => Receiving::Unknown("it reports no WAL position"),
         };
+        if let Receiving::Measured { .. } = member.wal.receiving {
+            let (written, received) = (source.written, &self.received);
+            let bursts = self
+                .bursts
+                .observe(scope, member, written, received, source.now);
+            member.lag_bytes = member.lag_bytes.max(Some(bursts.current));
+            member.wal.recurring_lag_bytes = bursts.recurring;
+        }
         member.wal.replaying = self.replay(member, source);
         // Positions on two timelines cannot be compared: a diverged standby may even be ahead.
         let is_on_older_timeline = member

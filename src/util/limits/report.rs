@@ -146,3 +146,9 @@ pub const NOTIFY_PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Longest response of a target that is read, in bytes.
 pub const NOTIFY_ANSWER_BYTES_MAX: usize = 16 << 10;
+
+/// The time within which two lags beyond `maximum_lag_on_failover` make a standby ineligible.
+pub const BURST_MEMORY_TIME: Duration = Duration::from_secs(60);
+
+/// The time without heavy writes after which those lags no longer count.
+pub const BURST_END_TIME: Duration = Duration::from_secs(10);

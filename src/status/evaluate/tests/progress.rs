@@ -62,6 +62,7 @@ impl Run {
         case.position("b", (self.received)(standby));
         for (key, at) in [
             ("leader", primary),
+            ("status", primary),
             ("members/a", primary),
             ("members/b", standby),
         ] {
@@ -138,6 +139,105 @@ fn lease_renewal_before_the_new_position_is_no_lag() {
         change: |case, second| {
             if second % 10 == 3 {
                 case.position("b", BUSY(second - 10));
+            }
+        },
+        has_replay_lsn: false,
+        ..Run::healthy(BUSY)
+    };
+    assert_eq!(run.changes(), "20 yes/ready");
+}
+
+/// From second 50 to 120, the primary writes a batch of 30 MB just before each report.
+const BATCHES: Course = |second| START + (second.clamp(49, 120) / 10 - 4) * 30 * RATE;
+
+/// The standby needs five seconds for each batch.
+const SHIPPED: Course = |second| {
+    (0..5)
+        .map(|ago| BATCHES(second.saturating_sub(ago)))
+        .sum::<u64>()
+        / 5
+};
+
+#[test]
+fn batches_that_exceed_the_lag_limit_give_one_period_of_no() {
+    let batches = Run {
+        written: BATCHES,
+        ..Run::healthy(SHIPPED)
+    };
+    let changed = |change| Run { change, ..batches };
+    for (what, run, expected) in [
+        (
+            "asynchronous",
+            batches,
+            "20 yes/ready, 63 no/no-candidate, 140 yes/ready",
+        ),
+        (
+            "synchronous",
+            changed(|case, _| {
+                case.config(r#""synchronous_mode": true, "maximum_lag_on_failover": 1048576"#);
+                case.rest_api("a", |it| {
+                    (it.is_primary, it.senders) = (true, sender("b", true))
+                });
+            }),
+            "20 yes/ready, 63 no/no-candidate, 140 yes/ready",
+        ),
+        (
+            "with a larger limit",
+            changed(|case, _| case.config(r#""maximum_lag_on_failover": 1073741824"#)),
+            "20 yes/ready",
+        ),
+    ] {
+        assert_eq!(run.changes(), expected, "{what}");
+    }
+    let during = batches.observed().swap_remove(55).postgresql.remove(0);
+    assert_eq!(during.members[1].lag_bytes, Some(6 * RATE));
+}
+
+#[test]
+fn short_lag_that_only_the_rest_api_shows_prevents_a_yes() {
+    // The standby's key is written just before the primary's, and its REST API is probed after it.
+    let run = Run {
+        written: BATCHES,
+        received: |second| BATCHES(second.saturating_sub(8)),
+        phase: 9,
+        ..Run::healthy(|second| BATCHES(second.saturating_sub(8)))
+    };
+    assert_eq!(
+        run.changes(),
+        "20 yes/ready, 57 no/no-candidate, 59 yes/ready, 67 no/no-candidate, 140 yes/ready"
+    );
+    let sentence = run.observed().swap_remove(62).failover.sentence;
+    assert_eq!(
+        sentence,
+        "No. The only replica, b, repeatedly lags by 31 MB, more than maximum_lag_on_failover \
+         (1048 kB). If a fails during such a lag, nobody takes over."
+    );
+}
+
+#[test]
+fn rest_api_response_of_a_slow_probe_is_no_lag() {
+    // Each probe begins a second before the primary's report, and times out three seconds later.
+    let run = Run {
+        change: |case, second| {
+            let age_s = (second + 8) % 10;
+            let position = Some(BUSY(second.saturating_sub(age_s + 3)));
+            case.rest_api("b", |it| (it.received, it.replayed) = (position, position));
+            case.set("config", r#"{"maximum_lag_on_failover": 1000}"#);
+            for (_, probe) in &mut case.probes {
+                (probe.age_ms, probe.duration) = (Some(age_s * 1_000), Duration::from_secs(3));
+            }
+        },
+        ..Run::healthy(BUSY)
+    };
+    assert_eq!(run.changes(), "20 yes/ready");
+}
+
+#[test]
+fn one_delayed_write_of_the_standby_is_no_lag() {
+    let run = Run {
+        change: |case, second| {
+            if (53..63).contains(&second) {
+                case.position("b", BUSY(48));
             }
         },
         has_replay_lsn: false,
