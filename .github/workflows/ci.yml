@@ -49,3 +49,14 @@ jobs:
           path: dist
           if-no-files-found: error
           retention-days: 30
+
+  cross:
+    # A release contains nothing that cross builds.
+    if: github.ref_type != 'tag'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .github/scripts/cross

@@ -7,7 +7,7 @@ import shutil
 from collections.abc import Iterator
 
 from . import clang, elf, rust
-from .common import ROOT, Fault, registry_remapped, run, target_dir
+from .common import ROOT, Fault, Target, registry_remapped, run, target_dir
 from .sysroot import ensure, installed
 
 #: Largest size of a program, with the larger std that rustup installs too. It is in
@@ -48,14 +48,9 @@ def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
     Any other program than the witness without `features` is put into a folder of its own,
     and its size is not checked."""
     if cross:
-        # The checkout has another path in the container, and the linker runs in it.
-        flags = "\x1f".join(flag.replace(f"={ROOT}/", "=") for flag in SMALL)
-        environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"), "CARGO_ENCODED_RUSTFLAGS": flags, **os.environ}
-        for target in targets:
-            # The images of `cross` name GNU's linker, with which the program would exceed BYTES_MAX.
-            environment[f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}_LINKER"] = "rust-lld"
-            run("cross", "build", "--release", "--locked", "--target", target.triple,
-                cwd=ROOT, env=environment)
+        with alone("release"):
+            for target in targets:
+                with_cross(target)
     elif package == WITNESS and not features:
         with alone("release"):
             cargo(targets, "release", pinned=pinned)
@@ -66,6 +61,24 @@ def build(targets, cross=False, package=WITNESS, features=(), pinned=False):
             cargo(targets, "release", package, features, pinned)
             return {target.name: set_apart(target, package, features) for target in targets}
     return {target.name: program(target) for target in targets}
+
+
+def with_cross(target: Target) -> None:
+    """Builds the witness in a container of `cross`, and copies it to where cargo would put it."""
+    # cargo would share compiled build scripts between images whose glibc differs (cross-rs/cross#724).
+    directory = target_dir() / "cross" / target.name
+    # The checkout has another path in the container, and the linker runs in it.
+    flags = "\x1f".join(flag.replace(f"={ROOT}/", "=") for flag in SMALL)
+    environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"), "CARGO_ENCODED_RUSTFLAGS": flags, **os.environ,
+                   "CARGO_TARGET_DIR": str(directory)}
+    # The images of `cross` name GNU's linker, with which the program would exceed BYTES_MAX.
+    environment[f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}_LINKER"] = "rust-lld"
+    run("cross", "build", "--release", "--locked", "--target", target.triple, cwd=ROOT, env=environment)
+    file = built(target)
+    file.parent.mkdir(parents=True, exist_ok=True)
+    # An earlier program is a hard link to a file in cargo's cache, which must not change.
+    file.unlink(missing_ok=True)
+    shutil.copy2(directory / file.relative_to(target_dir()), file)
 
 
 def trial(target):
