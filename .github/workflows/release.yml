@@ -82,7 +82,9 @@ jobs:
           path: dist
       - run: sha256sum --check --strict SHA256SUMS
         working-directory: dist
+      # A private repository has attestations only with GitHub Enterprise Cloud.
       - name: Attest the provenance of the files
+        continue-on-error: ${{ github.event.repository.private }}
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-path: dist/*
@@ -92,6 +94,7 @@ jobs:
           REGISTRY_USER: ${{ github.actor }}
           REGISTRY_TOKEN: ${{ github.token }}
       - name: Attest the provenance of the container image
+        continue-on-error: ${{ github.event.repository.private }}
         uses: actions/attest@1e69f48acb82d1966a394da916b4c1698aa569d6 # v4.2.2
         with:
           subject-name: ${{ steps.container.outputs.name }}

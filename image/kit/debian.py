@@ -14,6 +14,7 @@ from email import message_from_string
 from pathlib import Path
 from typing import NamedTuple
 
+from . import snapshot
 from .common import Fault, cache, output, run, say, sha256, versions
 
 KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
@@ -131,26 +132,30 @@ def locked(name: str) -> Iterator[None]:
 
 
 @locked("debs")
-def pinned(package, arch):
-    """The file of a pinned package, from the cache or the archive."""
-    pin = versions()["deb"][package]
-    wanted = pin["sha256"].get(arch) or pin["sha256"]["all"]
+def pinned(package, arch, pin=None):
+    """Returns the file of a pinned package, from the cache, a mirror or the snapshot archive.
+    `pin` replaces the package's table in `versions.toml`."""
+    pin = pin or versions()["deb"][package]
+    file_arch = arch if arch in pin["sha256"] else "all"
+    wanted = pin["sha256"][file_arch]
     folder = cache() / "debs"
     folder.mkdir(exist_ok=True)
-    name = f"{package}_{pin['version'].replace(':', '%3a')}_" + \
-        (arch if arch in pin["sha256"] else "all") + ".deb"
+    name = f"{package}_{pin['version'].replace(':', '%3a')}_{file_arch}.deb"
     file = folder / name
     if not file.exists():
         say(f"fetching {package} {pin['version']} ({arch}) from Debian {pin['suite']}")
         archive = Archive(pin["suite"], arch)
-        archive.update()
+        # A host without a mirror is an error: the snapshot archive is not meant to serve whole builds.
+        archive.sources()
         try:
+            archive.update()
             archive.download(package, pin["version"], folder)
         except Fault as fault:
-            raise Fault(
-                f"{fault}. If Debian {pin['suite']} has {package} {pin['version']} no more: put "
-                f"the file {name} with SHA-256 {wanted}, for example from snapshot.debian.org, "
-                f"into {folder}; or use a machine with rustup's targets") from None
+            say(f"warning: the mirror did not supply {name}; trying {snapshot.SERVER}")
+            try:
+                snapshot.download(package, pin["version"], file_arch, wanted, file)
+            except Fault as second:
+                raise Fault(f"{fault}; {second}. Put the file {name} with SHA-256 {wanted} into {folder}") from None
     if sha256(file) != wanted:
         file.unlink()
         raise Fault(f"{name} is not the file that image/versions.toml pins (SHA-256 {wanted}); "

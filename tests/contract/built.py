@@ -3,13 +3,17 @@
 import fcntl
 import filecmp
 import os
+import platform
 import shutil
 import sys
 import tempfile
+import tomllib
 from collections.abc import Callable
 from pathlib import Path
 
-from kit.common import ROOT, Fault, cache, output, run, target_dir
+from kit import clang
+from kit.common import ROOT, TARGETS, Fault, cache, output, run, target_dir
+from kit.debian import pinned
 
 
 def source(commit: str) -> Path:
@@ -27,11 +31,20 @@ def card(commit: str) -> Path:
     script = "from kit import build, common; print(build.trial(common.target('aarch64')))"
 
     def make(to: Path) -> None:
+        _fetch_pins(commit)
         with tempfile.TemporaryDirectory(dir=to) as target:
             own = {"cwd": source(commit) / "image", "env": {**os.environ, "PYTHONPATH": "", "CARGO_TARGET_DIR": target}}
             run("./cards", "pi", "--program", output(sys.executable, "-c", script, **own).strip(), "--to", to, **own)
 
     return _once(f"{commit}-card", make) / "pg-witness-pi.img"
+
+
+def _fetch_pins(commit: str) -> None:
+    """Caches the Debian packages for a commit's ARM images. Older tools cannot use the snapshot archive."""
+    for package, pin in tomllib.loads((source(commit) / "image/versions.toml").read_text())["deb"].items():
+        arch = TARGETS[platform.machine()].debian if package in clang.PACKAGES else "arm64"
+        if pin["sha256"].keys() & {arch, "all"}:
+            pinned(package, arch, pin)
 
 
 def _once(name: str, make: Callable[[Path], None]) -> Path:

@@ -28,6 +28,12 @@ def test_one_job_can_write_and_another_has_the_key():
     assert [name for name, job in JOBS.items() if "secrets.MINISIGN" in str(job)] == ["release.yml:sign"]
 
 
+def test_only_a_private_repository_may_publish_without_attestations():
+    attesting = [step for step in STEPS if step.get("uses", "").startswith("actions/attest@")]
+    assert attesting and attesting == [step for step in STEPS if "continue-on-error" in step]
+    assert {step["continue-on-error"] for step in attesting} == {"${{ github.event.repository.private }}"}
+
+
 def test_scripts_and_secrets_of_the_workflows_exist():
     scripts = {step["run"].split()[0] for step in STEPS if "run" in step} - {"git", "gh", "sha256sum"}
     assert scripts and [script for script in scripts if not os.access(ROOT / script, os.X_OK)] == []
