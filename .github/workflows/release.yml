@@ -27,7 +27,7 @@ jobs:
       - run: image/release dist
         env:
           PG_WITNESS_MAINTAINER: ${{ secrets.PG_WITNESS_MAINTAINER }}
-      - run: image/cards --to dist --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
+      - run: image/cards --release --to dist --url "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY/releases/download/$GITHUB_REF_NAME"
       - run: image/publish licences dist
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:

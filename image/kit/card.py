@@ -2,6 +2,7 @@
 start it, on a `disk`."""
 
 import fcntl
+import lzma
 import shutil
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -54,3 +55,11 @@ def build(card: Card, program: Path, out: Path, drivers: str = "") -> system.Sys
         files[file] = (IMAGE / "card" / file).read_bytes()
     disk.image(out, files, card.layout, front)
     return made
+
+
+def compress(image: Path) -> Path:
+    """Writes `image`.xz, and returns that file."""
+    out = image.with_name(f"{image.name}.xz")
+    with open(image, "rb") as source, lzma.open(out, "wb") as packed:
+        shutil.copyfileobj(source, packed)
+    return out

@@ -2,6 +2,19 @@
 nodes included, the same bytes each time."""
 
 
+def read(archive: bytes, name: str) -> bytes:
+    """Returns the content of a file in an archive. Raises ValueError if there is none."""
+    at = 0
+    while archive.startswith(b"070701", at):
+        size, name_size = (int(archive[at + field:at + field + 8], 16) for field in (54, 94))
+        start = at + 110 + name_size
+        start += -start % 4
+        if archive.startswith(name.encode() + b"\0", at + 110):
+            return archive[start:start + size]
+        at = start + size + -size % 4
+    raise ValueError(f"the archive has no file {name}")
+
+
 class Archive:
     def __init__(self):
         self.data = bytearray()

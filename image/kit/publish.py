@@ -9,7 +9,7 @@ from email import message_from_string
 from pathlib import Path
 from urllib.parse import quote
 
-from . import authorities, sign
+from . import authorities, sign, system
 from .common import Fault, output, run, sha256, versions
 from .debian import pinned
 from .pins import LOADERS, Pinned
@@ -18,7 +18,11 @@ from .release import FOR_BOARDS, entry
 CARD_LICENCES = "THIRD-PARTY-CARDS.txt"
 
 #: The kind in the manifest of each file that is added after `image/release`, by suffix.
-KINDS = {".img": "card", ".json": "imager", ".txt": "licences", ".pub": "key", ".minisig": "signature"}
+KINDS = {".img": "card", ".xz": "compressed-card", ".json": "imager", ".txt": "licences", ".pub": "key",
+         ".minisig": "signature"}
+
+#: The name of an OS image from `image/cards`, with its version and architecture.
+SYSTEM = re.compile(rf"pg-witness-system-(.+)-({'|'.join(FOR_BOARDS)})")
 
 #: These list the other files, and are not in the manifest.
 LISTS = ("manifest.json", "SHA256SUMS", "SHA256SUMS.minisig")
@@ -94,8 +98,25 @@ def shared_copyright(owner: str, listed: list[str]) -> str:
     return f"The copyright file of {owner}, as installed on the build host:\n\n{file.read_text()}"
 
 
+def system_comments(folder: Path, version: str) -> dict[Path, str]:
+    """Returns the comment to sign for each OS image. Raises Fault for another version or a built-in key."""
+    comments = {}
+    for file in sorted(folder.iterdir()):
+        if named := SYSTEM.fullmatch(file.name):
+            if named[1].partition("+")[0] != version:
+                raise Fault(f"{file} is not an OS image of version {version}; build the release again")
+            sign.refuse_built_in_key(system.program_of(file), str(file))
+            comments[file] = sign.comment(named[1], named[2], name="pg-witness-system")
+    return comments
+
+
+def kind_of(file: Path) -> str:
+    """Returns the kind in the manifest of a file that was added after `image/release`."""
+    return "system" if SYSTEM.fullmatch(file.name) else KINDS.get(file.suffix, "other")
+
+
 def sign_folder(folder: Path, secret_key: str, password: str) -> None:
-    """Signs what `image/release --sign` signs, after adding the public key and all new files to both lists."""
+    """Signs the binaries, the OS images and SHA256SUMS, after adding the public key and all new files to both lists."""
     if not secret_key.strip():
         raise Fault("MINISIGN_SECRET_KEY is not set: set it to the text of the secret key file from `minisign -G`")
     manifest = read_manifest(folder)
@@ -104,16 +125,17 @@ def sign_folder(folder: Path, secret_key: str, password: str) -> None:
     for name, file in listed.items():
         if not (folder / name).is_file() or sha256(folder / name) != file["sha256"]:
             raise Fault(f"{folder / name} is missing or differs from manifest.json; build the release again")
+    comments = {folder / f"pg-witness-{version}-{board}": sign.comment(version, board) for board in FOR_BOARDS}
+    comments |= system_comments(folder, version)
     with tempfile.TemporaryDirectory() as private:
         key = Path(private, "MINISIGN_SECRET_KEY")
         key.write_text(secret_key.strip() + "\n")
         run("minisign", "-R", "-f", "-s", key, "-p", folder / "minisign.pub",
             input=f"{password}\n", capture_output=True, text=True)
-        for board in FOR_BOARDS:
-            sign.sign(folder / f"pg-witness-{version}-{board}", key, password, sign.comment(version, board))
+        for update, comment in comments.items():
+            sign.sign(update, key, password, comment)
         names = sorted(file.name for file in folder.iterdir() if file.name not in LISTS)
-        manifest["files"] = [listed.get(name) or entry(folder / name, KINDS.get(Path(name).suffix, "other"))
-                             for name in names]
+        manifest["files"] = [listed.get(name) or entry(folder / name, kind_of(folder / name)) for name in names]
         (folder / "manifest.json").write_text(json.dumps(manifest, indent=1, sort_keys=True) + "\n")
         (folder / "SHA256SUMS").write_text(
             "".join(f"{sha256(folder / name)}  {name}\n" for name in sorted([*names, "manifest.json"])))

@@ -11,13 +11,23 @@ import subprocess
 from .common import Fault
 from .deb import disk_format
 
+#: A public key of minisign. The pattern also finds one among the strings of a program.
+PUBLIC_KEY = "RW[Q-T][A-Za-z0-9+/]{53}"
+
 
 def check_update_key():
     """Raises Fault if the key that is built into the program is none: its boards would know no key."""
     key = os.environ.get("PG_WITNESS_UPDATE_KEY")
-    if key and not re.fullmatch("RW[Q-T][A-Za-z0-9+/]{53}", key):
+    if key and not re.fullmatch(PUBLIC_KEY, key):
         raise Fault("PG_WITNESS_UPDATE_KEY is no public key of minisign; set it to the second line of the "
                     "file that ends in .pub")
+
+
+def refuse_built_in_key(content: bytes, name: str) -> None:
+    """Raises Fault if `content` has a public key: every appliance that installs the release would trust it."""
+    if found := re.search(PUBLIC_KEY.encode(), content):
+        raise Fault(f"{name} contains the update key {found[0].decode()}, but a release must have no built-in key: "
+                    "build it without PG_WITNESS_UPDATE_KEY")
 
 
 def password(key):

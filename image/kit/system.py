@@ -123,6 +123,20 @@ class System:
         return f"{len(self.linux)}\n".encode() + self.linux + self.initramfs
 
 
+def program_of(file: Path) -> bytes:
+    """Returns the init program of an OS image that was written with `System.joined`."""
+    length, _, files = file.read_bytes().partition(b"\n")
+    try:
+        packed = files[int(length):]
+        if packed.startswith(b"\xfd7zXZ"):
+            archive = lzma.LZMADecompressor().decompress(packed)
+        else:
+            archive = run("zstd", "-qd", input=packed, capture_output=True).stdout
+        return cpio.read(archive, "init")
+    except (ValueError, lzma.LZMAError, Fault) as error:
+        raise Fault(f"cannot read the OS image {file}: {error}") from None
+
+
 def build(pinned: Pinned, program: Path, drivers: str) -> System:
     """With these drivers beside its own."""
     source = Kernel.of(pinned)

@@ -16,7 +16,7 @@ from rig.paths import ROOT
 from test_release import copy_of_the_source
 
 from kit import imager, sign
-from kit.card import CARDS
+from kit.card import CARDS, compress
 from kit.common import cache, sha256, versions
 from kit.loaders import PI5_TREES, PI_TREES
 from kit.pins import Pinned
@@ -174,25 +174,43 @@ def test_a_key_that_no_board_could_read_is_refused_before_the_build(key, monkeyp
         assert done.returncode == 1 and "set it to the second line" in done.stderr
 
 
+def test_a_release_refuses_a_built_in_key(key, monkeypatch, tmp_path):
+    def refusal(*options):
+        done = subprocess.run([ROOT / "image/cards", "pi", "--release", "--to", tmp_path / "dist", *options],
+                              capture_output=True, text=True, timeout=60)
+        assert done.returncode == 1 and not list(tmp_path.glob("dist/*"))
+        return done.stderr
+
+    (tmp_path / "program").write_text(f"text{key.public}text")
+    assert "a release must have no built-in key" in refusal("--program", tmp_path / "program")
+    monkeypatch.setenv("PG_WITNESS_UPDATE_KEY", key.public)
+    assert "a release must have no built-in key" in refusal()
+
+
 @pytest.mark.parametrize("release", ["6.12.107+deb13-amd64", "6.12.107-amd64"])
 def test_a_system_is_signed_with_the_version_that_boards_read(release):
     """As `a_system_is_newer_by_its_program_or_by_its_kernel` in src/appliance/update/mod.rs has it."""
     assert kernel_version(release) == "6.12.107"
 
 
-def test_raspberry_pi_imager_takes_the_list_of_images(tmp_path):
+@pytest.mark.parametrize("suffix", ["", ".xz"])
+def test_raspberry_pi_imager_takes_the_list_of_images(tmp_path, suffix):
     """As doc/json-schema in its source requires. A wrong sum would stop it at the end of the writing."""
     images = {name: tmp_path / f"pg-witness-{name}.img" for name in imager.DEVICES}
     for number, image in enumerate(images.values()):
         image.write_bytes(bytes([number]) * (MIB + number))
-    told = json.loads(imager.repository(images, "https://example.org/cards/"))
+    downloads = {name: compress(image) for name, image in images.items() if suffix}
+    told = json.loads(imager.repository(images, "https://example.org/cards/", downloads))
     offered = {tag for device in told["imager"]["devices"] for tag in device["tags"]}
     assert all(device["name"] and device["description"] for device in told["imager"]["devices"])
     for entry, image in zip(told["os_list"], images.values(), strict=True):
         content = image.read_bytes()
         assert entry["name"] and entry["description"] and entry["icon"]
-        assert entry["url"] == f"https://example.org/cards/{image.name}"
-        assert entry["extract_size"] == entry["image_download_size"] == len(content)
+        assert entry["url"] == f"https://example.org/cards/{image.name}{suffix}"
+        download = Path(f"{image}{suffix}").read_bytes()
+        assert (lzma.decompress(download) if suffix else download) == content
+        assert (entry["extract_size"], entry["image_download_size"]) == (len(content), len(download))
+        assert entry["image_download_sha256"] == hashlib.sha256(download).hexdigest()
         assert entry["extract_sha256"] == hashlib.sha256(content).hexdigest()
         assert re.fullmatch(r"\d{4}-\d\d-\d\d", entry["release_date"])
         # It has no settings of Imager's, and an image for no device is never shown.

@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 import yaml
-from kit import publish, sign
+from kit import cpio, publish, sign, system
 from kit.common import Fault, version
 from kit.release import FOR_BOARDS, entry
 from rig.paths import ROOT
@@ -123,6 +123,42 @@ def test_the_manual_verifies_a_signed_folder_and_rejects_a_changed_one(folder, k
     assert statuses() == [0, 1]
     (folder / "SHA256SUMS").write_text(subprocess.check_output(["sha256sum", "pg-witness-pi.img"], cwd=folder, text=True))
     assert statuses() == [1, 0]
+
+
+def write_system(folder, name, program=b"program"):
+    """Writes an OS image as `image/cards` packs it. A line of its CA bundle looks like a key."""
+    archives = [cpio.Archive() for _ in range(3)]
+    archives[0].folder("dev")
+    archives[0].file("init", program)
+    archives[1].file("bundle", b"RWQ" + b"a" * 61)
+    pack = system.small if name.endswith("x86_64") else system.fast
+    file = folder / f"pg-witness-system-{name}"
+    file.write_bytes(system.System("", b"kernel\n", pack(*(it.close() for it in archives))).joined())
+    return file
+
+
+def test_os_images_are_signed_and_listed(folder, key):
+    builds = [(f"{version()}+6.12.1", "x86_64"), (f"{version()}+6.12.1", "aarch64"), (f"{version()}+7.3.8", "aarch64")]
+    files = {write_system(folder, "-".join(build)): build for build in builds}
+    # A second run must not take the signatures for OS images.
+    assert [run_sign(folder, key).stderr for _ in range(2)] == ["", ""]
+    manifest = json.loads((folder / "manifest.json").read_text())
+    assert {folder / it["file"] for it in manifest["files"] if it["kind"] == "system"} == files.keys()
+    for file, build in files.items():
+        comment = subprocess.check_output(["minisign", "-V", "-Q", "-m", file], cwd=folder, text=True)
+        assert comment.strip() == sign.comment(*build, name="pg-witness-system")
+
+
+@pytest.mark.parametrize("board", FOR_BOARDS)
+def test_nothing_is_signed_with_a_built_in_key_or_a_foreign_os_image(folder, key, board):
+    public = (folder.parent / "public").read_text().split()[-1]
+    file = write_system(folder, f"{version()}+6.12.1-{board}", f"text{public}text".encode())
+    assert f"contains the update key {public}" in run_sign(folder, key).stderr
+    file.write_bytes(b"1\nnot an OS image")
+    assert "cannot read the OS image" in run_sign(folder, key).stderr
+    write_system(folder, f"0.0.1+6.12.1-{board}")
+    assert "is not an OS image of version" in run_sign(folder, key).stderr
+    assert list(folder.glob("*.minisig")) == []
 
 
 def test_nothing_is_signed_without_a_key_or_after_a_change(folder, key):
