@@ -19,6 +19,9 @@ pub struct CertificateOverview {
     pub file: String,
     /// When it expires, in seconds since the epoch; 0 if it could not be loaded.
     pub expires_at_s: u64,
+    /// The issuer in the file that expires then, if it expires before the port's own certificate.
+    #[serde(skip)]
+    pub issuer: Option<String>,
 }
 
 impl CertificateOverview {
@@ -31,10 +34,13 @@ impl CertificateOverview {
             Ok(_) => "expires",
             Err(_) => "expired",
         };
+        let (file, key) = (&self.file, &self.key);
+        let subject = match &self.issuer {
+            Some(issuer) => format!("In the chain of {file} ({key}), {issuer}"),
+            None => format!("The certificate {file} ({key})"),
+        };
         Some(format!(
-            "The certificate {} ({}) {state} on {}. Renew it, and reload pg-witness.",
-            self.file,
-            self.key,
+            "{subject} {state} on {}. Renew it, and reload pg-witness.",
             utc_seconds(end)
         ))
     }
@@ -52,6 +58,7 @@ mod tests {
             key: "http.cert_file".into(),
             file: "/a.pem".into(),
             expires_at_s: 100 * DAY,
+            issuer: None,
         };
         let warning = |seconds| certificate.warning(UNIX_EPOCH + Duration::from_secs(seconds));
         assert_eq!(warning(70 * DAY - 1), None);

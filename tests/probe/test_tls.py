@@ -202,6 +202,54 @@ def test_bad_certificate_leaves_the_health_unknown(secured, authority, like_psql
     assert like_psql(secured)["tls"] == "unverified"
 
 
+def issue_chain(folder: Path, name: str = "localhost", alt_names: str = "DNS:localhost", ca_key: str = "P-256",
+                key: str = "P-256", ca_options: str = "", options: str = "") -> Identity:
+    """Writes root.crt, and returns a server certificate that it has issued."""
+    request = "openssl req -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve"
+    subprocess.run(["sh", "-ec", f"""
+        {request}:{ca_key} -subj /CN=root -keyout root.key -out root.crt {ca_options}
+        {request}:{key} -subj /CN={name} -keyout server.key -out server.crt -CA root.crt -CAkey root.key \
+          -addext basicConstraints=CA:FALSE -addext subjectAltName={alt_names} {options}
+        """], cwd=folder, check=True, capture_output=True)
+    return Identity(folder / "server.crt", folder / "server.key")
+
+
+@pytest.mark.parametrize("name, alt_names, accepted", [
+    ("localhost", "IP:127.0.0.1", ["localhost", "127.0.0.1"]),
+    ("127.0.0.1", "DNS:localhost", ["localhost", "127.0.0.1"]),
+    ("localhost", "DNS:127.0.0.1", ["127.0.0.1"]),
+    ("127.0.0.1", "IP:127.0.0.2", []),
+])
+def test_common_name_beside_alternative_names_is_matched_as_psql_does(secured, like_psql, tmp_path, name, alt_names, accepted):
+    secured.use_tls(issue_chain(tmp_path, name, alt_names))
+    secured.start()
+    for host in ("localhost", "127.0.0.1"):
+        said = like_psql(secured, host, sslmode="verify-full", sslrootcert=tmp_path / "root.crt")
+        assert (said["tls"] == "verified") == (host in accepted), (host, said)
+
+
+def test_certificate_marked_ca_false_issues_nothing(secured, like_psql, tmp_path):
+    secured.use_tls(issue_chain(tmp_path, ca_options="-addext basicConstraints=CA:FALSE"))
+    secured.start()
+    said = like_psql(secured, sslmode="verify-ca", sslrootcert=tmp_path / "root.crt")
+    assert '"root" is marked CA:FALSE' in said["tls_failure"], said
+
+
+@pytest.mark.parametrize("properties, cause", [
+    ({"ca_key": "P-521"}, '"root" has a P-521 key'),
+    ({"key": "P-521"}, "does not support, such as P-521"),
+    ({"options": "-sha512"}, "ECDSA with SHA-512"),
+    ({"options": "-addext certificatePolicies=critical,1.2.3.4"}, "critical extension certificatePolicies"),
+], ids=["p521-ca", "p521-server", "sha512", "policies"])
+def test_unsupported_chain_that_psql_accepts_is_rejected_with_its_cause(secured, ask, tmp_path, properties, cause):
+    secured.use_tls(issue_chain(tmp_path, **properties))
+    secured.start()
+    options = {"sslmode": "verify-full", "sslrootcert": tmp_path / "root.crt"}
+    assert psql_uses_tls(secured, "localhost", options)
+    said = ask(secured.url("localhost"), **options)
+    assert said["answer"] == "tls-failed" and cause in said["tls_failure"], said
+
+
 def test_prefer_falls_back_from_an_untrusted_certificate_and_names_the_cause(secured, like_psql, tmp_path):
     secured.hba(f"host {SCRAM}")
     secured.start()

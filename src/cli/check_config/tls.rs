@@ -9,7 +9,7 @@ use crate::api::http::client::{PagePlace, own_endpoint};
 use crate::api::notify::deliver::check_relay;
 use crate::config::{Channel, Config, SslMode};
 use crate::net::Endpoint;
-use crate::net::tls::{TlsClient, TlsError, TlsServer};
+use crate::net::tls::{self, CertificateExpiry, TlsClient, TlsError, TlsFinding, TlsServer};
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::conn_url::{self, Host};
 use crate::probe::transport::Protection;
@@ -29,22 +29,46 @@ pub fn files(config: &Config) -> Vec<CheckResult> {
     for listener in config.tls_listeners() {
         let label = listener.label();
         match TlsServer::check_files(listener.files) {
-            Ok(expiries) => results.extend(expiries.iter().map(|it| {
-                let (file, end) = (it.file.display(), utc_seconds(it.not_after));
-                if it.not_after < reactor::wall_clock() {
-                    CheckResult::bad(format!("{label}: {file}: expired on {end}; renew it"))
-                } else {
-                    CheckResult::good(format!("{label}: {file}: valid until {end}"))
-                }
-            })),
+            Ok(expiries) => results.extend(expiries.iter().map(|it| validity(&label, it))),
             Err(error) => results.push(CheckResult::bad(format!("{label}: {error}"))),
         }
+        let findings = listener.files.review();
+        results.extend(findings.iter().map(|it| reviewed(&label, it)));
     }
     for (name, client) in config.tls_clients() {
         let error = client.check_files().err();
         results.extend(error.map(|error| CheckResult::bad(format!("{name}: {error}"))));
+        results.extend(client.review().iter().map(|it| reviewed(&name, it)));
     }
     results
+}
+
+fn validity(label: &str, expiry: &CertificateExpiry) -> CheckResult {
+    let now = reactor::wall_clock();
+    let (file, end) = (expiry.file.display(), utc_seconds(expiry.not_after));
+    if expiry.not_after >= now {
+        CheckResult::good(format!("{label}: {file}: valid until {end}"))
+    } else if expiry.usable_until >= now {
+        warning(&format!("{label}: {}", expiry.expired()))
+    } else if expiry.issuer.is_some() {
+        CheckResult::bad(format!("{label}: {}", expiry.expired()))
+    } else {
+        CheckResult::bad(format!("{label}: {file}: expired on {end}; renew it"))
+    }
+}
+
+fn reviewed(label: &str, finding: &TlsFinding) -> CheckResult {
+    let text = format!("{label}: {}", finding.text);
+    if finding.is_fatal {
+        CheckResult::bad(text)
+    } else {
+        warning(&text)
+    }
+}
+
+/// Returns a result that does not change the exit status.
+fn warning(text: &str) -> CheckResult {
+    CheckResult::good(format!("warning: {text}"))
 }
 
 /// Connects to every TLS peer, all at the same time.
@@ -109,6 +133,7 @@ pub async fn connections(config: &Config) -> Vec<CheckResult> {
     for task in tasks {
         results.extend(task.await);
     }
+    results.extend(tls::peer_warnings().iter().map(|it| warning(it)));
     results
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::UNIX_EPOCH;
 
 use crate::config::{Config, PortChange, PortFiles, TlsListener, port_change};
-use crate::net::tls::{HandshakeQueue, TlsServer};
+use crate::net::tls::{self, HandshakeQueue, TlsServer};
 use crate::reactor;
 use crate::status::CertificateOverview;
 
@@ -15,7 +15,7 @@ use crate::status::CertificateOverview;
 #[derive(Default)]
 pub struct Certificates {
     listeners: RefCell<Vec<LoadedListener>>,
-    /// The errors of the last load, as sentences.
+    /// The errors and warnings of the last load, as sentences.
     errors: RefCell<Vec<String>>,
 }
 
@@ -56,13 +56,7 @@ impl Certificates {
             };
             planned.push((listener, server, renewal, error));
         }
-        let mut client_errors = Vec::new();
-        // A client reads its files at each connection, which may be the first alert in months.
-        for (name, client) in new.tls_clients() {
-            if let Err(error) = smol::unblock(move || client.check_files()).await {
-                client_errors.push(format!("{name}: {error}."));
-            }
-        }
+        let problems = review(new).await;
         let (mut listeners, mut errors) = (Vec::new(), Vec::new());
         for (listener, server, renewal, error) in planned {
             server.install(renewal);
@@ -78,7 +72,8 @@ impl Certificates {
                 server,
             });
         }
-        errors.extend(client_errors);
+        errors.extend(problems);
+        tls::clear_peer_warnings();
         self.listeners.replace(listeners);
         self.errors.replace(errors);
         for note in self.notes() {
@@ -100,7 +95,7 @@ impl Certificates {
         listeners.iter().flat_map(|it| it.files.clone()).collect()
     }
 
-    /// Returns the errors of the last load, and the warnings about expiry.
+    /// Returns the errors of the last load, and the warnings about expiry and about peers.
     pub fn notes(&self) -> Vec<String> {
         let mut notes = self.errors.borrow().clone();
         let (files, now) = (self.overview(), reactor::wall_clock());
@@ -110,17 +105,42 @@ impl Certificates {
                 notes.push(warning);
             }
         }
+        notes.extend(tls::peer_warnings());
         notes
     }
 }
 
+/// Returns the problems of the CA files and of the clients' files, as sentences.
+async fn review(config: &Config) -> Vec<String> {
+    let (mut problems, mut findings) = (Vec::new(), Vec::new());
+    for listener in config.tls_listeners() {
+        let files = listener.files.clone();
+        findings.extend(smol::unblock(move || files.review()).await);
+    }
+    // A client reads its files at each connection, which may be the first alert in months.
+    for (name, client) in config.tls_clients() {
+        match smol::unblock(move || client.check_files().map(|()| client.review())).await {
+            Ok(found) => findings.extend(found),
+            Err(error) => problems.push(format!("{name}: {error}.")),
+        }
+    }
+    for sentence in findings.iter().map(|it| format!("{}.", it.text)) {
+        // Many ports and clients may share one CA file.
+        if !problems.contains(&sentence) {
+            problems.push(sentence);
+        }
+    }
+    problems
+}
+
 fn overview(listener: &TlsListener<'_>, server: &TlsServer) -> Vec<CertificateOverview> {
     let section = listener.cluster.map_or("http", |_| "etcd3");
-    let entry = |key: &str, file: &std::path::Path, expires_at_s| CertificateOverview {
+    let entry = |key: &str, file: &std::path::Path, expires_at_s, issuer| CertificateOverview {
         cluster: listener.cluster.map(Into::into),
         key: format!("{section}.{key}"),
         file: file.display().to_string(),
         expires_at_s,
+        issuer,
     };
     let mut files = Vec::new();
     for expiry in server.expiries() {
@@ -129,10 +149,16 @@ fn overview(listener: &TlsListener<'_>, server: &TlsServer) -> Vec<CertificateOv
             expiry.key,
             &expiry.file,
             end.map_or(0, |it| it.as_secs()),
+            expiry.issuer,
         ));
     }
     if files.is_empty() {
-        files.push(entry("cert_file", &listener.files.identity.cert_file, 0));
+        files.push(entry(
+            "cert_file",
+            &listener.files.identity.cert_file,
+            0,
+            None,
+        ));
     }
     files
 }

@@ -1,8 +1,9 @@
 //! The backend of a binary that was built without the feature `tls`. No session can exist.
 
 use std::io;
+use std::path::Path;
 
-use super::{CertificateExpiry, HandshakeQueue, TlsClient, TlsError, TlsServerFiles};
+use super::{CertificateExpiry, HandshakeQueue, TlsClient, TlsError, TlsFinding, TlsServerFiles};
 use crate::reactor::TcpStream;
 
 pub use self::Impossible as TlsSession;
@@ -20,6 +21,18 @@ fn unsupported<T>() -> Result<T, TlsError> {
 pub fn check_client(_: &TlsClient) -> Result<(), TlsError> {
     unsupported()
 }
+
+pub fn review_ca_file(_: &Path, _: Option<&Path>) -> Vec<TlsFinding> {
+    Vec::new()
+}
+
+/// Returns no warnings, because no peer is ever verified.
+pub fn peer_warnings() -> Vec<String> {
+    Vec::new()
+}
+
+/// Does nothing, because there are no warnings.
+pub fn clear_peer_warnings() {}
 
 impl Impossible {
     pub fn load(_: &TlsServerFiles) -> Result<Self, TlsError> {

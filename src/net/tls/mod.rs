@@ -24,6 +24,7 @@ use std::path::PathBuf;
 use std::{fmt, io};
 
 pub(super) use backend::TlsSession;
+pub use backend::{clear_peer_warnings, peer_warnings};
 pub use server::{CertificateExpiry, HandshakeQueue, TlsServer};
 
 use crate::util::limits::TLS_HANDSHAKE_TIME_MAX;
@@ -79,6 +80,16 @@ impl TlsClient {
     pub fn check_files(&self) -> Result<(), TlsError> {
         backend::check_client(self)
     }
+
+    /// Returns the problems of a CA file that [`Self::check_files`] accepts. It blocks.
+    pub fn review(&self) -> Vec<TlsFinding> {
+        match &self.ca_file {
+            Some(file) if self.check != CertificateCheck::None => {
+                backend::review_ca_file(file, None)
+            }
+            _ => Vec::new(),
+        }
+    }
 }
 
 /// The settings of a TLS server.
@@ -88,6 +99,26 @@ pub struct TlsServerFiles {
     pub identity: KeyPairFiles,
     /// If set, a client must present a certificate that one of these CAs has issued.
     pub client_ca_file: Option<PathBuf>,
+}
+
+impl TlsServerFiles {
+    /// Returns the problems of a `client_ca_file` that loads without an error. It blocks.
+    pub fn review(&self) -> Vec<TlsFinding> {
+        let review = |file| backend::review_ca_file(file, Some(&self.identity.cert_file));
+        self.client_ca_file
+            .as_deref()
+            .map(review)
+            .unwrap_or_default()
+    }
+}
+
+/// A problem in a CA file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TlsFinding {
+    /// Whether the file can verify no peer at all.
+    pub is_fatal: bool,
+    /// The file, the problem and the remedy.
+    pub text: String,
 }
 
 /// Why TLS could not be used. The texts name the cause and, where there is one, the remedy.

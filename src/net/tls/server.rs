@@ -29,8 +29,26 @@ pub struct CertificateExpiry {
     pub key: &'static str,
     /// The file.
     pub file: PathBuf,
-    /// The end of the validity period. Of several CAs, the latest.
+    /// The earliest expiry in the server's chain, or the latest among the clients' CAs.
     pub not_after: SystemTime,
+    /// The certificate that expires at `not_after`, if it is an issuer of the server's own.
+    pub issuer: Option<String>,
+    /// The expiry without any issuer.
+    pub own_not_after: SystemTime,
+    /// The expiry without a root, of which clients use their own copy.
+    pub usable_until: SystemTime,
+}
+
+impl CertificateExpiry {
+    /// Returns the message for a file that has expired.
+    pub fn expired(&self) -> String {
+        format!(
+            "{}: {} expired on {}; renew it",
+            self.file.display(),
+            self.issuer.as_deref().unwrap_or("the certificate"),
+            crate::util::logging::utc_seconds(self.not_after)
+        )
+    }
 }
 
 /// The files of a server that have been read, but are not in use yet.
@@ -132,16 +150,14 @@ fn check_renewal(
     new: &[CertificateExpiry],
     now: SystemTime,
 ) -> Result<(), TlsError> {
-    let was_valid = |key| old.iter().any(|it| it.key == key && it.not_after >= now);
-    match new
-        .iter()
-        .find(|it| it.not_after < now && was_valid(it.key))
-    {
-        Some(expired) => Err(TlsError::File(format!(
-            "{}: the certificate expired on {}; renew it",
-            expired.file.display(),
-            crate::util::logging::utc_seconds(expired.not_after)
-        ))),
+    let is_worse = |new: &&CertificateExpiry| {
+        old.iter().filter(|old| old.key == new.key).any(|old| {
+            (new.usable_until < now && now <= old.usable_until)
+                || (new.own_not_after < now && now <= old.own_not_after)
+        })
+    };
+    match new.iter().find(is_worse) {
+        Some(worse) => Err(TlsError::File(worse.expired())),
         None => Ok(()),
     }
 }

@@ -74,6 +74,7 @@ fn complete_overview() -> Overview {
             start_time_s: Some(0),
             notifications: vec![NotificationOverview::default()],
             certificates: vec![CertificateOverview {
+                issuer: None,
                 cluster: None,
                 key: String::new(),
                 file: String::new(),

@@ -5,6 +5,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
+use super::unsupported::Diagnosis;
+use super::x509::X509;
 use crate::net::tls::TlsError;
 use crate::util::limits::CLOCK_MIN;
 use crate::util::logging::utc_seconds;
@@ -16,6 +18,26 @@ const NAMES_CHARS_MAX: usize = 80;
 const INCOMPATIBLE: &str = "no common TLS version, cipher suite or key type; pg-witness needs TLS \
                             1.2 or 1.3 with ECDHE";
 
+/// A client whose key is unsupported sends no certificate, so the two cases look the same.
+const NO_CERTIFICATE: &str = "the peer presented no certificate; it has none, or one with a key \
+                              that pg-witness does not support, such as P-521";
+
+/// The cause of the alert `handshake_failure` from a server that has not sent its certificate.
+pub const NO_COMMON_KEY: &str = "the peer has a key that pg-witness does not support, such as \
+                                 P-521, or shares no cipher suite with us";
+
+/// Refers to a certificate by its common name.
+pub fn named(certificate: &X509<'_>) -> String {
+    let name = certificate.common_name().unwrap_or_default();
+    let name: String = name.chars().take(NAMES_CHARS_MAX).collect();
+    format!("the certificate \"{}\"", escaped(&name))
+}
+
+/// Formats a time in seconds since 1970.
+pub fn date(seconds: u64) -> String {
+    utc_seconds(UNIX_EPOCH + Duration::from_secs(seconds))
+}
+
 /// Converts an error of rustls. The text is stable, so that repeated failures are logged once.
 pub fn explain(error: &Error) -> TlsError {
     TlsError::Rejected(match error {
@@ -24,14 +46,14 @@ pub fn explain(error: &Error) -> TlsError {
         ) => return TlsError::PlainText,
         Error::InvalidCertificate(error) => certificate(error),
         Error::AlertReceived(alert) => rejection(*alert),
-        Error::NoCertificatesPresented => "the peer presented no certificate".into(),
+        Error::NoCertificatesPresented => NO_CERTIFICATE.into(),
         Error::PeerIncompatible(_) => INCOMPATIBLE.into(),
         other => format!("TLS protocol error: {other}"),
     })
 }
 
 fn certificate(error: &CertificateError) -> String {
-    let shown = |time: &UnixTime| utc_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
+    let shown = |time: &UnixTime| date(time.as_secs());
     match error {
         CertificateError::ExpiredContext { not_after, .. } => {
             format!("the peer's certificate expired on {}", shown(not_after))
@@ -70,6 +92,7 @@ fn certificate(error: &CertificateError) -> String {
         CertificateError::UnhandledCriticalExtension => {
             "the peer's certificate chain has an unsupported constraint".into()
         }
+        CertificateError::Other(error) if error.0.is::<Diagnosis>() => error.0.to_string(),
         CertificateError::Other(error) => format!("the peer's certificate is invalid: {error}"),
         other => format!("the peer's certificate is invalid: {other}"),
     }

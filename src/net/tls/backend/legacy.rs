@@ -6,12 +6,10 @@
 //! that they cannot evaluate rejects the chain.
 
 use rustls::CertificateError;
-use rustls::pki_types::{ServerName, SignatureVerificationAlgorithm, UnixTime};
+use rustls::pki_types::{SignatureVerificationAlgorithm, UnixTime};
 
+use super::chain::INTERMEDIATES_MAX;
 use super::x509::X509;
-
-/// Maximum number of intermediate certificates that are considered.
-const INTERMEDIATES_MAX: usize = 8;
 
 /// Verifies that a chain leads from `leaf` to one of `roots`, for the extended key usage `purpose`.
 pub fn verify_chain<'a>(
@@ -28,8 +26,8 @@ pub fn verify_chain<'a>(
     for depth in 0..=INTERMEDIATES_MAX {
         let has_issued = |ca: &X509<'_>| {
             ca.subject == current.issuer
-                && !ca.may_not_issue
-                && ca.path_length.is_none_or(|max| usize::from(max) >= depth)
+                && !ca.may_not_issue()
+                && ca.allows_cas_below(depth)
                 && ca.has_issued(current, algorithms)
         };
         // A root of version 1 cannot be marked as a CA.
@@ -55,7 +53,6 @@ pub fn check(
     now: UnixTime,
 ) -> Result<(), CertificateError> {
     let time = |seconds| UnixTime::since_unix_epoch(std::time::Duration::from_secs(seconds));
-    let purposes = certificate.purposes.as_ref();
     if now.as_secs() < certificate.not_before {
         Err(CertificateError::NotValidYetContext {
             time: now,
@@ -66,25 +63,11 @@ pub fn check(
             time: now,
             not_after: time(certificate.not_after),
         })
-    } else if certificate.has_other_constraints {
+    } else if certificate.has_name_constraints || !certificate.other_critical.is_empty() {
         Err(CertificateError::UnhandledCriticalExtension)
-    } else if purposes.is_some_and(|it| !it.contains(&purpose)) {
+    } else if !certificate.allows_purpose(purpose) {
         Err(CertificateError::InvalidPurpose)
     } else {
         Ok(())
     }
-}
-
-/// Returns `true` if the certificate names `host`. As in libpq, `*.` matches one label.
-pub fn names_host(certificate: &X509<'_>, host: &ServerName<'_>) -> bool {
-    let text = host.to_str();
-    let parent = match host {
-        ServerName::DnsName(_) => text.split_once('.').map(|(_, parent)| parent),
-        _ => None,
-    };
-    let matches = |name: &String| match name.strip_prefix("*.") {
-        Some(suffix) => parent.is_some_and(|parent| parent.eq_ignore_ascii_case(suffix)),
-        None => name.eq_ignore_ascii_case(&text),
-    };
-    certificate.hosts().iter().any(matches)
 }

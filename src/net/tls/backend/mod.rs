@@ -2,30 +2,44 @@
 //!
 //! * `pem`: reads files; `x509`: reads the fields of a certificate;
 //! * `trust`: verifies a certificate; `legacy`: verifies those that only OpenSSL accepts;
-//! * `verifier`: connects `trust` to rustls; `cause`: explains rustls's errors;
+//! * `names`: matches host names; `verifier`: connects `trust` to rustls;
+//! * `chain`: orders certificates for reports; `review`: finds problems in CA files;
+//! * `cause` and `unsupported`: explain rejections;
+//! * `openssl` and `warnings`: report accepted chains that OpenSSL would reject;
 //! * `session`: handshakes and records.
 
 mod cause;
+mod chain;
 mod legacy;
+mod names;
+mod openssl;
 mod pem;
+mod review;
 mod session;
+#[cfg(test)]
+mod tests;
 mod trust;
+mod unsupported;
 mod verifier;
+mod warnings;
 mod x509;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use review::review_ca_file;
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, SignatureVerificationAlgorithm, UnixTime};
 use rustls::server::NoServerSessionStorage;
 use rustls::sign::SingleCertAndKey;
 use rustls::{ClientConfig, ServerConfig};
 pub use session::TlsSession;
+pub use warnings::{clear_peer_warnings, peer_warnings};
 
-use self::trust::TrustStore;
+use self::chain::Chain;
+use self::trust::{TrustStore, parse_all};
 use self::verifier::{ClientVerifier, ServerVerifier};
 use self::x509::X509;
 use super::{CertificateCheck, CertificateExpiry, TlsClient, TlsError, TlsServerFiles};
@@ -37,6 +51,11 @@ use super::{CertificateCheck, CertificateExpiry, TlsClient, TlsError, TlsServerF
 )]
 fn provider() -> CryptoProvider {
     rustls::crypto::ring::default_provider()
+}
+
+/// Returns the algorithms with which signatures are verified.
+fn algorithms() -> &'static [&'static dyn SignatureVerificationAlgorithm] {
+    provider().signature_verification_algorithms.all
 }
 
 /// Reads the files of a client.
@@ -83,7 +102,7 @@ impl ServerIdentity {
     pub fn load(files: &TlsServerFiles) -> Result<Self, TlsError> {
         let pair = pem::key_pair(&files.identity)?;
         let own = pair.cert.get(..1).unwrap_or_default();
-        let mut expiries = vec![expiry("cert_file", &files.identity.cert_file, own)];
+        let mut expiries = vec![chain_expiry(&files.identity.cert_file, &pair.cert)];
         let builder = ServerConfig::builder_with_provider(provider().into())
             .with_safe_default_protocol_versions()
             .map_err(|error| cause::explain(&error))?;
@@ -92,7 +111,7 @@ impl ServerIdentity {
             Some(file) => {
                 let trusted = Arc::new(TrustStore::read(file)?);
                 client_cas = Some(trusted.clone());
-                expiries.push(expiry("client_ca_file", file, trusted.certificates()));
+                expiries.push(ca_expiry(file, trusted.certificates()));
                 builder.with_client_cert_verifier(Arc::new(ClientVerifier::new(trusted, own)))
             }
             None => builder.with_no_client_auth(),
@@ -124,11 +143,37 @@ impl ServerIdentity {
     }
 }
 
-fn expiry(key: &'static str, file: &Path, all: &[CertificateDer<'_>]) -> CertificateExpiry {
-    let ends = all.iter().filter_map(|it| Some(X509::parse(it)?.not_after));
+fn time(seconds: Option<u64>) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(seconds.unwrap_or(0))
+}
+
+/// Returns the expiry of the chain that begins with the first certificate of `all`.
+fn chain_expiry(file: &Path, all: &[CertificateDer<'_>]) -> CertificateExpiry {
+    let (all, now) = (parse_all(all), UnixTime::now().as_secs());
+    let build = |(own, others)| Chain::build(own, others, &[], now, algorithms()).certificates;
+    let chain = all.split_first().map(build).unwrap_or_default();
+    let (own, issuers) = (chain.first(), chain.get(1..).unwrap_or_default());
+    let first_to_expire = chain.iter().min_by_key(|it| it.not_after);
+    let intermediates = issuers.iter().filter(|it| !it.is_self_issued());
+    let is_issuer = |it: &&&X509<'_>| own.is_some_and(|own| !own.is(it));
     CertificateExpiry {
-        key,
+        key: "cert_file",
         file: file.into(),
-        not_after: UNIX_EPOCH + Duration::from_secs(ends.max().unwrap_or(0)),
+        not_after: time(first_to_expire.map(|it| it.not_after)),
+        issuer: first_to_expire.filter(is_issuer).map(|it| cause::named(it)),
+        own_not_after: time(own.map(|it| it.not_after)),
+        usable_until: time(intermediates.chain(own).map(|it| it.not_after).min()),
+    }
+}
+
+fn ca_expiry(file: &Path, all: &[CertificateDer<'_>]) -> CertificateExpiry {
+    let latest = time(parse_all(all).iter().map(|it| it.not_after).max());
+    CertificateExpiry {
+        key: "client_ca_file",
+        file: file.into(),
+        not_after: latest,
+        issuer: None,
+        own_not_after: latest,
+        usable_until: latest,
     }
 }

@@ -5,11 +5,11 @@ use std::cell::RefCell;
 use std::io::{self, ErrorKind, Read as _, Write as _};
 
 use rustls::pki_types::ServerName;
-use rustls::{ClientConnection, Connection, ServerConnection};
+use rustls::{AlertDescription, ClientConnection, Connection, Error, ServerConnection};
 use smol::future::yield_now;
 use smol::lock::Semaphore;
 
-use super::cause::explain;
+use super::cause::{NO_COMMON_KEY, explain};
 use super::{ServerIdentity, client_config};
 use crate::net::tls::{HANDSHAKE_RECORD, HandshakeQueue, TlsClient, TlsError};
 use crate::reactor::TcpStream;
@@ -59,7 +59,17 @@ impl RecordLayer {
             self.received.clear();
         }
         let processed = self.connection.process_new_packets();
-        processed.map(drop).map_err(|error| explain(&error))
+        processed
+            .map(drop)
+            .map_err(|error| match (&error, &self.connection) {
+                (
+                    Error::AlertReceived(AlertDescription::HandshakeFailure),
+                    Connection::Client(client),
+                ) if client.peer_certificates().is_none() => {
+                    TlsError::Rejected(NO_COMMON_KEY.into())
+                }
+                _ => explain(&error),
+            })
     }
 
     /// Takes the records that are ready to be sent.

@@ -1,14 +1,16 @@
 //! The trusted CAs, and the verification of a peer's certificate against them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, OtherError};
 use webpki::{EndEntityCert, KeyUsage};
 
+use super::cause::named;
+use super::chain::Chain;
 use super::x509::X509;
-use super::{legacy, pem};
+use super::{algorithms, legacy, names, openssl, pem, unsupported, warnings};
 use crate::net::tls::TlsError;
 
 /// The CA bundles of Debian and Alpine, of Red Hat, and of SUSE.
@@ -32,8 +34,19 @@ pub enum CertificateUse<'a> {
     Client,
 }
 
+impl CertificateUse<'_> {
+    /// Returns the extended key usage that the role needs.
+    pub const fn purpose(self) -> &'static [u8] {
+        match self {
+            Self::Server(_) => SERVER_AUTH,
+            Self::Client => CLIENT_AUTH,
+        }
+    }
+}
+
 /// Trusted certificates.
 pub struct TrustStore {
+    file: PathBuf,
     certificates: Vec<CertificateDer<'static>>,
     /// Whether the operator has named the file, so that the rules of `legacy` apply too.
     is_private: bool,
@@ -43,6 +56,7 @@ impl TrustStore {
     /// Reads a file that the operator has named.
     pub fn read(file: &Path) -> Result<Self, TlsError> {
         Ok(Self {
+            file: file.into(),
             certificates: pem::certificates(file)?,
             is_private: true,
         })
@@ -61,6 +75,7 @@ impl TrustStore {
             TlsError::File(why.into())
         })?;
         Ok(Self {
+            file: bundle.into(),
             certificates: pem::certificates(bundle)?,
             is_private: false,
         })
@@ -75,44 +90,79 @@ impl TrustStore {
     pub fn includes(&self, other: &Self) -> bool {
         let own = parse_all(&self.certificates);
         parse_all(&other.certificates).iter().all(|old| {
-            let identity = (old.subject, old.public_key_info, old.is_ca);
-            own.iter()
-                .any(|it| (it.subject, it.public_key_info, it.is_ca) == identity)
+            let is_renewal = |it: &X509<'_>| {
+                it.has_identity_of(old) && (it.is_ca, it.denies_ca) == (old.is_ca, old.denies_ca)
+            };
+            own.iter().any(is_renewal)
         })
     }
 
-    /// Verifies the certificate `leaf` of a peer.
+    /// Verifies the certificate `leaf` of a peer. If OpenSSL would reject an accepted chain, the
+    /// reason is recorded as a warning, and returned.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         usage: CertificateUse<'_>,
         now: UnixTime,
-    ) -> Result<(), CertificateError> {
+    ) -> Result<Option<String>, CertificateError> {
         let parsed = X509::parse(leaf).ok_or(CertificateError::BadEncoding)?;
-        let (host, purpose, key_usage) = match usage {
-            CertificateUse::Server(host) => (host, SERVER_AUTH, KeyUsage::server_auth()),
-            CertificateUse::Client => (None, CLIENT_AUTH, KeyUsage::client_auth()),
+        let (sent, trusted) = (parse_all(intermediates), parse_all(&self.certificates));
+        let host = match usage {
+            CertificateUse::Server(host) => host,
+            CertificateUse::Client => None,
         };
-        let algorithms = super::provider().signature_verification_algorithms.all;
         let is_pinned = self.certificates.iter().any(|it| **it == **leaf);
         let needs_common_name = host.is_some() && parsed.alt_names.is_none();
         let is_legacy = is_pinned || !parsed.has_version || parsed.is_ca || needs_common_name;
-        let names_host = if self.is_private && is_legacy {
-            if is_pinned {
-                legacy::check(&parsed, purpose, now)?;
+        let verified = if self.is_private && is_legacy {
+            let checked = if is_pinned {
+                legacy::check(&parsed, usage.purpose(), now)
             } else {
-                let (chain, roots) = (parse_all(intermediates), parse_all(&self.certificates));
-                legacy::verify_chain(&parsed, &chain, &roots, purpose, now, algorithms)?;
-            }
-            host.is_none_or(|host| legacy::names_host(&parsed, host))
+                legacy::verify_chain(&parsed, &sent, &trusted, usage.purpose(), now, algorithms())
+            };
+            checked.and_then(|()| host.map_or(Ok(()), |host| check_name(&parsed, host)))
         } else {
-            let anchors = self.certificates.iter();
-            let anchors = anchors.filter_map(|it| webpki::anchor_from_trusted_cert(it).ok());
-            let anchors: Vec<_> = anchors.collect();
-            let leaf = EndEntityCert::try_from(leaf).map_err(convert)?;
-            leaf.verify_for_usage(
-                algorithms,
+            self.verify_with_webpki((leaf, &parsed), intermediates, usage, now)
+        };
+        let chain = |algorithms| Chain::build(&parsed, &sent, &trusted, now.as_secs(), algorithms);
+        // A rejected peer must not cause further signature checks.
+        verified.map_err(|error| diagnose(error, &chain(&[])))?;
+        if let Some(diagnosis) = unsupported::key(&parsed, algorithms()) {
+            return Err(diagnosis.into());
+        }
+        let objection = openssl::objection(&chain(algorithms()), usage, now.as_secs());
+        let role = match usage {
+            CertificateUse::Server(_) => "server",
+            CertificateUse::Client => "client",
+        };
+        let peer = format!("{}: {} of a {role}", self.file.display(), named(&parsed));
+        warnings::record(peer, objection.clone());
+        Ok(objection)
+    }
+
+    fn verify_with_webpki(
+        &self,
+        (leaf, parsed): (&CertificateDer<'_>, &X509<'_>),
+        intermediates: &[CertificateDer<'_>],
+        usage: CertificateUse<'_>,
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        let (host, key_usage) = match usage {
+            CertificateUse::Server(host) => (host, KeyUsage::server_auth()),
+            CertificateUse::Client => (None, KeyUsage::client_auth()),
+        };
+        // webpki lets every anchor issue certificates. One with CA:FALSE vouches only for itself.
+        let may_vouch = |it: &&CertificateDer<'_>| {
+            ***it == **leaf || X509::parse(it).is_none_or(|it| !it.denies_ca)
+        };
+        let anchors = self.certificates.iter().filter(may_vouch);
+        let anchors = anchors.filter_map(|it| webpki::anchor_from_trusted_cert(it).ok());
+        let anchors: Vec<_> = anchors.collect();
+        let leaf = EndEntityCert::try_from(leaf).map_err(convert)?;
+        let path = leaf
+            .verify_for_usage(
+                algorithms(),
                 &anchors,
                 intermediates,
                 now,
@@ -121,19 +171,46 @@ impl TrustStore {
                 None,
             )
             .map_err(convert)?;
-            host.is_none_or(|host| leaf.verify_is_valid_for_subject_name(host).is_ok())
+        let Some(host) = host.filter(|it| leaf.verify_is_valid_for_subject_name(it).is_err())
+        else {
+            return Ok(());
         };
-        match host {
-            Some(host) if !names_host => Err(CertificateError::NotValidForNameContext {
-                expected: host.to_owned(),
-                presented: parsed.hosts(),
-            }),
-            _ => Ok(()),
+        check_name(parsed, host)?;
+        // webpki has not applied name constraints to a name that only libpq's rule matches.
+        let mut issuers = path.intermediate_certificates();
+        if path.anchor().name_constraints.is_some()
+            || issuers.any(|it| X509::parse(&it.der()).is_none_or(|it| it.has_name_constraints))
+        {
+            return Err(CertificateError::UnhandledCriticalExtension);
         }
+        Ok(())
     }
 }
 
-fn parse_all<'a>(certificates: &'a [CertificateDer<'_>]) -> Vec<X509<'a>> {
+fn check_name(leaf: &X509<'_>, host: &ServerName<'_>) -> Result<(), CertificateError> {
+    if names::names_host(leaf, &host.to_str()) {
+        return Ok(());
+    }
+    Err(CertificateError::NotValidForNameContext {
+        expected: host.to_owned(),
+        presented: names::presented(leaf),
+    })
+}
+
+/// Replaces an error that is only a symptom with its cause.
+fn diagnose(error: CertificateError, chain: &Chain<'_>) -> CertificateError {
+    let diagnosis = match error {
+        CertificateError::UnhandledCriticalExtension => unsupported::extension(chain),
+        CertificateError::UnknownIssuer
+        | CertificateError::BadSignature
+        | CertificateError::Other(_) => unsupported::issuance(chain, algorithms()),
+        _ => None,
+    };
+    diagnosis.map_or(error, Into::into)
+}
+
+/// Returns the certificates that can be parsed.
+pub fn parse_all<'a>(certificates: &'a [CertificateDer<'_>]) -> Vec<X509<'a>> {
     let parsed = certificates.iter().filter_map(|it| X509::parse(it));
     parsed.collect()
 }
@@ -155,6 +232,7 @@ fn convert(error: webpki::Error) -> CertificateError {
         | Error::UnsupportedSignatureAlgorithmForPublicKeyContext(_)
         | Error::CaUsedAsEndEntity
         | Error::UnsupportedCertVersion => CertificateError::UnknownIssuer,
+        Error::UnsupportedCriticalExtension => CertificateError::UnhandledCriticalExtension,
         Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
         Error::UnsupportedSignatureAlgorithmContext(_) => CertificateError::BadSignature,
         other => CertificateError::Other(OtherError(Arc::new(other))),
@@ -207,7 +285,7 @@ mod tests {
         };
         for name in ["v1.crt", "ca.crt"] {
             let der = pem::certificates(&pki.path(name)).unwrap()[0].to_vec();
-            assert_eq!(verify(der.clone()), Ok(()));
+            assert_eq!(verify(der.clone()), Ok(None));
             for index in 0..der.len() {
                 let mut changed = der.clone();
                 changed[index] ^= 0x81;

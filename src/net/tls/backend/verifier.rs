@@ -10,6 +10,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
 use super::trust::{CertificateUse, TrustStore};
+use super::unsupported;
 use super::x509::X509;
 
 /// Verifies a server's certificate.
@@ -58,7 +59,10 @@ fn verify_tls12(
     if candidates.any(|it| certificate.has_signed(*it, message, signed.signature())) {
         Ok(HandshakeSignatureValid::assertion())
     } else {
-        Err(CertificateError::BadSignature.into())
+        let diagnosis = unsupported::key(&certificate, super::algorithms());
+        Err(diagnosis
+            .map_or(CertificateError::BadSignature, Into::into)
+            .into())
     }
 }
 

@@ -22,7 +22,9 @@ const KEY_USAGE: &[u8] = &[0x55, 29, 15];
 const SUBJECT_ALT_NAME: &[u8] = &[0x55, 29, 17];
 const BASIC_CONSTRAINTS: &[u8] = &[0x55, 29, 19];
 const NAME_CONSTRAINTS: &[u8] = &[0x55, 29, 30];
+const AUTHORITY_KEY_ID: &[u8] = &[0x55, 29, 35];
 const EXTENDED_KEY_USAGE: &[u8] = &[0x55, 29, 37];
+const NETSCAPE_TYPE: &[u8] = &[0x60, 0x86, 0x48, 1, 0x86, 0xf8, 0x42, 1, 1];
 
 /// The bit `keyCertSign` in the first byte of the extension `keyUsage`.
 const KEY_CERT_SIGN: u8 = 0x04;
@@ -44,21 +46,36 @@ pub struct X509<'a> {
     pub has_version: bool,
     /// The flag `cA` of the basic constraints.
     pub is_ca: bool,
+    /// Whether there are basic constraints without that flag: `CA:FALSE`.
+    pub denies_ca: bool,
     /// The number of intermediate certificates that may follow a CA's.
-    pub path_length: Option<u8>,
-    /// Whether the key usage excludes signing certificates.
-    pub may_not_issue: bool,
+    path_length: Option<u8>,
+    /// The first byte of the key usage.
+    pub key_usage: Option<u8>,
+    /// The first byte of the obsolete extension `nsCertType`.
+    pub netscape_type: Option<u8>,
     /// The extended key usages, if they are restricted.
-    pub purposes: Option<Vec<&'a [u8]>>,
+    purposes: Option<Vec<&'a [u8]>>,
     /// The host names and addresses among the subject alternative names, if the extension exists.
     pub alt_names: Option<Vec<String>>,
-    /// Whether there are name constraints, or a critical extension that this parser ignores.
-    pub has_other_constraints: bool,
+    /// Whether a DNS name is among the subject alternative names.
+    pub has_alt_dns_name: bool,
+    /// Whether an IP address is among the subject alternative names.
+    pub has_alt_address: bool,
+    /// Whether the certificate identifies the key of its issuer.
+    pub has_authority_key_id: bool,
+    /// Whether there are name constraints, which this parser does not read.
+    pub has_name_constraints: bool,
+    /// The identifiers of the other critical extensions that this parser does not read.
+    pub other_critical: Vec<&'a [u8]>,
+    /// The content of the signature's `AlgorithmIdentifier`.
+    pub signature_algorithm: &'a [u8],
+    /// The content of the key's `AlgorithmIdentifier`.
+    pub key_algorithm: &'a [u8],
+    /// The encoded public key.
+    pub key: &'a [u8],
     signed: &'a [u8],
-    signature_algorithm: &'a [u8],
     signature: &'a [u8],
-    key_algorithm: &'a [u8],
-    key: &'a [u8],
 }
 
 impl<'a> X509<'a> {
@@ -113,18 +130,28 @@ impl<'a> X509<'a> {
                         _ => {}
                     }
                 }
+                self.denies_ca = !self.is_ca;
             }
             KEY_USAGE => {
                 let [usage] = exactly(value)?;
-                self.may_not_issue = usage.value.get(1)? & KEY_CERT_SIGN == 0;
+                self.key_usage = Some(*usage.value.get(1)?);
             }
             EXTENDED_KEY_USAGE => {
                 self.purposes = Some(list(value)?.iter().map(|it| it.value).collect());
             }
             SUBJECT_ALT_NAME => {
-                self.alt_names = Some(list(value)?.iter().filter_map(DerElement::host).collect());
+                let names = list(value)?;
+                self.has_alt_dns_name = names.iter().any(|it| it.tag == DNS_NAME);
+                self.has_alt_address = names.iter().any(|it| it.tag == IP_ADDRESS);
+                self.alt_names = Some(names.iter().filter_map(DerElement::host).collect());
             }
-            _ => self.has_other_constraints |= is_critical || id == NAME_CONSTRAINTS,
+            NAME_CONSTRAINTS => self.has_name_constraints = true,
+            _ if is_critical => self.other_critical.push(id),
+            AUTHORITY_KEY_ID => self.has_authority_key_id = true,
+            NETSCAPE_TYPE => {
+                self.netscape_type = exactly(value).and_then(|[it]| it.value.get(1).copied());
+            }
+            _ => {}
         }
         Some(())
     }
@@ -138,11 +165,40 @@ impl<'a> X509<'a> {
         Some(String::from_utf8_lossy(name.value).into())
     }
 
-    /// Returns the hosts for which the certificate was issued: the alternative names or, if that
-    /// extension is missing, the common name.
-    pub fn hosts(&self) -> Vec<String> {
-        let common_name = || self.common_name().into_iter().collect();
-        self.alt_names.clone().unwrap_or_else(common_name)
+    /// Returns `true` if both are the same certificate.
+    pub fn is(&self, other: &X509<'_>) -> bool {
+        self.signed == other.signed
+    }
+
+    /// Returns `true` if both have the same subject and key, as a certificate and its renewal may.
+    pub fn has_identity_of(&self, other: &X509<'_>) -> bool {
+        self.subject == other.subject && self.public_key_info == other.public_key_info
+    }
+
+    /// Returns `true` if the subject is also the issuer, as in a root.
+    pub fn is_self_issued(&self) -> bool {
+        self.subject == self.issuer
+    }
+
+    /// Returns `true` if `now`, in seconds since 1970, is in the validity period.
+    pub fn is_valid_at(&self, now: u64) -> bool {
+        (self.not_before..=self.not_after).contains(&now)
+    }
+
+    /// Returns `true` if the key usage excludes signing certificates.
+    pub fn may_not_issue(&self) -> bool {
+        self.key_usage.is_some_and(|it| it & KEY_CERT_SIGN == 0)
+    }
+
+    /// Returns `true` if the path length permits `count` CAs between this one and a peer.
+    pub fn allows_cas_below(&self, count: usize) -> bool {
+        self.path_length.is_none_or(|max| usize::from(max) >= count)
+    }
+
+    /// Returns `true` if the extended key usage is absent or includes `purpose`.
+    pub fn allows_purpose(&self, purpose: &[u8]) -> bool {
+        let purposes = self.purposes.as_ref();
+        purposes.is_none_or(|it| it.contains(&purpose))
     }
 
     /// Returns `true` if the key of this certificate made `signature` with `algorithm`.
