@@ -173,6 +173,18 @@ impl PatroniFile {
         }
     }
 
+    /// Returns `etcd3.cert`, the file of Patroni's client certificate.
+    pub fn etcd3_certificate(&self) -> Option<&Path> {
+        let section = self.sections.get(&YamlKey::text("etcd3"))?;
+        section.get("cert")?.as_str().map(Path::new)
+    }
+
+    /// Returns `true` if the section `etcd3` names a server with this port.
+    pub fn uses_etcd3_port(&self, port: u16) -> bool {
+        let section = self.sections.get(&YamlKey::text("etcd3"));
+        section.is_some_and(|it| servers(it).iter().any(|server| server.port == port))
+    }
+
     /// Returns `true` if Patroni's REST API uses TLS.
     pub fn rest_api_uses_tls(&self) -> bool {
         let api = self.sections.get(&YamlKey::text("restapi"));

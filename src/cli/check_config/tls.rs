@@ -2,12 +2,13 @@
 
 use std::fmt::Display;
 use std::io::ErrorKind;
+use std::path::Path;
 use std::time::Duration;
 
 use super::check::CheckResult;
 use crate::api::http::client::{PagePlace, own_endpoint};
 use crate::api::notify::deliver::check_relay;
-use crate::config::{Channel, Config, SslMode};
+use crate::config::{Channel, ClusterConfig, Config, PatroniFile, SslMode};
 use crate::net::Endpoint;
 use crate::net::tls::{self, CertificateExpiry, TlsClient, TlsError, TlsFinding, TlsServer};
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
@@ -129,12 +130,40 @@ pub async fn connections(config: &Config) -> Vec<CheckResult> {
             }));
         }
     }
-    let mut results = Vec::new();
+    let mut results: Vec<_> = config
+        .clusters
+        .iter()
+        .filter_map(patroni_certificate)
+        .collect();
     for task in tasks {
         results.extend(task.await);
     }
     results.extend(tls::peer_warnings().iter().map(|it| warning(it)));
     results
+}
+
+/// Verifies the client certificate that Patroni's file names for the cluster's `etcd3` port. Returns
+/// nothing if a file is unreadable, as Patroni's usually are for the service's account.
+fn patroni_certificate(cluster: &ClusterConfig) -> Option<CheckResult> {
+    let etcd3 = cluster.etcd3.as_ref()?;
+    let files = etcd3
+        .tls
+        .as_ref()
+        .filter(|it| it.client_ca_file.is_some())?;
+    // Reading a pipe could block.
+    let path = Some(Path::new(cluster.commands.patroni_file()));
+    let patroni = PatroniFile::read(path.filter(|it| it.is_file() || it.is_dir())?).ok()?;
+    let is_ours = patroni.uses_etcd3_port(etcd3.listen.port);
+    let file = patroni
+        .etcd3_certificate()
+        .filter(|it| is_ours && it.is_absolute())?;
+    let result = match files.check_client_certificate(file) {
+        Ok(()) => Ok("accepted".into()),
+        Err(TlsError::File(_)) => return None,
+        Err(error) => Err(error.to_string()),
+    };
+    let name = format!("{}: etcd3: Patroni's certificate", cluster.name);
+    Some(described(&name, &escaped(&file.to_string_lossy()), result))
 }
 
 fn described(name: &str, address: &dyn Display, result: Result<String, String>) -> CheckResult {

@@ -22,6 +22,10 @@ pub fn check_client(_: &TlsClient) -> Result<(), TlsError> {
     unsupported()
 }
 
+pub fn check_client_certificate(_: &TlsServerFiles, _: &Path) -> Result<(), TlsError> {
+    unsupported()
+}
+
 pub fn review_ca_file(_: &Path, _: Option<&Path>) -> Vec<TlsFinding> {
     Vec::new()
 }

@@ -20,7 +20,7 @@ mod testing;
 #[cfg(feature = "tls")]
 mod tests;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 pub(super) use backend::TlsSession;
@@ -109,6 +109,14 @@ impl TlsServerFiles {
             .as_deref()
             .map(review)
             .unwrap_or_default()
+    }
+
+    /// Verifies a client's certificate file as the server would. It blocks.
+    ///
+    /// # Errors
+    /// The server would reject the certificate, or a file is unusable.
+    pub fn check_client_certificate(&self, cert_file: &Path) -> Result<(), TlsError> {
+        backend::check_client_certificate(self, cert_file)
     }
 }
 

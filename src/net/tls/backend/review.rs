@@ -2,14 +2,17 @@
 
 use std::path::Path;
 
+use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier as _;
 
-use super::cause::{date, named};
+use super::cause::{date, explain, named};
 use super::chain::Chain;
-use super::trust::parse_all;
+use super::trust::{TrustStore, parse_all};
+use super::verifier::ClientVerifier;
 use super::x509::X509;
 use super::{algorithms, pem, unsupported};
-use crate::net::tls::TlsFinding;
+use crate::net::tls::{TlsError, TlsFinding, TlsServerFiles};
 
 /// A file with more certificates is a public bundle, most of whose CAs are irrelevant.
 const PRIVATE_CAS_MAX: usize = 16;
@@ -68,4 +71,18 @@ fn problem_of_sibling(own: &Path, cas: &[X509<'_>], now: u64) -> Option<String> 
         "a client certificate like {} would be rejected: {diagnosis}",
         own.display()
     ))
+}
+
+/// Verifies the certificate file of a client as a server with `files` would.
+pub fn check_client_certificate(files: &TlsServerFiles, client: &Path) -> Result<(), TlsError> {
+    let (Some(ca_file), sent) = (&files.client_ca_file, pem::certificates(client)?) else {
+        return Ok(());
+    };
+    let own = pem::key_pair(&files.identity)?.cert;
+    let verifier = ClientVerifier::new(TrustStore::read(ca_file)?.into(), &own);
+    let verify = || {
+        let (leaf, intermediates) = sent.split_first().ok_or(CertificateError::BadEncoding)?;
+        verifier.verify_client_cert(leaf, intermediates, UnixTime::now())
+    };
+    verify().map(drop).map_err(|error| explain(&error))
 }
