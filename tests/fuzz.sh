@@ -7,11 +7,23 @@ set -eu
 cd "$(dirname "$0")/fuzz"
 seconds=${1:-60}
 [ $# -gt 0 ] && shift
-[ $# -gt 0 ] || set -- pickle session message snapshot command probe
+[ $# -gt 0 ] || set -- pickle session message snapshot command probe x509
 work=${CARGO_TARGET_DIR:-target}/fuzz-work
 mkdir -p "$work"
 work=$(cd "$work" && pwd)
 python3 seed.py ../data/vectors "$work/corpus"
+# The seeds of x509: a CA, and a chain of a leaf and that CA.
+mkdir -p "$work/corpus/x509"
+certificate() {
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -outform DER "$@" 2>"$work/openssl.log"
+}
+ca=$work/corpus/x509/seed-ca
+certificate -subj /CN=ca -keyout "$work/ca.key" -out "$ca" -addext keyUsage=keyCertSign \
+    -addext 'nameConstraints=permitted;DNS:example.org' -addext certificatePolicies=critical,1.2.3.4
+certificate -subj /CN=db.example.org -keyout "$work/leaf.key" -out "$work/leaf.der" -CA "$ca" -CAkey "$work/ca.key" \
+    -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=clientAuth -addext nsCertType=client \
+    -addext 'subjectAltName=DNS:*.example.org,IP:192.0.2.1,IP:::1'
+cat "$work/leaf.der" "$ca" >"$work/corpus/x509/seed-chain"
 # The crate forbids unsafe code: the address sanitizer would only slow us down.
 cargo +nightly fuzz build --fuzz-dir . --sanitizer none
 failed=0

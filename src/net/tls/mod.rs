@@ -24,6 +24,8 @@ use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 pub(super) use backend::TlsSession;
+#[cfg(all(feature = "tls", feature = "test-hooks"))]
+pub use backend::check_certificates;
 pub use backend::{clear_peer_warnings, peer_warnings};
 pub use server::{CertificateExpiry, HandshakeQueue, TlsServer};
 

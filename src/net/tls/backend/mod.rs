@@ -6,10 +6,12 @@
 //! * `chain`: orders certificates for reports; `review`: finds problems in CA files;
 //! * `cause` and `unsupported`: explain rejections;
 //! * `openssl` and `warnings`: report accepted chains that OpenSSL would reject;
-//! * `session`: handshakes and records.
+//! * `session`: handshakes and records; `fuzzing`: the entry point of the fuzz target.
 
 mod cause;
 mod chain;
+#[cfg(feature = "test-hooks")]
+mod fuzzing;
 mod legacy;
 mod names;
 mod openssl;
@@ -28,6 +30,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+#[cfg(feature = "test-hooks")]
+pub use fuzzing::check_certificates;
 pub use review::{check_client_certificate, review_ca_file};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;

@@ -1,5 +1,6 @@
 mod differential;
 mod files;
+mod mutations;
 mod names;
 
 use crate::net::tls::testing::TestPki;
