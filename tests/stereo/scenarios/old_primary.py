@@ -37,7 +37,9 @@ def _lose_the_successor(s: Stereo, fault: str, end: str) -> tuple[Node, Node]:
     s.step(f"{old}: reachable again")
     if fault == "pause":
         old.resume()
-    s.endure(s.timing["ttl"] + 5 if end == "power cut" else s.timing["retry_timeout"] + 6)
+    # The old primary has had its chance by then, unless it commits sooner.
+    returned, chance_s = clock.now(), s.timing["ttl"] + 5 if end == "power cut" else s.timing["retry_timeout"] + 6
+    await_that(lambda: old.application.first_after(returned) or clock.now() > returned + chance_s, chance_s + 30, s.describe)
     return old, new
 
 
