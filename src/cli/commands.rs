@@ -6,7 +6,8 @@
 use super::options::{
     ACCEPT_LOSS, BACK, CA_FILE, CERT_FILE, CLUSTER, CONFIG, CommandOption, FAST_FAILOVER, FORMAT,
     JSON, KEY_FILE, LOG_FORMAT, MIGRATE_CONFIG, NAGIOS, ONLINE, OS, OUTPUT, PASSWORD_FILE,
-    POSTGRESQL, RAFT_CONFIG, SHORT, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH, WRITE, ignored,
+    POSTGRESQL, RAFT_CONFIG, SHORT, STATIC_ADDRESS, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH,
+    WITNESS, WRITE, ignored,
 };
 
 /// The command was tried and failed.
@@ -261,7 +262,7 @@ pub const COMMANDS: &[CliCommand] = &[
              host. The files contain random passwords, which are not printed. Nothing is \
              overwritten. pg-witness help from-scratch explains the settings.",
         ],
-        options: &[OS, POSTGRESQL, TLS, FAST_FAILOVER],
+        options: &[OS, POSTGRESQL, WITNESS, STATIC_ADDRESS, TLS, FAST_FAILOVER],
         exit_codes: &[],
     },
     CliCommand {

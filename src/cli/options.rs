@@ -180,6 +180,19 @@ pub(super) const POSTGRESQL: CommandOption = flag(
 )
 .takes(OptionValue::Text("N"));
 
+pub(super) const WITNESS: CommandOption = flag(
+    "--witness",
+    "Print the steps for this kind of witness. The default is package.",
+)
+.takes(OptionValue::OneOf(&["package", "appliance", "container"]));
+
+pub(super) const STATIC_ADDRESS: CommandOption = flag(
+    "--static-address",
+    "Give the appliance this address instead of DHCP. Its DNS server is the gateway, unless a \
+     third address follows. Implies --witness appliance.",
+)
+.takes(OptionValue::Text("IP/PREFIX,GATEWAY"));
+
 pub(super) const TLS: CommandOption = flag(
     "--tls",
     "Use TLS for PostgreSQL, replication, Patroni's REST API and the status page.",

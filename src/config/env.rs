@@ -3,12 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Located, Place};
 
 /// Variables by name. It holds passwords: it has no `Debug`.
 #[derive(Clone, Default)]
-pub struct Env(BTreeMap<String, OsString>);
+pub struct Env {
+    variables: BTreeMap<String, OsString>,
+    /// The directory that stands for an appliance's boot partition; see `card`.
+    card: Option<PathBuf>,
+}
 
 impl Env {
     /// What this process was started with.
@@ -21,7 +26,7 @@ impl Env {
     /// With one variable more.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
-        self.0.insert(name.into(), value.into());
+        self.variables.insert(name.into(), value.into());
         self
     }
 
@@ -32,14 +37,26 @@ impl Env {
             .into_iter()
             .map(|(name, value)| (name, value.into()))
             .collect();
-        all.append(&mut self.0);
-        Self(all)
+        all.append(&mut self.variables);
+        self.variables = all;
+        self
+    }
+
+    /// Makes the paths of a configuration refer to `directory` instead of an appliance's boot partition.
+    #[must_use]
+    pub fn with_card(mut self, directory: &Path) -> Self {
+        self.card = Some(directory.into());
+        self
+    }
+
+    pub(super) fn card(&self) -> Option<&Path> {
+        self.card.as_deref()
     }
 
     /// The value of a variable; none when unset or empty, which is the same to
     /// Patroni. Fails on what is not UTF-8.
     pub fn text(&self, name: &str) -> Result<Option<&str>, ConfigError> {
-        let Some(value) = self.0.get(name).filter(|value| !value.is_empty()) else {
+        let Some(value) = self.variables.get(name).filter(|value| !value.is_empty()) else {
             return Ok(None);
         };
         value
@@ -55,14 +72,14 @@ impl Env {
     }
 
     /// The value of a variable that holds a path; none when unset or empty.
-    pub fn path(&self, name: &str) -> Option<&std::path::Path> {
-        let value = self.0.get(name).filter(|value| !value.is_empty())?;
-        Some(std::path::Path::new(value))
+    pub fn path(&self, name: &str) -> Option<&Path> {
+        let value = self.variables.get(name).filter(|value| !value.is_empty())?;
+        Some(Path::new(value))
     }
 
     /// The names that begin with `prefix` and are not empty, in order.
     pub fn names<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a str> {
-        self.0
+        self.variables
             .iter()
             .filter(move |(name, value)| name.starts_with(prefix) && !value.is_empty())
             .map(|(name, _)| name.as_str())
@@ -72,6 +89,9 @@ impl Env {
 impl<K: Into<String>, V: Into<OsString>> FromIterator<(K, V)> for Env {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(variables: I) -> Self {
         let owned = |(name, value): (K, V)| (name.into(), value.into());
-        Self(variables.into_iter().map(owned).collect())
+        Self {
+            variables: variables.into_iter().map(owned).collect(),
+            card: None,
+        }
     }
 }

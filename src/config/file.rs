@@ -94,6 +94,9 @@ fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
 pub fn read(path: &Path) -> Result<Text, ConfigError> {
     let place = Place::top(path.display().to_string());
     let (bytes, mode) = read_capped(path, CONFIG_BYTES_MAX, &place)?;
+    if bytes.starts_with(b"{\\rtf") {
+        return Err(place.unreadable("it is rich text (RTF); save it as plain text"));
+    }
     let utf16 = [&[0xff, 0xfe][..], &[0xfe, 0xff]];
     let why = match utf16.iter().any(|mark| bytes.starts_with(mark)) {
         true => "it is UTF-16 text; save it as UTF-8",
@@ -102,6 +105,12 @@ pub fn read(path: &Path) -> Result<Text, ConfigError> {
     let text = std::str::from_utf8(&bytes).map_err(|_| place.unreadable(why))?;
     let text = Zeroizing::new(without_mark(text).to_owned());
     Ok(Text { place, text, mode })
+}
+
+/// Reads a configuration file in whatever encoding it has.
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, ConfigError> {
+    let place = Place::top(path.display().to_string());
+    read_capped(path, CONFIG_BYTES_MAX, &place).map(|(bytes, _)| bytes)
 }
 
 /// The text without the mark of its encoding that some editors put before it.
@@ -234,7 +243,8 @@ pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigE
     let credential = env
         .path(CREDENTIALS)
         .is_some_and(|folder| path.value.starts_with(folder));
-    if mode & USED_BY_OTHERS != 0 && !credential {
+    // An appliance mounts its boot partition for the witness alone.
+    if mode & USED_BY_OTHERS != 0 && !credential && env.card().is_none() {
         return Err(path.place.refuse(format!(
             "{name} has mode {mode:03o}, so others can read or change the password; hide it from \
              them: {}",

@@ -17,8 +17,8 @@ use super::section::{Section, Written};
 use super::variables::{NOTIFY_SOCKET, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, Config, ConfigSource, LogConfig, NotifyConfig, ProbeConfig, Source};
 use super::{
-    clusters, demo, dialect, file, http, json, keys, level, patroni_directory, raft_conflict,
-    service, value_lints, variables, warnings,
+    card, clusters, demo, dialect, file, http, json, keys, level, patroni_directory, raft_conflict,
+    salvage, service, value_lints, variables, warnings,
 };
 use crate::reactor;
 use crate::util::limits;
@@ -144,8 +144,10 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
 pub fn appliance_alone(path: &Path, env: &Env) -> ApplianceConfig {
     let text = file::read(path).ok();
     let top = text.and_then(|file| json::read(&file.text, &file.place, keys::FILE).ok());
-    let found = appliance::read(&mut top.unwrap_or_else(no_file), env);
-    found.ok().flatten().unwrap_or_default()
+    let bytes = file::read_bytes(path).unwrap_or_default();
+    let mut candidates = top.into_iter().chain(salvage::candidates(&bytes));
+    let found = candidates.find_map(|mut top| appliance::read(&mut top, env).ok());
+    found.flatten().unwrap_or_default()
 }
 
 /// The top of our own file where there is none, for the variables to go over.
@@ -361,6 +363,7 @@ fn cluster_file(
 ) -> Result<Section, ConfigError> {
     let file = file::read(path)?;
     let mut cluster = json::read(&file.text, &file.place, keys::CLUSTER)?;
+    card::translate(&mut cluster, env)?;
     refuse_empty_password(&cluster)?;
     check_privacy(&cluster, &file, path, env, warnings);
     if !cluster.has("name") {
@@ -378,6 +381,7 @@ fn load_json(
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
     let mut top = json::read(&file.text, &file.place, keys::FILE)?;
+    card::translate(&mut top, env)?;
     let mut written = top.take_all("clusters");
     for cluster in &written {
         refuse_empty_password(cluster)?;

@@ -166,6 +166,22 @@ impl Section {
         }
     }
 
+    /// Calls `change` with each key that has a text, also in nested sections, until it fails.
+    pub fn try_for_each_text(
+        &mut self,
+        change: &mut impl FnMut(&str, &mut Located<String>) -> Result<(), ConfigError>,
+    ) -> Result<(), ConfigError> {
+        self.values
+            .iter_mut()
+            .try_for_each(|(key, value)| match value {
+                Written::Text(text) => change(key, text),
+                Written::Sections(nested) => nested
+                    .iter_mut()
+                    .try_for_each(|it| it.try_for_each_text(change)),
+                _ => Ok(()),
+            })
+    }
+
     /// Takes out the objects of a key: none, its one, or its list.
     pub fn take_all(&mut self, key: &str) -> Vec<Self> {
         debug_assert!(self.keys.iter().any(|it| it.name == key), "{key}");

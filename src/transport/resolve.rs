@@ -11,10 +11,15 @@ use pysyncobj::address::Address;
 use crate::reactor::{self, Instant, TcpStream, Timer, before, within};
 use crate::util::limits;
 
+/// The kind of error with which [`connect`] reports a failed name lookup.
+pub const UNRESOLVED: io::ErrorKind = io::ErrorKind::NotFound;
+
 /// The addresses behind a member's name, IPv4 first as PySyncObj prefers
 /// (spec 1.2).
-async fn resolve(address: &Address) -> io::Result<Vec<SocketAddr>> {
-    let found = reactor::resolve(address.host(), address.port()).await?;
+async fn resolve(address: &Address, deadline: Instant) -> io::Result<Vec<SocketAddr>> {
+    let found = before(deadline, reactor::resolve(address.host(), address.port())).await;
+    let found = found.unwrap_or_else(|| Err(io::Error::other("the name lookup timed out")));
+    let found = found.map_err(|error| io::Error::new(UNRESOLVED, error))?;
     let (mut first, second): (Vec<_>, Vec<_>) = found.into_iter().partition(SocketAddr::is_ipv4);
     first.extend(second);
     Ok(first)
@@ -29,7 +34,7 @@ pub async fn connect(address: &Address) -> io::Result<TcpStream> {
     let connect = async {
         loop {
             let mut failures = Vec::new();
-            let mut targets = resolve(address).await?.into_iter();
+            let mut targets = resolve(address, deadline).await?.into_iter();
             while let Some(target) = targets.next() {
                 // An address that drops packets leaves time for those after it.
                 let left = deadline.saturating_duration_since(Instant::now());
@@ -56,7 +61,7 @@ pub async fn connect(address: &Address) -> io::Result<TcpStream> {
 fn least_certain(mut failures: Vec<io::Error>) -> io::Error {
     let other = failures.iter().position(|e| e.kind() != ConnectionRefused);
     match failures.is_empty() {
-        true => io::Error::new(io::ErrorKind::NotFound, "the name has no address"),
+        true => io::Error::new(UNRESOLVED, "the name has no address"),
         false => failures.swap_remove(other.unwrap_or_default()),
     }
 }

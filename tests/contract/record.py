@@ -36,6 +36,7 @@ OPTIONS = [
     "--ca-file missing", "--cert-file missing --key-file missing", "--tls", "--fast-failover",
     *(f"--os {name}" for name in ("debian-12", "debian-13", "ubuntu-24.04", "rhel-9")),
     *(f"--postgresql {major}" for major in (14, 18)),
+    *(f"--witness {name}" for name in ("package", "appliance", "container")), "--static-address 10.77.0.13/24,10.77.0.1",
 ]
 QUERIES = ["?cluster=stereo", "?format=charm", "?format=text"]
 EXIT_USAGE = "exit 2"

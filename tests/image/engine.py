@@ -16,8 +16,8 @@ HELD = ("--network", "host", "--read-only", "--cap-drop", "ALL",
 
 
 class Engine:
-    def __init__(self, folder):
-        self.folder = folder
+    def __init__(self, folder, machine=None):
+        self.folder, self.machine = folder, machine
         self.socket = folder / "sock"
         self.daemon = None
 
@@ -26,7 +26,7 @@ class Engine:
             ["dockerd", "--data-root", self.folder / "data", "--exec-root", self.folder / "exec",
              "--pidfile", self.folder / "pid", "--host", f"unix://{self.socket}",
              "--bridge=none", "--iptables=false", "--ip6tables=false", "--ip-masq=false"],
-            self.folder / "log")
+            self.folder / "log", self.machine)
         try:
             await_that(lambda: self("info", check=False).returncode == 0, 60,
                        lambda: "dockerd:\n" + (self.folder / "log").read_text()[-3000:])

@@ -4,14 +4,16 @@
 use std::ffi::CStr;
 use std::fs;
 use std::io;
+use std::os::unix::fs::symlink;
 use std::path::Path;
 
+use pg_witness::config::CONFIG_DIRECTORY;
 use rustix::fs::{Mode, chmod};
 use rustix::io::Errno;
 use rustix::mount::{MountFlags, UnmountFlags, mount, mount_remount, unmount};
 
 /// Where the boot partition is mounted, read-only.
-pub const BOOT: &str = "/boot";
+pub const BOOT: &str = pg_witness::config::BOOT;
 
 /// Where the partition for a Raspberry Pi's second system is mounted, read-only.
 pub const RESERVE: &str = "/run/reserve";
@@ -52,6 +54,9 @@ pub fn kernel() {
         let _ = fs::create_dir_all(folder);
     }
     let _ = chmod("/tmp", Mode::from_raw_mode(0o1777));
+    // The card holds what other hosts have in /etc.
+    let _ = symlink(BOOT, CONFIG_DIRECTORY);
+    let _ = symlink(Path::new(BOOT).join("hosts"), "/etc/hosts");
 }
 
 /// Flags for the card's partitions, which hold only data.

@@ -71,7 +71,7 @@ pub const NO_INTERFACE: &str = "Waiting for a network interface.";
 pub const NO_LINK: &str = "No link on the network interface: is the cable in?";
 
 /// The DHCP server is silent.
-pub const NO_LEASE: &str = "Waiting for an address: no DHCP server has answered yet.";
+const NO_LEASE: &str = "Waiting for an address: no DHCP server has answered yet.";
 
 /// SNTP has not answered.
 pub const NO_TIME: &str = "The clock is not trusted: no time server has answered yet. Times in the log are wrong; no vote depends on them.";
@@ -82,6 +82,11 @@ pub const TIME_OFF: &str = "The clock is not trusted: no time server is configur
 /// No watchdog driver.
 pub const NO_WATCHDOG: &str =
     "No hardware watchdog: if the machine hangs, only a power cycle restarts it.";
+
+/// Returns the note for an interface without a DHCP lease.
+pub fn no_lease(mac: Mac) -> String {
+    format!("{NO_LEASE} The MAC address is {}.", hardware_address(mac))
+}
 
 /// The note for an invalid configuration.
 pub fn refused(error: &str) -> String {
@@ -130,7 +135,7 @@ pub fn rival(address: Ipv4Addr, other: Mac) -> String {
 }
 
 /// `02:00:00:00:00:09`
-fn hardware_address(mac: Mac) -> String {
+pub fn hardware_address(mac: Mac) -> String {
     mac.map(|byte| format!("{byte:02x}")).join(":")
 }
 

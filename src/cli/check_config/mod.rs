@@ -2,6 +2,7 @@
 //! as present or absent (S11). [`online`] compares it with what is there.
 
 use std::fmt::Write as _;
+use std::path::Path;
 use std::process::ExitCode;
 
 use super::commands;
@@ -27,6 +28,13 @@ mod tls;
 /// # Errors
 /// The configuration is invalid.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+    let is_for_appliance = env.path(config::ON_A_BOARD).is_some() && !host::is_board();
+    let file = source.file.as_deref().filter(|_| is_for_appliance);
+    let file = file.and_then(|it| std::path::absolute(it).ok());
+    let env = match file.as_deref().and_then(Path::parent) {
+        Some(card) => &env.clone().with_card(card),
+        None => env,
+    };
     config::load(source, env).inspect_err(|_| {
         let file = source.file.as_deref();
         for warning in file

@@ -3,9 +3,10 @@
 
 use super::address::HostAddress;
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
+use super::platform::{Platform, StaticAddress};
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
-use crate::cli::options::{FAST_FAILOVER, OS, POSTGRESQL, TLS};
+use crate::cli::options::{FAST_FAILOVER, OS, POSTGRESQL, STATIC_ADDRESS, TLS, WITNESS};
 use crate::config::shown;
 
 /// Patroni names a replication slot after each server, and PostgreSQL limits that name.
@@ -18,6 +19,7 @@ pub struct NewCluster {
     pub(super) name: String,
     pub(super) servers: [NewHost; 2],
     pub(super) witness: NewHost,
+    pub(super) platform: Platform,
     pub(super) os: &'static Distribution,
     /// The major version.
     pub(super) postgresql: u8,
@@ -61,10 +63,13 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
     };
     let os = Distribution::named(arguments.text(OS)?.as_deref());
     let version = arguments.text(POSTGRESQL)?;
+    let (name, servers) = (name(cluster)?, [host(first)?, host(second)?]);
+    let witness = host(witness)?;
     let cluster = NewCluster {
-        name: name(cluster)?,
-        servers: [host(first)?, host(second)?],
-        witness: host(witness)?,
+        name,
+        servers,
+        platform: platform(arguments, &witness)?,
+        witness,
         os,
         postgresql: version
             .as_deref()
@@ -88,6 +93,21 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         ));
     }
     Ok(cluster)
+}
+
+fn platform(arguments: &mut Arguments, witness: &NewHost) -> Result<Platform, UsageError> {
+    let address = arguments.text(STATIC_ADDRESS)?;
+    match (arguments.text(WITNESS)?.as_deref(), address) {
+        (None | Some("appliance"), Some(text)) => StaticAddress::parse(&text, &witness.address)
+            .map(|it| Platform::Appliance(Some(it)))
+            .map_err(|why| refused(&text, &why)),
+        (_, Some(_)) => Err(UsageError::new(
+            "--static-address applies only to --witness appliance",
+        )),
+        (Some("appliance"), None) => Ok(Platform::Appliance(None)),
+        (Some("container"), None) => Ok(Platform::Container),
+        (_, None) => Ok(Platform::Package),
+    }
 }
 
 fn refused(word: &str, why: &str) -> UsageError {

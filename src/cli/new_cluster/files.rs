@@ -3,6 +3,7 @@
 use zeroize::Zeroizing;
 
 use super::args::{NewCluster, NewHost};
+use super::platform::{Platform, StaticAddress};
 use crate::config::DEFAULT_PATRONI_FILE;
 
 pub(super) const RAFT_PORT: u16 = 2222;
@@ -80,13 +81,17 @@ fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) ->
   }},"#,
         host.address.wildcard()
     );
+    let appliance = match &cluster.platform {
+        Platform::Appliance(Some(network)) if !cluster.is_server(host) => appliance(network),
+        _ => String::new(),
+    };
     let probe_tls = r#",
     "sslmode": "verify-full",
     "sslrootcert": "/etc/pg-witness/ca.crt",
     "rest_api_ca_file": "/etc/pg-witness/ca.crt""#;
     format!(
         r#"{{
-  "data_dir": "/var/lib/pg-witness",{http}
+  "data_dir": "/var/lib/pg-witness",{appliance}{http}
   "probe": {{
     "user": "{PROBE_ROLE}"{probe_tls}
   }},
@@ -108,6 +113,19 @@ fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) ->
         password = *secrets.raft,
         etcd3 = only_if(cluster.is_server(host), &etcd3),
     )
+}
+
+fn appliance(network: &StaticAddress) -> String {
+    let (address, prefix) = (network.address, network.prefix);
+    let family = only_if(address.is_ipv6(), "6");
+    let mut keys = vec![format!(r#""address{family}": "{address}/{prefix}""#)];
+    keys.extend(
+        network
+            .gateway
+            .map(|it| format!(r#""gateway{family}": "{it}""#)),
+    );
+    keys.extend(network.dns.map(|it| format!(r#""dns": ["{it}"]"#)));
+    format!("\n  \"appliance\": {{{}}},", keys.join(", "))
 }
 
 fn patroni(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {

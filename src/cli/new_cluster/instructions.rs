@@ -4,6 +4,8 @@ use super::address::HostAddress;
 use super::args::{NewCluster, NewHost};
 use super::files::{POSTGRESQL_PORT, RAFT_PORT, REST_API_PORT, STATUS_PORT};
 use super::os::{PINNED_PATRONI, PackageManager};
+use super::platform::Platform;
+use super::witness_steps;
 use crate::config::{Commands, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
 
 const FAST_FAILOVER_PRICE: &str = "
@@ -38,19 +40,38 @@ pub(super) fn text(cluster: &NewCluster) -> String {
                        or create them here with OpenSSL 3";
         text += &block(heading, &create_certificates(cluster));
     }
-    text += "\nCopy each subdirectory and the pg-witness package to its freshly installed host. Run these\n\
-             commands as root in the directory that contains both. The order of the hosts does not matter.\n";
+    let is_package = cluster.platform == Platform::Package;
+    let (whose, any_host) = if is_package {
+        ("", "any host")
+    } else {
+        ("server's ", "a server")
+    };
+    text += &format!(
+        "\nCopy each {whose}subdirectory and the pg-witness package to its freshly installed host. Run these\n\
+         commands as root in the directory that contains both. The order of the hosts does not matter.\n"
+    );
     text += &block(WATCHDOG, &enable_watchdog());
-    for host in cluster.hosts() {
-        let commands = if cluster.is_server(host) {
-            set_up_server(cluster, host)
-        } else {
-            set_up_witness(cluster, host)
-        };
-        text += &block(&format!("On {} ({})", host.name, host.address), &commands);
+    let on = |host: &NewHost| format!("On {} ({})", host.name, host.address);
+    for server in &cluster.servers {
+        text += &block(&on(server), &set_up_server(cluster, server));
     }
+    let witness = &cluster.witness;
+    text += &match &cluster.platform {
+        Platform::Package => block(&on(witness), &set_up_witness(cluster, witness)),
+        Platform::Appliance(network) => witness_steps::appliance(cluster, network.as_ref()),
+        Platform::Container => block(
+            &format!(
+                "{}, with Docker, its subdirectory and the container image",
+                on(witness)
+            ),
+            &witness_steps::container(cluster),
+        ),
+    };
     let status = Commands::status_of_the_package();
-    text += &block("Then on any host, until it reports Yes", &[status]);
+    text += &block(
+        &format!("Then on {any_host}, until it reports Yes"),
+        &[status],
+    );
     if cluster.tls {
         let address = cluster.witness.address.with_port(STATUS_PORT);
         text += &format!(
@@ -62,7 +83,7 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     )
 }
 
-fn block(heading: &str, commands: &[String]) -> String {
+pub(super) fn block(heading: &str, commands: &[String]) -> String {
     format!("\n{heading}:\n\n    {}\n", commands.join("\n    "))
 }
 
@@ -204,7 +225,7 @@ fn install_pinned_patroni(cluster: &NewCluster, host: &NewHost) -> [String; 4] {
     ]
 }
 
-fn certificates(NewHost { name, .. }: &NewHost) -> String {
+pub(super) fn certificates(NewHost { name, .. }: &NewHost) -> String {
     format!("{name}/ca.crt {name}/server.crt {name}/server.key")
 }
 
@@ -246,7 +267,7 @@ fn configure_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
 
 /// Returns the command that admits the two other hosts through firewalld, which only RHEL enables
 /// by default.
-fn open_firewall(cluster: &NewCluster, host: &NewHost, ports: &[u16]) -> Option<String> {
+pub(super) fn open_firewall(cluster: &NewCluster, host: &NewHost, ports: &[u16]) -> Option<String> {
     let ports = ports.iter().chain(cluster.tls.then_some(&STATUS_PORT));
     let ports: Vec<_> = ports.map(u16::to_string).collect();
     let source = |NewHost { address, .. }: &NewHost| {

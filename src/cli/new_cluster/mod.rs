@@ -19,6 +19,8 @@ pub mod args;
 mod files;
 mod instructions;
 mod os;
+mod platform;
+mod witness_steps;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(cluster: &NewCluster) -> Result<(), Failure> {

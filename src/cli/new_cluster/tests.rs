@@ -80,13 +80,90 @@ fn tls_and_fast_failover_are_off_unless_requested() {
 
 #[test]
 fn printed_commands_are_valid_shell_on_every_os() {
-    for os in crate::cli::options::OS_NAMES {
-        let words = format!("a b=b c=c d=10.0.0.3 --tls --postgresql 18 --os {os}");
+    let platforms = ["package", "appliance", "container"];
+    let systems = crate::cli::options::OS_NAMES.into_iter();
+    for (os, witness) in systems.flat_map(|os| platforms.map(|it| (os, it))) {
+        let words =
+            format!("a b=b c=c d=10.0.0.3 --tls --postgresql 18 --os {os} --witness {witness}");
         let text = instructions::text(&ordered(&words).unwrap());
         let commands: Vec<_> = text.lines().filter(|it| it.starts_with(' ')).collect();
         let mut shell = std::process::Command::new("sh");
         let status = shell.arg("-nc").arg(commands.join("\n")).status();
         assert!(status.unwrap().success(), "{text}");
+    }
+}
+
+#[test]
+fn platform_changes_the_steps_and_no_file() {
+    for options in ["", "--tls", "--tls --fast-failover"] {
+        let of = |more| ordered(&format!("{ORDERS} {options} {more}")).unwrap();
+        assert_eq!(of("--witness package"), of(""));
+        for (option, step) in [
+            ("--witness appliance", "cp orders/witness/* "),
+            ("--witness container", "docker run "),
+        ] {
+            let [files, default] = [option, ""].map(|it| files::all(&of(it), &secrets()));
+            assert_eq!(files, default);
+            assert!(instructions::text(&of(option)).contains(step), "{step}");
+            assert!(!instructions::text(&of("")).contains(step), "{step}");
+        }
+    }
+}
+
+#[test]
+fn static_address_is_accepted_by_the_appliance() {
+    for (hosts, address, section) in [
+        (
+            "b=b c=c d=d",
+            "10.0.3.9/24,10.0.3.1",
+            r#"{"address": "10.0.3.9/24", "gateway": "10.0.3.1", "dns": ["10.0.3.1"]}"#,
+        ),
+        (
+            "b=b c=c d=10.0.3.9",
+            "10.0.3.9/8",
+            r#"{"address": "10.0.3.9/8"}"#,
+        ),
+        (
+            "b=b c=c d=d",
+            "10.0.3.9/8,10.0.3.1,10.0.0.53",
+            r#""dns": ["10.0.0.53"]"#,
+        ),
+        (
+            "b=fd00::1 c=fd00::2 d=fd00::9",
+            "fd00::9/64,fe80::1",
+            r#"{"address6": "fd00::9/64", "gateway6": "fe80::1"}"#,
+        ),
+    ] {
+        let here = tempfile::tempdir().unwrap();
+        let cluster = ordered(&format!("a {hosts} --tls --static-address {address}")).unwrap();
+        write(&cluster, &here.path().join("a")).unwrap();
+        let file = |host| here.path().join(format!("a/{host}/pg-witness.json"));
+        assert!(fs::read_to_string(file("d")).unwrap().contains(section));
+        assert!(!fs::read_to_string(file("b")).unwrap().contains("appliance"));
+        let env = Env::default().with(config::ON_A_BOARD, "1");
+        let config = crate::cli::check_config::load(&ConfigSource::named(Some(file("d"))), &env);
+        assert_eq!(config.unwrap().warnings, [""; 0]);
+    }
+}
+
+#[test]
+fn invalid_static_address_is_rejected_with_the_remedy() {
+    for (witness, address, wanted) in [
+        ("d", "10.0.3.9", "write ADDRESS/PREFIX"),
+        ("d", "10.0.3.9/33", "write ADDRESS/PREFIX"),
+        ("d", "10.0.3.0/24", "write ADDRESS/PREFIX"),
+        ("d", "10.0.3.9/24,", "write ADDRESS/PREFIX"),
+        ("d", "10.0.3.9/24,10.0.3.1,10.0.3.1,10.0.3.1", "write"),
+        ("d", "10.0.3.9/24,10.0.4.1", "the gateway must be"),
+        ("d", "10.0.3.9/24,10.0.3.9", "the gateway must be"),
+        ("d", "10.0.3.9/24,fd00::1", "the gateway must be"),
+        ("d", "fd00::9/64", "needs an IPv4 address"),
+        ("10.0.3.8", "10.0.3.9/24", "address is 10.0.3.8"),
+        ("d", "10.0.3.9/24 --witness container", "applies only to"),
+    ] {
+        let words = format!("a b=b c=c d={witness} --static-address {address}");
+        let error = ordered(&words).unwrap_err();
+        assert!(error.contains(wanted), "{words}: {error}");
     }
 }
 

@@ -3,6 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use zeroize::Zeroizing;
+
+pub(super) use self::syntax::CURLY_QUOTES;
 use self::syntax::JsonText;
 use super::error::{ConfigError, Place};
 use super::section::{Section, Written};
@@ -13,6 +16,22 @@ mod syntax;
 
 /// Reads a text that is one object with these keys.
 pub fn read(text: &str, place: &Place, keys: &'static [Setting]) -> Result<Section, ConfigError> {
+    read_exactly(text, place, keys).map_err(|error| {
+        // A curly quote at the end of a text causes an error only further on.
+        let straightened = Zeroizing::new(text.replace(CURLY_QUOTES, "\""));
+        if read_exactly(&straightened, place, keys).is_ok() {
+            JsonText::new(text, place).refuse_first_curly_quote()
+        } else {
+            error
+        }
+    })
+}
+
+fn read_exactly(
+    text: &str,
+    place: &Place,
+    keys: &'static [Setting],
+) -> Result<Section, ConfigError> {
     let mut json = JsonText::new(text, place);
     if !json.opens("{")? {
         return Err(json.refuse("not a configuration: it must be an object, {\"clusters\": [...]}"));

@@ -11,6 +11,11 @@ const ESCAPED_BYTES_MAX: usize = 4096;
 
 const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
 
+/// The quotation marks with which word processors replace `"`.
+pub(in crate::config) const CURLY_QUOTES: [char; 3] = ['“', '”', '„'];
+
+const CURLY_QUOTE: &str =
+    "not JSON: a curly quote; write \" instead, and turn off the editor's smart quotes";
 const NO_VALUE: &str = "not JSON: the file ends where a value should stand";
 const OPEN_OBJECT: &str = "not JSON: the file ends inside an object; add }";
 const COMMA_TOO_MANY: &str = "not JSON: a comma too many";
@@ -148,6 +153,14 @@ impl<'a> JsonText<'a> {
         self.file.syntax(line, row.chars().count() + 1, what)
     }
 
+    /// Returns the error for the first curly quote that has not been read.
+    pub fn refuse_first_curly_quote(mut self) -> ConfigError {
+        self.rest = self
+            .rest
+            .trim_start_matches(|it| !CURLY_QUOTES.contains(&it));
+        self.refuse(CURLY_QUOTE)
+    }
+
     /// Goes to the next token; `if_none` is the error if there is none.
     fn skip_blanks(&mut self, if_none: &str) -> Result<(), ConfigError> {
         self.trim()?;
@@ -157,11 +170,14 @@ impl<'a> JsonText<'a> {
         }
     }
 
-    /// Skips white space, and refuses a comment.
+    /// Skips white space, and refuses a comment or a curly quote.
     fn trim(&mut self) -> Result<(), ConfigError> {
         self.rest = self.rest.trim_start_matches(BLANKS);
         if ["#", "//", "/*"].iter().any(|it| self.rest.starts_with(it)) {
             return Err(self.refuse("JSON does not allow comments; remove this one"));
+        }
+        if self.rest.starts_with(CURLY_QUOTES) {
+            return Err(self.refuse(CURLY_QUOTE));
         }
         Ok(())
     }

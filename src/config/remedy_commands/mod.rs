@@ -80,6 +80,11 @@ impl Commands {
         format!("{NAME} status")
     }
 
+    /// Returns the command that validates an appliance's `file` on another host.
+    pub fn check_for_an_appliance(file: &str) -> String {
+        format!("{ON_A_BOARD}=1 {NAME} check-config {file}")
+    }
+
     /// Those for `cluster`, which `source` configured together with `env`.
     pub fn new(cluster: &ClusterConfig, source: &Source, env: &Env, process: &Process) -> Self {
         let on_a_board = env.path(ON_A_BOARD).is_some();

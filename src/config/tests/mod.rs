@@ -12,6 +12,7 @@ use super::*;
 use crate::cli::check_config;
 use crate::util::limits;
 
+mod card;
 mod files;
 mod manual;
 mod table;

@@ -24,6 +24,7 @@ use crate::member::replication::reassembly::Reassembled;
 use crate::member::state::keep;
 use crate::raft::leader::Peer;
 use crate::transport::connection::{Closed, Connection};
+use crate::transport::resolve::UNRESOLVED;
 use crate::util::limits;
 
 impl Member {
@@ -193,6 +194,7 @@ impl Member {
     pub(crate) fn on_unreachable(&mut self, peer: &Address, error: &io::Error) {
         if let Some(link) = self.links.get_mut(peer) {
             link.report.failed_hello = None;
+            link.report.is_unresolved = error.kind() == UNRESOLVED;
         }
         self.report_unreachable(peer, error);
     }

@@ -169,6 +169,8 @@ pub struct Reported {
     pub has_answered: bool,
     /// Time since which the peer has replied to requests without having a Raft connection to us.
     pub answers_unlinked: Option<Instant>,
+    /// True if the latest attempt to connect to the peer failed in the lookup of its host name.
+    pub is_unresolved: bool,
     /// The peer's latest failed handshake.
     pub failed_hello: Option<FailedHello>,
 }

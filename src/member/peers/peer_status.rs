@@ -16,6 +16,7 @@ use crate::reactor::Instant;
 use crate::status::reason::Reason;
 use crate::status::shown;
 use crate::transport::connection::Connection;
+use crate::transport::resolve::UNRESOLVED;
 use crate::transport::utility_client::NoReply;
 use crate::util::limits;
 
@@ -48,6 +49,14 @@ impl Member {
         let (has_answered, took) = (error.is_none(), self.since(asked));
         if let Some(link) = self.links.get_mut(peer) {
             link.report.has_answered = has_answered;
+            match error {
+                // The request may have timed out during the lookup.
+                Some(NoReply::Late) => {}
+                Some(NoReply::Unreachable(why)) => {
+                    link.report.is_unresolved = why.kind() == UNRESOLVED
+                }
+                _ => link.report.is_unresolved = false,
+            }
             let is_unlinked = has_answered && link.connection.is_none();
             let since = &mut link.report.answers_unlinked;
             *since = is_unlinked.then(|| since.unwrap_or(asked));

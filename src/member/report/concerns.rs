@@ -99,6 +99,11 @@ impl Member {
         for peer in self.own_addresses() {
             add(Concern::OwnAddress, peer.as_str(), None);
         }
+        for (peer, link) in &self.links {
+            if link.report.is_unresolved && link.connection.is_none() {
+                add(Concern::Unresolved, peer.host(), None);
+            }
+        }
         for peer in self.not_dialling() {
             add(Concern::NotDialled, peer.as_str(), None);
         }

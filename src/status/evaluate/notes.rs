@@ -11,11 +11,20 @@ use crate::status::release::PatroniRelease;
 use crate::status::seen::Seen;
 use crate::status::settings::SynchronousCommit;
 use crate::status::{Level, Note, PgMember, Raft, Scope, SyncMode, format};
-use crate::util::limits::{KV_BYTES_QUOTA, KV_BYTES_WARN};
+use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN};
 
 /// From here on a clock is worth a word: half of what Patroni leaves between
 /// `ttl` and its own retries.
 pub const CLOCK_MS_MAX: i64 = 5_000;
+
+const SET_OUR_CLOCK: &str =
+    "Let this host reach an NTP server; on an appliance, name one in appliance.ntp";
+
+/// Returns `true` if the server's clock is so far ahead that ours must have started at the epoch.
+fn shows_our_clock_unset(member: &PgMember) -> bool {
+    let ahead_ms = member.clock_ahead_ms.and_then(|it| u128::try_from(it).ok());
+    ahead_ms.is_some_and(|it| it >= CLOCK_MIN.as_millis())
+}
 
 /// The notes of one PostgreSQL cluster.
 pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
@@ -38,6 +47,13 @@ pub fn observe(raft: &Raft, scope: &Scope) -> Vec<Note> {
     for member in &scope.members {
         probe_against_key(scope, member, &mut notes);
         of_member(member, &mut notes);
+    }
+    if scope.members.iter().any(shows_our_clock_unset) {
+        let text = format!("The clock of {} is not set.", raft.subject());
+        notes.push(Note {
+            reason: Some("clock-not-set"),
+            ..Note::new(Level::Warning, text).with_remedy(Remedy::new(SET_OUR_CLOCK, None))
+        });
     }
     of_primary(scope, &mut notes);
     notes.extend(tuning::advice(scope));
@@ -247,8 +263,11 @@ fn probe_against_key(scope: &Scope, member: &PgMember, notes: &mut Vec<Note>) {
             "cannot check it"
         };
         let text = format!("TLS to PostgreSQL on {name} fails, so the probe {effect}: {why}.");
-        let advice = "Correct the certificate, or probe.sslmode and probe.sslrootcert: see \
-                      pg-witness help tls";
+        let advice = if shows_our_clock_unset(member) {
+            SET_OUR_CLOCK
+        } else {
+            "Correct the certificate, or probe.sslmode and probe.sslrootcert: see pg-witness help tls"
+        };
         notes.push(Note {
             reason: Some("probe-tls-failed"),
             ..Note::new(Level::Warning, text).with_remedy(Remedy::new(advice, None))
@@ -300,6 +319,7 @@ fn of_member(member: &PgMember, notes: &mut Vec<Note>) {
     }
     if let Some(ahead) = member.clock_ahead_ms
         && !(-CLOCK_MS_MAX..=CLOCK_MS_MAX).contains(&ahead)
+        && !shows_our_clock_unset(member)
     {
         let side = match ahead > 0 {
             true => "ahead of ours",

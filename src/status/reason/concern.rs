@@ -35,6 +35,8 @@ pub enum Concern {
     CutLine,
     /// Nobody hears a member, and the group can do without it.
     DeadMember,
+    /// The lookup of a disconnected member's host name fails.
+    Unresolved,
     /// A member that is to dial this witness answers it, and does not come.
     NotDialled,
     /// A member that this witness dials answers its questions, and closes each link.
@@ -67,6 +69,7 @@ impl Concern {
             Self::VolatileState => "volatile-state",
             Self::CutLine => "cut-line",
             Self::DeadMember => "dead-member",
+            Self::Unresolved => "unresolved-name",
             Self::NotDialled => "not-dialled",
             Self::NotListed => "not-listed",
             Self::OwnAddress => "own-address",
@@ -91,6 +94,7 @@ impl Concern {
             | Self::SecondWitness
             | Self::SlowDisk
             | Self::VolatileState
+            | Self::Unresolved
             | Self::CutLine
             | Self::StoreV2Client
             | Self::StoreTlsClient
@@ -150,6 +154,7 @@ impl Concern {
             Self::DeadMember => {
                 format!("No member hears {about}, and it still counts towards the majority.")
             }
+            Self::Unresolved => format!("{opening} cannot resolve the host name {about}."),
             Self::NotDialled => {
                 format!("{about} answers {subject}, but does not connect to it.")
             }
@@ -186,6 +191,10 @@ impl Concern {
             Self::NotDialled if is_board => {
                 "Check that self_addr in pg-witness.json on the card is this board's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
             }
+            Self::Unresolved if is_board => {
+                "Add the name to DNS, or write its address and the name into the file hosts on the SD card"
+            }
+            Self::Unresolved => "Add the name to DNS, or to /etc/hosts on this host",
             Self::SlowDisk if is_board => NEW_CARD,
             Self::VolatileState if is_board => {
                 "The log shows why the data partition is not used. If it is too small, serve fewer clusters on this appliance"

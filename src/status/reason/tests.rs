@@ -177,7 +177,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 19] = [
+const CONCERNS: [(Concern, [bool; 2]); 20] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -188,6 +188,7 @@ const CONCERNS: [(Concern, [bool; 2]); 19] = [
     (Concern::StoreUnused, [false, false]),
     (Concern::SlowDisk, [false, false]),
     (Concern::VolatileState, [false, false]),
+    (Concern::Unresolved, [false, false]),
     (Concern::CutLine, [false, false]),
     (Concern::DeadMember, [false, false]),
     (Concern::NotDialled, [false, true]),

@@ -188,6 +188,8 @@ impl NetworkTask {
         home: &mut HomePort,
         notes: &Notes,
     ) -> io::Result<()> {
+        let mac = notes::hardware_address(interface.mac);
+        log::info!("{}: the MAC address is {mac}", interface.name);
         let mut has_static_ipv6 = self.set_static_ipv6(interface, notes);
         let mut ipv4 = self.configure(interface, notes)?;
         let mut linked = true;
@@ -236,7 +238,7 @@ impl NetworkTask {
                 // A server whose lease was declined has answered.
                 && (!notes.has(Topic::Taken) || dhcp.is_silent(now))
             {
-                notes.say(Topic::Network, notes::NO_LEASE);
+                notes.say(Topic::Network, notes::no_lease(interface.mac));
             }
             // By then another port may be the one to use.
             let latest = now + if has_static_ipv6 { STEADY_TIME } else { AGAIN };

@@ -234,3 +234,29 @@ fn a_majority_and_one_more_loss_are_counted_apart() {
         assert!(!raft.quorum && !raft.survives_one_more_loss);
     }
 }
+
+#[test]
+fn unset_clock_of_the_witness_is_not_blamed_on_the_servers() {
+    let mut case = Case::healthy();
+    case.remembered = |scope| {
+        for member in &mut scope.members {
+            member.clock_ahead_ms = Some(1_800_000_000_000);
+        }
+    };
+    let now = Instant::now();
+    let report = Report {
+        asked: Some(now),
+        tls_failure: Some("the certificate cannot be verified".into()),
+        ..Report::unknown("b:5432".into())
+    };
+    case.probes = vec![("b", ProbeOverview::of(&report, Duration::ZERO, now))];
+    let notes = case.judged().notes;
+    let clocks = notes.iter().filter(|it| it.text.contains("The clock of"));
+    let clocks: Vec<_> = clocks.map(|it| it.text.as_str()).collect();
+    assert_eq!(clocks, ["The clock of this witness is not set."]);
+    let tls = notes
+        .iter()
+        .find(|it| it.reason == Some("probe-tls-failed"));
+    let remedy = tls.unwrap().remedy.as_ref().unwrap().to_string();
+    assert!(remedy.contains("NTP"), "{remedy}");
+}

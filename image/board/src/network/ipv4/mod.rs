@@ -151,7 +151,7 @@ impl NetworkTask {
                     // Before the next message, which must not come from that address.
                     self.withdraw(port, ipv4, Instant::now());
                     if !notes.has(Topic::Taken) {
-                        notes.say(Topic::Network, notes::NO_LEASE);
+                        notes.say(Topic::Network, notes::no_lease(port.mac));
                     }
                 }
             }

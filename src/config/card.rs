@@ -1,0 +1,74 @@
+//! Lets `check-config` on another host read the files of a configuration as the appliance would.
+//! The directory of `pg-witness.json` stands for the boot partition.
+
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use super::env::Env;
+use super::error::{ConfigError, Located};
+use super::section::Section;
+
+/// Where an appliance mounts its boot partition.
+pub const BOOT: &str = "/boot";
+
+/// The directory of the package's configuration. On an appliance it is a link to [`BOOT`], so that
+/// one configuration is valid on both.
+pub const CONFIG_DIRECTORY: &str = "/etc/pg-witness";
+
+/// The only file of the OS image that a configuration can use.
+const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+/// Replaces the appliance's paths in `section` with those of this host, if `env` names a card.
+///
+/// # Errors
+/// The appliance could not use one of the paths.
+pub(super) fn translate(section: &mut Section, env: &Env) -> Result<(), ConfigError> {
+    let Some(card) = env.card() else {
+        return Ok(());
+    };
+    section.try_for_each_text(&mut |key, text| {
+        let is_file = match key {
+            "sslrootcert" => text.value != "system",
+            "sslcert" | "sslkey" => true,
+            _ => key.ends_with("_file"),
+        };
+        if is_file && text.value != CA_BUNDLE {
+            text.value = file_on(card, text)?.display().to_string();
+        } else if key == "data_dir" && on_boot_partition(&text.value).is_some() {
+            return Err(text.refuse("the boot partition is read-only; remove data_dir"));
+        }
+        Ok(())
+    })
+}
+
+fn file_on(card: &Path, path: &Located<String>) -> Result<PathBuf, ConfigError> {
+    let Some(relative) = on_boot_partition(&path.value) else {
+        return Err(path.refuse(format!(
+            "the appliance has no such file; put it beside pg-witness.json, and write {BOOT}/NAME"
+        )));
+    };
+    Ok(relative.iter().fold(card.into(), |directory, name| {
+        // FAT ignores the case of names.
+        let entries = fs::read_dir(&directory).into_iter().flatten().flatten();
+        let mut names = entries.map(|entry| entry.file_name());
+        let found = names.find(|it| it.eq_ignore_ascii_case(name));
+        directory.join(found.as_deref().unwrap_or(name))
+    }))
+}
+
+/// Returns an appliance's `path` relative to its boot partition, or `None` if it is elsewhere. The
+/// working directory of the witness is the root.
+fn on_boot_partition(path: &str) -> Option<PathBuf> {
+    let mut resolved = PathBuf::from("/");
+    for component in Path::new(path).components() {
+        match component {
+            Component::Normal(name) => resolved.push(name),
+            Component::ParentDir => drop(resolved.pop()),
+            _ => {}
+        }
+        if resolved == Path::new(CONFIG_DIRECTORY) {
+            resolved = BOOT.into();
+        }
+    }
+    resolved.strip_prefix(BOOT).ok().map(Path::to_path_buf)
+}
