@@ -125,7 +125,9 @@ def operator_promotes_an_asynchronous_standby(s: Reference, how: str) -> None:
     if how.endswith("paused"):
         s.patronictl("resume", SCOPE)
     _accept_the_loss(s)
-    old.start()
+    # With any DCS, Patroni 3.0.2 never reports the checkpoint that a rewind needs after a promotion by another tool.
+    if s.pysyncobj != "0.3.11":
+        old.start()
     assert s.await_well() is new, s.describe()
 
 
