@@ -83,8 +83,12 @@ def old_primary_stays_a_standby(s: Reference, fault: str, end: str, mode: str) -
 @scenario(only_ours=True, timing=("20/2/9",), fault=FAULTS, end=ENDS)
 def commits_lost_to_an_old_primary(s: Stereo, fault: str, end: str) -> None:
     # This measures the documented loss with etcd and with `raft:`, which have no guard.
-    _, new = _lose_the_successor(s, fault, end)
-    _restart(new, end)
+    old, new = _lose_the_successor(s, fault, end)
+    if old.application.first_after(new.application.acknowledged()[-1].end):
+        # The servers may have diverged on one timeline, which pg_rewind cannot repair.
+        new.crash()
+    else:
+        _restart(new, end)
     s.await_well()
     s.seen = {"lost": len(judgement.lost_writes(s))}
     if s.seen["lost"] and (s.kind == "etcd" or not new.store):
