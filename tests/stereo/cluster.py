@@ -59,6 +59,8 @@ class Stereo:
     LAST_BYTES = (11, 12, 13)
     #: A scenario begins after so many writes.
     FIRST_WRITES = 50
+    #: The value with which the cluster starts.
+    WAL_SENDER_TIMEOUT = "1min"
 
     def __init__(self, kind="rust", timing=None, folder=None, pysyncobj=paths.NEWEST, synchronous=True,
                  password=PASSWORD, store="raft", frugal=False):

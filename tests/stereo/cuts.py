@@ -13,8 +13,6 @@ from .scenario import Outcome, Variant
 WITHOUT_WRITES_MAX_S = 15
 
 #: As PostgreSQL shows it.
-DEFAULT_WAL_SENDER_TIMEOUT = "1min"
-
 #: pg-witness leaves a node to the Raft leader for so long after it has connected: a standby, and a
 #: primary (`src/member/election/partial_partition.rs`).
 RETURN_S, PRIMARY_RETURN_S = 70, 6
@@ -115,7 +113,7 @@ def _set_replication(stereo: Stereo, variant: Variant) -> None:
         return timeout == wanted and (node is not primary or (standbys == "t") == variant.synchronous)
 
     primary = stereo.await_well()
-    wanted = variant.wal_sender_timeout or DEFAULT_WAL_SENDER_TIMEOUT
+    wanted = variant.wal_sender_timeout or stereo.WAL_SENDER_TIMEOUT
     change = {"synchronous_mode": variant.synchronous, "postgresql": {"parameters": {"wal_sender_timeout": wanted}}}
     stereo.configure(change)
     stereo.synchronous = variant.synchronous

@@ -138,6 +138,7 @@ class Reference(Stereo):
     #: Applications abandon a statement after this time, because the kernel of a frozen server still answers
     #: keepalives. It is long enough to show a session that hangs during a fast failover.
     PATIENCE_S = 15
+    WAL_SENDER_TIMEOUT = "4s"
 
     def __init__(self, *arguments: Any, **keywords: Any) -> None:
         super().__init__(*arguments, **{"store": "etcd3", **keywords})
