@@ -100,6 +100,8 @@ fn platform_changes_the_steps_and_no_file() {
         assert_eq!(of("--witness package"), of(""));
         for (option, step) in [
             ("--witness appliance", "cp orders/witness/* "),
+            ("--witness appliance", "xz -dkf pg-witness-pi-lts.img.xz "),
+            ("--witness appliance", "appliance.update_keys in orders/"),
             ("--witness container", "docker run "),
         ] {
             let [files, default] = [option, ""].map(|it| files::all(&of(it), &secrets()));

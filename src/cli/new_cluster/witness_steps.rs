@@ -9,6 +9,9 @@ use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
 /// The user of the container image.
 const CONTAINER_USER: u32 = 65532;
 
+/// The recommended appliance image, once it is unpacked.
+const IMAGE: &str = "pg-witness-pi-lts.img";
+
 /// Returns the steps from the generated directory to a running appliance.
 pub(super) fn appliance(cluster: &NewCluster, network: Option<&StaticAddress>) -> String {
     let NewHost { name, address } = &cluster.witness;
@@ -20,13 +23,18 @@ pub(super) fn appliance(cluster: &NewCluster, network: Option<&StaticAddress>) -
              {directory}/hosts.\n"
         );
     }
+    text += &format!(
+        "\nTo let the appliance accept the signed updates of releases, add the second line of the\n\
+         release's minisign.pub to the list appliance.update_keys in {directory}/pg-witness.json.\n\
+         This is optional, and downloads nothing; see pg-witness help card-publishing.\n"
+    );
     let heading = format!(
         "For {name} ({address}), run these commands here as root. They erase the SD card /dev/sdX.\n\
-         The image is for a Raspberry Pi 3 or 4; pg-witness help card lists the others"
+         The image is for a Raspberry Pi 4 (recommended) or 3; pg-witness help card lists the others"
     );
     let commands = [
         Commands::check_for_an_appliance(&format!("{directory}/pg-witness.json")),
-        "dd if=pg-witness-pi-lts.img of=/dev/sdX bs=4M conv=fsync".into(),
+        format!("xz -dkf {IMAGE}.xz && dd if={IMAGE} of=/dev/sdX bs=4M conv=fsync"),
         format!(
             "udevadm settle && mount -L PGWITNESS /mnt && cp {directory}/* /mnt/ && umount /mnt"
         ),
