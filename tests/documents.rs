@@ -86,6 +86,9 @@ const WORLD: [&str; 11] = [
 const PURE: &[&str] = &[
     "image/board/src/arp/claim/mod.rs",
     "image/board/src/arp/packet.rs",
+    "image/board/src/remote/rules.rs",
+    "src/appliance/remote/keys.rs",
+    "src/appliance/remote/request.rs",
     "src/cli/new_cluster/address.rs",
     "src/cli/new_cluster/files.rs",
     "src/cli/new_cluster/instructions.rs",

@@ -4,8 +4,9 @@
 //! nowhere else.
 
 use super::options::{
-    ACCEPT_LOSS, BACK, CA_FILE, CERT_FILE, CLUSTER, CONFIG, CommandOption, FAST_FAILOVER, FORMAT,
-    JSON, KEY_FILE, LOG_FORMAT, MIGRATE_CONFIG, NAGIOS, ONLINE, OS, OUTPUT, PASSWORD_FILE,
+    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CA_FILE, CERT_FILE, CLUSTER, CONFIG,
+    CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, CommandOption, FAST_FAILOVER, FORCE, FORMAT, JSON,
+    KEY_FILE, LOG_FORMAT, MIGRATE_CONFIG, NAGIOS, ONLINE, OPERATOR_KEY, OS, OUTPUT, PASSWORD_FILE,
     POSTGRESQL, RAFT_CONFIG, SHORT, STATIC_ADDRESS, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH,
     WITNESS, WRITE, ignored,
 };
@@ -232,6 +233,39 @@ pub const COMMANDS: &[CliCommand] = &[
             PASSWORD,
         ],
         options: &[JSON, OUTPUT, PASSWORD_FILE, RAFT_CONFIG],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "appliance",
+        summary: "Change or repair an appliance over the network.",
+        forms: &[
+            (
+                "configure DIRECTORY",
+                "Replace its configuration with the files in DIRECTORY.",
+            ),
+            ("adopt --accept-loss DIRECTORY", "Run adopt on it."),
+            ("reset DIRECTORY", "Run reset on it."),
+            (
+                "new-key DIRECTORY",
+                "Create the keys that authorize these commands.",
+            ),
+        ],
+        details: &[
+            "DIRECTORY is your copy of the appliance's pg-witness.json, certificates and hosts file. \
+             The commands need the operator's key, but no quorum.",
+            "configure reboots the appliance, and confirms the new configuration when the appliance \
+             answers again. Without that confirmation, the appliance restores the previous one. \
+             See pg-witness help card-remote.",
+        ],
+        options: &[
+            OPERATOR_KEY,
+            ADDRESS,
+            CURRENT_PASSWORD_FILE,
+            APPLIANCE_CLUSTER,
+            CONFIRM_WITHIN,
+            FORCE,
+            ACCEPT_LOSS,
+        ],
         exit_codes: &[],
     },
     CliCommand {

@@ -64,7 +64,13 @@ const REFERENCE: &[ManualPage] = pages![
     "performance"
 ];
 
-const APPLIANCE: &[ManualPage] = pages!["card", "card-machines", "card-updates", "card-publishing"];
+const APPLIANCE: &[ManualPage] = pages![
+    "card",
+    "card-machines",
+    "card-remote",
+    "card-updates",
+    "card-publishing"
+];
 
 /// The parts of the manual, each with its pages in reading order.
 pub const PARTS: [(&str, &[ManualPage]); 3] = [

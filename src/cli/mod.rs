@@ -11,7 +11,7 @@ use lexopt::{Arg, Parser};
 use self::arguments::Arguments;
 use self::commands::{COMMANDS, CliCommand};
 use self::completions::Shell;
-use self::configured::configured;
+use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
 use self::manual::ManualPage;
 use self::output::{complain, print};
@@ -22,6 +22,7 @@ use crate::util::logging::LogFormat;
 
 mod adopt;
 mod aliases;
+mod appliance;
 mod arguments;
 pub(crate) mod check_config;
 mod commands;
@@ -44,6 +45,7 @@ mod run;
 mod service_manager;
 mod signals;
 mod update;
+mod upload;
 
 /// What the command line asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,6 +77,8 @@ pub enum Invocation {
     Raft(raft::Args),
     /// Send a new program to a board.
     Update(update::PushArgs),
+    /// Administer an appliance remotely.
+    Appliance(appliance::ApplianceArgs),
     /// Move the Patroni of this server to another store.
     Migrate(migrate::args::MigrateArgs),
     /// Write the files of a new cluster.
@@ -159,17 +163,18 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             return notify::main(config::load(&config, env)?, target.as_deref());
         }
         Invocation::Migrate(order) => return migrate::main(&order, env),
-        Invocation::Run(source) => run::main(configured::to_run(&source, env)?, &source),
+        Invocation::Run(source) => run::main(to_run(&source, env)?, &source),
         Invocation::CheckConfig { config, online } => {
             return Ok(check_config::main(
                 &check_config::load(&config, env)?,
                 online,
             ));
         }
-        Invocation::Adopt { cluster, config } => adopt::main(&configured(&config, env)?, &cluster),
-        Invocation::Reset { cluster, config } => reset::main(&configured(&config, env)?, &cluster),
+        Invocation::Adopt { cluster, config } => adopt::main(&to_run(&config, env)?, &cluster),
+        Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
         Invocation::Raft(order) => raft::main(&order, env),
+        Invocation::Appliance(args) => appliance::main(&args, env),
         Invocation::Update(order) => update::main(&order, env),
         Invocation::Version { as_controller } => {
             print(&help::version(as_controller));
@@ -286,6 +291,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         }
         "raft" => Invocation::Raft(raft::order(arguments)?),
         "update" => Invocation::Update(update::order(arguments)?),
+        "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
         "new-cluster" => Invocation::NewCluster(new_cluster::args::parse(arguments)?),
         "adopt" => {

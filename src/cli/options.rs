@@ -148,6 +148,39 @@ pub(super) const RAFT_CONFIG: CommandOption = CommandOption {
     ..CONFIG
 };
 
+pub(super) const OPERATOR_KEY: CommandOption = flag(
+    "--key",
+    "Read the operator's key from FILE. The default is operator.key beside DIRECTORY.",
+)
+.takes(OptionValue::File);
+
+pub(super) const ADDRESS: CommandOption = flag(
+    "--address",
+    "Reach the appliance at this Raft address instead of the self_addr in DIRECTORY.",
+)
+.takes(OptionValue::Text("HOST:PORT"));
+
+pub(super) const CURRENT_PASSWORD_FILE: CommandOption = CommandOption {
+    summary: "Read the appliance's current Raft password from FILE, if DIRECTORY has a new one.",
+    ..PASSWORD_FILE
+};
+
+pub(super) const APPLIANCE_CLUSTER: CommandOption = CommandOption {
+    summary: "Use this cluster, if the appliance serves several.",
+    ..CLUSTER
+};
+
+pub(super) const CONFIRM_WITHIN: CommandOption = flag(
+    "--confirm-within",
+    "Roll back unless the appliance is reached this soon after its reboot. The default is 180.",
+)
+.takes(OptionValue::Text("SECONDS"));
+
+pub(super) const FORCE: CommandOption = flag(
+    "--force",
+    "Configure the appliance even if the cluster, or the appliance alone, then has no quorum.",
+);
+
 /// `--back`
 pub const BACK: CommandOption = flag("--back", "Switch from etcd3 back to raft.");
 

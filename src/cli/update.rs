@@ -1,35 +1,32 @@
 //! `pg-witness update push`: sends a new version of the program to a board, through its Raft
 //! port. The board verifies it, says whether it takes it, and decides when to try it.
 
+use std::cell::Cell;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
+use pysyncobj::Value;
 use pysyncobj::address::Address;
-use pysyncobj::utility::{PG_WITNESS, ProgramPart, StatusReply, UtilityRequest};
-use pysyncobj::{Key, Value};
+use pysyncobj::utility::UtilityRequest;
 
 use super::arguments::Arguments;
 use super::failure::{Failure, UsageError};
-use super::output::print;
+use super::output::{complain, print};
 use super::password::PasswordSource;
 use super::raft;
+use super::upload::Port;
 use crate::appliance::update::build::Fingerprint;
 use crate::appliance::update::events::UpdateStep;
 use crate::appliance::update::receipt::UpdateReceipt;
 use crate::appliance::update::{SignedBinary, patience};
 use crate::config::{Env, shown};
-use crate::reactor::{self, Timer, within};
-use crate::transport::utility_client::{NoReply, ask_or_why};
-use crate::util::limits::{PROGRAM_BYTES_MAX, PROGRAM_PART_BYTES};
+use crate::reactor::{self, Instant, Timer, within};
+use crate::util::limits::PROGRAM_BYTES_MAX;
 use crate::util::text::escaped;
 
-/// How long a part may take: a small board limits the CPU time of unidentified connections.
-const PART_TIME_MAX: Duration = Duration::from_secs(20);
-
-/// How often a part is sent that was not answered.
-const TRIES: u32 = 5;
+/// The shortest interval between two reports of progress.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a board may take to answer: a slow one needs 180 s to store a system.
 const RECEIPT_TIME_MAX: Duration = Duration::from_secs(240);
@@ -64,8 +61,11 @@ pub(super) fn order(arguments: &mut Arguments) -> Result<PushArgs, UsageError> {
 /// Sends the program with its signature, and says what has become of it.
 pub(super) fn main(order: &PushArgs, env: &Env) -> Result<(), Failure> {
     let (bytes, signature) = read(&order.program).map_err(Failure::Failed)?;
-    let keys = order.password.keys(&order.board, env)?;
-    let told = reactor::block_on(push(&order.board, &keys, &bytes, signature));
+    let port = Port {
+        address: order.board.clone(),
+        keys: order.password.keys(&order.board, env)?,
+    };
+    let told = reactor::block_on(push(&port, &bytes, signature));
     print(&(told.map_err(Failure::Failed)? + "\n"));
     Ok(())
 }
@@ -98,48 +98,23 @@ fn read(program: &Path) -> Result<(Vec<u8>, Fingerprint), String> {
 }
 
 /// Returns what has become of the program.
-async fn push(
-    board: &Address,
-    keys: &[Arc<Key>],
-    bytes: &[u8],
-    signature: Fingerprint,
-) -> Result<String, String> {
-    let ask = async |request: UtilityRequest| {
-        let mut tries = 1;
-        loop {
-            match ask_or_why(board, keys, request.clone(), PART_TIME_MAX).await {
-                Err(NoReply::Late | NoReply::Ended(_)) if tries < TRIES => {
-                    tries = tries.saturating_add(1);
-                    Timer::after(Duration::from_secs(1)).await;
-                }
-                reply => return reply.map_err(|error| format!("{board} {error}")),
-            }
+async fn push(port: &Port, bytes: &[u8], signature: Fingerprint) -> Result<String, String> {
+    let board = &port.address;
+    port.status().await?;
+    let before = port.ask(UtilityRequest::UpdateReceipt).await?;
+    let reported = Cell::new(Instant::now());
+    let progress = |sent: usize| {
+        if sent == bytes.len() || Instant::now() - reported.get() >= PROGRESS_INTERVAL {
+            reported.set(Instant::now());
+            complain(&format_args!(
+                "sent {} of {} kB",
+                sent / 1000,
+                bytes.len() / 1000
+            ));
         }
     };
-    // H2: a node of Patroni's would end.
-    let status = StatusReply::decode(&ask(UtilityRequest::Status).await?);
-    let version = status.map(|status| status.version).unwrap_or_default();
-    if !version.starts_with(PG_WITNESS) {
-        return Err(format!(
-            "{board} runs pysyncobj {}, and is no board",
-            shown(&version)
-        ));
-    }
-    let before = ask(UtilityRequest::UpdateReceipt).await?;
-    let total = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-    let mut offset = 0_u64;
-    for part in bytes.chunks(PROGRAM_PART_BYTES) {
-        let request = UtilityRequest::Update(ProgramPart {
-            offset,
-            total,
-            bytes: part.into(),
-        });
-        let taken = request.outcome(true);
-        let reply = ask(request).await?;
-        if reply.as_str() != Some(&taken) {
-            return Err(format!("{board}: {}", why(&reply)));
-        }
-        offset = offset.saturating_add(u64::try_from(part.len()).unwrap_or(u64::MAX));
+    if let Some(reply) = port.upload(UtilityRequest::Update, bytes, progress).await? {
+        return Err(format!("{board}: {}", why(&reply)));
     }
     let Some(before) = receipt(&before) else {
         return Ok(format!(
@@ -150,7 +125,7 @@ async fn push(
     let answer = async {
         loop {
             // The witness or the whole board may be restarting.
-            if let Ok(reply) = ask(UtilityRequest::UpdateReceipt).await
+            if let Ok(reply) = port.ask(UtilityRequest::UpdateReceipt).await
                 && let Some(told) = receipt(&reply).and_then(|now| told(before, now, signature))
             {
                 return told;
@@ -191,7 +166,7 @@ fn why(reply: &Value) -> String {
     match text.strip_prefix("FAIL UPDATE ") {
         // Before version 0.3.
         None | Some("") => format!("it takes no updates ({})", shown(text)),
-        Some(why) => shown(why),
+        Some(why) => escaped(why),
     }
 }
 

@@ -1,12 +1,14 @@
-//! Lets `check-config` on another host read the files of a configuration as the appliance would.
-//! The directory of `pg-witness.json` stands for the boot partition.
+//! Reads the files of an appliance's configuration that is not on the card: on another host, or
+//! received over the network. The directory of `pg-witness.json` stands for the boot partition.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
+use super::ConfigSource;
 use super::env::Env;
 use super::error::{ConfigError, Located};
 use super::section::Section;
+use crate::appliance::remote;
 
 /// Where an appliance mounts its boot partition.
 pub const BOOT: &str = "/boot";
@@ -17,6 +19,15 @@ pub const CONFIG_DIRECTORY: &str = "/etc/pg-witness";
 
 /// The only file of the OS image that a configuration can use.
 const CA_BUNDLE: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+/// Returns `env` with the directory of a received configuration as the card, if `source` is one.
+pub(super) fn of_received(source: &ConfigSource, env: Env) -> Env {
+    let directory = source.file.as_deref().and_then(Path::parent);
+    match directory.filter(|it| it.starts_with(remote::UNPACKED)) {
+        Some(directory) => env.with_card(directory),
+        None => env,
+    }
+}
 
 /// Replaces the appliance's paths in `section` with those of this host, if `env` names a card.
 ///

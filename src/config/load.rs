@@ -34,7 +34,7 @@ pub const DEMO: &str = "PG_WITNESS_DEMO";
 /// Patroni 4.1.5. With the default file go the variables of its service, and with a
 /// JSON file the clusters in `conf.d` beside it.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
-    let env = &service::with_credentials(source, env)?;
+    let env = &card::of_received(source, service::with_credentials(source, env)?);
     let service = service::of_command(source, env)?;
     let (source, in_effect) = match &service {
         Some(service) => (&service.source, &service.env),

@@ -164,7 +164,7 @@ impl Driver {
         let peer = match Hello::decode(value) {
             Ok(Hello::Utility(request)) => {
                 caller.has_asked.set(true);
-                return connection.send(&*self.on_utility(request, from).await);
+                return connection.send(&*self.on_utility(request, connection, from).await);
             }
             Ok(Hello::Member(address)) => {
                 // Reject a caller that claims our own address: it would be counted as this member.

@@ -48,6 +48,7 @@ mod self_addr;
 mod sockets;
 mod timers;
 mod update_lock;
+mod uploads;
 mod utility;
 
 use std::cell::RefCell;

@@ -1,51 +1,26 @@
 //! Serves utility (administrative) requests from operators and other nodes (spec 3.8).
 //!
 //! `members`, `status`, `add`, `remove` and `transfer` behave as in PySyncObj. `update`,
-//! `update_receipt` and `reach` are pg-witness extensions.
+//! `update_receipt`, `remote`, `remote_state` and `reach` are pg-witness extensions.
 
-use std::fs;
-use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::Path;
 
 use pysyncobj::address::Address;
 use pysyncobj::pickle::Encode;
-use pysyncobj::utility::{MemberTarget, ProgramPart, UtilityRequest, set_version_reply};
+use pysyncobj::utility::{MemberTarget, UtilityRequest, set_version_reply};
 use pysyncobj::{Value, command};
 
 use super::Driver;
-use crate::appliance::host;
-use crate::appliance::update::{self, Inbox, receipt};
+use super::uploads::published;
+use crate::appliance::remote;
+use crate::appliance::update::receipt;
 use crate::member::Member;
 use crate::reactor::within;
+use crate::transport::connection::Connection;
 use crate::util::limits;
 
 fn text(reply: &str) -> Box<dyn Encode> {
     Box::new(Value::str(reply))
-}
-
-/// Stores one chunk of an uploaded update and returns the reply. Only an appliance accepts uploads.
-async fn receive(part: ProgramPart) -> String {
-    let outcome = UtilityRequest::Update(part.clone()).outcome(true);
-    let taken = smol::unblock(move || match Path::new(update::FOLDER).parent() {
-        Some(data) if host::is_board() && data.is_dir() => {
-            Inbox::new(update::FOLDER).take(&part.bytes, part.offset, part.total)
-        }
-        _ => Err(io::Error::other(
-            "this host is not a pg-witness appliance; update its package",
-        )),
-    });
-    match taken.await {
-        Ok(_) => outcome,
-        Err(error) => format!("FAIL UPDATE {error}"),
-    }
-}
-
-/// Returns the reply to `update_receipt`: the outcome of the last uploaded software update, as
-/// recorded by the appliance's init process.
-async fn last_receipt() -> String {
-    let receipt = smol::unblock(|| fs::read_to_string(receipt::FILE)).await;
-    UtilityRequest::UpdateReceipt.outcome(receipt.is_ok()) + &receipt.unwrap_or_default()
 }
 
 impl Driver {
@@ -53,6 +28,7 @@ impl Driver {
     pub(super) async fn on_utility(
         &self,
         request: UtilityRequest,
+        connection: &Connection,
         from: SocketAddr,
     ) -> Box<dyn Encode> {
         let done = match &request {
@@ -71,8 +47,13 @@ impl Driver {
             UtilityRequest::Transfer(target) => {
                 self.ask(|it| it.transfer_leadership_to(target.as_ref()))
             }
-            UtilityRequest::Update(part) => return text(&receive(part.clone()).await),
-            UtilityRequest::UpdateReceipt => return text(&last_receipt().await),
+            UtilityRequest::Update(part) | UtilityRequest::Remote(part) => {
+                return text(&self.receive_part(&request, part, connection).await);
+            }
+            UtilityRequest::UpdateReceipt => {
+                return text(&published(&request, receipt::FILE).await);
+            }
+            UtilityRequest::RemoteState => return text(&published(&request, remote::STATE).await),
             UtilityRequest::Reach(member, time_ms) => match self.reaches(member, *time_ms).await {
                 Some(is_reached) => is_reached,
                 None => return text(&UtilityRequest::Unknown.outcome(false)),

@@ -1,7 +1,7 @@
 //! Asks another node, Python or ours, one question of the utility protocol
 //! (spec 3.8).
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::io::ErrorKind;
 use std::ops::ControlFlow;
@@ -182,6 +182,40 @@ pub async fn ask_or_why(
             reactor::draw,
         );
         first(stream, session, |value, _| Some(value)).await
+    });
+    limited(attempts, limit).await
+}
+
+/// Sends requests over one connection: `request`, and then whichever `on_reply` returns for each
+/// reply, until it returns `None`.
+///
+/// # Errors
+/// A reply is missing, or all of them together take longer than `limit`.
+pub async fn ask_in_turn(
+    node: &Address,
+    keys: &[Arc<Key>],
+    request: UtilityRequest,
+    on_reply: impl Fn(Value) -> Option<UtilityRequest>,
+    limit: Duration,
+) -> Result<(), NoReply> {
+    // Another key is tried only for the first request, so that none is sent out of order.
+    let is_answered = Cell::new(false);
+    let attempts = each_key(keys, async |key| {
+        if is_answered.get() {
+            return Err(NoReply::Late);
+        }
+        let stream = resolve::connect(node).await.map_err(NoReply::Unreachable)?;
+        let hello = Hello::Utility(request.clone());
+        let session = Session::dial(hello, key, reactor::draw(), reactor::draw);
+        first(stream, session, |reply, connection| {
+            is_answered.set(true);
+            let Some(next) = on_reply(reply) else {
+                return Some(());
+            };
+            connection.send(&next);
+            None
+        })
+        .await
     });
     limited(attempts, limit).await
 }

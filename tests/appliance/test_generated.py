@@ -15,15 +15,19 @@ pytestmark = pytest.mark.timeout(1800)
 STATIC = ("--static-address", f"{Wire.guest}/24,{Wire.host}")
 
 
-@on("virt", cluster="wired")
-def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_path):
-    witness, router = wired.witness, wired.machine
+def behind_a_router(wired):
+    """Returns the machines of two servers in another network than the appliance, and the addresses of all three."""
+    router = wired.machine
     router.run("sysctl", "-qw", "net.ipv4.ip_forward=1")
     machines = [router.network.machine(name, last_byte) for name, last_byte in (("pg1", 11), ("pg2", 12))]
     for machine in machines:
         machine.run("ip", "route", "add", "default", "via", router.address)
-    addresses = {**{it.name: it.address for it in machines}, "witness": Wire.guest}
+    return machines, {**{it.name: it.address for it in machines}, "witness": Wire.guest}
 
+
+@on("virt", cluster="wired")
+def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_path):
+    witness, (machines, addresses) = wired.witness, behind_a_router(wired)
     *_, (check, _flash, copy), _status = generated.generate(tmp_path, *STATIC)
     subprocess.run(check.replace(" pg-witness ", f" {os.path.abspath(pg_witness())} "), shell=True, cwd=tmp_path, check=True)
     for file in tmp_path.glob(re.search(r"cp (\S+)", copy)[1]):

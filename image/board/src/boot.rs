@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pg_witness::appliance::host::start::StartCause;
-use pg_witness::config::{self, ApplianceConfig, Config, ConfigSource};
+use pg_witness::config::{self, Config, ConfigSource};
 use pg_witness::util::logging;
 
 use super::notes::{self, Topic};
 use super::power::EndRequest;
+use super::remote::Remote;
 use super::update::Updates;
 use super::{CHECK_PERIOD, FILE, Machine, mounts, page, wireguard};
 use crate::setup_lints;
@@ -58,14 +59,12 @@ impl Machine {
                 self.shut_down(EndRequest::Restart, StartCause::Reboot);
             }
             Ok(config) => {
-                logging::set_level(config.log.level);
-                let settings = config.appliance.clone().unwrap_or_default();
-                self.data.factory_reset = settings.factory_reset.clone();
-                self.services
-                    .expect(setup_lints::self_addrs(&config.clusters));
-                self.services.start(settings);
-                if let Some(http) = &config.http {
-                    self.page_config = page::settings(http);
+                let settings = config.appliance.as_ref();
+                self.data.factory_reset = settings.and_then(|it| it.factory_reset.clone());
+                self.remote = Remote::of_card(&config);
+                // Otherwise the data partition may hold another configuration.
+                if self.remote.is_none() {
+                    self.start_services(&config);
                 }
                 self.config = Some(config);
                 self.stage = Stage::NoData;
@@ -80,6 +79,32 @@ impl Machine {
                 self.stage = Stage::Refused;
             }
         }
+    }
+
+    fn start_services(&mut self, config: &Config) {
+        logging::set_level(config.log.level);
+        let self_addrs = setup_lints::self_addrs(&config.clusters);
+        self.services.expect(self_addrs);
+        self.services
+            .start(config.appliance.clone().unwrap_or_default());
+        if let Some(http) = &config.http {
+            self.page_config = page::settings(http);
+        }
+    }
+
+    /// Returns the configuration of this boot: a received one, or else the card's.
+    fn choose_configuration(&mut self, card: Config) -> Config {
+        let Some(remote) = &mut self.remote else {
+            return card;
+        };
+        let (config, file) = remote.choose(&self.env, &self.notes);
+        if self.services.are_started && config.appliance != card.appliance {
+            log::info!("the network was set up without the received configuration: rebooting");
+            self.shut_down(EndRequest::Restart, StartCause::Reboot);
+        }
+        self.config_file = file;
+        self.start_services(&config);
+        config
     }
 
     /// Reads the configuration. Errors name the file as it is called on the card.
@@ -102,7 +127,8 @@ impl Machine {
                     count => self.notes.say(Topic::Data, notes::recreated(count)),
                 }
                 self.last_end.read(Path::new(mounts::DATA));
-                if let (None, Some(config)) = (&self.updates, self.config.take()) {
+                if let (None, Some(card)) = (&self.updates, self.config.take()) {
+                    let config = self.choose_configuration(card);
                     let tunnel = config
                         .appliance
                         .as_ref()
@@ -110,7 +136,7 @@ impl Machine {
                     if let Some(config) = tunnel {
                         wireguard::start(config, &mounted.device, &self.notes);
                     }
-                    let feed = || watchdog.feed();
+                    let feed = || self.watchdog.feed();
                     let (env, witness) = (&self.env, &mut self.witness);
                     self.updates = Some(Updates::start(config, env, witness, &self.notes, feed));
                 }
@@ -133,8 +159,10 @@ impl Machine {
         if waited > CHECK_PERIOD {
             self.notes.say(topic, sentence);
         }
-        if waited > CARD_TIME_MAX || (self.services.are_started && waited > CHECK_PERIOD) {
-            self.services.start(ApplianceConfig::default());
+        let has_settings = self.services.are_started || self.config.is_some();
+        if waited > CARD_TIME_MAX || (has_settings && waited > CHECK_PERIOD) {
+            let card = self.config.as_ref().and_then(|it| it.appliance.clone());
+            self.services.start(card.unwrap_or_default());
             self.show_page();
         }
     }

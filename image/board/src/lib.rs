@@ -14,6 +14,7 @@
 //! * `background`: how threads are started and waited for;
 //! * [`witness`]: the process that votes;
 //! * [`update`], [`system`], `loader`: new versions of its program, and of the whole system;
+//! * `remote`, `command`: an operator's requests over the network;
 //! * [`watchdog`]: the hardware watchdog, fed while the witness makes progress;
 //! * `oops`: an error in the kernel restarts the machine;
 //! * [`last_end`]: why the machine is starting;
@@ -29,7 +30,7 @@
 //! the two ([`pg_witness::appliance::host`], [`pg_witness::appliance::update`]) are defined by the witness, and must
 //! stay as a released PID 1 knows them: `tests/contract/test_old_boards.py`.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
@@ -46,6 +47,7 @@ mod background;
 mod boot;
 mod boot_disk;
 pub mod clock;
+mod command;
 pub mod console;
 pub mod data;
 pub mod dhcp;
@@ -66,6 +68,7 @@ mod oops;
 pub mod page;
 pub mod ports;
 pub mod power;
+mod remote;
 pub mod services;
 mod setup_lints;
 pub mod sntp;
@@ -87,6 +90,7 @@ use notes::{Notes, Topic};
 use oops::OopsRestart;
 use page::Page;
 use power::{EndRequest, Power};
+use remote::Remote;
 use services::Services;
 use system::BootedSystem;
 use update::Updates;
@@ -95,7 +99,7 @@ use wear::HourlyWear;
 use witness::WitnessProcess;
 
 /// The configuration on the boot partition.
-const FILE: &str = "pg-witness.json";
+const FILE: &str = pg_witness::appliance::remote::CONFIGURATION;
 
 /// Interval of PID 1's main loop.
 const TICK: Duration = Duration::from_secs(1);
@@ -162,6 +166,9 @@ struct Machine {
     witness: WitnessProcess,
     /// The configuration of the witness that runs.
     config: Option<Config>,
+    /// Its file: the card's, or that of a received configuration.
+    config_file: PathBuf,
+    remote: Option<Remote>,
     updates: Option<Updates>,
     /// The system that runs, where there can be two.
     system: Option<BootedSystem>,
@@ -200,6 +207,8 @@ impl Machine {
             wear: HourlyWear::default(),
             witness: WitnessProcess::new(now),
             config: None,
+            config_file: Path::new(mounts::BOOT).join(FILE),
+            remote: None,
             updates: None,
             next_check: now,
             started: now,
@@ -285,6 +294,10 @@ impl Machine {
             log::error!("the new system does not start the witness: going back");
             return self.shut_down(EndRequest::Restart, StartCause::Update);
         }
+        if self.remote.as_ref().is_some_and(|it| it.is_reboot_due(now)) {
+            log::info!("rebooting to change the configuration");
+            return self.shut_down(EndRequest::Restart, StartCause::Reboot);
+        }
         // Also of what is plugged in later.
         self.drivers.load_new(self.started.elapsed() > LATE);
         if !self.services.are_started {
@@ -325,7 +338,10 @@ impl Machine {
             self.go_on();
             return;
         }
-        if let Some(updates) = &mut self.updates
+        self.serve_remote();
+        // A reboot for the configuration would make an update's trial fail.
+        if !self.remote.as_ref().is_some_and(Remote::is_changing)
+            && let Some(updates) = &mut self.updates
             && updates.advance(now, &mut self.witness, &self.notes)
         {
             return self.shut_down(EndRequest::Restart, StartCause::Update);
@@ -341,11 +357,22 @@ impl Machine {
         }
         // The witness needs the page's port.
         self.page = None;
-        let file = Path::new(mounts::BOOT).join(FILE);
         let lost = self.mounted.as_ref().is_some_and(Mounted::has_lost_state);
-        if let Err(error) = self.witness.start(&file, lost, now) {
+        if let Err(error) = self.witness.start(&self.config_file, lost, now) {
             self.notes.say(Topic::Witness, notes::no_witness(&error));
             self.show_page();
+        }
+    }
+
+    fn serve_remote(&mut self) {
+        if let Some(remote) = &mut self.remote {
+            remote.serve(&mut remote::Context {
+                env: &self.env,
+                notes: &self.notes,
+                witness: &mut self.witness,
+                is_updating: self.updates.as_ref().is_some_and(Updates::is_installing),
+                meanwhile: &mut || self.watchdog.feed(),
+            });
         }
     }
 

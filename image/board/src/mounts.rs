@@ -56,7 +56,13 @@ pub fn kernel() {
     let _ = chmod("/tmp", Mode::from_raw_mode(0o1777));
     // The card holds what other hosts have in /etc.
     let _ = symlink(BOOT, CONFIG_DIRECTORY);
-    let _ = symlink(Path::new(BOOT).join("hosts"), "/etc/hosts");
+    link_hosts(Path::new(BOOT));
+}
+
+/// Makes the file `hosts` in this directory the resolver's.
+pub fn link_hosts(directory: &Path) {
+    let _ = fs::remove_file("/etc/hosts");
+    let _ = symlink(directory.join("hosts"), "/etc/hosts");
 }
 
 /// Flags for the card's partitions, which hold only data.

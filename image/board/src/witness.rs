@@ -19,6 +19,7 @@ use rustix::process::{Pid, Signal, WaitOptions, kill_process, wait};
 use super::background::Background;
 use super::mounts::WITNESS_ID;
 use super::watchdog::{FeedPolicy, HEARTBEAT_TIME_MAX};
+use crate::command;
 use crate::limits::CONSOLE_LINE_BYTES_MAX;
 
 /// Name of the socket for the witness's notifications, in Linux's abstract namespace.
@@ -143,22 +144,15 @@ impl WitnessProcess {
             let name = SocketAddr::from_abstract_name(NOTIFY_SOCKET)?;
             self.news = Some(UnixDatagram::bind_addr(&name)?);
         }
-        let own = Path::new("/proc/self/exe");
-        let mut command = Command::new(self.program.as_deref().unwrap_or(own));
+        let mut command = self.command();
         if lost {
             command.env("PG_WITNESS_BOOTSTRAP", "join");
         }
         let mut child = command
-            .arg0("pg-witness")
             .arg("run")
             .arg(config)
             .env("NOTIFY_SOCKET", format!("@{NOTIFY_SOCKET}"))
             .env("WATCHDOG_USEC", HEARTBEAT_TIME_MAX.as_micros().to_string())
-            .env(ON_A_BOARD, "1")
-            .uid(WITNESS_ID)
-            .gid(WITNESS_ID)
-            .current_dir("/")
-            .stdin(Stdio::null())
             .stderr(Stdio::piped())
             .spawn()?;
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
@@ -169,6 +163,42 @@ impl WitnessProcess {
             self.log = Some(Background::begin("log", forward));
         }
         Ok(())
+    }
+
+    /// Returns the witness's binary as a command without privileges.
+    fn command(&self) -> Command {
+        let own = Path::new("/proc/self/exe");
+        let mut command = Command::new(self.program.as_deref().unwrap_or(own));
+        command
+            .arg0("pg-witness")
+            .env(ON_A_BOARD, "1")
+            .uid(WITNESS_ID)
+            .gid(WITNESS_ID)
+            .current_dir("/")
+            .stdin(Stdio::null());
+        command
+    }
+
+    /// Runs `pg-witness WORDS --config CONFIG -- OPERANDS`, and returns its last line.
+    ///
+    /// # Errors
+    /// Returns the line that says why the command failed.
+    pub fn run_command(
+        &self,
+        words: &[&str],
+        config: &Path,
+        operands: &[&str],
+        meanwhile: &mut dyn FnMut(),
+    ) -> Result<String, String> {
+        let mut command = self.command();
+        command.args(words).arg("--config").arg(config);
+        command::run(command.arg("--").args(operands), meanwhile)
+    }
+
+    /// Stops the process, which is then due at once.
+    pub fn interrupt(&mut self, meanwhile: &mut dyn FnMut()) {
+        self.stop(END_TIME_MAX, meanwhile);
+        (self.pauses, self.next) = (Pauses::default(), Instant::now());
     }
 
     /// Waits up to `limit` for a notification.

@@ -23,7 +23,8 @@
 //! * [`build`]: what tells namesakes apart, that is systems of one version;
 //! * [`events`]: what becomes of it, for the witness to report;
 //! * [`receipt`]: the first of that, for whoever has sent it;
-//! * [`refused`]: the versions that have failed.
+//! * [`refused`]: the versions that have failed;
+//! * [`trust`]: the keys, for a refusal before the transfer.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -39,6 +40,7 @@ pub mod build;
 pub mod events;
 pub mod receipt;
 pub mod refused;
+pub mod trust;
 
 /// Where programs are on a board.
 pub const FOLDER: &str = "/data/update";

@@ -10,8 +10,11 @@ use zeroize::Zeroizing;
 
 use self::args::NewCluster;
 use self::files::ClusterSecrets;
+use self::platform::Platform;
+use super::appliance::directory::new_key;
 use super::failure::Failure;
 use super::output::{print, write_private};
+use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
 use crate::reactor;
 
 mod address;
@@ -53,7 +56,13 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         etcd3: password(),
         status_token: password(),
     };
-    for (name, text) in files::all(cluster, &secrets) {
+    let mut files = files::all(cluster, &secrets);
+    if let (Platform::Appliance(_), Some(key)) = (&cluster.platform, new_key()) {
+        let on_card = format!("{}/{APPLIANCE_KEY_FILE}", cluster.witness.name);
+        files.push((on_card, key.appliance_key().text()));
+        files.push((OPERATOR_KEY_FILE.into(), key.text()));
+    }
+    for (name, text) in files {
         if let Err(error) = create(&directory.join(name), &text) {
             let _ = fs::remove_dir_all(directory);
             return Err(failed(error));

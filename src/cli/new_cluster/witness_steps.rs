@@ -4,6 +4,7 @@ use super::args::{NewCluster, NewHost};
 use super::files::RAFT_PORT;
 use super::instructions::{block, certificates, open_firewall};
 use super::platform::StaticAddress;
+use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
 use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
 
 /// The user of the container image.
@@ -46,6 +47,13 @@ pub(super) fn appliance(cluster: &NewCluster, network: Option<&StaticAddress>) -
     }
     if cluster.tls {
         text += "The appliance needs an NTP server to verify certificates.\n";
+    }
+    if cfg!(feature = "tls") {
+        text += &format!(
+            "Keep {directory} and {}/{OPERATOR_KEY_FILE}. To change the appliance later, edit that directory and\n\
+             run pg-witness appliance configure {directory}\n",
+            cluster.name
+        );
     }
     text
 }

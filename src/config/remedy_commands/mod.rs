@@ -13,7 +13,7 @@ use super::file::CREDENTIALS;
 use super::keys::{PASSWORD, PASSWORD_FILE};
 use super::variables::{ON_A_BOARD, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Source};
-use crate::appliance::host;
+use crate::appliance::{host, remote};
 use crate::util::text::shell_word;
 
 mod process;
@@ -56,6 +56,8 @@ pub struct Commands {
     has_password: bool,
     /// How a board is erased; none on any other machine.
     factory_reset: Option<String>,
+    /// Whether this is an appliance that accepts `pg-witness appliance`.
+    is_remote: bool,
     /// The code of the state, by which the configuration can order a repair.
     code: Option<String>,
     /// The environment variable with a secret that the operator must supply, because its value is
@@ -127,6 +129,7 @@ impl Commands {
             self_addr: cluster.self_addr.to_string(),
             has_password: cluster.password.is_some(),
             factory_reset: on_a_board.then(host::factory_reset),
+            is_remote: on_a_board && remote::is_enabled(),
             code: None,
             secret_variable: match source {
                 Source::PatroniVariable => Some(PATRONI_CONFIGURATION),
@@ -218,20 +221,28 @@ impl Commands {
     /// Lets this witness vote although its state was lost.
     pub fn adopt(&self) -> RemedyStep {
         let uncoded = "turn this board off and on: its page then shows a line for pg-witness.json";
-        let on_card = self.on_card(ActionKind::ADOPT, uncoded);
+        let on_card = self.on_card(ActionKind::ADOPT, " --accept-loss", uncoded);
         on_card.unwrap_or_else(|| self.while_stopped(ActionKind::ADOPT, " --accept-loss"))
     }
 
     /// Has this witness begin anew; its state is kept aside.
     pub fn reset(&self) -> RemedyStep {
         let uncoded = "write the image to this board's card again, with the same pg-witness.json";
-        let on_card = self.on_card(ActionKind::RESET, uncoded);
+        let on_card = self.on_card(ActionKind::RESET, "", uncoded);
         on_card.unwrap_or_else(|| self.while_stopped(ActionKind::RESET, ""))
     }
 
-    /// A board has no shell: it is told by its configuration. `uncoded`: what to do if the code of
-    /// its state could not be stored.
-    fn on_card(&self, kind: ActionKind, uncoded: &'static str) -> Option<RemedyStep> {
+    /// An appliance has no shell: it is told remotely, or by its configuration. `uncoded`: what to
+    /// do if the code of its state could not be stored.
+    fn on_card(&self, kind: ActionKind, option: &str, uncoded: &'static str) -> Option<RemedyStep> {
+        if self.is_remote {
+            let (name, cluster) = (kind.name(), shell_word(&self.cluster));
+            let command = format!("{NAME} appliance {name}{option} --cluster={cluster} DIRECTORY");
+            return Some(RemedyStep {
+                how: "run on the host that has operator.key, with your copy of this appliance's files in DIRECTORY".into(),
+                action: Some(kind.action(&[&self.cluster], command)),
+            });
+        }
         self.are_for_a_board().then(|| match &self.code {
             Some(code) => RemedyStep {
                 how: "turn this board off, add this to the cluster in pg-witness.json on its card, and turn it on".into(),

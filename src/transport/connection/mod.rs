@@ -144,6 +144,11 @@ impl Connection {
         *self.hold.borrow_mut() = class.hold();
     }
 
+    /// Returns the class whose budget the connection uses.
+    pub fn class(&self) -> Class {
+        self.meter.class()
+    }
+
     /// Whether messages may be sent: the key exchange is over.
     pub fn is_up(&self) -> bool {
         !self.closing.get() && self.session.borrow().is_up()

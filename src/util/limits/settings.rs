@@ -51,5 +51,14 @@ pub const ZONE_BYTES_MAX: usize = 64;
 /// whole system twenty to thirty.
 pub const PROGRAM_BYTES_MAX: usize = 40 << 20;
 
+/// Most files that `appliance configure` sends.
+pub const REMOTE_FILES_MAX: usize = 64;
+
+/// Largest total size of those files, in bytes.
+pub const REMOTE_BYTES_MAX: usize = 2 << 20;
+
+/// Largest request to an appliance, in bytes: the files, with their names and a signature.
+pub const REMOTE_REQUEST_BYTES_MAX: usize = REMOTE_BYTES_MAX + (64 << 10);
+
 /// Longest part of a program in one request, in bytes: encrypted, it fits [`HELLO_BYTES_MAX`](super::HELLO_BYTES_MAX).
 pub const PROGRAM_PART_BYTES: usize = 8 << 10;

@@ -112,6 +112,11 @@ impl Updates {
         self.is_restart_due
     }
 
+    /// Returns `true` while a restart of the witness or a reboot would make an update fail.
+    pub fn is_installing(&self) -> bool {
+        matches!(self.stage, UpdateStage::OnTrial(..) | UpdateStage::Kept(..))
+    }
+
     fn step(&mut self, now: Instant, witness: &mut WitnessProcess, notes: &Notes) {
         let progresses = witness.progresses(now);
         self.down_since = match progresses {

@@ -7,7 +7,7 @@ use std::time::Instant;
 use minisign_verify::PublicKey;
 use pg_witness::appliance::update::build::Build;
 use pg_witness::appliance::update::events::UpdateStep;
-use pg_witness::appliance::update::{self, Release, Version};
+use pg_witness::appliance::update::{self, Release, Version, trust};
 use pg_witness::config::{Config, Env, Ntp, UpdateConfig};
 
 use super::offers::Offers;
@@ -39,6 +39,10 @@ impl Updates {
         let keys = RELEASE_KEY
             .into_iter()
             .chain(keys.iter().map(String::as_str));
+        let trusted: Vec<&str> = keys.clone().collect();
+        if let Err(error) = fs::write(trust::FILE, trusted.join("\n")) {
+            log::warn!("update: the witness is not told of the keys: {error}");
+        }
         let mut updates = Self {
             keys: keys
                 .filter_map(|key| PublicKey::from_base64(key).ok())

@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use minisign_verify::{PublicKey, Signature};
 use pg_witness::appliance::update::build::{Build, Fingerprint};
 use pg_witness::appliance::update::refused::RefusedVersions;
+use pg_witness::appliance::update::trust;
 use pg_witness::appliance::update::{self, Release, SignedBinary, Version};
 use pg_witness::disk::STATE_FORMAT;
 use pg_witness::util::logging::utc;
@@ -288,14 +289,14 @@ impl Verifier {
     /// What the program is, if it may run here.
     pub(super) fn check(&self, bundle: &[u8], architecture: &str) -> Result<Release, String> {
         if self.keys.is_empty() {
-            return Err("no key is known; write update_keys into pg-witness.json".into());
+            return Err(trust::NO_KEY.into());
         }
         let signed = SignedBinary::split(bundle).ok_or("it has no signature")?;
         let signature =
             Signature::decode(signed.signature).map_err(|_| "its signature is damaged")?;
         let is_valid = |key: &PublicKey| key.verify(signed.program, &signature, false).is_ok();
         if !self.keys.iter().any(is_valid) {
-            return Err("its signature is of no key that this board knows".into());
+            return Err(trust::OTHER_KEY.into());
         }
         let release = signed.release().ok_or("it is signed as something else")?;
         let version = release.version;

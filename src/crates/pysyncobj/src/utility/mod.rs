@@ -37,6 +37,10 @@ pub enum UtilityRequest {
     Update(ProgramPart),
     /// Asks a board what it has made of the last program; for pg-witness alone.
     UpdateReceipt,
+    /// Sends a part of an operator's signed request to an appliance; for pg-witness alone.
+    Remote(ProgramPart),
+    /// Asks an appliance for its challenge and the outcome of the last such request; for pg-witness alone.
+    RemoteState,
     /// Tests for this many milliseconds whether the host of a member responds; for pg-witness alone.
     Reach(Address, u64),
     /// Anything else.
@@ -52,6 +56,26 @@ pub struct ProgramPart {
     pub total: u64,
     /// Its bytes.
     pub bytes: Arc<[u8]>,
+}
+
+impl ProgramPart {
+    fn from_items(items: &[Value]) -> Option<Self> {
+        let Value::Bytes(bytes) = items.get(3)? else {
+            return None;
+        };
+        Some(Self {
+            offset: count(items.get(1))?,
+            total: count(items.get(2))?,
+            bytes: bytes.clone(),
+        })
+    }
+
+    fn write(&self, word: &str, w: &mut PickleWriter<'_>) {
+        w.str(word);
+        w.uint(self.offset);
+        w.uint(self.total);
+        w.bytes(&self.bytes);
+    }
 }
 
 /// The member that a request names.
@@ -121,17 +145,9 @@ impl UtilityRequest {
                 },
                 None => Self::Unknown,
             },
-            Some("update") => match (count(argument), count(items.get(2)), items.get(3)) {
-                (Some(offset), Some(total), Some(Value::Bytes(bytes))) => {
-                    let bytes = bytes.clone();
-                    Self::Update(ProgramPart {
-                        offset,
-                        total,
-                        bytes,
-                    })
-                }
-                _ => Self::Unknown,
-            },
+            Some("update") => ProgramPart::from_items(items).map_or(Self::Unknown, Self::Update),
+            Some("remote") => ProgramPart::from_items(items).map_or(Self::Unknown, Self::Remote),
+            Some("remote_state") => Self::RemoteState,
             Some("update_receipt") => Self::UpdateReceipt,
             Some("reach") => match (MemberTarget::from_value(argument), count(items.get(2))) {
                 (MemberTarget::Address(member), Some(time_ms)) => Self::Reach(member, time_ms),
@@ -154,7 +170,8 @@ impl UtilityRequest {
             Self::SetVersion(version) => write!(text, " SET_VERSION {version}"),
             Self::Transfer(Some(address)) => write!(text, " TRANSFER {address}"),
             Self::Transfer(None) => write!(text, " TRANSFER "),
-            Self::Update(part) => write!(text, " UPDATE {}", part.offset),
+            Self::Update(part) | Self::Remote(part) => write!(text, " UPDATE {}", part.offset),
+            Self::RemoteState => write!(text, " REMOTE_STATE "),
             Self::UpdateReceipt => write!(text, " UPDATE_RECEIPT "),
             Self::Reach(member, _) => write!(text, " REACH {member}"),
             Self::Unknown => write!(text, " UNKNOWN"),
@@ -187,12 +204,9 @@ impl Encode for UtilityRequest {
                 w.str("transfer");
                 w.str(to.as_ref().map_or("", Address::as_str));
             }
-            Self::Update(part) => {
-                w.str("update");
-                w.uint(part.offset);
-                w.uint(part.total);
-                w.bytes(&part.bytes);
-            }
+            Self::Update(part) => part.write("update", w),
+            Self::Remote(part) => part.write("remote", w),
+            Self::RemoteState => w.str("remote_state"),
             Self::UpdateReceipt => w.str("update_receipt"),
             Self::Reach(member, time_ms) => {
                 w.str("reach");

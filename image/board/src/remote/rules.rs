@@ -1,0 +1,56 @@
+//! Decides whether an authentic request may be carried out. Pure. Each error is the end of a
+//! sentence for the sender.
+
+use pg_witness::appliance::remote::request::Request;
+use pg_witness::config::{Config, RepairRequest, shown};
+
+/// Accepts a request only once, and only if it is meant for the appliance with this configuration.
+pub(super) fn check_request(
+    request: &Request,
+    challenge: u128,
+    current: &Config,
+) -> Result<(), String> {
+    let own = current.clusters.iter().map(|it| it.self_addr.to_string());
+    let own: Vec<String> = own.collect();
+    if request.challenge != challenge {
+        Err("it is a replay, or another request came first; repeat the command".into())
+    } else if !own.iter().any(|it| request.recipients.contains(it)) {
+        Err(format!(
+            "it is for another appliance; this one's self_addr is {}",
+            own.join(" and ")
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Accepts a configuration only if a rollback can undo it. `factory_reset` is the card's value.
+pub(super) fn check_change(
+    current: &Config,
+    new: &Config,
+    factory_reset: Option<&str>,
+) -> Result<(), String> {
+    let appliance = new.appliance.as_ref();
+    let reset = appliance.and_then(|it| it.factory_reset.as_deref());
+    if reset.is_some_and(|it| Some(it) != factory_reset) {
+        return Err("factory_reset can be changed only on the card".into());
+    }
+    for cluster in &new.clusters {
+        let name = shown(&cluster.name);
+        if cluster.repair != RepairRequest::default() {
+            return Err(format!(
+                "cluster {name} has the key adopt or reset; remove it, and use pg-witness appliance adopt or reset"
+            ));
+        }
+        // S7: after a rollback, the member would vote with the state from before the trial.
+        let mut same_member = (current.clusters.iter())
+            .filter(|it| it.name == cluster.name || it.self_addr == cluster.self_addr);
+        if let Some(old) = same_member.find(|it| it.data_dir != cluster.data_dir) {
+            return Err(format!(
+                "the Raft state of cluster {name} must stay in {}; change a cluster's name or data_dir on the card",
+                old.data_dir.display()
+            ));
+        }
+    }
+    Ok(())
+}

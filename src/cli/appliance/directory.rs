@@ -1,0 +1,184 @@
+//! The operator's copy of an appliance's files, and the keys that belong to it.
+
+use std::fs::{self, File};
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use pysyncobj::Key;
+use pysyncobj::address::Address;
+use pysyncobj::utility::StatusReply;
+use zeroize::Zeroizing;
+
+use super::{Action, ApplianceArgs};
+use crate::appliance::remote::CONFIGURATION;
+use crate::appliance::remote::keys::{
+    APPLIANCE_KEY_FILE, ApplianceKey, OPERATOR_KEY_FILE, OperatorKey,
+};
+use crate::appliance::remote::request::{Files, is_file_name};
+use crate::cli::failure::Failure;
+use crate::cli::options::PASSWORD_FILE;
+use crate::cli::output::write_private;
+use crate::cli::upload::Port;
+use crate::config::{self, ClusterConfig, Config, ConfigSource, Env, ON_A_BOARD, shown};
+use crate::reactor;
+use crate::util::limits::{REMOTE_BYTES_MAX, REMOTE_FILES_MAX};
+use crate::util::secret::Secret;
+
+const NEEDS_TLS: &str = "remote administration requires a build of pg-witness with TLS";
+
+/// A directory with a valid configuration.
+pub(super) struct Directory {
+    path: PathBuf,
+    pub config: Config,
+    pub key: OperatorKey,
+    /// The appliance's current Raft password, if it differs from the directory's.
+    current_password: Option<Secret>,
+}
+
+impl Directory {
+    pub fn read(args: &ApplianceArgs, env: &Env) -> Result<Self, Failure> {
+        // The variables of this host do not apply to the appliance.
+        let card = Env::default()
+            .with(ON_A_BOARD, "1")
+            .with_card(&args.directory);
+        let source = ConfigSource::named(Some(args.directory.join(CONFIGURATION)));
+        let password = |file: &Path| config::read_password(file, PASSWORD_FILE.name, env);
+        Ok(Self {
+            config: config::load(&source, &card)?,
+            key: read_key(&key_file(args)).map_err(Failure::Failed)?,
+            current_password: args.password_file.as_deref().map(password).transpose()?,
+            path: args.directory.clone(),
+        })
+    }
+
+    /// Returns the cluster through whose Raft port the request is sent.
+    pub fn cluster(&self, args: &ApplianceArgs) -> Result<&ClusterConfig, String> {
+        let clusters = &self.config.clusters;
+        let is_repair = matches!(args.action, Action::Adopt | Action::Reset);
+        let found = match &args.cluster {
+            Some(name) => clusters.iter().find(|it| it.name == *name),
+            None => clusters
+                .first()
+                .filter(|_| clusters.len() == 1 || !is_repair),
+        };
+        found.ok_or_else(|| {
+            let names: Vec<_> = clusters.iter().map(|it| shown(&it.name)).collect();
+            format!(
+                "name one of these clusters with --cluster: {}",
+                names.join(", ")
+            )
+        })
+    }
+
+    pub fn current_keys(&self, cluster: &ClusterConfig) -> Vec<Arc<Key>> {
+        keys_of(self.current_password.as_ref().or(cluster.password.as_ref()))
+    }
+
+    /// Returns where the appliance must answer with this configuration: at its new `self_addr`, or
+    /// at the `current` address if `self_addr` stays as `status` reports it.
+    pub fn new_port(
+        &self,
+        cluster: &ClusterConfig,
+        current: &Address,
+        status: &StatusReply,
+    ) -> Port {
+        let stays = status.this.as_ref() == Some(&cluster.self_addr);
+        Port {
+            address: if stays { current } else { &cluster.self_addr }.clone(),
+            keys: keys_of(cluster.password.as_ref()),
+        }
+    }
+
+    /// Reads the files to send. Hidden files, and the key that the card already has, are omitted.
+    pub fn files(&self) -> Result<Files, String> {
+        let failed = |error: io::Error| format!("{}: {error}", self.path.display());
+        let (mut files, mut total) = (Files::new(), 0_usize);
+        for entry in fs::read_dir(&self.path).map_err(failed)? {
+            let path = entry.map_err(failed)?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy();
+            if !is_file_name(&name) {
+                continue;
+            }
+            let refuse = |why: &str| Err(format!("{}: {why}", path.display()));
+            if !path.is_file() {
+                return refuse("only files can be sent; move it out of the directory");
+            }
+            let contents = read(&path)?;
+            total = total.saturating_add(contents.len());
+            if OperatorKey::is_in(&contents) {
+                return refuse(
+                    "the operator's key must not reach the appliance; move it out of the directory",
+                );
+            } else if total > REMOTE_BYTES_MAX || files.len() == REMOTE_FILES_MAX {
+                return refuse(&format!(
+                    "the directory exceeds the limit of {REMOTE_FILES_MAX} files and {REMOTE_BYTES_MAX} bytes"
+                ));
+            } else if name != APPLIANCE_KEY_FILE {
+                files.push((name.into(), contents));
+            } else if ApplianceKey::parse(&String::from_utf8_lossy(&contents)).as_ref()
+                != Some(self.key.appliance_key())
+            {
+                return refuse(
+                    "it does not match the operator's key, and can be replaced only on the card",
+                );
+            }
+        }
+        Ok(files)
+    }
+}
+
+fn keys_of(password: Option<&Secret>) -> Vec<Arc<Key>> {
+    let derive = |it: &Secret| Arc::new(Key::derive(it.expose()));
+    password.map(derive).into_iter().collect()
+}
+
+fn key_file(args: &ApplianceArgs) -> PathBuf {
+    let beside = || match (args.directory.parent(), args.directory.file_name()) {
+        (Some(parent), Some(_)) => parent.join(OPERATOR_KEY_FILE),
+        _ => args.directory.join("..").join(OPERATOR_KEY_FILE),
+    };
+    args.key_file.clone().unwrap_or_else(beside)
+}
+
+fn read_key(file: &Path) -> Result<OperatorKey, String> {
+    if !cfg!(feature = "tls") {
+        return Err(NEEDS_TLS.into());
+    }
+    let remedy = "name the operator's key with --key, or see pg-witness help card-remote";
+    let text = read(file).map_err(|error| format!("{error}; {remedy}"))?;
+    OperatorKey::parse(&String::from_utf8_lossy(&text))
+        .ok_or_else(|| format!("{}: not an operator's key; {remedy}", file.display()))
+}
+
+/// Reads a file, or one byte more than a request can hold.
+fn read(file: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
+    let limit = u64::try_from(REMOTE_BYTES_MAX).map_or(u64::MAX, |it| it.saturating_add(1));
+    let mut bytes = Zeroizing::new(Vec::new());
+    File::open(file)
+        .and_then(|it| it.take(limit).read_to_end(&mut bytes))
+        .map_err(|error| format!("{}: {error}", file.display()))?;
+    Ok(bytes)
+}
+
+/// Returns a new random key, or `None` in a build without TLS.
+pub(in crate::cli) fn new_key() -> Option<OperatorKey> {
+    OperatorKey::new(reactor::draw(), reactor::draw())
+}
+
+/// Writes a new pair of keys. Nothing is overwritten.
+pub(super) fn create_keys(args: &ApplianceArgs) -> Result<String, String> {
+    let key = new_key().ok_or(NEEDS_TLS)?;
+    let (own, card) = (key_file(args), args.directory.join(APPLIANCE_KEY_FILE));
+    let failed = |file: &Path, error| format!("cannot create {}: {error}", file.display());
+    write_private(&own, &key.text()).map_err(|error| failed(&own, error))?;
+    if let Err(error) = write_private(&card, &key.appliance_key().text()) {
+        let _ = fs::remove_file(&own);
+        return Err(failed(&card, error));
+    }
+    Ok(format!(
+        "Copy {} to the card's partition PGWITNESS. Keep {} secret, and off the card.",
+        card.display(),
+        own.display()
+    ))
+}
