@@ -166,7 +166,7 @@ struct Machine {
     witness: WitnessProcess,
     /// The configuration of the witness that runs.
     config: Option<Config>,
-    /// Its file: the card's, or that of a received configuration.
+    /// The witness's configuration file: the card's, or a received one.
     config_file: PathBuf,
     remote: Option<Remote>,
     updates: Option<Updates>,

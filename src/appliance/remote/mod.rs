@@ -29,7 +29,7 @@ pub const STATE: &str = "/run/appliance/remote";
 /// The name of an appliance's configuration file.
 pub const CONFIGURATION: &str = "pg-witness.json";
 
-/// What PID 1 tells senders, written as two lines, either of which may be empty.
+/// PID 1's information for senders, written as two lines, either of which may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RemoteState {
     /// The random number that the next request must contain. `None` if the card has no key.

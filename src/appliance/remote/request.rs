@@ -21,11 +21,11 @@ pub struct Request {
     /// Raft addresses, one of which must be a `self_addr` of the appliance. Appliances that share
     /// a key therefore cannot be made to accept each other's requests.
     pub recipients: Vec<String>,
-    /// What the appliance is to do.
+    /// The requested operation.
     pub operation: Operation,
 }
 
-/// What an operator can request.
+/// An operation that an operator can request.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Reboot with these files, and roll back unless they are confirmed within this time.

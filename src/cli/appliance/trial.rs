@@ -24,11 +24,11 @@ pub(super) struct Trial<'a> {
     pub request: Fingerprint,
     /// How long the appliance waits for the confirmation.
     pub time: Duration,
-    /// Whether it is confirmed only if the appliance is connected to a quorum.
+    /// Whether the configuration is confirmed only if the appliance is connected to a quorum.
     pub needs_quorum: bool,
 }
 
-/// What the sender has observed so far.
+/// The sender's observations so far.
 #[derive(Default)]
 struct Progress {
     is_accepted: bool,

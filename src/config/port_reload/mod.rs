@@ -19,7 +19,7 @@ pub struct PortFiles {
     pub is_usable: bool,
 }
 
-/// What a reload does with the TLS state of a port.
+/// The effect of a reload on the TLS state of a port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PortChange {
     /// The port keeps its state, which takes the new files if they are usable.

@@ -39,7 +39,7 @@ const RECEIPT_TIME: Duration = Duration::from_secs(2);
 const ROLLED_BACK: &str =
     "The new configuration was not confirmed, so the previous one is in effect again.";
 
-/// What PID 1 lends for carrying out a request.
+/// The parts of PID 1 that a request needs.
 pub struct Context<'a> {
     pub env: &'a Env,
     pub notes: &'a Notes,

@@ -325,7 +325,7 @@ impl Etcd3Service {
         Ok(response::second_transaction(header, &second))
     }
 
-    /// What a transaction did, its alternative left aside; none if its condition did not hold. `claim`
+    /// Runs a transaction without its alternative. Returns `None` if its condition does not hold. `claim`
     /// applies if the transaction creates a leader key.
     async fn attempt(
         &self,
