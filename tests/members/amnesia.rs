@@ -104,6 +104,23 @@ fn an_old_commit_proves_nothing() {
 }
 
 #[test]
+fn heartbeat_between_two_batches_is_not_the_end_of_the_log() {
+    // S7: a pg-witness leader sends heartbeats while a batch is in flight. The entries of the next
+    // batch were committed long ago, perhaps with the acknowledgements that we have forgotten.
+    run(async {
+        let (_rig, witness, a, _b) = recovering().await;
+        a.append(5, id(1, 0), &history(), 7);
+        assert!(!a.answer().await.success);
+        a.append(5, id(6, 5), &[], 7);
+        assert!(!a.answer().await.success);
+        a.append(5, id(6, 5), &[noop(7, 5)], 7);
+        assert!(!a.answer().await.success);
+        witness.shows("the entries", |s| s.commit_idx == 7).await;
+        no_success(&a, 5, (7, 5), 7, 10).await;
+    });
+}
+
+#[test]
 fn a_commit_without_us_makes_a_voter() {
     // S7: an entry that came while we listened, of the leader's own term, and
     // that others made a majority for.

@@ -147,6 +147,7 @@ impl Member {
             term,
             prev,
             entries,
+            commit,
             ..
         } = incoming;
         if self.is_disk_unavailable() || self.local.borrow().is_installing {
@@ -163,7 +164,8 @@ impl Member {
             verdict,
             AppendVerdict::Reply(NextNodeIdx { success: true, .. }) | AppendVerdict::Append(_)
         );
-        let end = prev.filter(|_| fits && entries.is_empty());
+        // S7: a heartbeat below the leader's commit index was sent between two batches.
+        let end = prev.filter(|prev| fits && entries.is_empty() && commit <= prev.index);
         self.note_append(from, term, end.map(|end| end.index));
         match verdict {
             AppendVerdict::Ignore(why) => self.on_ignored(from, term, why),
