@@ -240,7 +240,7 @@ fn refuses_with_a_remedy() {
         ("reset", "name the cluster (see pg-witness reset --help)"),
         (
             "reset main --accept-loss",
-            "reset has no option --accept-loss; it belongs to adopt (see pg-witness reset --help)",
+            "reset has no option --accept-loss; it belongs to appliance, adopt (see pg-witness reset --help)",
         ),
         (
             "completions ksh",
