@@ -76,13 +76,13 @@ def assert_refused(done, why):
     assert done.returncode == 1 and why in done.stderr, done
 
 
-def renew_certificate(site):
+def renew_certificate(directory):
     name = generated.host_name("witness")
     subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}", "-days", "30",
                     "-addext", f"subjectAltName=DNS:{name}", "-addext", "basicConstraints=CA:FALSE",
                     "-CA", "ca.crt", "-CAkey", "ca.key", "-keyout", "witness/server.key", "-out", "witness/server.crt"],
-                   cwd=site.directory, check=True, capture_output=True)
-    return (site.files / "server.crt").read_text()
+                   cwd=directory, check=True, capture_output=True)
+    return (directory / "witness/server.crt").read_text()
 
 
 @on("virt", cluster="wired")
@@ -90,7 +90,7 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
     with site.temporarily():
         shutil.copy(site.directory / "pg1/server.key", site.files)
         assert_refused(site.configure(), "server.key")
-    certificate = renew_certificate(site)
+    certificate = renew_certificate(site.directory)
     done = site.configure("--confirm-within", str(BOOT_LIMIT_S))
     assert "The new configuration is permanent." in done.stdout, done
     assert site.served_certificate() == certificate
@@ -174,7 +174,7 @@ def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_pr
     # Without a quorum.
     site.pg1.kill()
     site.pg2.kill()
-    kept = renew_certificate(site)
+    kept = renew_certificate(site.directory)
     assert "is permanent" in site.configure("--confirm-within", str(BOOT_LIMIT_S)).stdout
     site.pg1.start()
     site.pg2.start()
@@ -182,7 +182,7 @@ def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_pr
     assert in_effect() == kept
 
     for moment, survives in (("The appliance reboots to try it", True), ("is on trial", False)):
-        new, seen = renew_certificate(site), site.witness.output().count(moment)
+        new, seen = renew_certificate(site.directory), site.witness.output().count(moment)
         sender = site.begin_to_configure("--confirm-within", str(BOOT_LIMIT_S))
         site.witness.await_line(moment, times=seen + 1)
         sender.pause()
@@ -193,7 +193,7 @@ def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_pr
         assert (in_effect(), sender.exit_status) == (kept, int(not survives))
 
     site.witness.kill()
-    on_card = renew_certificate(site)
+    on_card = renew_certificate(site.directory)
     for name in ("server.crt", "server.key"):
         insert(site.witness.image, name, (site.files / name).read_text())
     site.witness.start()

@@ -9,6 +9,8 @@ from kit.artifacts import container
 from rig import generated
 from rig.network import Network
 from rig.process import await_that
+from stereo.named import Named
+from stereo.reference import Witness
 
 pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
 
@@ -35,3 +37,31 @@ def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path):
             engine("start", "pg-witness")
             pg2.start()
             pg2.await_witness_commit(after=index)
+
+
+class ContainerHost(Witness):
+    """The third host, once its container has been created."""
+
+    engine = None
+
+    def start(self):
+        self.machine.plug()
+        self.engine("start", "pg-witness")
+
+    def crash(self):
+        self.machine.unplug()
+        self.engine("kill", "pg-witness")
+
+
+class WithContainer(Named):
+    THIRD, OPTIONS = ContainerHost, ("--witness", "container")
+
+
+def test_failovers_of_real_patroni_nodes(built):
+    with (WithContainer() as s, tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
+          Engine(Path(docker), s.witness.machine) as s.witness.engine):
+        container({"x86_64": built("x86_64")}, s.generated)
+        s.witness.machine.run("env", "-C", s.generated, f"DOCKER_HOST=unix://{s.witness.engine.socket}",
+                              "sh", "-ec", "\n".join(s.steps_of_witness), capture_output=True)
+        s.start()
+        s.survive_power_cuts()

@@ -32,6 +32,11 @@ def generate(directory: Path, *options: str) -> list[list[str]]:
     output = subprocess.check_output(
         [os.path.abspath(pg_witness()), "new-cluster", "orders", *hosts, "--tls", "--fast-failover", *options],
         cwd=directory, text=True)
+    return follow_first_steps(output, directory)
+
+
+def follow_first_steps(output: str, directory: Path) -> list[list[str]]:
+    """Creates the certificates as `new-cluster --tls` has printed. Returns all its blocks of commands."""
     blocks = [textwrap.dedent(block).splitlines() for block in re.findall(r"\n\n((?:    \S.*\n)+)", output)]
     subprocess.run(["sh", "-ec", "\n".join(blocks[0])], cwd=directory, check=True, capture_output=True)
     return blocks

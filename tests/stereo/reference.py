@@ -144,6 +144,8 @@ class Reference(Stereo):
         super().__init__(*arguments, **{"store": "etcd3", **keywords})
         #: The directory that `new-cluster` creates.
         self.generated = self.folder / SCOPE
+        #: The steps that it prints.
+        self.printed = ""
         documented = conninfo_to_dict(documented_conninfo())
         self.role, self.database = str(documented["user"]), str(documented["dbname"])
         self._hosts: list[Host] = []
@@ -198,10 +200,16 @@ class Reference(Stereo):
         self.query(primary, f"CREATE ROLE {self.role} LOGIN PASSWORD '{APPLICATION_PASSWORD}'", "postgres")
         self.query(primary, f"CREATE DATABASE {self.database} OWNER {self.role}", "postgres")
 
+    def _addresses_by_name(self) -> dict[str, str]:
+        return {name: f"{self.network.subnet}.{byte}" for name, byte in zip((*self.NAMES, "witness"), self.LAST_BYTES)}
+
+    def _arguments(self) -> list[str]:
+        """Returns the hosts and options for `new-cluster`."""
+        return [*(f"{name}={address}" for name, address in self._addresses_by_name().items()), *self.OPTIONS]
+
     def _make(self) -> None:
-        hosts = [f"{name}={self.network.subnet}.{byte}" for name, byte in zip((*self.NAMES, "witness"), self.LAST_BYTES)]
-        subprocess.run([Path(paths.pg_witness()).resolve(), "new-cluster", SCOPE, *hosts, *self.OPTIONS], cwd=self.folder,
-                       check=True, capture_output=True)
+        self.printed = subprocess.check_output(
+            [Path(paths.pg_witness()).resolve(), "new-cluster", SCOPE, *self._arguments()], cwd=self.folder, text=True)
         self.password = json.loads((self.generated / "witness/pg-witness.json").read_text())["clusters"][0]["password"]
         super()._make()
         for name, member in self.members.items():
