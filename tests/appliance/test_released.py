@@ -6,9 +6,10 @@ from pathlib import Path
 import pytest
 from contract import built, cards
 from contract.releases import HERE, RELEASES, surface
-from guest import BootedCluster, Wire
+from guest import BootedCluster, Wire, extract
 from rig.network import Network
-from updates import HURRY, wired_board, writing
+from rig.paths import pg_witness
+from updates import HURRY, made, push, wired_board, writing
 
 from kit import build
 from kit.common import target
@@ -52,3 +53,19 @@ def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web)
     witness.start(HURRY)
     witness.await_line("Version 92.0.0 waits")
     wired.settle()
+
+
+@pytest.mark.on_demand
+def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, tmp_path):
+    witness, directory = wired.witness, tmp_path / "copy"
+    witness.configure(appliance=wired_board(key))
+    witness.start()
+    witness.await_status()
+    push(wired, made(tmp_path, key, "91.0.0", bytes(200_000)), may_be_silent=True)
+    witness.await_line("Version 91.0.0 waits")
+
+    directory.mkdir()
+    (directory / cards.SETTINGS).write_bytes(extract(witness.image, cards.SETTINGS))
+    wired.machine.run(pg_witness(), "appliance", "new-key", directory)
+    done = wired.machine.run(pg_witness(), "appliance", "configure", directory, check=False, capture_output=True, text=True)
+    assert done.returncode == 1 and "update the OS image" in done.stderr, done
