@@ -105,11 +105,11 @@ def _await_old_links(stereo: Stereo, variant: Variant) -> None:
 
 def _set_replication(stereo: Stereo, variant: Variant) -> None:
     def is_set(node: Node) -> bool:
-        # A session can have another timeout than the standby: see tuning.md.
+        # A session can have another timeout than the standby: see tuning.md. Patroni does not write a default.
         timeout, standbys = stereo.query(
-            node, "SELECT (SELECT setting FROM pg_file_settings WHERE name = 'wal_sender_timeout' AND applied), "
-                  "current_setting('synchronous_standby_names') <> ''", "postgres"
-        ).partition(" ")[::2]
+            node, "SELECT coalesce((SELECT setting FROM pg_file_settings WHERE name = 'wal_sender_timeout' AND applied), "
+                  "current_setting('wal_sender_timeout')), current_setting('synchronous_standby_names') <> ''", "postgres"
+        ).split()
         return timeout == wanted and (node is not primary or (standbys == "t") == variant.synchronous)
 
     primary = stereo.await_well()
