@@ -43,6 +43,8 @@ pub enum Topic {
     Ipv6,
     /// The WireGuard interface.
     Tunnel,
+    /// A configuration that was received over the network.
+    Remote,
     /// A new version of the program.
     Update,
     /// The wall clock.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// Sentences about the machine, on a card.
-pub const NOTES_MAX: usize = 16;
+pub const NOTES_MAX: usize = 17;
 
 /// Longest of them, in characters.
 pub const NOTE_CHARS_MAX: usize = 400;

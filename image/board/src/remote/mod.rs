@@ -102,19 +102,19 @@ impl Remote {
             let sentence = format!(
                 "A new configuration is on trial, and is rolled back unless its sender confirms it within {seconds} s."
             );
-            notes.say(Topic::Configuration, &sentence);
+            notes.say(Topic::Remote, &sentence);
             self.answer(record.id, UpdateStep::OnTrial, sentence);
             self.reboot_at = Some(Instant::now() + record.trial_time);
             self.trial = Some(record);
         } else {
             let kept = self.store.kept(&self.key);
             if let Some(id) = self.store.take_rolled_back(kept.as_ref()) {
-                notes.say(Topic::Configuration, ROLLED_BACK);
+                notes.say(Topic::Remote, ROLLED_BACK);
                 self.answer(id, UpdateStep::Refused, ROLLED_BACK.into());
             }
             if kept.is_some_and(|it| !self.activate(&it, env)) {
                 let sentence = "The received configuration cannot be used, so the card's is in effect. The log shows the cause.";
-                notes.say(Topic::Configuration, sentence);
+                notes.say(Topic::Remote, sentence);
             }
         }
         self.publish();
@@ -219,7 +219,7 @@ impl Remote {
             .keep(trial.ok_or("that configuration is not on trial")?)
             .map_err(|error| format!("the configuration cannot be stored: {error}"))?;
         (self.trial, self.reboot_at) = (None, None);
-        notes.clear(Topic::Configuration, "the new configuration is confirmed");
+        notes.clear(Topic::Remote, "the new configuration is confirmed");
         let sentence = "The new configuration is permanent.";
         Ok((UpdateStep::Installed, sentence.into()))
     }
