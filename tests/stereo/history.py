@@ -10,6 +10,7 @@ def two_primaries(writes):
     A promotion begins a timeline. So no two servers acknowledge on the same, and once
     a write was acknowledged on a timeline, none that is sent later is acknowledged on
     an older one. (One that was sent before may be: its answer was under way.)"""
+    writes = list(writes)
     servers = defaultdict(set)
     first = {}
     for write in writes:

@@ -25,6 +25,10 @@ def test_an_old_primary_that_goes_on_is_found():
     assert len(found) == 1 and "timeline 1 (10.0.0.1)" in found[0]
 
 
+def test_split_brain_is_found_in_writes_that_can_be_iterated_only_once():
+    assert two_primaries(iter([write(3.0, 3.1, server="10.0.0.2", timeline=2), write(3.2, 3.3)]))
+
+
 def test_two_servers_on_one_timeline_are_found():
     assert two_primaries([write(1.0, 1.1), write(2.0, 2.1, server="10.0.0.2")])
 
