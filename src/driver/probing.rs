@@ -15,7 +15,7 @@ use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::LOG_REPORT_PERIOD;
 
 /// Interval between evaluations of whether a failover would succeed. A change in the list of
-/// PostgreSQL servers restarts the interval.
+/// PostgreSQL servers does not restart the interval, so frequent changes cannot prevent evaluations.
 const VERDICT_PERIOD: Duration = Duration::from_secs(10);
 
 impl Driver {
@@ -24,6 +24,7 @@ impl Driver {
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
         let (mut primary_watch, mut write_watch) = (None, None);
+        let mut period = Timer::some_time_after(VERDICT_PERIOD);
         loop {
             let start = || reactor::spawn(self.clone().watch_writes(prober.clone()));
             write_watch = (prober.checks_writes() && self.config.etcd3.is_some())
@@ -38,14 +39,17 @@ impl Driver {
             let may_change = !targets.is_empty() || self.reason().is_some();
             probed = Some(targets);
             let is_due = async {
-                Timer::some_time_after(VERDICT_PERIOD).await;
+                (&mut period).await;
                 true
             };
             let has_changed = async {
                 changed.await;
                 false
             };
-            if future::or(is_due, has_changed).await && may_change {
+            if !future::or(is_due, has_changed).await {
+                continue;
+            }
+            if may_change {
                 // Request `status` from healthy peers only once per `LOG_REPORT_PERIOD`, unless the
                 // quorum is in doubt or a PostgreSQL server is silent. The future is boxed to keep
                 // this mostly idle task small.
@@ -61,6 +65,7 @@ impl Driver {
                 primary_watch = (is_enabled && self.config.etcd3.is_some())
                     .then(|| primary_watch.take().unwrap_or_else(start));
             }
+            period = Timer::some_time_after(VERDICT_PERIOD);
         }
     }
 }

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pg_witness::config::{Bind, ClusterConfig, Etcd3Config};
+use pg_witness::config::{Bind, ClusterConfig, Etcd3Config, ProbeConfig};
 use pg_witness::driver::offline::{self, Adopted};
 use pg_witness::failover::{Assessment, Failover, FailoverAnswer, Reason, VoteState};
-use pg_witness::reactor::{TcpListener, Timer};
+use pg_witness::probe::Prober;
+use pg_witness::reactor::{self, TcpListener, Timer};
 use pg_witness::status::{Overview, Watcher, metrics};
 use pg_witness::util::limits;
 use pysyncobj::address::Address;
@@ -541,5 +542,26 @@ fn after_a_reset_there_is_one_story() {
         );
         assert_eq!(third.logged("was archived").len(), 1);
         third.stop().await;
+    });
+}
+
+#[test]
+fn verdict_is_evaluated_although_the_servers_keep_changing() {
+    run(async {
+        let rig = Rig::new();
+        let [w, postgresql]: [Address; 2] = addresses();
+        let witness = alone(&rig, &w).await;
+        let client = Fake::client(&w).await;
+        let prober = Prober::new(&ProbeConfig::default());
+        let _probing = reactor::spawn(witness.member.clone().keep_probed(prober));
+        let mut database = 0;
+        until("a verdict that nobody has requested", async || {
+            database += 1;
+            let json = format!(r#"{{"conn_url":"postgres://{postgresql}/db{database}"}}"#);
+            let member = set_to("/service/main/members/pg1", Value::str(&json), 600.0);
+            client.write(member).await;
+            !witness.logged("would a failover work?").is_empty()
+        })
+        .await;
     });
 }

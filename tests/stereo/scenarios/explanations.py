@@ -24,8 +24,6 @@ def await_trigger(s: Reference, new: Node, trigger: str) -> None:
 def history_tells_switchover_crash_and_shutdown_apart(s: Reference) -> None:
     one = s.await_well()
     other = s.other(one)
-    # Before its first assessment of a new cluster, the witness does not know whether commits wait.
-    await_that(lambda: cluster(s)["condition"]["state"] == "healthy", 60, lambda: page(s, "status.txt"))
     s.switch_over(one, other)
     await_trigger(s, other, "switchover")
 
