@@ -36,6 +36,21 @@ pub struct HardState {
     pub peer_evidence: PeerEvidence,
 }
 
+impl HardState {
+    /// Returns the state of a member that has lost its term and vote: S7 (voter eligibility).
+    pub fn lost() -> Self {
+        Self {
+            epoch: 0,
+            term: Term::ZERO,
+            voted_for: None,
+            committed: false,
+            voter_status: VoterStatus::Recovering,
+            diverged: None,
+            peer_evidence: PeerEvidence::default(),
+        }
+    }
+}
+
 /// What peers showed a member that is not yet a voter, as far as that decides when it
 /// becomes one (S7 b, c). Older versions did not store this.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use pysyncobj::ids::{LogIndex, Term};
+use pysyncobj::ids::LogIndex;
 
 use super::Cluster;
 use crate::disk::directory::{
@@ -17,9 +17,7 @@ use crate::disk::format::{BLOCK, FrameBuilder, HardSlot, SegmentHeader};
 use crate::disk::recover::{Found, RecoveredState, SegmentLog, recover};
 use crate::disk::segment::Segment;
 use crate::disk::storage::{File, Storage};
-use crate::disk::{
-    Condition, DiskError, HardState, PeerEvidence, ReadableBy, Recovered, VoterStatus,
-};
+use crate::disk::{Condition, DiskError, HardState, ReadableBy, Recovered};
 
 impl Cluster {
     /// Opens a folder: reads it, sets damaged state aside, and begins a new segment
@@ -181,15 +179,7 @@ pub(in crate::disk) fn recovered(
     let log = state.map_or(&empty, |s| &s.log);
     let saved = state.and_then(|s| s.hard.state.clone());
     // S7: after lost state the member is recovering until a voter's standing is saved.
-    let recovering = set_aside.map(|_| HardState {
-        epoch: 0,
-        term: Term::ZERO,
-        voted_for: None,
-        committed: false,
-        voter_status: VoterStatus::Recovering,
-        diverged: None,
-        peer_evidence: PeerEvidence::default(),
-    });
+    let recovering = set_aside.map(|_| HardState::lost());
     let condition = match (state, set_aside) {
         (None, None) => Condition::Fresh,
         (None, Some(folder)) => Condition::SetAside {

@@ -7,7 +7,7 @@ use pysyncobj::ids::{Entry, EntryId, Term};
 use pysyncobj::{Value, command};
 
 use super::Refusal;
-use crate::disk::{Checkpoint, HardState, PeerEvidence, Recovered, StoredEntry, VoterStatus};
+use crate::disk::{Checkpoint, HardState, Recovered, StoredEntry, VoterStatus};
 use crate::kv::{Store, call_of};
 use crate::member::eligibility::survey::HostState;
 use crate::raft::epoch::{EpochId, EpochTerm};
@@ -44,15 +44,7 @@ impl SavedState {
                 store.apply(stored.entry.id.index, &call, now);
             }
         }
-        let hard_state = found.hard_state.clone().unwrap_or(HardState {
-            epoch: 0,
-            term: Term::ZERO,
-            voted_for: None,
-            committed: false,
-            voter_status: VoterStatus::Recovering,
-            diverged: None,
-            peer_evidence: PeerEvidence::default(),
-        });
+        let hard_state = found.hard_state.clone().unwrap_or_else(HardState::lost);
         Ok(Self {
             log,
             store,
