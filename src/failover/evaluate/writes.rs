@@ -40,7 +40,10 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     };
     if let Some(primary) = with(Seen::Yes).max_by_key(|it| scope.is_primary(it)) {
         let is_managed = is_current && scope.is_primary(primary) && !primary.stale;
-        let blocked = refusal(primary);
+        // A primary that has lost the leader key may be unable to shut down.
+        let fault = write_check::outage(primary, false);
+        let fault = fault.filter(|it| is_current && it.remedy.is_some());
+        let blocked = fault.or_else(|| refusal(primary));
         let blocked =
             blocked.or_else(|| is_managed.then(|| commit_wait(scope, standbys, primary))?);
         let blocked = blocked.or(tested.filter(|_| is_managed));

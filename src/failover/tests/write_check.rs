@@ -77,6 +77,18 @@ fn fault_of_the_primary_is_an_alarm_with_a_remedy() {
 }
 
 #[test]
+fn stalled_primary_accepts_no_writes_after_the_handover() {
+    let mut case = Case::healthy();
+    case.stall(10);
+    case.set("leader", "b");
+    let writes = case.judged().writes;
+    assert_eq!(
+        (writes.answer, writes.reason.as_str()),
+        (WritesAnswer::No, "disk-stalled")
+    );
+}
+
+#[test]
 fn power_off_is_not_advised_without_a_standby_that_has_every_commit() {
     let mut case = Case::healthy();
     case.config(r#""synchronous_mode": false"#);
