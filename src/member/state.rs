@@ -115,6 +115,8 @@ pub(super) struct Servers {
     /// succeed.
     pub(super) history: History,
     pub(super) logged: LoggedAnswers,
+    /// Whether the last assessment found stall failover enabled.
+    pub(super) has_stall_failover: bool,
     /// The sequence number of the last failover that is on disk or being written.
     pub(super) saved: u64,
     /// `true` while the failover history is being written.

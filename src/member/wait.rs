@@ -97,14 +97,19 @@ impl Member {
     /// Queues a peer's request for the engine. Returns `None` if no engine is running or too many
     /// calls are in flight (S10, bounded resources).
     pub(super) fn call(&mut self, peer: &Address, call: EngineCall) -> Option<Ticket> {
-        let supervisor = &mut self.supervisor;
-        if supervisor.engine.is_none() || supervisor.unanswered >= limits::ENGINE_CALLS_MAX {
+        if !self.can_call_engine() {
             return None;
         }
+        let supervisor = &mut self.supervisor;
         supervisor.unanswered += 1;
         supervisor.ticket = supervisor.ticket.next();
         self.effects
             .push(MemberEffect::Call(peer.clone(), supervisor.ticket, call));
         Some(supervisor.ticket)
+    }
+
+    /// Returns `true` if the engine runs, and has room for another pending call.
+    pub(super) fn can_call_engine(&self) -> bool {
+        self.supervisor.engine.is_some() && self.supervisor.unanswered < limits::ENGINE_CALLS_MAX
     }
 }

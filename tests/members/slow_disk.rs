@@ -1,16 +1,20 @@
 //! S23: votes that the disk has promised, and what a slow disk is shown as.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use pg_witness::disk::{Disk, Worker};
 use pg_witness::failover::{Assessment, Concern};
 use pg_witness::reactor::Instant;
+use pg_witness::util::limits::ENGINE_CALLS_MAX;
+use pysyncobj::Value;
+use pysyncobj::ids::Entry;
 use pysyncobj::snapshot::Snapshot;
 
 use crate::amnesia::lived;
-use crate::fake::{Fake, id, noop};
+use crate::fake::{Fake, id, noop, set_to};
 use crate::rig::{Rig, Running, addresses, run, run_on_sockets, until};
-use crate::storage::{following, voted};
+use crate::storage::{following, promised, voted};
 
 fn shown(witness: &Running) -> Assessment {
     witness.member.assess(&[], Duration::ZERO)
@@ -131,4 +135,64 @@ fn a_snapshot_acknowledges_nothing_that_waits_for_the_disk() {
             assert!(began.elapsed() >= sync, "{:?}", began.elapsed());
         });
     }
+}
+
+/// Returns a follower with this `stall_timeout`, and its leader. Both have committed entry 4.
+async fn with_stall_timeout(rig: &Rig, seconds: u32) -> (Running, Rc<Fake>) {
+    let (witness, leader, _) = following(rig, &addresses(), false).await;
+    let put = |index, key: &str, value: &str| Entry {
+        id: id(index, 1),
+        command: set_to(&format!("/service/main/{key}"), Value::str(value), 600.0),
+    };
+    let config = format!(r#"{{"pg_witness":{{"stall_timeout":{seconds}}}}}"#);
+    let keys = [put(3, "config", &config), put(4, "leader", "pg1")];
+    leader.append(1, id(2, 1), &keys, 4);
+    while leader.answer().await.next != 5 {}
+    until("the keys", async || !shown(&witness).postgresql.is_empty()).await;
+    (witness, leader)
+}
+
+/// S1, S29
+#[test]
+fn with_stall_failover_a_slow_disk_delays_only_the_replies_that_a_commit_needs() {
+    for stall_timeout in [0, 10] {
+        run(async move {
+            let rig = Rig::new();
+            let (_witness, a) = with_stall_timeout(&rig, stall_timeout).await;
+            let (slow, begun) = (Duration::from_secs(4), Instant::now());
+            rig.faults.delay_syncs(slow);
+            a.append(1, id(4, 1), &[noop(5, 1)], 4);
+            a.append(1, id(5, 1), &[noop(6, 1)], 5);
+            for expected in [(6, stall_timeout == 0), (7, true)] {
+                let reply = a.answer().await;
+                assert_eq!((reply.next, reply.success), expected);
+                assert_eq!(reply.success, begun.elapsed() >= slow);
+            }
+        });
+    }
+}
+
+/// S1, S29
+#[test]
+fn with_stall_failover_a_hung_disk_acknowledges_nothing_and_the_store_stays_current_within_a_limit()
+{
+    run(async {
+        let rig = Rig::new();
+        let (witness, a) = with_stall_timeout(&rig, 10).await;
+        rig.faults.delay_syncs(Duration::from_secs(70));
+        let limit = 4 + ENGINE_CALLS_MAX as u64;
+        for last in 4..limit + 50 {
+            a.append(1, id(last, 1), &[noop(last + 1, 1)], last + 1);
+            pg_witness::reactor::Timer::after(Duration::from_millis(100)).await;
+        }
+        assert!(!promised(&a));
+        assert_eq!(witness.status().await.unwrap().last_applied, limit);
+
+        rig.faults.delay_syncs(Duration::ZERO);
+        until("an acknowledgement", async || {
+            a.append(1, id(limit, 1), &[], limit);
+            promised(&a)
+        })
+        .await;
+    });
 }

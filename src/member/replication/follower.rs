@@ -152,7 +152,7 @@ impl Member {
             commit,
             ..
         } = incoming;
-        if self.is_disk_unavailable() || self.local.borrow().is_installing {
+        if !self.can_store_entries() {
             return self.reply_without_disk(from, connection);
         }
         let brings_entries = prev.filter(|_| !entries.is_empty());
@@ -187,6 +187,13 @@ impl Member {
         }
     }
 
+    /// Returns `true` if an append can be passed to the engine. With stall failover, entries queue up
+    /// behind a write that hangs, so that the store stays current: S29 (handover).
+    fn can_store_entries(&self) -> bool {
+        let may_queue = self.servers.has_stall_failover && self.can_call_engine();
+        (may_queue || !self.is_disk_unavailable()) && !self.local.borrow().is_installing
+    }
+
     /// Passes an append to openraft, and handles no further message from the connection until its
     /// entries are in the in-memory log. `shown_in` is the leader's term, or `None` if the entries
     /// came from a snapshot.
@@ -200,6 +207,7 @@ impl Member {
         if self.truncates_first(connection, Some(&append)) {
             return;
         }
+        self.forgo_acknowledgements();
         let (reply, end, has_entries) = (append.reply, append.end(), !append.entries.is_empty());
         let ticket = self.store(peer, connection, EngineCall::Append(append), reply);
         match ticket.filter(|_| has_entries) {

@@ -1,7 +1,7 @@
 //! Sends a follower's replies to appends and snapshots.
 //!
-//! Replies are sent in request order, and only after the engine (openraft) has made the entries
-//! durable: S1 (durability before acknowledgement). A reply reports success only if this member is
+//! Replies are sent in request order. A reply reports success only after the engine (openraft) has
+//! made the entries durable: S1 (durability before acknowledgement). This member must also be
 //! allowed to acknowledge entries: S7 (voter eligibility).
 
 use std::collections::VecDeque;
@@ -145,6 +145,33 @@ impl Member {
             let reply = self.permitted_reply(peer, reply);
             if let Some(connection) = self.connection(peer) {
                 connection.send(&reply);
+            }
+        }
+    }
+
+    /// Replies without success to the waiting appends that a quorum has committed without us, if the
+    /// disk is slow and stall failover is enabled. The leader then sends the next entries, so that
+    /// the local Patroni learns of a handover (S29) although the disk hangs.
+    pub(in crate::member) fn forgo_acknowledgements(&mut self) {
+        if !self.servers.has_stall_failover {
+            return;
+        }
+        let local = self.local.borrow();
+        if local.disk.waiting() < limits::DISK_SLOW_TIME || local.is_installing {
+            return;
+        }
+        let unapplied = local.applied.next().get().cast_signed();
+        for link in self.links.values_mut() {
+            let Some(connection) = link.up().cloned() else {
+                continue;
+            };
+            let owed = &mut link.exchange.owed;
+            let is_unneeded = |it: &mut OwedReply| it.until.is_none() || it.reply.next <= unapplied;
+            while let Some(first) = owed.pop_front_if(is_unneeded) {
+                connection.send(&Message::NextNodeIdx(NextNodeIdx {
+                    success: false,
+                    ..first.reply
+                }));
             }
         }
     }

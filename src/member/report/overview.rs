@@ -34,6 +34,8 @@ impl Member {
         };
         let assessment = evaluate(facts, &mut self.servers.history, self.now);
         self.servers.logged.log_changes(&assessment);
+        let mut scopes = assessment.postgresql.iter();
+        self.servers.has_stall_failover = scopes.any(|it| it.stall_failover.enabled);
         assessment
     }
 
