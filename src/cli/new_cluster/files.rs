@@ -145,6 +145,10 @@ fn appliance(network: &StaticAddress) -> String {
     format!("\n  \"appliance\": {{{}}},", keys.join(", "))
 }
 
+const LOGIN_TIMEOUT: &str = "
+        # After a hang, the old primary's shutdown waits this long for abandoned logins.
+        authentication_timeout: 20s";
+
 fn patroni(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {
     let [first, second] = cluster.servers.each_ref().map(|it| &it.address);
     let has_names = first.is_name() || second.is_name();
@@ -186,6 +190,7 @@ ctl:
         rest_api_password = *secrets.rest_api,
         rest_api_tls = only_if(cluster.tls, rest_api_tls),
         create_role = only_if(cluster.stall_failover, &create_role),
+        login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         failover_options = failover_options(cluster),
         hba_servers = hba("all", "all", &servers) + &hba("replication", "replicator", &servers),
         hba_probe = hba("postgres", PROBE_ROLE, &probers),

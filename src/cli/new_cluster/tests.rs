@@ -77,6 +77,7 @@ fn tls_and_fast_failover_are_off_unless_requested() {
         ("--stall-failover", "stall_timeout: 10"),
         ("--stall-failover", "\"write_check\": true"),
         ("--stall-failover", "CREATE ROLE write_check LOGIN"),
+        ("--stall-failover", "authentication_timeout: 20s"),
         ("--stall-failover", "The price"),
     ] {
         assert!(generated(option).contains(effect), "{effect}");

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import socket
 
 from rig import clock
 from rig.process import Process
@@ -12,6 +13,7 @@ from ..cuts import await_whole
 from ..dcs_proxy import PROXY_PORT, DcsProxy, SyncKey
 from ..early_release import await_history
 from ..failover_time import first_commit
+from ..node import POSTGRES_PORT
 from ..parts import signal_all
 from ..scenario import scenario
 from ..stalls import (
@@ -55,7 +57,7 @@ def _expect_failover(s, new, cause, failed):
 
 
 @scenario(**OURS, cluster=OnDisks, leader=("primary", "standby", "witness"), mode=("on",),
-          ci=["stall_failover_from_a_hung_disk[primary, on, etcd3, 20/2/9]"])
+          ci=["stall_failover_from_a_hung_disk[witness, on, etcd3, 20/2/9]"])
 @scenario(**OURS, cluster=BothOptions, leader=("witness",), mode=("quorum",))
 @scenario(**OURS, cluster=OnDisks, leader=("standby",), mode=("quorum",), pysyncobj=("4.0.6",))
 def stall_failover_from_a_hung_disk(s, leader, mode):
@@ -65,9 +67,20 @@ def stall_failover_from_a_hung_disk(s, leader, mode):
     old, new = _arm(s, leader)
     with s.hung(old):
         _expect_failover(s, new, "stalled-disk", s.steps[-1][0])
+        # The old primary must learn of the handover from its DCS, and not wait for its own timeouts.
+        await_that(lambda: f"Lock owner: {new}; I am {old}" in old.log.read_text(), 10, s.describe)
     returned = clock.now()
     await_that(lambda: s.well() is new, 150, s.describe)
     s.seen["redundant"] = round(clock.now() - returned, 1)
+
+
+@scenario(**OURS, cluster=OnDisks)
+def abandoned_login_ends_after_the_generated_timeout(s):
+    address = (s.await_well().machine.address, POSTGRES_PORT)
+    began = clock.now()
+    with s.outside.do(lambda: socket.create_connection(address, timeout=40)) as connection:
+        assert connection.recv(1) == b""
+    assert clock.now() - began >= 20
 
 
 @scenario(**OURS, cluster=OnDisks)
