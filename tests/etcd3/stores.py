@@ -10,7 +10,6 @@ from rig import paths
 from rig.ports import free_port
 from rig.process import Process, await_that
 
-ETCD = paths.VENVS.parent / "tools/etcd3/usr/bin/etcd"
 LIMIT_S = 20
 
 
@@ -113,7 +112,7 @@ class Etcd(Server):
         port, peers = free_port(), f"http://127.0.0.1:{free_port()}"
         url = f"http://127.0.0.1:{port}"
         super().__init__("etcd", [
-            ETCD, "--data-dir", folder / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url,
+            paths.ETCD, "--data-dir", folder / "etcd", "--listen-client-urls", url, "--advertise-client-urls", url,
             "--listen-peer-urls", peers, "--initial-advertise-peer-urls", peers,
             "--initial-cluster", f"default={peers}"], port, folder)
 

@@ -4,10 +4,10 @@ import contextlib
 import http.client
 import json
 
+from rig import paths
 from rig.ports import free_port
 from rig.process import Process, await_that
 from rig.served import LIMIT_S, ServedWitness, partner_of
-from stores import ETCD
 
 
 def health(port: int) -> tuple[int, str] | None:
@@ -27,7 +27,7 @@ def test_health_equals_that_of_etcd_with_and_without_quorum(tmp_path):
     with contextlib.ExitStack() as stack:
         for name, port in clients.items():
             url = f"http://127.0.0.1:{port}"
-            etcd = Process([ETCD, "--name", name, "--data-dir", tmp_path / name, "--listen-client-urls", url,
+            etcd = Process([paths.ETCD, "--name", name, "--data-dir", tmp_path / name, "--listen-client-urls", url,
                             "--advertise-client-urls", url, "--listen-peer-urls", peers[name],
                             "--initial-advertise-peer-urls", peers[name],
                             "--initial-cluster", ",".join(f"{it}={peers[it]}" for it in peers)], tmp_path / f"{name}.log")

@@ -13,14 +13,12 @@ from .node import STORE_PORT, Member
 from .parts import Program
 from .reference import STORE_DIR, Reference, Server, Witness
 
-ETCD = paths.VENVS.parent / "tools/etcd3/usr/bin/etcd"
-
 
 def _command(member: Member, partners: list[str], state: str = "new") -> list[str]:
     """Each server has its address as its name, and its peers on the port of Raft."""
     host, peers = member.machine.address, [member.raft_address, *partners]
     clients, own = f"http://{host}:{STORE_PORT}", f"http://{member.raft_address}"
-    return [str(ETCD), "--name", host, "--data-dir", STORE_DIR, "--listen-client-urls", clients,
+    return [str(paths.ETCD), "--name", host, "--data-dir", STORE_DIR, "--listen-client-urls", clients,
             "--advertise-client-urls", clients,
             "--listen-peer-urls", own, "--initial-advertise-peer-urls", own, "--initial-cluster-state", state,
             "--initial-cluster", ",".join(f"{peer.partition(':')[0]}=http://{peer}" for peer in peers)]
@@ -60,10 +58,6 @@ class EtcdStereo(Reference):
         leaders = [(member.raft_address, int(status["raftTerm"])) for member, status in statuses.items()
                    if status.get("leader") == status["header"]["member_id"]]
         return leaders[0] if len(named) == 1 and leaders else None
-
-    def raft_leader(self) -> str | None:
-        address, _ = self.leadership() or (None, 0)
-        return next((name for name, member in self.members.items() if member.raft_address == address), None)
 
     def give_raft_to(self, name: str) -> None:
         def done() -> bool:

@@ -14,6 +14,7 @@ import yaml
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from rig import clock, paths
 
+from . import judgement
 from .application import Application
 from .cluster import Stereo
 from .host import DATABASE_DISK, PATRONI_CONFIG, WITNESS_CONFIG, Host, LimitedDisk
@@ -133,7 +134,7 @@ class Reference(Stereo):
     NODE, THIRD, NAMES = Server, Witness, ("pg1", "pg2")
     #: The options of `new-cluster`.
     OPTIONS: tuple[str, ...] = ()
-    #: Whether the observer joins the Raft group. `raft_leader` and the events of keys need that.
+    #: Whether the observer joins the Raft group. The events of keys need that, and `raft_leader` during a fault.
     OBSERVES_RAFT = True
     #: Applications abandon a statement after this time, because the kernel of a frozen server still answers
     #: keepalives. It is long enough to show a session that hangs during a fast failover.
@@ -168,6 +169,12 @@ class Reference(Stereo):
         self.application.tell(list(hosts.values()))
         members = {name: member.raft_address for name, member in self.members.items()}
         self.observer.watch(members if self.OBSERVES_RAFT else {}, hosts)
+
+    def raft_leader(self) -> str | None:
+        if self.OBSERVES_RAFT:
+            return super().raft_leader()
+        address, _ = self.leadership() or (None, 0)
+        return next((name for name, member in self.members.items() if member.raft_address == address), None)
 
     def begin_to_write(self) -> None:
         self._create_database()
@@ -219,9 +226,13 @@ class Reference(Stereo):
         """Returns the hosts and options for `new-cluster`."""
         return [*(f"{name}={address}" for name, address in self._addresses_by_name().items()), *self.OPTIONS]
 
+    def _generator(self) -> Path:
+        """Returns the binary that runs `new-cluster`."""
+        return Path(paths.pg_witness()).resolve()
+
     def _make(self) -> None:
         self.printed = subprocess.check_output(
-            [Path(paths.pg_witness()).resolve(), "new-cluster", SCOPE, *self._arguments(),
+            [self._generator(), "new-cluster", SCOPE, *self._arguments(),
              "--postgresql", str(paths.POSTGRES_MAJOR)], cwd=self.folder, text=True)
         self.password = json.loads((self.generated / "witness/pg-witness.json").read_text())["clusters"][0]["password"]
         super()._make()
@@ -285,3 +296,18 @@ class FastReference(Reference):
     """The reference cluster with fast failover."""
 
     OPTIONS = ("--fast-failover",)
+
+
+class LightlyObserved(Reference):
+    """The reference cluster with little observation, so that many can run on one host. Its scenario must check
+    the commits and the redundancy."""
+
+    OBSERVES_RAFT, FIRST_WRITES = False, 5
+
+    def __init__(self, *arguments: Any, **keywords: Any) -> None:
+        super().__init__(*arguments, **{**keywords, "frugal": True})
+
+    def judge(self) -> int:
+        judgement.alive(self)
+        judgement.sound_logs(self)
+        return 0

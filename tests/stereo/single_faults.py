@@ -4,22 +4,38 @@ import random
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass
+from itertools import pairwise
 from statistics import median
 from typing import Any
 
 from rig import clock
 
 from . import early_release, judgement, stalls
+from .application import Application
 from .cluster import await_that
 from .cuts import await_whole
+from .etcd import EtcdStereo
+from .reference import LightlyObserved
 from .scenario import Outcome, Variant
-from .stalls import OnDisks
+from .stalls import BothOptions, OnDisks
 from .table import markdown
 
 #: A fault lasts at least for the first time, which exceeds the `ttl`. If writes do not resume, it lasts for the second.
 FAULT_MIN_S, FAULT_MAX_S = 30, 60
+#: A longer interval between two commits counts as time without writes.
+GAP_MIN_S = 1
 
 Injection = Callable[[OnDisks, Any], AbstractContextManager[object]]
+
+
+class MeasuredWithEtcd(LightlyObserved, BothOptions, EtcdStereo):
+    """`Measured` with three etcd servers, which ignore the two options."""
+
+
+class Measured(LightlyObserved, BothOptions):
+    """The cluster of the benchmark."""
+
+    WITH_ETCD = MeasuredWithEtcd
 
 
 @dataclass(frozen=True)
@@ -31,6 +47,11 @@ class SingleFault:
     inject: Injection
     #: The main rows have three runs for each Raft leader instead of one, and are compared with etcd.
     is_main: bool = False
+
+    @property
+    def needs_repair(self) -> bool:
+        """Returns False if systemd or Patroni restarts the process. Redundancy is then timed from the fault."""
+        return not self.name.endswith("killed")
 
     def __str__(self) -> str:
         return f"{self.role}: {self.name}"
@@ -98,10 +119,17 @@ FAULTS = (
     SingleFault("witness", "network cable pulled", _UNPLUGGED),
     SingleFault("witness", "DCS killed", _killed("program")),
     SingleFault("witness", "DCS frozen", _frozen("program")),
-    SingleFault("primary", "link to the standby cut", _link_to("standby"), is_main=True),
-    SingleFault("primary", "link to the witness cut", _link_to("witness")),
-    SingleFault("standby", "link to the witness cut", _link_to("witness")),
+    SingleFault("standby", "link to the primary cut", _link_to("primary"), is_main=True),
+    SingleFault("witness", "link to the primary cut", _link_to("primary")),
+    SingleFault("witness", "link to the standby cut", _link_to("standby")),
 )
+
+
+def reuse(s: OnDisks, _: Variant) -> None:
+    """Prepares a cluster that an earlier run has left redundant."""
+    s.seen = None
+    for application in s.applications():
+        application.drop_judged()
 
 
 def measure(s: OnDisks, fault: SingleFault, leader: str) -> None:
@@ -116,28 +144,48 @@ def measure(s: OnDisks, fault: SingleFault, leader: str) -> None:
     s.endure(1 + random.uniform(0, 5))
     assert s.raft_leader() == leads, f"{s.raft_leader()} leads Raft, not {leads}"
     routes = {"proxied": s.proxied, "client": s.application}
-    before = {name: application.last_before(clock.now()) for name, application in routes.items()}
+    began = degraded = clock.now()
     with fault.inject(s, s.in_role(fault.role)):
-        s.endure(FAULT_MIN_S)
-        deadline = clock.now() + FAULT_MAX_S - FAULT_MIN_S
-        while clock.now() < deadline and not all(it.first_after(clock.now() - 1) for it in routes.values()):
-            s.endure(1)
-        repaired = clock.now()
-        unended = [name for name, it in routes.items() if not it.first_after(repaired - 3)]
-    await_that(lambda: _is_redundant(s), judgement.WELL_S, s.describe, every_s=0.5)
-    redundant = clock.now()
+        while clock.now() < began + (FAULT_MAX_S if _blocked(routes, GAP_MIN_S) else FAULT_MIN_S):
+            _restart_exited(s)
+            s.endure(0.5)
+            if not s.well():
+                degraded = clock.now()
+        repaired, unended = clock.now(), _blocked(routes, 3)
+    if fault.needs_repair or not _is_redundant(s):
+        await_that(lambda: _is_redundant(s), judgement.WELL_S, s.describe, every_s=0.5)
+        judgement.streaming(s)
+        degraded = clock.now()
     for application in routes.values():
         application.await_writes(1)
-    s.seen = {name: round(application.longest_silence_s(before[name]), 1) for name, application in routes.items()}
-    s.seen |= {"redundant": round(redundant - repaired, 1), "unended": unended}
+    s.seen = {name: _gaps(application, began) for name, application in routes.items()}
+    s.seen |= {"redundant": [round(degraded - (repaired if fault.needs_repair else began), 1)], "unended": unended}
+    judgement.one_primary_at_a_time(s)
+    lost = judgement.lost_writes(s)
+    assert not lost, f"{len(lost)} acknowledged commits are lost, the first: {lost[0]}"
 
 
-def _is_redundant(s: OnDisks) -> bool:
-    """Also restarts a Patroni or an etcd server that has exited, as systemd does."""
+def _blocked(routes: dict[str, Application], seconds: float) -> list[str]:
+    """Returns the routes without a commit in the last `seconds`."""
+    return [name for name, application in routes.items() if not application.first_after(clock.now() - seconds)]
+
+
+def _gaps(application: Application, since: float) -> list[float]:
+    """Returns the seconds of each interruption. A fault can cause several, and its repair another."""
+    intervals = pairwise(write.end for write in application.acknowledged())
+    return [round(end - start, 1) for start, end in intervals if end > since and end - start > GAP_MIN_S]
+
+
+def _restart_exited(s: OnDisks) -> None:
+    """Restarts a Patroni or an etcd server that has exited, as systemd does."""
     for node in s.nodes.values():
         node.supervise()
         if s.kind == "etcd" and node.store.died:
             node.store.start()
+
+
+def _is_redundant(s: OnDisks) -> bool:
+    _restart_exited(s)
     return bool(all(node.running for node in s.nodes.values()) and s.well() and s.leadership())
 
 
@@ -162,6 +210,6 @@ def table(outcomes: Iterable[Outcome], variants: dict[str, Variant]) -> str:
 
 
 def _cell(runs: list[dict[str, Any]], key: str) -> str:
-    values = [run[key] for run in runs]
+    values = [sum(run[key]) for run in runs]
     mark = "+" if any(key in run["unended"] for run in runs) else ""
     return f"{median(values):.1f} / {max(values):.1f}{mark}" if values else "-"

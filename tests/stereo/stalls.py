@@ -10,7 +10,6 @@ import psycopg
 from .cluster import Stereo, await_that
 from .disk import Disk
 from .early_release import hosts
-from .etcd import EtcdStereo
 from .node import Member, Node
 from .parts import signal_all
 from .reference import STORE_DIR, Reference, Server
@@ -97,16 +96,10 @@ class SeparateDisks(OnDisks):
     SHARED = ()
 
 
-class BothOptionsWithEtcd(OnDisks, EtcdStereo):
-    """`BothOptions` with three etcd servers, which ignore the two options."""
-
-    OPTIONS = ("--fast-failover", "--stall-failover")
-
-
 class BothOptions(OnDisks):
     """With fast failover too."""
 
-    OPTIONS, WITH_ETCD = BothOptionsWithEtcd.OPTIONS, BothOptionsWithEtcd
+    OPTIONS = ("--fast-failover", "--stall-failover")
 
 
 def power_off(s: Stereo, node: Server) -> None:

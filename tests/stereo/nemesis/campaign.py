@@ -5,14 +5,13 @@ never cancel a statement. That includes commits made while Patroni had dropped t
 then not promote it. A statement that failed or was abandoned may or may not have committed, and is not checked."""
 
 import os
-from typing import Any
 
 from rig import clock
 
 from .. import history, judgement
 from ..cluster import await_that
 from ..early_release import releases, state
-from ..reference import FastReference, Reference
+from ..reference import FastReference, LightlyObserved
 from ..stalls import BothOptions, handovers
 from .faults import Injector
 from .schedule import Schedule, schedules
@@ -30,19 +29,8 @@ def requested() -> list[Schedule]:
     return schedules(seed, faults, bool(has_stalls))
 
 
-class Target(Reference):
-    """The reference cluster with little observation. Each application writes five times a second."""
-
-    OBSERVES_RAFT, FIRST_WRITES = False, 5
-
-    def __init__(self, *arguments: Any, **keywords: Any) -> None:
-        super().__init__(*arguments, **{**keywords, "frugal": True})
-
-    def judge(self) -> int:
-        """`run` has checked the commits and the redundancy."""
-        judgement.alive(self)
-        judgement.sound_logs(self)
-        return 0
+class Target(LightlyObserved):
+    """The cluster of the nemesis. Each application writes five times a second."""
 
     def _make_applications(self) -> None:
         super()._make_applications()
