@@ -96,8 +96,8 @@ class Server(Node):
         return {"Authorization": "Basic " + base64.b64encode(f"{login['username']}:{login['password']}".encode()).decode()}
 
     def rejected_logins(self) -> list[str]:
-        """Returns the lines of PostgreSQL's log about rejected logins and failed TLS handshakes."""
-        pattern = r"^.*(?:FATAL: .*(?:pg_hba|authentication|does not exist)|LOG: .*SSL connection).*$"
+        """Returns PostgreSQL's log messages about rejected logins and failed TLS handshakes, with their details."""
+        pattern = r"^.*(?:FATAL: .*(?:pg_hba|authentication|does not exist)|LOG: .*SSL connection).*(?:\n.*DETAIL: .*)?$"
         return re.findall(pattern, self.log.read_text(errors="replace"), re.MULTILINE)
 
     @contextmanager

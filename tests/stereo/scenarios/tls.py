@@ -20,7 +20,7 @@ from ..mishaps import probe_unnoticed
 from ..node import POSTGRES_PORT, REST_PORT, STATUS_PORT, STORE_PORT
 from ..production import SCOPE, TIMING, Server
 from ..scenario import scenario
-from ..secured import OURS, PATRONIS, Machine, Secured
+from ..secured import OURS, PATRONIS, PROBE_ROLE, Machine, Secured
 from ..trouble import NOBODY, NOTICE_S, TAKES_OVER, cluster, nothing, page, what_follows
 from ..truth import Status
 from .faults import OLDEST
@@ -112,7 +112,8 @@ def _open_stores(s: Secured) -> None:
 def _renew(s: Secured) -> None:
     _await_verified_yes(s)
     _check_online(s)
-    probe_unnoticed(s)
+    # PostgreSQL accepts connections before `post_bootstrap` has created the role.
+    probe_unnoticed(s, unless=f'Role "{PROBE_ROLE}" does not exist')
     with _undisturbed(s):
         renewed = {}
         for member in s.members.values():
