@@ -40,6 +40,8 @@ pub enum Kind {
     Witnesses,
     /// Three pg-witness, each of which serves its store to a Patroni and to contenders beside it (S19).
     Stores,
+    /// The same with stall failover enabled, and with disks that often hang (S29).
+    StallingStores,
     /// A PySyncObj node and two witnesses.
     OneDataNode,
     /// Two PySyncObj nodes and a witness: what this is for.
@@ -63,9 +65,10 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Witnesses,
         Self::Stores,
+        Self::StallingStores,
         Self::OneDataNode,
         Self::TwoDataNodes,
         Self::ThirdDataNode,
@@ -91,11 +94,15 @@ impl Kind {
 
     const fn data_nodes(self) -> usize {
         match self {
-            Self::Witnesses | Self::Stores => 0,
+            Self::Witnesses | Self::Stores | Self::StallingStores => 0,
             Self::OneDataNode => 1,
             Self::TwoDataNodes | Self::ForgetfulNodes => 2,
             Self::ThirdDataNode | Self::NewWitness | Self::BadLines | Self::Controller => 3,
         }
+    }
+
+    const fn has_etcd3(self) -> bool {
+        matches!(self, Self::Stores | Self::StallingStores)
     }
 
     /// How many hosts it has.
@@ -164,6 +171,8 @@ impl Cast {
             incidents: Rc::default(),
             second: None,
         };
+        let has_stall_failover = kind == Kind::StallingStores;
+        cast.registry.has_stall_failover.set(has_stall_failover);
         cast.history.refreshing.set(true);
         cast.history.writing.set(true);
         cast
@@ -247,7 +256,7 @@ impl Cast {
                 // One that may lead at once is needed by no rule, only by haste.
                 let reluctant = match is_free {
                     true => n > 0 && rng.random_bool(0.5),
-                    false => kind != Kind::Stores || n == 2,
+                    false => !kind.has_etcd3() || n == 2,
                 };
                 let setup = Setup {
                     name: &name,
@@ -256,7 +265,7 @@ impl Cast {
                     members: &first,
                     reluctant,
                     withdraws_after: third.is_some().then_some(WITHDRAWS_AFTER),
-                    serves_etcd3: kind == Kind::Stores && (n < 2 || !plan.has_sync_pair()),
+                    serves_etcd3: kind.has_etcd3() && (n < 2 || !plan.has_sync_pair()),
                 };
                 let (registry, incidents) = (cast.registry.clone(), cast.incidents.clone());
                 let mut witness = Witness::new(&setup, registry, incidents, rng.random());

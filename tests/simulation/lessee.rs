@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use pg_witness::driver::Driver;
 use pg_witness::reactor::{Timer, simulated};
 use serde_json::{Value, json};
 
@@ -40,6 +41,23 @@ impl Leaders {
         }
         leaders.push((host, until));
     }
+}
+
+/// Sets `stall_timeout`, and returns when the member has noticed it.
+pub async fn enable_stall_failover(gateway: &Gateway, member: &Driver) {
+    let is_enabled = || {
+        let scopes = member.assess(&[], Duration::ZERO).postgresql;
+        scopes.iter().any(|scope| scope.stall_failover.enabled)
+    };
+    let put = json!({
+        "key": STANDARD.encode("/service/lessees/config"),
+        "value": STANDARD.encode(r#"{"pg_witness":{"stall_timeout":10}}"#),
+    });
+    while !is_enabled() {
+        gateway.ask("/v3/kv/put", put.clone()).await.ok();
+        Timer::after(Duration::from_secs(1)).await;
+    }
+    journal::write("PATRONI has enabled stall failover");
 }
 
 /// One Patroni, as long as its pg-witness runs.

@@ -351,3 +351,14 @@ fn the_leader_key_has_one_holder() {
     println!("{report:?}");
     assert!(report.linearized > 500);
 }
+
+/// S19, S29: the same while followers apply entries that their hung disks have not stored.
+#[test]
+fn the_leader_key_has_one_holder_while_disks_hang() {
+    let report = run(&Plan {
+        time: LONG_TIME / 3,
+        kind: Some(Kind::StallingStores),
+        ..plan(1)
+    });
+    assert!(report.linearized > 100, "{report:?}");
+}

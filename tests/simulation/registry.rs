@@ -1,6 +1,6 @@
 //! Who is who in a world, and what each holds: what only a simulation can know.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
 use std::rc::{Rc, Weak};
 use std::sync::Arc;
@@ -34,6 +34,8 @@ pub struct Registry {
     pub ha: Rc<Ha>,
     /// The primary and the standby of a world with fast failover.
     pub pair: Rc<SyncPair>,
+    /// Whether the clients of the stores enable stall failover.
+    pub has_stall_failover: Cell<bool>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
     /// Who may have forgotten, since all were well.

@@ -253,8 +253,13 @@ impl Cluster {
 
     /// Runs the clients of its store: a Patroni, and two contenders if the world has them.
     async fn run_clients(&self, member: Rc<Driver>, config: &Etcd3Config) {
-        let gateway = Gateway::new(member, config);
-        let patroni = lessee::run(&gateway, self.host, &self.registry.leaders, &self.incidents);
+        let gateway = Gateway::new(member.clone(), config);
+        let patroni = async {
+            if self.registry.has_stall_failover.get() {
+                lessee::enable_stall_failover(&gateway, &member).await;
+            }
+            lessee::run(&gateway, self.host, &self.registry.leaders, &self.incidents).await;
+        };
         let record = &self.registry.record;
         if !record.is_on.get() {
             return patroni.await;

@@ -23,6 +23,12 @@ const FAR_MS: std::ops::Range<u64> = 1_000..2_800;
 /// than they need to commit something.
 const AWAY_S: std::ops::Range<u64> = 5..20;
 
+/// The duration of a sync on a hung disk, in seconds.
+const HANG_S: std::ops::Range<u64> = 3..90;
+
+/// Enough time for repaired members to connect and elect a leader, in most cases.
+const ELECTION_TIME: Duration = Duration::from_secs(6);
+
 /// Seconds that a time of day may be wrong.
 const SKEW_MAX_S: i32 = 120;
 
@@ -43,6 +49,9 @@ impl World {
                 self.restart_without_witness()?;
                 continue;
             }
+            if self.kind == Kind::StallingStores && self.rng.random_bool(0.2) {
+                self.hang_disk()?;
+            }
             let pause = Duration::from_millis(self.rng.random_range(20..8_000));
             self.pass(pause)?;
             if self.rng.random_bool(0.4) {
@@ -50,6 +59,28 @@ impl World {
             } else {
                 self.break_something();
             }
+        }
+        Ok(())
+    }
+
+    /// Repairs everything, and then lets one disk hang while the other members commit. The hang
+    /// may end with a power cut.
+    fn hang_disk(&mut self) -> Result<(), Violation> {
+        network::heal();
+        for n in 0..self.members.len() {
+            self.mend(n);
+            self.start(n);
+        }
+        self.pass(ELECTION_TIME)?;
+        let hung = self.rng.random_range(0..self.members.len());
+        let sync = Duration::from_secs(self.rng.random_range(HANG_S));
+        let member = &self.members[hung];
+        journal::write(&format!("WORLD {}: syncs take {sync:?}", member.name()));
+        member.disk().unwrap().set_delay(sync, sync);
+        self.faults.count();
+        self.pass(sync / 4)?;
+        if self.rng.random_bool(0.4) {
+            self.stop(hung, true);
         }
         Ok(())
     }
