@@ -5,8 +5,10 @@ import json
 import re
 import shlex
 import time
+from pathlib import Path
 from typing import Any
 
+from contract import built
 from rig import clock, paths
 from rig.process import Process
 
@@ -16,6 +18,7 @@ from ..failover_time import first_commit
 from ..host import PATRONI_CONFIG, WITNESS_CONFIG
 from ..node import REST_PORT, STORE_PORT
 from ..reference import PROXY_PORT, SCOPE, FastReference, Reference, Server
+from ..runbook import Runbook
 from ..scenario import scenario
 from ..trouble import NOTICE_S, cluster, offers, page
 
@@ -112,6 +115,29 @@ def local_user_changes_nothing(s: Reference) -> None:
     s.patronictl("edit-config", "--force", "-s", "changed_by=root")
     assert dynamic_configuration(s) == {**before, "changed_by": "root"}
     assert s.patronictl("reload", "--force", SCOPE).count("Reload request received") == 2
+
+
+class GeneratedByOldRelease(Reference):
+    """The files of version 0.3.0, with the current binary."""
+
+    def _generator(self) -> Path:
+        return built.program("5f2e40f")
+
+
+@scenario(**ETCD3, cluster=GeneratedByOldRelease)
+def runbook_update_generated_cluster(s: Reference) -> None:
+    primary = s.await_well()
+    for name, node in s.nodes.items():
+        # The test has reformatted the file in order to change its bootstrap section.
+        node.config.write_text((s.generated / name / "patroni.yml").read_text())
+    runbook = Runbook(s, "upgrading.md", "Updating a cluster that version 0.3.0 generated")
+    runbook.run()
+    assert runbook.report()["writes_s"] == 0
+    await_that(lambda: not offers(cluster(s), advice=True), NOTICE_S, lambda: page(s, "status.txt?verbose"), every_s=1)
+    local_user_changes_nothing(s)
+    assert s.await_well() is primary and not primary.demotions()
+    assert s.proxied.longest_silence_s(s.began) < 1
+    outlast_dcs_outage(s, primary)
 
 
 @scenario(**ETCD3, pysyncobj=("0.3.11", "0.3.14"), fast=("off",))
