@@ -12,10 +12,10 @@ from http.client import HTTPConnection
 from pathlib import Path
 
 import pytest
-from eyes import view
 from eyes.browser import Chromium
 from eyes.pretender import Pretender, many, recorded
 from rig import paths
+from rig.ports import free_port
 from rig.process import Process, await_that
 
 AXE = (paths.VENVS.parent / "tools/axe.min.js")
@@ -350,9 +350,9 @@ def test_what_a_person_opened_or_chose_stays(chromium):
 def crowd(tmp_path_factory):
     """A real witness of 300 clusters, none of which has another member."""
     folder = tmp_path_factory.mktemp("crowd")
-    clusters = [{"name": f"customer-{n:03}", "self_addr": f"127.0.0.1:{21000 + n}",
+    clusters = [{"name": f"customer-{n:03}", "self_addr": f"127.0.0.1:{free_port()}",
                  "partner_addrs": [], "bootstrap": "new"} for n in range(300)]
-    port = view.PORT + 1
+    port = free_port()
     (folder / "config.json").write_text(json.dumps({
         "data_dir": str(folder / "data"), "clusters": clusters,
         "http": {"listen": f"127.0.0.1:{port}"}}))
