@@ -102,6 +102,7 @@ impl Member {
             }
             *before = local;
         }
+        self.counts.reloads += 1;
         if diverged != saved {
             self.save_hard_state();
         }

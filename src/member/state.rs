@@ -93,6 +93,8 @@ pub(super) struct Forwarded {
 pub(super) struct Counts {
     /// The number of engine rebuilds.
     pub(super) rebuilds: u64,
+    /// How often a rebuild has replaced the Raft state in memory.
+    pub(super) reloads: u64,
     /// Disk statistics accumulated before the data directory was last reopened.
     pub(super) disk: Stats,
     /// Appends that the engine did not accept.

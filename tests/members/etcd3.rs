@@ -13,6 +13,8 @@ use pg_witness::api::etcd3::response::Etcd3Error;
 use pg_witness::api::etcd3::response_memory::hold_response;
 use pg_witness::api::etcd3::service::Etcd3Service;
 use pg_witness::config::{Bind, Etcd3Config};
+use pg_witness::disk::{Disk, HardState, Worker};
+use pg_witness::failover::Reason;
 use pg_witness::reactor::{self, TcpStream};
 use pg_witness::transport::budget::Class;
 use pg_witness::transport::budget::memory::Reservation;
@@ -20,7 +22,7 @@ use pg_witness::transport::resolve;
 use pg_witness::util::limits;
 use pg_witness::util::secret::Secret;
 use pysyncobj::address::Address;
-use pysyncobj::ids::Entry;
+use pysyncobj::ids::{Entry, Term};
 use pysyncobj::message::{ApplyError, ApplyOutcome, Message};
 use pysyncobj::utility::NodeState;
 
@@ -299,6 +301,15 @@ async fn store(
     (running, service)
 }
 
+/// The header of the response to a login, which needs no Raft leader.
+async fn cluster_id_and_term(service: &Etcd3Service) -> [serde_json::Value; 2] {
+    let (name, password) = ("patroni".into(), "ours".into());
+    let login = Etcd3Request::Authenticate { name, password };
+    let body = service.answer(&login).await.unwrap();
+    let body: serde_json::Value = serde_json::from_str(&body).unwrap();
+    ["cluster_id", "raft_term"].map(|field| body["header"][field].clone())
+}
+
 /// The URLs of `member/list`.
 async fn listed(service: &Etcd3Service) -> Result<Vec<String>, Etcd3Error> {
     let body = service.answer(&Etcd3Request::ListMembers).await?;
@@ -332,6 +343,60 @@ fn a_store_without_a_leader_sends_its_clients_on() {
         assert_eq!(listed(&service).await, both);
         let grant = service.answer(&Etcd3Request::GrantLease { ttl: 30 }).await;
         assert_eq!(grant, Err(Etcd3Error::Unavailable));
+    });
+}
+
+/// S19: Patroni rejects every response whose term is lower than an earlier one of that cluster ID.
+#[test]
+fn reported_term_does_not_decrease_when_a_reservation_is_released() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b, c] = addresses();
+        let (at_a, _) = store(&rig, &a, &[&b, &c], "ours").await;
+        let (at_b, _) = store(&rig, &b, &[&a, &c], "ours").await;
+        let (at_c, _) = store(&rig, &c, &[&a, &b], "ours").await;
+        for member in [&at_a, &at_b, &at_c] {
+            member.gets_its_vote().await;
+        }
+        at_c.stop().await;
+        let term = leader_of(&[&at_a, &at_b]).await.raft().term;
+
+        // The state that a crash leaves behind while terms are reserved (S23).
+        let worker = Worker::start().unwrap();
+        let (disk, found) = Disk::open(&rig.config(&c, &[]).data_dir, &worker).unwrap();
+        let reservation = HardState {
+            term: Term::new(term + 64).unwrap(),
+            voted_for: Some(c.clone()),
+            ..found.hard_state.unwrap()
+        };
+        smol::block_on(disk.save_hard_state(reservation)).unwrap();
+        smol::block_on(disk.close()).unwrap();
+
+        let (at_c, service) = store(&rig, &c, &[&a, &b], "ours").await;
+        let before = cluster_id_and_term(&service).await;
+        until("the leader's term", async || at_c.raft().term == term).await;
+        assert_eq!(cluster_id_and_term(&service).await, before);
+    });
+}
+
+/// S19: the reloaded state may be older than the state that a client saw during the rebuild.
+#[test]
+fn cluster_id_changes_when_the_state_is_reloaded() {
+    run(async {
+        let rig = Rig::new();
+        let [a] = addresses();
+        let (at_a, service) = store(&rig, &a, &[], "ours").await;
+        leader_of(&[&at_a]).await;
+        rig.faults.fill(&rig.config(&a, &[]).data_dir);
+        let (key, value, lease) = ("/key".into(), "a".into(), None);
+        let put = Etcd3Request::Put(Put { key, value, lease });
+        assert!(service.answer(&put).await.is_err());
+        at_a.loses_its_vote(Reason::DiskUnusable).await;
+
+        let [during, _] = cluster_id_and_term(&service).await;
+        rig.faults.heal();
+        at_a.gets_its_vote().await;
+        assert_ne!(cluster_id_and_term(&service).await[0], during);
     });
 }
 

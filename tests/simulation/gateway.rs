@@ -1,5 +1,6 @@
 //! The store of a pg-witness as the clients on its host use it: etcd's JSON gateway, without HTTP.
 
+use std::cell::Cell;
 use std::rc::Rc;
 
 use pg_witness::api::etcd3::request::Etcd3Request;
@@ -9,16 +10,36 @@ use pg_witness::config::Etcd3Config;
 use pg_witness::driver::Driver;
 use serde_json::Value;
 
-pub struct Gateway(Etcd3Service);
+pub struct Gateway {
+    service: Etcd3Service,
+    /// The cluster ID and the term of the last response.
+    last_header: Cell<[u64; 2]>,
+}
 
 impl Gateway {
     pub fn new(member: Rc<Driver>, config: &Etcd3Config) -> Self {
-        Self(Etcd3Service::new(member, config))
+        Self {
+            service: Etcd3Service::new(member, config),
+            last_header: Cell::default(),
+        }
     }
 
     pub async fn ask(&self, path: &str, body: Value) -> Result<Value, Etcd3Error> {
         let request = Etcd3Request::parse(path, body.to_string().as_bytes()).unwrap();
-        let answer = self.0.answer(&request).await?;
-        Ok(serde_json::from_str(&answer).unwrap())
+        let answer = self.service.answer(&request).await?;
+        let answer: Value = serde_json::from_str(&answer).unwrap();
+        self.check_term(&answer.get("result").unwrap_or(&answer)["header"]);
+        Ok(answer)
+    }
+
+    /// S19: Patroni stops using a store whose term decreases under the same cluster ID.
+    fn check_term(&self, header: &Value) {
+        let number = |field| header[field].as_str().unwrap().parse().unwrap();
+        let [cluster, term] = ["cluster_id", "raft_term"].map(number);
+        let [last_cluster, last_term] = self.last_header.replace([cluster, term]);
+        assert!(
+            cluster != last_cluster || term >= last_term,
+            "the reported term decreased from {last_term} to {term}"
+        );
     }
 }

@@ -22,8 +22,8 @@ pub struct StoreView<'a> {
     pub applied: LogIndex,
     /// The term of this member.
     pub term: Term,
-    /// How many times the state was reloaded from disk since startup. A reload can move the store
-    /// back to an older state until it catches up.
+    /// Increases when a rebuild starts, and again when it reloads the state from disk. A reload can
+    /// move the store back to an older state until it catches up.
     pub reopened: u64,
 }
 
@@ -40,7 +40,7 @@ impl Member {
                 holders: &local.holders,
                 applied: local.applied,
                 term: local.vote.term.term,
-                reopened: self.counts.rebuilds,
+                reopened: self.counts.rebuilds + self.counts.reloads,
             })
         })
     }

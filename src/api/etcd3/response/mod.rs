@@ -179,7 +179,7 @@ pub struct Header {
     /// Of a write its own entry, else the last one applied: Patroni keeps it as the key's
     /// revision.
     pub revision: LogIndex,
-    /// The current term.
+    /// The Raft term, which must not decrease under one cluster ID.
     pub term: Term,
 }
 

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use pysyncobj::ids::LogIndex;
+use pysyncobj::ids::{LogIndex, Term};
 
 use super::command::{self, KeyLease, Stamp};
 use super::head::Head;
@@ -49,6 +49,9 @@ pub struct Etcd3Service {
     leases: RefCell<Leases>,
     /// Drawn at the start, because indices and terms may have begun anew since the last one.
     cluster: u64,
+    /// The highest term of any response so far. Our own term can decrease (S23), but Patroni would
+    /// then reject every response as stale.
+    reported_term: Cell<Term>,
     /// Which opening of the state has caught up; see [`StoreView::reopened`].
     caught_up: Cell<Option<u64>>,
     /// CPU time of all clients together (S16).
@@ -85,6 +88,7 @@ impl Etcd3Service {
             login,
             leases: RefCell::default(),
             cluster: u64::from(reactor::draw::<u32>()) << 16,
+            reported_term: Cell::new(Term::ZERO),
             caught_up: Cell::new(None),
             account: Class::Member.account(),
             last_health: smol::lock::Mutex::default(),
@@ -142,10 +146,12 @@ impl Etcd3Service {
 
     /// The header of a response as of `view`.
     pub(super) fn header(&self, view: &StoreView<'_>) -> Header {
+        let term = self.reported_term.get().max(view.term);
+        self.reported_term.set(term);
         Header {
             cluster: self.cluster.wrapping_add(view.reopened),
             revision: view.applied,
-            term: view.term,
+            term,
         }
     }
 
