@@ -7,12 +7,13 @@ import socket
 from rig import clock
 from rig.process import Process
 
-from .. import soak, stalls
+from .. import judgement, soak, stalls
 from ..cluster import await_that
 from ..cuts import await_whole
 from ..dcs_proxy import PROXY_PORT, DcsProxy, SyncKey
 from ..early_release import await_history
 from ..failover_time import first_commit
+from ..nemesis.campaign import StallTarget
 from ..node import POSTGRES_PORT
 from ..parts import signal_all
 from ..scenario import scenario
@@ -211,7 +212,7 @@ def handover_is_interrupted(s, event):
     assert is_between, s.seen
 
 
-@scenario(**OURS, cluster=BothOptions)
+@scenario(**OURS, cluster=StallTarget)
 def stall_soak(s):
     # Each round has bulk loads, checkpoints, a freeze of 3 s, and 15 s with four busy processes for each CPU.
     primary, _ = _arm(s)
@@ -228,7 +229,11 @@ def stall_soak(s):
                 for _ in range(4 * os.cpu_count())]
         s.query(primary, "CHECKPOINT")
         await_that(lambda busy=busy: not any(process.alive() for process in busy), 60, "the busy processes to end")
-        s.endure(20)
+        # Clusters on one host start their rounds together. Otherwise the starvation would never end, and keep them disarmed.
+        s.endure(-clock.now() % 60)
     s.batches.stop()
+    s.seen["batches"] = len(s.batches.acknowledged())
+    assert s.seen["armed"] > s.seen["rounds"] / 2, f"stall failover was mostly not armed: {s.seen}"
     assert not attempts(s, s.began), attempts(s, s.began)[0].text
     s.await_unchanged(primary)
+    assert not judgement.lost_writes(s)
