@@ -22,7 +22,7 @@ from stereo.nemesis import campaign, summary  # noqa: E402
 from stereo.scenario import Outcome, all_scenarios  # noqa: E402
 from stereo.table import table  # noqa: E402
 
-EXAMPLE = """The table of cut lines in RESULTS.md, in about 80 minutes on two cores:
+EXAMPLE = """Compare partial partitions with both witnesses, in about 80 minutes on two cores:
 
   tests/stereo/suite -k line_cut --witness both --rounds 5 --jobs 10 --outcomes cuts.jsonl
 
