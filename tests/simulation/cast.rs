@@ -40,7 +40,7 @@ pub enum Kind {
     Witnesses,
     /// Three pg-witness, each of which serves its store to a Patroni and to contenders beside it (S19).
     Stores,
-    /// The same with stall failover enabled, and with disks that often hang (S29).
+    /// Three stores with stall failover enabled, whose disks often hang (S29).
     StallingStores,
     /// A PySyncObj node and two witnesses.
     OneDataNode,
