@@ -74,7 +74,7 @@ fn healthy() -> Assessment {
         this: name.is_none(),
         leader: name == Some("pg1"),
         connected: true,
-        version: Some(name.map_or("pg-witness 0.3.0", |_| "0.3.17").into()),
+        version: Some(name.map_or("pg-witness 0.4.0", |_| "0.3.17").into()),
         commit_index: Some(1042),
         told_ms: Some(2_000),
         ..RaftMember::default()
