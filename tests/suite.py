@@ -188,7 +188,10 @@ def plan(options):
     appliance = [*PYTEST, "tests/appliance"]
     if options.images:
         os.environ.setdefault("PG_WITNESS_POWER_CUTS", "20")
-        return [[Stage("image", [*image, "--published"], 3 * 3600),
+        # The tests run `new-cluster`, and the members beside an appliance, with this host's debug binary.
+        build = ["cargo", "build", "--locked", "--workspace", "--quiet", "--features", "deliberate-bugs"]
+        return [[Stage("build", build, 1800, tests=False),
+                 Stage("image", [*image, "--published"], 3 * 3600),
                  Stage("appliance", [*appliance, "-n", "2", "--dist", "worksteal", "--published"], 2 * 3600)]]
     if options.quick:
         return [[rust, ignored, Stage("probe", [*probe, "--size", "quick"], 600),
