@@ -102,6 +102,14 @@ def lead_lose_and_return(cluster):
     cluster.check()
 
 
+#: Unit tests that need what QEMU's user mode lacks: seccomp (the first), and a complete TCP_INFO.
+NOT_EMULATED = (
+    "a_refused_call_ends_in_the_refusal",
+    "below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end",
+    "a_connection_tells_when_data_came_and_another_socket_nothing",
+)
+
+
 @pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("board", ["x86_64", "aarch64", "armv7", "armv6"])
@@ -109,8 +117,10 @@ def test_unit_tests_pass_there(board):
     """Under qemu, as .cargo/config.toml says."""
     # For those that run themselves as another process.
     environment = {**prepare([target(board)]), "PG_WITNESS_TEST_RUNNER": " ".join(target(board).runner)}
+    skips = [f"--skip={name}" for name in NOT_EMULATED] if target(board).runner else []
     done = subprocess.run(
-        ["cargo", "test", "--locked", "--workspace", "--lib", "--target", target(board).triple],
+        ["cargo", "test", "--locked", "--workspace", "--lib", "--no-fail-fast", "--target", target(board).triple,
+         "--", *skips],
         cwd=ROOT, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-5000:] + done.stderr[-3000:]
     assert "test result: ok." in done.stdout
