@@ -294,7 +294,8 @@ class Guest(Witness):
             return said.decode()
 
     def await_line(self, text, limit_s=BOOT_LIMIT_S, times=1):
-        await_that(lambda: self.output().count(text) >= times, limit_s,
+        """Waits for complete lines, because the serial console delivers one character at a time."""
+        await_that(lambda: "".join(self.output().rpartition("\n")[:2]).count(text) >= times, limit_s,
                    lambda: f"the console to say {text!r}; it said:\n{self.output()[-3000:]}")
 
     def await_status(self):

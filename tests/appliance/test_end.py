@@ -43,7 +43,7 @@ def test_the_power_button(booted):
     press_until_heard(witness)
     await_that(lambda: not witness.running, END_LIMIT_S, witness.output)
     assert witness.process.exit_status == 0
-    assert "ending: PowerOff" in witness.output()
+    assert "shutting down: PowerOff" in witness.output()
     assert data_is_clean(witness.image)
 
     witness.start()
@@ -60,7 +60,7 @@ def test_ctrl_alt_del_starts_it_again(booted):
     witness.start()
     witness.await_line("the witness makes progress")
     witness.monitor("sendkey ctrl-alt-delete")
-    witness.await_line("ending: Restart", limit_s=END_LIMIT_S)
+    witness.await_line("shutting down: Restart", limit_s=END_LIMIT_S)
     witness.await_line("is PID 1", times=2)
     witness.await_line("the witness makes progress", times=2)
     witness.await_line("this board started because a reboot was requested")

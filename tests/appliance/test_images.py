@@ -260,5 +260,5 @@ def test_two_builds_are_the_same(tmp_path):
         made.append({file.name: file.read_bytes() for file in (folder / "made").iterdir()})
         shutil.rmtree(folder)
     first, second = made
-    assert first.keys() == second.keys() == {f"pg-witness-{name}.img" for name in ("pi", "x86", "arm64")}
+    assert first.keys() == second.keys() == {f"pg-witness-{name}.img" for name in ("pi", "pi-lts", "x86", "arm64")}
     assert [name for name in first if first[name] != second[name]] == []

@@ -26,6 +26,15 @@ def is_lit(witness):
     return not int(re.search(r": (0x[0-9a-f]+)", told).group(1), 16) & LED
 
 
+def stays_lit(witness):
+    """Returns whether the LED is lit for longer than any flash."""
+    end = time.monotonic() + 3 * PAUSE_S
+    while is_lit(witness):
+        if time.monotonic() > end:
+            return True
+    return False
+
+
 def flashes(witness):
     """How often the LED flashes between two pauses."""
     changes = [(time.monotonic(), is_lit(witness))]
@@ -57,8 +66,8 @@ def test_the_led_tells_the_state(booted):
     for node in booted.nodes:
         node.start()
     witness.await_line("this board is voting")
-    seen = [is_lit(witness) for _ in range(100)]
-    assert all(seen)
+    # The state is logged before the LED is set.
+    await_that(lambda: stays_lit(witness), 30, "the LED to stay lit")
 
 
 @on("virt")

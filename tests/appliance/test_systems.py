@@ -67,7 +67,7 @@ def test_a_system_that_votes_is_kept_and_another_is_undone(booted, key, tmp_path
     witness.start(HURRY)
     booted.a.start()
     booted.b.start()
-    witness.await_line("ending: Restart")
+    witness.await_line("shutting down: Restart")
     witness.await_line("Version 95.0.0 was refused: the machine was restarted while it was on trial")
     witness.await_line("this board started to install or roll back an OS image")
     booted.settle()
@@ -128,7 +128,7 @@ def test_a_system_that_grub_cannot_start_is_undone(booted, key, tmp_path):
     witness.start(HURRY)
     booted.a.start()
     booted.b.start()
-    witness.await_line("ending: Restart")
+    witness.await_line("shutting down: Restart")
     witness.await_line("Version 95.0.0 was refused: the machine was restarted while it was on trial")
 
 
@@ -175,7 +175,7 @@ def test_a_system_on_trial_that_starts_no_witness_is_undone(booted):
     """Here because there is no configuration. GRUB has forgotten by then that it was to be tried."""
     booted.witness.start("PG_WITNESS_SYSTEM=b PG_WITNESS_TRIAL=1", once=True)
     booted.witness.await_line("the witness does not start with the new OS image: rolling back to the previous one")
-    booted.witness.await_line("ending: Restart")
+    booted.witness.await_line("shutting down: Restart")
 
 
 @pytest.mark.timeout(3600)
