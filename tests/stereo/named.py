@@ -21,6 +21,15 @@ class Named(Reference):
     def __init__(self) -> None:
         super().__init__(timing=dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, TIMING.split("/")))), frugal=True)
 
+    def start(self, limit_s: float = generated.LIMIT_S) -> "Named":
+        """Also restarts Patroni as systemd would, because a new group has no quorum until the witness has booted."""
+        for member in self.members.values():
+            member.start()
+        self.watch()
+        await_that(lambda: not any([node.supervise() for node in self.nodes.values()]) and self.well(), limit_s, self.describe)
+        self.begin_to_write()
+        return self
+
     def hosts_file(self) -> str:
         return str(generated.hosts_file(self._addresses_by_name()))
 
