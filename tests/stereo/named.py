@@ -26,7 +26,8 @@ class Named(Reference):
         for member in self.members.values():
             member.start()
         self.watch()
-        await_that(lambda: not any([node.supervise() for node in self.nodes.values()]) and self.well(), limit_s, self.describe)
+        await_that(lambda: not [node for node in self.nodes.values() if node.supervise()] and self.well(),
+                   limit_s, self.describe)
         self.begin_to_write()
         return self
 
