@@ -4,9 +4,8 @@ import struct
 import subprocess
 from contextlib import contextmanager
 
-from guest import BOOT_LIMIT_S, Wire
+from guest import Wire
 from rig.paths import pg_witness
-from rig.process import await_that
 from test_power_cuts import Writer
 
 from kit import sign
@@ -14,8 +13,6 @@ from kit import sign
 #: So much shorter are quiet times, but not the time for the proof.
 HURRY = "PG_WITNESS_HURRY=60"
 WEB_PORT = 8000
-#: What `update push` reports if the emulator gets too little CPU time.
-NO_REPLY = ("closed the connection without a reply", "did not reply in time", "cannot be reached: timed out")
 
 # Programs for aarch64 that vote in no group.
 ENDS = (0xD2800BA8, 0xD28000E0, 0xD4000001)  # exit(7)
@@ -71,16 +68,8 @@ def push(cluster, file, refused=None, may_be_silent=False):
     password = cluster.folder / "password"
     password.write_text(cluster.password)
     password.chmod(0o600)
-
-    def answered():
-        # An emulated CPU counts the time in which the host did not run it. On a busy host, a handshake can
-        # therefore exceed PENDING_CPU so far that the appliance closes the connection after HELLO_TIME_MAX.
-        done = cluster.machine.run(pg_witness(), "update", "push", "--password-file", password,
-                                   cluster.witness.address, file, check=False, capture_output=True, text=True)
-        print(done.stderr, end="")
-        return not any(text in done.stderr for text in NO_REPLY) and done
-
-    done = await_that(answered, BOOT_LIMIT_S, lambda: f"a reply to the push:\n{cluster.witness.output()[-3000:]}")
+    done = cluster.machine.run(pg_witness(), "update", "push", "--password-file", password, cluster.witness.address,
+                               file, check=False, capture_output=True, text=True)
     if refused and not (may_be_silent and "cannot say here" in done.stdout):
         assert done.returncode == 1 and f"A new version was refused: {refused}" in done.stderr, done
     else:
