@@ -43,3 +43,4 @@ def test_start_and_memory(booted, request):
           f"{used()} MB in use, RSS of the witness {rss / 1e6:.1f} MB")
     assert re.search(r"written to the card: \d+ MB\n", witness.page("/diagnose.txt"))
     assert rss < 8_000_000
+    assert uptime <= 10
