@@ -191,8 +191,8 @@ def plan(options):
         # The tests run `new-cluster`, and the members beside an appliance, with this host's debug binary.
         build = ["cargo", "build", "--locked", "--workspace", "--quiet", "--features", "deliberate-bugs"]
         return [[Stage("build", build, 1800, tests=False),
-                 Stage("image", [*image, "--published"], 5 * 3600),
-                 Stage("appliance", [*appliance, "-n", "2", "--dist", "worksteal", "--published"], 5 * 3600)]]
+                 Stage("image", [*image, "--published"], 3 * 3600),
+                 Stage("appliance", [*appliance, "-n", "2", "--dist", "worksteal", "--published"], 2 * 3600)]]
     if options.quick:
         return [[rust, ignored, Stage("probe", [*probe, "--size", "quick"], 600),
                  Stage("cluster", [*cluster, "--size", "quick"], 900)]]
