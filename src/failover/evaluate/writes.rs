@@ -38,12 +38,15 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         let found = roles.iter().filter(move |(_, role)| *role == seen);
         found.map(|(server, _)| *server)
     };
-    if let Some(primary) = with(Seen::Yes).max_by_key(|it| scope.is_primary(it)) {
+    // A primary that has lost the leader key may be unable to shut down, and an outdated store may
+    // still name it.
+    let fault = |server: &Server| {
+        write_check::outage(server, false).filter(|it| !raft.is_isolated() && it.remedy.is_some())
+    };
+    let rank = |it: &&Server| (fault(it).is_none(), scope.is_primary(it));
+    if let Some(primary) = with(Seen::Yes).max_by_key(rank) {
         let is_managed = is_current && scope.is_primary(primary) && !primary.stale;
-        // A primary that has lost the leader key may be unable to shut down.
-        let fault = write_check::outage(primary, false);
-        let fault = fault.filter(|it| is_current && it.remedy.is_some());
-        let blocked = fault.or_else(|| refusal(primary));
+        let blocked = fault(primary).or_else(|| refusal(primary));
         let blocked =
             blocked.or_else(|| is_managed.then(|| commit_wait(scope, standbys, primary))?);
         let blocked = blocked.or(tested.filter(|_| is_managed));

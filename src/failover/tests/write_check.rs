@@ -88,6 +88,26 @@ fn stalled_primary_accepts_no_writes_after_the_handover() {
     );
 }
 
+/// A member that shares the hung disk regards its copy of the DCS as outdated.
+#[test]
+fn outdated_store_does_not_hide_the_stall_of_the_only_primary() {
+    for is_replaced in [false, true] {
+        let mut case = Case::healthy();
+        case.stall(10);
+        case.raft.store_outdated = true;
+        case.rest_api("a", |it| it.is_primary = true);
+        case.rest_api("b", |it| it.is_primary = is_replaced);
+        let writes = case.judged().writes;
+        let expected = if is_replaced {
+            "primary"
+        } else {
+            "disk-stalled"
+        };
+        assert_eq!(writes.reason.as_str(), expected);
+        assert_eq!(writes.sentence.starts_with("Yes, on b"), is_replaced);
+    }
+}
+
 #[test]
 fn power_off_is_not_advised_without_a_standby_that_has_every_commit() {
     let mut case = Case::healthy();
