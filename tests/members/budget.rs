@@ -3,16 +3,17 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use pg_witness::reactor::{self, Instant, TcpListener, Timer};
-use pg_witness::transport::budget::Class;
 use pg_witness::transport::budget::cpu::Account;
+use pg_witness::transport::budget::{Class, Meter};
 use pg_witness::transport::connection::{Closed, Connection};
 use pg_witness::util::limits::{self, CpuShare};
 use pysyncobj::message::Hello;
 use pysyncobj::utility::UtilityRequest;
-use pysyncobj::{Session, Value, frame};
+use pysyncobj::{Key, Session, Value, frame};
 use rustix::time::{ClockId, clock_gettime};
 use smol::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use smol::net::TcpStream;
@@ -174,6 +175,49 @@ fn a_new_connection_does_not_buy_a_member_more_time() {
         }
         // A second of work at half speed, but for the last message.
         assert!(began.elapsed() > Duration::from_millis(1_800));
+    });
+}
+
+/// On a slow or starved CPU, the key exchange alone can exceed the budget of a new connection.
+#[test]
+fn handshake_is_not_paused_but_the_next_message_is() {
+    run_on_sockets(async {
+        for key in [Some(Arc::new(Key::from_bytes([1; 32]))), None] {
+            let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+            let dialled = reactor::TcpStream::connect(listener.local_addr().unwrap()).await;
+            let session = Session::accept(key.as_slice(), [0; 32], rand::random);
+            let connection = Connection::new(listener.accept().await.unwrap().0, session);
+            let began = Instant::now();
+            let account = Class::Pending.account();
+            account.borrow_mut().charge(began, Duration::MAX);
+            connection.admit(Class::Pending, account);
+            let server = serve(connection, |it| it.send("FAIL"));
+
+            let hello = Hello::Utility(UtilityRequest::Status);
+            let session = Session::dial(hello, key, [1; 32], rand::random);
+            let connection = Connection::new(dialled.unwrap(), session);
+            let client = serve(connection, |it| it.send(&UtilityRequest::Status));
+            until("the first reply", async || client.handled.get() > 0).await;
+            assert!(began.elapsed() < limits::HELLO_TIME_MAX);
+            until("the second request", async || server.handled.get() > 1).await;
+            assert!(began.elapsed() >= limits::PENDING_CPU.pause_max);
+            client.connection.close();
+        }
+    });
+}
+
+#[test]
+fn preempted_connection_is_not_charged_for_other_tasks() {
+    run_on_sockets(async {
+        for class in [Class::Pending, Class::ReadOnly] {
+            let (meter, account) = (Meter::new(class), class.account());
+            meter.admit(class, account.clone());
+            let time = Duration::from_millis(400);
+            work(time);
+            meter.measure(async { std::thread::sleep(time) }).await;
+            let debt = account.borrow().debt(Instant::now());
+            assert!(debt < time / 4, "{class:?} owes {debt:?}");
+        }
     });
 }
 

@@ -223,6 +223,10 @@ impl Meter {
     pub async fn measure<T>(&self, future: impl Future<Output = T>) -> T {
         let mut future = pin!(future);
         std::future::poll_fn(|cx| {
+            // A small share cannot absorb the CPU time of other tasks; see `SHORT_TURN`.
+            if self.class.get() != Class::Member {
+                LAST_THREAD_TIME.set(thread_time());
+            }
             let began = Instant::now();
             self.turn.set(began);
             let polled = future.as_mut().poll(cx);
@@ -241,7 +245,7 @@ impl Meter {
 
 /// A turn that takes no longer is charged by the time that passes, which needs no system call. A
 /// longer one may include time in which the process did not run. It is charged at most the CPU time
-/// since the last long turn: an upper bound, because that includes the short ones in between.
+/// since the last reading. For a member, that is an upper bound which includes other tasks.
 const SHORT_TURN: Duration = Duration::from_micros(200);
 
 thread_local! {

@@ -324,6 +324,10 @@ impl Connection {
         let mut partial_since: Option<Instant> = None;
         // How many messages were handled since others ran last.
         let mut handled = 0;
+        let mut handshake_reads = match self.class() {
+            Class::Pending => limits::HANDSHAKE_READS,
+            Class::ReadOnly | Class::Member => 0,
+        };
         loop {
             let received = {
                 let mut receive = pin!(self.receive(partial_since));
@@ -349,7 +353,10 @@ impl Connection {
                     future::yield_now().await;
                     handled = 0;
                 }
-                self.await_turn().await;
+                match handshake_reads.checked_sub(1) {
+                    Some(remaining) => handshake_reads = remaining,
+                    None => self.await_turn().await,
+                }
                 if self.closing.get() {
                     return Closed::Ours;
                 }
@@ -365,7 +372,7 @@ impl Connection {
                     Ok(None) => break,
                     Err(error) => return Closed::Unreadable(error),
                 }
-                partial_since = None;
+                (partial_since, handshake_reads) = (None, 0);
                 handled += 1;
             }
             self.unread.reset_delay();

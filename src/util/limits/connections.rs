@@ -81,6 +81,11 @@ pub const PENDING_CPU: CpuShare = CpuShare {
 /// up [`ALL_PENDING_CPU`]: it may be a member that is about to say so.
 pub const PENDING_CPU_FREE: Duration = Duration::from_millis(1);
 
+/// Reads of a new connection that are decoded without a pause, until its hello is complete. On a slow
+/// CPU, a pause after the key exchange could last for all of [`HELLO_TIME_MAX`]. The reads are the key,
+/// a premature vote request of PySyncObj, and a hello in two parts.
+pub const HANDSHAKE_READS: u8 = 4;
+
 /// CPU time of all read-only clients together.
 pub const ALL_READ_ONLY_CPU: CpuShare = CpuShare {
     per_mille: 50,
