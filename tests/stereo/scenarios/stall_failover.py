@@ -3,6 +3,7 @@
 import os
 import signal
 import socket
+from urllib.request import urlopen
 
 from rig import clock
 from rig.process import Process
@@ -14,7 +15,7 @@ from ..dcs_proxy import PROXY_PORT, DcsProxy, SyncKey
 from ..early_release import await_history
 from ..failover_time import first_commit
 from ..nemesis.campaign import StallTarget
-from ..node import POSTGRES_PORT
+from ..node import POSTGRES_PORT, REST_PORT
 from ..parts import signal_all
 from ..scenario import scenario
 from ..stalls import (
@@ -48,6 +49,15 @@ def _await_handover(s):
     return await_that(lambda: handovers(s, s.began), 90, lambda: page(s, "status.txt", s.standby()), every_s=0.02)[0]
 
 
+def _passes_health_check(s, node):
+    """Returns whether HAProxy would regard the node as the primary."""
+    try:
+        s.outside.do(lambda: urlopen(f"http://{node.machine.address}:{REST_PORT}/primary", timeout=2).close())
+    except OSError:
+        return False
+    return True
+
+
 def _expect_failover(s, new, cause, failed):
     """`failed`: when the fault began."""
     assert _await_handover(s).time - failed >= STALL_TIMEOUT_S
@@ -66,10 +76,15 @@ def stall_failover_from_a_hung_disk(s, leader, mode):
         s.configure({"synchronous_mode": mode})
         await_reason(s, "settling")
     old, new = _arm(s, leader)
+    await_that(lambda: _passes_health_check(s, old), 10, s.describe)
+    logged = len(old.log.read_text())
     with s.hung(old):
         _expect_failover(s, new, "stalled-disk", s.steps[-1][0])
         # The old primary must learn of the handover from its DCS, and not wait for its own timeouts.
-        await_that(lambda: f"Lock owner: {new}; I am {old}" in old.log.read_text(), 10, s.describe)
+        # Between two of Patroni's cycles it reads the new owner; within one, the DCS rejects its renewal.
+        lines = f"Lock owner: {new}; I am {old}", "failed to update leader lock"
+        await_that(lambda: any(line in old.log.read_text()[logged:] for line in lines) and not _passes_health_check(s, old),
+                   10, lambda: f"{old} to learn of the handover, and {s.describe()}")
     returned = clock.now()
     await_that(lambda: s.well() is new, 150, s.describe)
     s.seen["redundant"] = round(clock.now() - returned, 1)
