@@ -40,7 +40,8 @@ def page(markdown, name, section, version):
         "'\\\" t",
         f'.TH {escaped(name).upper()} {section} "" "pg-witness {version}" "pg-witness"',
         # Left-aligned, without hyphens: narrow columns hold names of files and keys.
-        ".ad l", ".nh",
+        # groff 1.23 restores both settings from AD and HY at each paragraph.
+        ".ad l", ".nh", ".ds AD l", ".nr HY 0",
         ".SH NAME", f"{escaped(name)} \\- {inline(about)}",
         ".SH DESCRIPTION",
     ]

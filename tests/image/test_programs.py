@@ -44,7 +44,9 @@ def test_is_static_stripped_and_small(built, published, board):
     assert program.stat().st_size <= BYTES_MAX or not (published or board == "x86_64")
     # No path of the machine that built it.
     text = program.read_bytes()
-    assert str(ROOT).encode() not in text and b"/.cargo/" not in text and str(cache()).encode() not in text
+    # A checkout at /pg-witness would match the default directory /etc/pg-witness.
+    checkout = ROOT / "src" if str(ROOT) == "/pg-witness" else ROOT
+    assert str(checkout).encode() not in text and b"/.cargo/" not in text and str(cache()).encode() not in text
 
 
 @pytest.mark.timeout(1500)
