@@ -100,7 +100,7 @@ def test_the_later_chip_of_a_raspberry_pi_5_gets_its_own_device_tree(card, tmp_p
         # What the pins are called is for people alone.
         return [line for line in told.stdout.decode().splitlines() if "gpio-line-names" not in line]
 
-    assert lines(made) == [re.sub(r'(-d0\\0brcm,bcm2712-d0)"', r'\1\\0brcm,bcm2712"', line) for line in lines(whole)]
+    assert lines(made) == [re.sub(r'(-d0(\\0|", ")brcm,bcm2712-d0)"', r'\1\2brcm,bcm2712"', line) for line in lines(whole)]
     assert lines(made) != lines(first)
 
 
