@@ -1,6 +1,8 @@
 """Notifications over TLS: logins, client certificates, the sources of trust, and each way to fail."""
 
+import socketserver
 import ssl
+import threading
 from pathlib import Path
 
 import pytest
@@ -187,3 +189,18 @@ def test_plain_text_to_a_tls_port_fails_and_suggests_tls(tmp_path, start, author
     assert (status, web.requests, rsyslog.lines()) == (1, [], [])
     assert "FAILED" in results["http-1"] and "https" in results["http-1"] and "hunter2" not in results["http-1"], results
     assert "FAILED" in results["syslog-1"] and "tls://" in results["syslog-1"], results
+
+
+@pytest.mark.parametrize("alerts_after_text", [True, False])
+def test_tls_port_is_recognized_without_a_reset(tmp_path, alerts_after_text):
+    """rsyslog 8.2504 may read all of the plain text, and then close with or without an alert."""
+    class Handler(socketserver.StreamRequestHandler):
+        def handle(self):
+            if bool(self.rfile.read()) == alerts_after_text:
+                self.wfile.write(bytes.fromhex("15030300020232"))
+
+    with socketserver.TCPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        status, results, _ = Witness(tmp_path, {"syslog": [f"tcp://127.0.0.1:{server.server_address[1]}"]}).send_test()
+        server.shutdown()
+    assert status == 1 and "tls://" in results["syslog-1"], results

@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::notification::{Delivery, Notification};
+use super::notification::{Delivery, Notification, NotificationEvent};
 use super::smtp::{SmtpConversation, SmtpStep};
 use super::{http, syslog};
 use crate::config::{Channel, HttpFormat, HttpUrl, MailRelay, SHELL};
 use crate::net::http::{BodyLimit, ClientRequest};
-use crate::net::tls::TlsError;
+use crate::net::tls::{ALERT_RECORD, TlsError};
 use crate::net::{Endpoint, Stream};
 use crate::reactor::{self, Timer, within};
 use crate::util::limits;
@@ -56,8 +56,9 @@ pub async fn deliver(
         match channel {
             Channel::Syslog { server, tcp } => {
                 let message = syslog::message(notification, std::process::id());
+                let is_test = notification.event == NotificationEvent::Test;
                 match tcp {
-                    true => send_over_tcp(server, &syslog::counted(&message)).await,
+                    true => send_over_tcp(server, &syslog::counted(&message), is_test).await,
                     false => send_over_udp(server, &message).await,
                 }
             }
@@ -138,16 +139,38 @@ async fn send_over_udp(server: &Endpoint, message: &[u8]) -> io::Result<Delivery
 
 /// Syslog has no replies. A server that is gone, or rejects our certificate, shows that when we close
 /// the connection.
-async fn send_over_tcp(server: &Endpoint, frame: &[u8]) -> io::Result<Delivery> {
+async fn send_over_tcp(server: &Endpoint, frame: &[u8], is_test: bool) -> io::Result<Delivery> {
     let stream = server.connect().await?;
     stream.write_all(frame).await?;
-    match stream.close().await {
-        Err(error) if !stream.is_tls() => {
-            let why = format!("{error}; if the port uses TLS, write tls://");
-            Ok(Delivery::Failed(why))
-        }
-        closed => closed.map(|()| Delivery::Accepted),
+    if stream.is_tls() {
+        return stream.close().await.map(|()| Delivery::Accepted);
     }
+    Ok(match closes_with_tls_alert(stream).await {
+        Err(error) => Delivery::Failed(format!("{error}; if the port uses TLS, write tls://")),
+        Ok(has_alert) if has_alert || (is_test && expects_tls(server).await) => {
+            Delivery::Failed("the server expects TLS; write tls://".into())
+        }
+        Ok(_) => Delivery::Accepted,
+    })
+}
+
+/// Returns `true` if the server answers an empty connection with a TLS alert. rsyslog does so, whereas
+/// it may discard plain text silently. A handshake would put binary data into a plain server's log.
+async fn expects_tls(server: &Endpoint) -> bool {
+    let attempt = async { closes_with_tls_alert(server.connect().await?).await };
+    attempt.await.unwrap_or(false)
+}
+
+/// Closes a plain connection, and returns `true` if the server replies with a TLS alert.
+async fn closes_with_tls_alert(stream: Stream) -> io::Result<bool> {
+    let mut first = [0];
+    let close = async {
+        stream.finish().await;
+        stream.read(&mut first).await?;
+        stream.drain().await
+    };
+    within(limits::CLOSE_TIME_MAX, close).await.transpose()?;
+    Ok(first == [ALERT_RECORD])
 }
 
 /// Sends a request. `format` is that of its body.

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 
 use httparse::Status;
 
+use crate::net::tls::ALERT_RECORD;
 use crate::util::limits::RESPONSE_HEAD_BYTES_MAX;
 
 /// Maximum number of headers.
@@ -11,9 +12,6 @@ const HEADERS_MAX: usize = 100;
 
 /// Maximum length of a chunk's size line, in bytes.
 const CHUNK_LINE_BYTES_MAX: usize = 256;
-
-/// The first byte of a TLS alert record.
-const TLS_ALERT: u8 = 0x15;
 
 /// How much of a response's body is read, in bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,7 +191,7 @@ impl ResponseParser {
     }
 
     fn parse_head(&mut self, bytes: &[u8]) -> io::Result<Option<usize>> {
-        if bytes.first() == Some(&TLS_ALERT) {
+        if bytes.first() == Some(&ALERT_RECORD) {
             return Err(malformed("the server expects TLS; use https://"));
         }
         let room = RESPONSE_HEAD_BYTES_MAX.saturating_sub(self.interim_bytes);

@@ -34,6 +34,9 @@ use crate::util::limits::{CERTIFICATE_NAME_BYTES_MAX, TLS_HANDSHAKE_TIME_MAX};
 /// The first byte of a TLS handshake record, and so of every TLS connection.
 pub const HANDSHAKE_RECORD: u8 = 0x16;
 
+/// The first byte of a TLS alert record, with which a server may reject plain text.
+pub const ALERT_RECORD: u8 = 0x15;
+
 /// How far a client verifies the server's certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum CertificateCheck {
