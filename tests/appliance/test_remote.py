@@ -51,6 +51,14 @@ class Site:
         shutil.rmtree(self.files)
         saved.rename(self.files)
 
+    def await_links(self):
+        """Waits until both ends of both links report them. A vote needs only one link, but `configure` needs both."""
+        def is_connected(log, name):
+            return re.findall(rf"{generated.host_name(name)}:2222 (connected|disconnected)", log)[-1:] == ["connected"]
+
+        await_that(lambda: all(is_connected(self.witness.output(), name) and is_connected(server.log.read_text(), "witness")
+                               for name, server in (("pg1", self.pg1), ("pg2", self.pg2))), BOOT_LIMIT_S, self.witness.output)
+
     def boots(self):
         return self.witness.output().count("is PID 1")
 
@@ -69,7 +77,9 @@ def site(wired, tmp_path):
             insert(wired.witness.image, file.name, file.read_text())
         wired.witness.start()
         servers[0].await_witness_commit()
-        yield Site(wired.witness, servers, tmp_path / "orders")
+        site = Site(wired.witness, servers, tmp_path / "orders")
+        site.await_links()
+        yield site
 
 
 def assert_refused(done, why):
@@ -91,6 +101,7 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
         shutil.copy(site.directory / "pg1/server.key", site.files)
         assert_refused(site.configure(), "server.key")
     certificate = renew_certificate(site.directory)
+    site.await_links()
     done = site.configure("--confirm-within", str(BOOT_LIMIT_S))
     assert "The new configuration is permanent." in done.stdout, done
     assert site.served_certificate() == certificate
