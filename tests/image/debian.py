@@ -2,6 +2,7 @@
 unit and the Ansible role. By default it shares this machine's network, so that a cluster reaches it."""
 
 import json
+import platform
 import shutil
 import subprocess
 import tempfile
@@ -13,6 +14,8 @@ from rig.process import await_that
 from kit.common import cache
 
 SUITES = {12: "bookworm", 13: "trixie"}
+#: Some packages under test contain a debug binary, which needs this host's glibc.
+HOST_RELEASE = int(platform.freedesktop_os_release()["VERSION_ID"])
 CONFIG = "/etc/pg-witness/config"
 STATE = "/var/lib/pg-witness"
 
@@ -36,7 +39,7 @@ def base(release=12):
 class Debian:
     """One such machine, running. `options`: further ones for `docker run`."""
 
-    def __init__(self, engine, name, *options, network="host", release=12):
+    def __init__(self, engine, name, *options, network="host", release=HOST_RELEASE):
         self.engine, self.name = engine, name
         image = f"pg-witness-tests:debian-{release}-python"
         if image not in engine("images", "--format", "{{.Repository}}:{{.Tag}}").stdout.split():
