@@ -19,9 +19,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from rig.network import sweep
-from rig.priority import prioritized
-from rig.time_limit import TimeLimit
+from framework.network import sweep
+from framework.priority import prioritized
+from framework.time_limit import TimeLimit
 
 ROOT = Path(__file__).resolve().parent.parent
 TESTS = ROOT / "tests"
@@ -151,15 +151,15 @@ def plan(options):
     """The stages for the chosen size, in lanes that run at the same time. Each stage runs as many
     tests at a time as two cores bear: a case of `cluster` computes a fifth of its time, one of
     `stereo` a quarter, one of `appliance` a half."""
-    cluster = [*PYTEST, "-n", "6", "--maxschedchunk", "1", "--witness", options.witness, "tests/cluster", "tests/stereo",
+    cluster = [*PYTEST, "-n", "6", "--maxschedchunk", "1", "--witness", options.witness, "tests/e2e/raft", "tests/stereo",
                "tests/bench", "tests/contract", "tests/runner"]
     cluster += [] if options.long else ["-m", "not on_demand"]
     stereo = [PYTHON, "tests/stereo/suite.py", "--witness", options.witness]
     # Each needs servers or programs that no other stage does.
-    eyes = ["bash", "-c", 'tests/setup eyes && exec "$@"', "bash", *PYTEST, "tests/eyes"]
-    notify = ["bash", "-c", 'tests/setup notify && exec "$@"', "bash", *PYTEST, "tests/notify",
+    eyes = ["bash", "-c", 'tests/setup eyes && exec "$@"', "bash", *PYTEST, "tests/e2e/status"]
+    notify = ["bash", "-c", 'tests/setup notify && exec "$@"', "bash", *PYTEST, "tests/e2e/notify",
               *([] if options.long else ["-m", "not on_demand"])]
-    etcd3 = ["bash", "-c", 'tests/setup etcd3 && exec "$@"', "bash", *PYTEST, "tests/etcd3"]
+    etcd3 = ["bash", "-c", 'tests/setup etcd3 && exec "$@"', "bash", *PYTEST, "tests/e2e/etcd3"]
     # Downloads do not count towards the limits of the tests that need them.
     fetch = ["bash", "-c", "tests/setup notify && tests/setup etcd3"]
     # With the feature that `tests/bugs` needs, which then compiles nothing again; without
@@ -180,12 +180,12 @@ def plan(options):
     ignored = Stage("ignored", [*cargo_test, "--ignored", *left_out], 900, after=rust)
     bugs = Stage("bugs", ["tests/bugs"], 900)
     # The summary also names the versions of PostgreSQL that were skipped.
-    probe = [*PYTEST, "-rfEs", "-n", "4", "tests/probe"]
+    probe = [*PYTEST, "-rfEs", "-n", "4", "tests/e2e/probe"]
     # For stages that only compute or compile: pytest's own timeouts would count the waits for a CPU.
     untimed = [*PYTEST, "--no-timeouts"]
-    model = [*untimed, "tests/fast_failover"]
-    image = [*PYTEST, "tests/image"]
-    appliance = [*PYTEST, "tests/appliance"]
+    model = [*untimed, "tests/model"]
+    image = [*PYTEST, "tests/release/packages"]
+    appliance = [*PYTEST, "tests/release/appliance"]
     if options.images:
         os.environ.setdefault("PG_WITNESS_POWER_CUTS", "20")
         # The tests run `new-cluster`, and the members beside an appliance, with this host's debug binary.
@@ -208,8 +208,8 @@ def plan(options):
                  Stage("worlds", ["bash", "-c", " && ".join(f"tests/simulate {it}" for it in worlds)],
                        3 * 3600), *seen]]
     default = ["-m", "not on_demand"]
-    made = "tests/appliance/test_images.py"
-    upgrade = "tests/image/test_upgrade.py"
+    made = "tests/release/appliance/test_images.py"
+    upgrade = "tests/release/packages/test_upgrade.py"
     cards = Stage("cards", [*untimed, made, *default], 1500, niceness=10)
     failovers = Stage("stereo", [*stereo, "--ci", "--jobs", "6"], 1500)
     return [
@@ -220,7 +220,7 @@ def plan(options):
         # cargo would wait for `trial`, which has ended by then.
         [ignored, Stage("probe", probe, 1200, after=rust), *seen, bugs],
         # `simulated` is the last to end, for it can use all cores.
-        [Stage("trial", ["tests/image/trial"], 2400, niceness=10, tests=False), cards,
+        [Stage("trial", ["tests/release/packages/trial"], 2400, niceness=10, tests=False), cards,
          Stage("simulated", [*cargo_test, *left_out, *computing], 2400, niceness=15)],
         [Stage("release", ["image/build", "x86_64"], 2400, niceness=10, tests=False),
          # One file of these needs Docker.

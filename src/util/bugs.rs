@@ -3,7 +3,7 @@
 //! With the feature `deliberate-bugs`, the variable `PG_WITNESS_BUG` enables one of
 //! them. Without it, [`planted`] is constant and no bug is compiled in. `tests/bugs`
 //! runs the specific test for some; `tests/simulate --all-bugs` searches for all that
-//! break a safety rule. The last two break none: `tests/appliance` has updates with them,
+//! break a safety rule. The last two break none: `tests/release/appliance` has updates with them,
 //! which a board must undo. Never in a release.
 
 use std::time::UNIX_EPOCH;

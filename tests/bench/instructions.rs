@@ -1,5 +1,5 @@
 //! How many instructions a heartbeat and a write cost a follower: unlike times, they are
-//! equal on a busy machine. `tests/image/test_instructions.py` runs it.
+//! equal on a busy machine. `tests/release/packages/test_instructions.py` runs it.
 //!
 //!     instructions PROGRAM
 //!

@@ -11,8 +11,8 @@ from contextlib import closing
 from http.client import HTTPConnection
 from pathlib import Path
 
-from rig import paths
-from rig.network import Machine
+from framework import paths
+from framework.network import Machine
 
 from .releases import Facts
 

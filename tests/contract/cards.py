@@ -9,10 +9,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from guest import BOOT_LIMIT_S, BootedCluster, Wire, data_offset, extract, insert
-from rig.network import Network
-from rig.process import await_that
-from updates import ENDS, HURRY, Key, made, program, push, wired_board
+from release.appliance.guest import BOOT_LIMIT_S, BootedCluster, Wire, data_offset, extract, insert
+from framework.network import Network
+from framework.process import await_that
+from release.appliance.updates import ENDS, HURRY, Key, made, program, push, wired_board
 
 from . import states
 from .releases import Facts

@@ -9,8 +9,8 @@ import tempfile
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from harness import LIMIT_S, Cluster
-from rig.process import await_that
+from framework.raft.harness import LIMIT_S, Cluster
+from framework.process import await_that
 
 from . import answers, built, cards, releases, scene, states
 from .releases import Facts

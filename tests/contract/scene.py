@@ -9,9 +9,9 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import Cluster
-from rig.network import Network
-from rig.paths import NEWEST
+from framework.raft.harness import Cluster
+from framework.network import Network
+from framework.paths import NEWEST
 
 #: AuthenticationMD5Password: the first answer of a PostgreSQL that accepts connections.
 WANTS_A_PASSWORD = b"R\0\0\0\x0c\0\0\0\x05salt"

@@ -7,10 +7,10 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import LIMIT_S, Cluster
-from rig import paths
-from rig.network import Machine, Network
-from rig.process import await_that
+from framework.raft.harness import LIMIT_S, Cluster
+from framework import paths
+from framework.network import Machine, Network
+from framework.process import await_that
 
 from .releases import Facts
 

@@ -4,9 +4,9 @@ import functools
 import re
 
 import pytest
-from harness import LIMIT_S
-from rig.paths import ROOT
-from rig.process import await_that
+from framework.raft.harness import LIMIT_S
+from framework.paths import ROOT
+from framework.process import await_that
 
 from . import answers, scene, states
 from .releases import HERE, RELEASES, installed, surface

@@ -12,10 +12,10 @@ import socket
 import subprocess
 
 import pytest
-from harness import LIMIT_S, Cluster
-from rig import paths
-from rig.network import Network
-from rig.process import Process, await_that
+from framework.raft.harness import LIMIT_S, Cluster
+from framework import paths
+from framework.network import Network
+from framework.process import Process, await_that
 
 from kit import sign
 

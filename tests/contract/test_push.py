@@ -6,10 +6,10 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import LIMIT_S, Cluster
-from rig import paths
-from rig.network import Network
-from rig.process import await_that
+from framework.raft.harness import LIMIT_S, Cluster
+from framework import paths
+from framework.network import Network
+from framework.process import await_that
 
 from kit import sign
 

@@ -7,8 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from rig import paths
-from rig.process import await_that
+from framework import paths
+from framework.process import await_that
 from suite import Stage
 
 LIMIT_S = 1

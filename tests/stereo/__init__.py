@@ -2,7 +2,7 @@
 machine of its own, applications that write, and an observer that notes what happens
 when. Verbs, so that a scenario reads like what it tells."""
 
-from rig.network import Machine, Network
+from framework.network import Machine, Network
 
 from .application import Application
 from .cluster import DEFAULTS, FAST, Stereo

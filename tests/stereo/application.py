@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import psycopg
-from rig import clock, paths
-from rig.patience import Patience
-from rig.process import Process, await_that
+from framework import clock, paths
+from framework.patience import Patience
+from framework.process import Process, await_that
 
 #: No application waits for ever.
 PATIENCE_S = 5

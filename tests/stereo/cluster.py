@@ -16,9 +16,9 @@ import urllib.request
 from pathlib import Path
 
 from pysyncobj.tcp_connection import CONNECTION_STATE
-from rig import clock, paths, process, utility
-from rig.network import Network
-from rig.process import Process
+from framework import clock, paths, process, utility
+from framework.network import Network
+from framework.process import Process
 
 from . import judgement
 from .application import Application

@@ -4,7 +4,7 @@ import json
 import socket
 from typing import Any
 
-from rig import paths
+from framework import paths
 
 from .cluster import Stereo, await_that
 from .node import Member, Node

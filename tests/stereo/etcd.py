@@ -6,7 +6,7 @@ import shutil
 import urllib.request
 from typing import Any
 
-from rig import paths
+from framework import paths
 
 from .cluster import await_that
 from .node import STORE_PORT, Member

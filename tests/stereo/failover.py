@@ -3,8 +3,8 @@ timeline."""
 
 from dataclasses import dataclass
 
-from rig import clock
-from rig.process import await_that
+from framework import clock
+from framework.process import await_that
 
 from .early_release import releases
 from .judgement import lost_writes

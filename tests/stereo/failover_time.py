@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from statistics import median
 
 import psycopg
-from rig import clock
+from framework import clock
 
 from .application import Application
 from .cluster import await_that

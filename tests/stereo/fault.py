@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from rig import clock, paths
+from framework import clock, paths
 
 from . import truth
 from .application import Write

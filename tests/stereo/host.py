@@ -6,9 +6,9 @@ import subprocess
 from pathlib import Path
 from typing import Self
 
-from rig import paths
-from rig.network import Machine
-from rig.process import Process, await_that
+from framework import paths
+from framework.network import Machine
+from framework.process import Process, await_that
 
 PATRONI_CONFIG, WITNESS_CONFIG = "/etc/patroni/config.yml", "/etc/pg-witness/config"
 DATABASE_DISK, ARCHIVE = "/var/lib/postgresql", "/var/lib/wal-archive"

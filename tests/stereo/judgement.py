@@ -1,7 +1,7 @@
 """What must hold after every scenario, whatever befell the cluster. Each is waited for,
 and nothing is taken from the end state alone where the history can tell more."""
 
-from rig.process import await_that
+from framework.process import await_that
 
 from . import history
 

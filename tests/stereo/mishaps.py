@@ -10,8 +10,8 @@ from pathlib import Path
 
 import psycopg
 import yaml
-from rig import paths
-from rig.process import Process
+from framework import paths
+from framework.process import Process
 
 from .cluster import RELAY_MARK, RELAY_PORT, await_that
 from .fault import await_yes

@@ -3,7 +3,7 @@
 import functools
 import subprocess
 
-from rig import clock, generated
+from framework import clock, generated
 
 from . import judgement
 from .cluster import await_that

@@ -11,8 +11,8 @@ import time
 import urllib.request
 
 import yaml
-from rig import paths
-from rig.process import await_that
+from framework import paths
+from framework.process import await_that
 
 from .application import Application
 from .parts import Postgres, Program, signal_all

@@ -14,10 +14,10 @@ from pathlib import Path
 
 import psycopg
 from pysyncobj.utility import TcpUtility
-from rig import clock, paths
-from rig.patroni_store import KVStoreTTL
-from rig.patience import Patience
-from rig.process import Process, await_that
+from framework import clock, paths
+from framework.patroni_store import KVStoreTTL
+from framework.patience import Patience
+from framework.process import Process, await_that
 
 #: Whether it is a standby, and who has every commit of it.
 STANDING = """SELECT pg_is_in_recovery(), coalesce(array_agg(application_name), '{}')

@@ -4,8 +4,8 @@ writes stop until the lost machine is back."""
 import time
 from dataclasses import dataclass
 
-from rig import clock
-from rig.process import await_that
+from framework import clock
+from framework.process import await_that
 
 from .judgement import lost_writes
 

@@ -5,8 +5,8 @@ import os
 import signal
 import subprocess
 
-from rig import paths
-from rig.process import Process, await_that
+from framework import paths
+from framework.process import Process, await_that
 
 
 class Program:

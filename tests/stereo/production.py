@@ -4,8 +4,8 @@
 import shutil
 from typing import Any
 
-from rig import paths
-from rig.process import Process
+from framework import paths
+from framework.process import Process
 
 from . import judgement
 from .application import PATIENCE_S

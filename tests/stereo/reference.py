@@ -12,7 +12,7 @@ from typing import Any
 
 import yaml
 from psycopg.conninfo import conninfo_to_dict, make_conninfo
-from rig import clock, paths
+from framework import clock, paths
 
 from . import judgement
 from .application import Application

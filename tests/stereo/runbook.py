@@ -17,7 +17,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 
-from rig import clock, paths
+from framework import clock, paths
 
 from .cluster import await_that
 from .parts import Program

@@ -11,7 +11,7 @@ import traceback
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-from rig import clock, paths
+from framework import clock, paths
 
 from .cluster import Stereo
 from .etcd import EtcdStereo

@@ -8,7 +8,7 @@ import ssl
 import struct
 from typing import Any
 
-from rig.certificates import Authority, Identity
+from framework.certificates import Authority, Identity
 
 from .node import POSTGRES_PORT, STATUS_PORT
 from .parts import Program

@@ -8,7 +8,7 @@ from itertools import pairwise
 from statistics import median
 from typing import Any
 
-from rig import clock
+from framework import clock
 
 from . import early_release, judgement, stalls
 from .application import Application

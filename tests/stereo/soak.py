@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from rig import clock
+from framework import clock
 
 from .fault import await_yes, statuses
 from .production import Production

@@ -3,7 +3,7 @@
 import threading
 from contextlib import closing
 
-from rig.patroni_store import KVStoreTTL
+from framework.patroni_store import KVStoreTTL
 
 
 class _Client(KVStoreTTL):

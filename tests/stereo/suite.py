@@ -15,7 +15,7 @@ from pathlib import Path
 sys.path[0] = str(Path(__file__).resolve().parent.parent)
 sys.path.append(str(Path(sys.path[0]).with_name("image")))
 
-from rig.network import sweep  # noqa: E402
+from framework.network import sweep  # noqa: E402
 from stereo import cut_table, failover_time, fault_table, single_faults, soak, store_table, trouble_table, worker  # noqa: E402
 from stereo.agenda import Agenda  # noqa: E402
 from stereo.nemesis import campaign, summary  # noqa: E402

@@ -7,7 +7,7 @@ from contextlib import closing
 from dataclasses import dataclass
 from typing import Any
 
-from rig import clock, paths
+from framework import clock, paths
 
 from .cluster import Stereo, await_that
 from .host import PATRONI_CONFIG, Host

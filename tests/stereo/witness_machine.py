@@ -3,7 +3,7 @@
 import shutil
 import subprocess
 
-from rig import clock, paths, witness
+from framework import clock, paths, witness
 
 from .node import Member
 from .parts import Program

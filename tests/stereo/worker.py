@@ -12,7 +12,7 @@ from concurrent.futures import CancelledError
 from contextlib import closing, suppress
 from dataclasses import asdict
 
-from rig.room import await_room
+from framework.room import await_room
 
 from . import scenario, soak
 from .agenda import Run

@@ -1,4 +1,4 @@
-//! Command lines, key names and output. `tests/cluster/test_dcs_command.py` uses real nodes.
+//! Command lines, key names and output. `tests/e2e/raft/test_dcs_command.py` uses real nodes.
 
 use super::*;
 use crate::cli::{self, Invocation};

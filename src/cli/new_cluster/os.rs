@@ -24,7 +24,7 @@ pub(super) struct Distribution {
     pub(super) postgresql: u8,
     /// `true` if the distribution packages Patroni 4.0.6 or later.
     pub(super) has_safe_patroni: bool,
-    /// `true` if `tests/image/test_new_cluster.py` runs the commands for the default PostgreSQL.
+    /// `true` if `tests/release/packages/test_new_cluster.py` runs the commands for the default PostgreSQL.
     pub(super) is_tested: bool,
 }
 

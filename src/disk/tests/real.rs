@@ -133,7 +133,7 @@ fn said_by(mut command: Command, dir: &Path) -> String {
 }
 
 /// The command line that runs this program again. For another architecture an emulator
-/// comes first (tests/image names it): the kernel does not know of the one that runs
+/// comes first (tests/release/packages names it): the kernel does not know of the one that runs
 /// us.
 fn ourselves(program: PathBuf) -> Vec<OsString> {
     let emulator = std::env::var("PG_WITNESS_TEST_RUNNER").unwrap_or_default();

@@ -1,7 +1,7 @@
 //! Decides whether fast failover is armed: whether the leader key may be released before its `ttl`
 //! ends if the primary fails now. S26 (early release).
 //!
-//! R1 to R3 are the preconditions in `tests/fast_failover/README.md`, whose model loses a commit
+//! R1 to R3 are the preconditions in `tests/model/README.md`, whose model loses a commit
 //! without any one of them. `member::replication::early_release` detects the failure, and
 //! meets R4 to R6.
 

@@ -3,7 +3,7 @@
 //! here is the same in all of them.
 
 /// A release of pysyncobj, with the release of Patroni that
-/// `tests/requirements` pairs it with.
+/// `tests/framework/requirements` pairs it with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Version {
     /// 2022-07, with Patroni 3.0.2.

@@ -1,5 +1,5 @@
 //! Patroni's main loop with `synchronous_mode: true`, in the order of `patroni/ha.py` in release 4.1.5,
-//! and its REST API. Checks that can only prevent a promotion are left out, as in `tests/fast_failover`.
+//! and its REST API. Checks that can only prevent a promotion are left out, as in `tests/model`.
 
 use std::net::IpAddr;
 use std::rc::Rc;

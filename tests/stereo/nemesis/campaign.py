@@ -6,7 +6,7 @@ then not promote it. A statement that failed or was abandoned may or may not hav
 
 import os
 
-from rig import clock
+from framework import clock
 
 from .. import history, judgement
 from ..cluster import await_that

@@ -7,8 +7,8 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 
-from rig import clock
-from rig.process import Process
+from framework import clock
+from framework.process import Process
 
 from ..host import PATRONI_CONFIG
 from ..parts import Program, signal_all

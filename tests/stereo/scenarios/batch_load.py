@@ -2,7 +2,7 @@
 
 import json
 
-from rig import clock
+from framework import clock
 
 from ..cluster import await_that
 from ..early_release import await_history, await_reason, releases

@@ -2,8 +2,8 @@
 
 import json
 
-from rig import clock, paths
-from rig.process import await_that
+from framework import clock, paths
+from framework.process import await_that
 
 from ..cluster import Stereo
 from ..node import Node

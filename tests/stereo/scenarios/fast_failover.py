@@ -7,7 +7,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, nullcontext
 
-from rig import clock
+from framework import clock
 
 from .. import soak
 from ..cluster import Stereo, await_that

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 from contract import built
-from rig import clock, paths
-from rig.process import Process
+from framework import clock, paths
+from framework.process import Process
 
 from ..cluster import await_that
 from ..early_release import await_reason, hosts, releases

@@ -1,6 +1,6 @@
 """Members come and go: new clusters, new machines, new addresses."""
 
-from rig.process import await_that
+from framework.process import await_that
 
 from ..scenario import LEADING_WITNESS_GOES, scenario
 

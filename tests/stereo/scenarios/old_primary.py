@@ -3,7 +3,7 @@ The old primary must not take it, but an operator can still choose any server.""
 
 from contextlib import ExitStack
 
-from rig import clock, paths
+from framework import clock, paths
 
 from .. import judgement
 from ..cluster import Stereo, await_that

@@ -3,7 +3,7 @@ then reads from it and writes through it."""
 
 import datetime
 
-from rig.process import await_that
+from framework.process import await_that
 
 from ..scenario import scenario
 
@@ -50,7 +50,7 @@ def primary_lost_while_paused(s):
 
 @scenario(store=("raft", "mixed", "etcd3"))
 def patronictl_all_day(s):
-    # What the other scenarios and Patroni's own suite (`tests/acceptance`) do not ask of it.
+    # What the other scenarios and Patroni's own suite (`tests/release/acceptance`) do not ask of it.
     before, candidate = s.primary(), s.standby()
     s.patronictl("reinit", "stereo", candidate.name, "--force", "--wait")
     assert s.await_well() is before

@@ -1,6 +1,6 @@
 """Several machines go down together, and come back in one order or another."""
 
-from rig.process import await_that
+from framework.process import await_that
 
 from ..scenario import scenario
 

@@ -4,7 +4,7 @@ import json
 import re
 import shutil
 
-from rig import clock, paths
+from framework import clock, paths
 
 from ..cluster import await_that
 from ..host import DATABASE_DISK

@@ -4,8 +4,8 @@ The functions here carry out the steps that the manual gives as prose."""
 import json
 
 import yaml
-from probe.postgres import majors
-from rig import paths
+from e2e.probe.postgres import majors
+from framework import paths
 
 from .. import judgement
 from ..cluster import await_that

@@ -5,7 +5,7 @@ import random
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from rig.slow_disk import slow_syncs
+from framework.slow_disk import slow_syncs
 
 from .. import cuts
 from ..cluster import Stereo, await_that

@@ -1,6 +1,6 @@
 """A healthy cluster never flickers: the oldest and the newest Patroni, idle and under load (`soak.py`)."""
 
-from rig import paths
+from framework import paths
 
 from ..production import TIMING, Production
 from ..scenario import scenario

@@ -5,8 +5,8 @@ import signal
 import socket
 from urllib.request import urlopen
 
-from rig import clock
-from rig.process import Process
+from framework import clock
+from framework.process import Process
 
 from .. import judgement, soak, stalls
 from ..cluster import await_that

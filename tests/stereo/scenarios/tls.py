@@ -8,9 +8,9 @@ from pathlib import Path
 from typing import Any
 
 import yaml
-from rig import clock, paths
-from rig.certificates import Identity
-from rig.process import Process
+from framework import clock, paths
+from framework.certificates import Identity
+from framework.process import Process
 
 from .. import truth
 from ..cluster import await_that

@@ -2,7 +2,7 @@
 
 import hashlib
 
-from rig.process import await_that
+from framework.process import await_that
 
 from ..scenario import LEADING_WITNESS_GOES, scenario
 

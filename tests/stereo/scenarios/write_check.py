@@ -3,7 +3,7 @@
 import re
 import signal
 
-from rig import clock
+from framework import clock
 
 from .. import stalls
 from ..cluster import await_that

@@ -5,7 +5,7 @@
 //! commit without its standby, and cannot drop the standby without writing `sync`. The release
 //! therefore first rewrites `sync`, which makes such a write fail if it is already in flight. It
 //! then deletes the leader key by its index, which fails if the primary has renewed it. R4 to R6
-//! are in `tests/fast_failover/README.md`.
+//! are in `tests/model/README.md`.
 //!
 //! The detection only avoids needless failovers. It takes `failure_timeout`. The standby's member
 //! requires the following evidence:

@@ -6,7 +6,7 @@
 //! primary. The commands are ordinary conditional writes, which every release applies alike.
 //!
 //! The key names a server at every moment, so an interruption needs no cleanup. R4 to R7 are in
-//! `tests/fast_failover/README.md`.
+//! `tests/model/README.md`.
 
 use std::sync::Arc;
 

@@ -1,5 +1,5 @@
 //! S26 (early release): the races between a release and a primary that drops its standby, staged from the
-//! counterexamples in `tests/fast_failover`. Each loses a commit with one of the bugs in `src/util/bugs.rs`.
+//! counterexamples in `tests/model`. Each loses a commit with one of the bugs in `src/util/bugs.rs`.
 //!
 //! In each race the standby takes the free key while `sync` names it, and reads `sync` again only after
 //! the old primary has tried to stop waiting for it. No cycle of Patroni takes as long as `ttl`.

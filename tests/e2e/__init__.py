@@ -1,0 +1,1 @@
+"""Tests of the binary with real peers and servers."""

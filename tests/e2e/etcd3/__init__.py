@@ -1,0 +1,1 @@
+"""The `etcd3` port, compared with a real etcd server."""

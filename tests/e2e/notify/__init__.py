@@ -1,0 +1,1 @@
+"""Notifications to real servers, and to mocks of hosted services."""

@@ -1,0 +1,1 @@
+"""The probe against real PostgreSQL servers."""

@@ -1,0 +1,132 @@
+//! Asks PostgreSQL servers and prints what they said, one JSON line each: the
+//! probe as tests/e2e/probe calls it, from another language.
+//!
+//! `asks [OPTION=VALUE]... URL...`: user, database, password_file, timeout,
+//! interval, retry_pause (seconds), tries, allow (where it may log in; everywhere),
+//! md5 (true), and sslmode, sslrootcert, sslcert and sslkey. With `for=SECONDS` it goes on
+//! probing, and a line is printed for each change of health. `write_interval` enables the write check;
+//! each change of its state, and each second of a stall, then prints a line too.
+
+// A test's tool fails by panicking.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use pg_witness::config::{self, ConfigSource, Env, LoginHost, ProbeConfig};
+use pg_witness::probe::{Login, MemberReport, Prober, Target};
+use pg_witness::reactor::{self, Timer};
+use pg_witness::util::secret::Secret;
+
+fn main() {
+    env_logger::Builder::new().parse_filters("info").init();
+    let everywhere = ["0.0.0.0/0", "::/0"].map(|text| LoginHost::Network(text.parse().unwrap()));
+    let tls = std::env::args().filter_map(|arg| {
+        let (key, value) = arg.split_once('=').filter(|it| it.0.starts_with("ssl"))?;
+        Some((format!("PG_WITNESS_PROBE_{key}"), value.to_owned()))
+    });
+    let env: Env = tls
+        .chain([("HOME".into(), "/nonexistent".into())])
+        .collect();
+    let mut config = ProbeConfig {
+        login_to: everywhere.into(),
+        md5: true,
+        ..config::load(&ConfigSource::default(), &env).unwrap().probe
+    };
+    let mut urls = Vec::new();
+    let mut lasts = None;
+    let seconds = |value: &str| Duration::from_secs_f64(value.parse().unwrap());
+    for arg in std::env::args().skip(1) {
+        match arg.split_once('=') {
+            Some(("user", value)) => config.user = value.into(),
+            Some(("database", value)) => config.database = value.into(),
+            Some(("password_file", path)) => {
+                config.password = Secret::new(std::fs::read_to_string(path).unwrap().trim());
+            }
+            Some(("timeout", value)) => config.timeout = seconds(value),
+            Some(("interval", value)) => config.interval = seconds(value),
+            Some(("retry_pause", value)) => config.retry_pause = seconds(value),
+            Some(("write_interval", value)) => {
+                (config.write_check, config.write_interval) = (true, seconds(value));
+            }
+            Some(("allow", value)) => {
+                config.login_to = vec![LoginHost::Network(value.parse().unwrap())];
+            }
+            Some(("md5", value)) => config.md5 = value.parse().unwrap(),
+            Some(("tries", value)) => config.tries = value.parse().unwrap(),
+            Some(("for", value)) => lasts = Some(seconds(value)),
+            Some((key, _)) if key.starts_with("ssl") => {}
+            _ => urls.push(arg),
+        }
+    }
+    let target = |(place, url): (usize, &String)| Target {
+        scope: "scope".into(),
+        member: format!("{place:04}").into(),
+        conn_url: url.as_str().into(),
+        api_url: None,
+    };
+    reactor::block_on(async {
+        let prober = Prober::new(&config);
+        prober.set_targets("cluster", urls.iter().enumerate().map(target).collect());
+        match lasts {
+            None => {
+                prober.probe_now("cluster").await;
+                for report in prober.reports("cluster") {
+                    println!("{}", json(&report));
+                }
+            }
+            Some(lasts) => watch(&prober, lasts).await,
+        }
+    });
+}
+
+async fn watch(prober: &Prober, lasts: Duration) {
+    let began = Instant::now();
+    let mut known = BTreeMap::new();
+    while began.elapsed() < lasts {
+        for report in prober.reports("cluster") {
+            let check = report.report.write_check.as_ref();
+            let check = check.map(|it| (it.state, it.stall.map(|it| it.proven.as_secs())));
+            let state = (report.report.health, check);
+            if known.insert(report.member.clone(), state) != Some(state) {
+                println!("{}", json(&report));
+            }
+        }
+        Timer::after(Duration::from_millis(20)).await;
+    }
+}
+
+fn json(told: &MemberReport) -> serde_json::Value {
+    let report = &told.report;
+    let answer = report.answer.as_ref();
+    let error = answer.and_then(|answer| answer.error());
+    serde_json::json!({
+        "member": *told.member,
+        "target": *report.target,
+        "health": report.health.as_str(),
+        "tries": report.tries,
+        "answer": answer.map(|answer| answer.as_str()),
+        "text": answer.map(|answer| answer.to_string()),
+        "sqlstate": error.map(|error| error.sqlstate.to_string()),
+        "severity": error.map(|error| error.severity.to_string()),
+        "message": error.map(|error| error.message.to_string()),
+        "tls": report.protection.as_str(),
+        "tls_failure": report.tls_failure.as_deref(),
+        "latency_ms": report.latency.map(|latency| latency.as_secs_f64() * 1000.0),
+        "write_check": report.write_check.as_ref().map(|check| serde_json::json!({
+            "state": check.state.as_str(),
+            "detail": check.detail.as_deref(),
+            "stalled_s": check.stall.map(|it| it.proven.as_secs()),
+        })),
+        "settings": match &report.login {
+            Some(Login::Queried { settings, .. }) => settings.as_deref(),
+            _ => None,
+        },
+        "login": report.login.as_ref().map(|login| match login {
+            Login::Queried { in_recovery: true, .. } => "in recovery".into(),
+            Login::Queried { in_recovery: false, .. } => "primary".into(),
+            Login::Refused(error) => format!("refused: {error}"),
+            Login::Failed(why) => format!("failed: {why}"),
+        }),
+    })
+}

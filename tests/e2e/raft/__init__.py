@@ -1,0 +1,1 @@
+"""The witness in a group of real PySyncObj nodes."""

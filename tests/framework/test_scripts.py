@@ -1,0 +1,50 @@
+"""The scripts that a newcomer runs first install nothing before they have checked their arguments and rights."""
+
+import shutil
+import subprocess
+import tempfile
+from pathlib import Path
+
+import pytest
+from framework.paths import ROOT
+
+SCRIPTS = ["tests/run", "tests/demo", "tests/setup"]
+NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+
+
+@pytest.fixture(scope="module")
+def bare():
+    """Returns a function that runs a script on a host with neither apt, Python nor the rest of the checkout."""
+    with tempfile.TemporaryDirectory() as name:
+        root = Path(name)
+        root.chmod(0o755)
+        for script in [*SCRIPTS, "tests/stereo/suite", ".ci/run"]:
+            (root / script).parent.mkdir(parents=True, exist_ok=True)
+            shutil.copy2(ROOT / script, root / script)
+        (root / "bin").mkdir()
+        for program in ("bash", "dirname", "id"):
+            (root / "bin" / program).symlink_to(shutil.which(program))
+
+        def run(*argv, user=()):
+            return subprocess.run([*user, "env", "-i", f"PATH={root}/bin", f"PG_WITNESS_VENVS={root}/venvs", *argv],
+                                  check=False, cwd=root, capture_output=True, text=True, timeout=60)
+
+        yield run
+
+
+@pytest.mark.parametrize("script", [*SCRIPTS, "tests/stereo/suite", ".ci/run"])
+def test_help_needs_nothing(bare, script):
+    done = bare(script, "--help", user=NOBODY)
+    assert (done.returncode, done.stderr) == (0, "") and "tests/setup" in done.stdout
+
+
+@pytest.mark.parametrize("script", SCRIPTS)
+def test_an_unknown_argument_is_refused(bare, script):
+    done = bare(script, "--typo")
+    assert done.returncode == 2 and done.stderr.endswith(f"--typo: unknown argument; see {script} --help\n")
+
+
+@pytest.mark.parametrize("script", [*SCRIPTS, "tests/stereo/suite"])
+def test_without_root_the_first_line_says_so(bare, script):
+    done = bare(script, user=NOBODY)
+    assert done.returncode == 1 and "run this as root" in done.stderr.splitlines()[0]

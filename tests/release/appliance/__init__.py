@@ -1,0 +1,1 @@
+"""The appliance images in QEMU."""

@@ -1,0 +1,71 @@
+"""Today's system and program on the card of each released commit (`tests/contract`)."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from contract import built, cards
+from contract.releases import HERE, RELEASES, surface
+from release.appliance.guest import BootedCluster, Wire, extract
+from framework.network import Network
+from framework.paths import pg_witness
+from release.appliance.updates import HURRY, made, push, wired_board, writing
+
+from kit import build
+from kit.common import target
+
+pytestmark = pytest.mark.timeout(1800)
+
+#: The releases whose cards install updates.
+UPDATABLE = [release for release in RELEASES if "update_keys" in (HERE / release / "card" / cards.SETTINGS).read_text()]
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_what_a_released_card_kept_opens_whole(card, release, tmp_path):
+    facts = set(surface(release)["cards"]["card"])
+    assert cards.opened(HERE / release / "card", card("pi"), tmp_path, facts) == facts
+
+
+@pytest.fixture(params=UPDATABLE)
+def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedCluster]:
+    """A cluster whose witness is the Raspberry Pi's card of a release."""
+    image = built.card(request.param)
+    with Network("released") as network, BootedCluster(tmp_path, network, "virt", image, "secret", Wire) as cluster:
+        yield cluster
+
+
+@pytest.mark.on_demand
+@pytest.mark.timeout(3600)
+def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
+    """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
+    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(build.BYTES_MAX, b"\0")
+    witness = wired.witness
+    witness.configure(appliance=wired_board(key))
+    web("91.0.0", program)
+    witness.start(HURRY)
+    for node in wired.nodes:
+        node.start()
+    wired.settle()
+    with writing(wired):
+        witness.await_line("version 91.0.0 is kept")
+    witness.kill()
+    web("92.0.0", program)
+    witness.start(HURRY)
+    witness.await_line("Version 92.0.0 waits")
+    wired.settle()
+
+
+@pytest.mark.on_demand
+def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, tmp_path):
+    witness, directory = wired.witness, tmp_path / "copy"
+    witness.configure(appliance=wired_board(key))
+    witness.start()
+    witness.await_status()
+    push(wired, made(tmp_path, key, "91.0.0", bytes(200_000)), may_be_silent=True)
+    witness.await_line("Version 91.0.0 waits")
+
+    directory.mkdir()
+    (directory / cards.SETTINGS).write_bytes(extract(witness.image, cards.SETTINGS))
+    wired.machine.run(pg_witness(), "appliance", "new-key", directory)
+    done = wired.machine.run(pg_witness(), "appliance", "configure", directory, check=False, capture_output=True, text=True)
+    assert done.returncode == 1 and "update the OS image" in done.stderr, done

@@ -1,0 +1,1 @@
+"""The static binaries, the packages and the container."""

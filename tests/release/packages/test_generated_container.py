@@ -1,0 +1,67 @@
+"""Runs the commands that `new-cluster --witness container` prints, on a host with Docker."""
+
+import tempfile
+from pathlib import Path
+
+import pytest
+from release.packages.engine import Container, Engine
+from kit.artifacts import container
+from framework import generated
+from framework.network import Network
+from framework.process import await_that
+from stereo.named import Named
+from stereo.reference import Witness
+
+pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+
+
+def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path):
+    *_, commands, _status = generated.generate(tmp_path, "--witness", "container")
+    container({"x86_64": built("x86_64")}, tmp_path / "orders")
+    # A socket's path must be short.
+    with Network("gen") as network, tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker:
+        *machines, third = [network.machine(name, last_byte) for last_byte, name in enumerate(generated.HOSTS, 11)]
+        addresses = {it.name: it.address for it in (*machines, third)}
+        host = generated.Host(third, tmp_path, addresses)
+        with generated.servers(machines, tmp_path, addresses) as (pg1, pg2), Engine(Path(docker), host) as engine:
+            done = host.run("env", f"DOCKER_HOST=unix://{engine.socket}", "sh", "-ec", "umask 077\n" + "\n".join(commands))
+            assert done.returncode == 0, done.stderr
+            index = pg2.await_witness_commit()
+            witness = Container(engine, "pg-witness")
+            await_that(lambda: witness.health() == "healthy", generated.LIMIT_S, witness.output, every_s=1)
+            assert "\nok\n" in engine("exec", "pg-witness", "/pg-witness", "check-config").stdout
+
+            engine("kill", "pg-witness")
+            pg1.kill()
+            pg2.kill()
+            engine("start", "pg-witness")
+            pg2.start()
+            pg2.await_witness_commit(after=index)
+
+
+class ContainerHost(Witness):
+    """The third host, once its container has been created."""
+
+    engine = None
+
+    def start(self):
+        self.machine.plug()
+        self.engine("start", "pg-witness")
+
+    def crash(self):
+        self.machine.unplug()
+        self.engine("kill", "pg-witness")
+
+
+class WithContainer(Named):
+    THIRD, OPTIONS = ContainerHost, ("--witness", "container")
+
+
+def test_failovers_of_real_patroni_nodes(built):
+    with (WithContainer() as s, tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
+          Engine(Path(docker), s.witness.machine) as s.witness.engine):
+        container({"x86_64": built("x86_64")}, s.generated)
+        s.witness.machine.run("env", "-C", s.generated, f"DOCKER_HOST=unix://{s.witness.engine.socket}",
+                              "sh", "-ec", "\n".join(s.steps_of_witness), capture_output=True)
+        s.start()
+        s.survive_power_cuts()
