@@ -3,18 +3,16 @@
 import contextlib
 import http.client
 import json
-import os
-import signal
 import ssl
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Self
+from typing import Any
 
 from . import paths
 from .certificates import Authority, Identity
 from .ports import free_port
-from .process import Process, await_that
+from .witness import Standalone
 
 LIMIT_S = 30
 #: For each port, a path that needs no login.
@@ -27,18 +25,17 @@ def command(*arguments: str | Path) -> tuple[int, str]:
     return done.returncode, " ".join((done.stdout + done.stderr).split())
 
 
-class ServedWitness:
+class ServedWitness(Standalone):
     """`settings` has the keys of the sections `http` and `etcd3`; they apply at the next start or reload.
     Without `authority`, both ports serve plain text."""
 
     def __init__(self, folder: Path, authority: Authority | None, name: str = "witness") -> None:
         self.authority = authority
-        self.file, self.log = folder / f"{name}.json", folder / f"{name}.log"
+        super().__init__(folder / f"{name}.json", folder / f"{name}.log")
         self.address = f"127.0.0.1:{free_port()}"
         self.partners: list[str] = []
         self.ports = {section: free_port() for section in HEALTH}
         self.settings = {section: {"listen": f"127.0.0.1:{port}"} for section, port in self.ports.items()}
-        self.process: Process | None = None
         if authority:
             self.identity = self.renew()
             self.configure(cert_file=self.identity.cert, key_file=self.identity.key)
@@ -61,20 +58,16 @@ class ServedWitness:
         return self.file
 
     def start(self) -> "ServedWitness":
-        self.process = Process([paths.pg_witness(), "run", self.write()], self.log)
+        self.write()
+        self.run()
         self.await_log("etcd3: serving Patroni")
         return self
 
     def reload(self) -> None:
-        assert self.process, "the witness was not started"
         before = self.log.read_text().count("configuration reloaded")
         self.write()
-        os.kill(self.process.pid, signal.SIGHUP)
+        self.request_reload()
         self.await_log("configuration reloaded", before + 1)
-
-    def await_log(self, text: str, count: int = 1) -> None:
-        await_that(lambda: self.log.read_text().count(text) >= count, LIMIT_S,
-                   lambda: f"{text!r} in\n{self.log.read_text()}")
 
     def url(self, section: str = "http") -> str:
         return f"{'https' if self.authority else 'http'}://localhost:{self.ports[section]}"
@@ -114,13 +107,6 @@ class ServedWitness:
         done = subprocess.run(["curl", "-sS", "--fail-with-body", "--noproxy", "*", *trust, *options, url],
                               capture_output=True, text=True, timeout=LIMIT_S, check=False)
         return done.returncode, done.stdout + done.stderr
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        if self.process:
-            self.process.kill()
 
 
 @contextlib.contextmanager

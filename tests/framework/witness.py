@@ -2,11 +2,18 @@
 `pg-witness run FILE`, and Patroni's own `patroni_raft_controller FILE`."""
 
 import json
+import os
+import signal
+from collections.abc import Sequence
 from pathlib import Path
+from typing import Any, Self
 
 from . import paths
+from .process import Process, await_that
 
 KINDS = ("rust", "python")
+#: A debug build derives a key in seconds, and on a busy host in many.
+LOG_LIMIT_S = 120
 
 
 def configure(file, address, partners, data_dir, password=None, bind=None):
@@ -28,3 +35,35 @@ def command(kind, file, pysyncobj=paths.NEWEST):
     if kind == "rust":
         return [paths.pg_witness(), "run", str(file)]
     return [paths.python(pysyncobj), str(paths.venv(pysyncobj) / "bin/patroni_raft_controller"), str(file)]
+
+
+def launch(file: Path, log: Path, machine: Any = None, prefix: Sequence[str | Path] = (), kind: str = "rust",
+           pysyncobj: str = paths.NEWEST) -> Process:
+    """Starts a witness with this configuration file. `prefix` precedes its command, for example `env NAME=VALUE`."""
+    return Process([*prefix, *command(kind, file, pysyncobj)], log, machine)
+
+
+class Standalone:
+    """A pg-witness on loopback that belongs to no cluster of the framework. It is killed at the end of a `with`."""
+
+    def __init__(self, file: Path, log: Path) -> None:
+        self.file, self.log = file, log
+        self.process: Process | None = None
+
+    def run(self, prefix: Sequence[str | Path] = ()) -> Self:
+        self.process = launch(self.file, self.log, prefix=prefix)
+        return self
+
+    def request_reload(self) -> None:
+        assert self.process, "the witness was not started"
+        os.kill(self.process.pid, signal.SIGHUP)
+
+    def await_log(self, text: str, count: int = 1) -> None:
+        await_that(lambda: self.log.read_text().count(text) >= count, LOG_LIMIT_S, lambda: f"{text!r} in\n{self.log.read_text()}")
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        if self.process:
+            self.process.kill()

@@ -6,7 +6,7 @@ import contextlib
 import http.client
 import json
 
-from framework import paths
+from framework import paths, witness
 from framework.ports import free_port
 from framework.process import Process, await_that
 
@@ -126,4 +126,4 @@ class PgWitness(Server):
             "clusters": [{"name": "main", "self_addr": f"127.0.0.1:{free_port()}", "partner_addrs": [],
                           "bootstrap": "new", "etcd3": {"listen": f"127.0.0.1:{port}", **etcd3}}]}))
         configuration.chmod(0o600)
-        super().__init__("pg-witness", [paths.pg_witness(), "run", configuration], port, folder)
+        super().__init__("pg-witness", witness.command("rust", configuration), port, folder)

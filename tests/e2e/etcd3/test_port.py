@@ -13,6 +13,7 @@ import pytest
 from framework import paths
 from framework.ports import free_port
 from framework.process import Process, await_that
+from framework.witness import launch
 from e2e.etcd3.stores import LIMIT_S, Etcd, PgWitness
 
 #: Runs Patroni's own client of the DCS with the configuration in its argument.
@@ -53,7 +54,7 @@ def configure(directory: Path, page: str, raft_port: int, store_port: int, **mor
 
 @contextlib.contextmanager
 def running(file: Path) -> Iterator[Process]:
-    witness = Process([paths.pg_witness(), "run", file], file.with_suffix(".log"))
+    witness = launch(file, file.with_suffix(".log"))
     try:
         await_that(lambda: "etcd3: " in witness.log.read_text(), LIMIT_S, witness.log.read_text)
         yield witness

@@ -1,23 +1,20 @@
 """The witness that sends the notifications, and its input."""
 
 import json
-import os
-import signal
 import subprocess
 import urllib.request
 from pathlib import Path
 
 from framework import paths
 from framework.ports import free_port
-from framework.process import Process
+from framework.witness import Standalone
 
 
-class Witness:
+class Witness(Standalone):
     """A witness alone, whose cluster Patroni has never written to: a failover would not work."""
 
     def __init__(self, folder, notify):
-        self.file = folder / "pg-witness.json"
-        self.log = folder / "log"
+        super().__init__(folder / "pg-witness.json", folder / "log")
         self.page = f"127.0.0.1:{free_port()}"
         self.address = f"127.0.0.1:{free_port()}"
         self.configure(notify)
@@ -30,13 +27,9 @@ class Witness:
             "notify": notify,
         }))
 
-    def run(self, prefix=()):
-        self.process = Process([*prefix, paths.pg_witness(), "run", self.file], self.log)
-        return self
-
     def reload(self, notify):
         self.configure(notify)
-        os.kill(self.process.pid, signal.SIGHUP)
+        self.request_reload()
 
     def count(self, result):
         """How many notifications of `http-1` had this result."""

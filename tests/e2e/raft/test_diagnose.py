@@ -7,7 +7,8 @@ import subprocess
 import pytest
 from framework import paths
 from framework.ports import free_port
-from framework.process import Process, await_that
+from framework.process import await_that
+from framework.witness import launch
 
 pytestmark = pytest.mark.ours
 
@@ -35,7 +36,7 @@ def board(tmp_path):
     file.write_text(json.dumps({"clusters": [cluster], "http": {"listen": page}}))
     file.chmod(0o600)
     log = tmp_path / "log"
-    process = Process([paths.pg_witness(), "run", file], log)
+    process = launch(file, log)
     try:
         await_that(lambda: "the status is at" in log.read_text(), 30, log.read_text)
         await_that(lambda: (tmp_path / "state/hard-state").exists(), 30, log.read_text)

@@ -8,9 +8,9 @@ import socket
 import pytest
 from e2e.status.view import http
 from framework.raft.harness import LIMIT_S
-from framework import paths
 from framework.network import Network
-from framework.process import Process, await_that
+from framework.process import await_that
+from framework.witness import launch
 
 pytestmark = pytest.mark.ours
 
@@ -30,7 +30,7 @@ def configure(folder, hosts, **cluster):
 
 
 def start(machine, config):
-    return Process(["env", f"PATH={config.parent}", paths.pg_witness(), "run", config], config.parent / "log", machine)
+    return launch(config, config.parent / "log", machine, ["env", f"PATH={config.parent}"])
 
 
 def await_line(witness, line, times=1):

@@ -11,24 +11,22 @@ from pathlib import Path
 import pytest
 from framework import paths, witness
 from framework.ports import free_port
-from framework.process import Process, await_that
+from framework.process import await_that
 
 pytestmark = pytest.mark.ours
 
-#: A key is derived in seconds by a debug build, on a busy machine in many.
-START_LIMIT_S = 120
 
-
-class Witness:
+class Witness(witness.Standalone):
     """One witness of two data nodes that nobody started."""
 
     def __init__(self, folder, name, page, password=None):
         self.address = f"127.0.0.1:{free_port()}"
         self.partners = [f"127.0.0.1:{free_port()}" for _ in range(2)]
-        self.file, self.log, self.data = (folder / f"{name}{end}" for end in (".yml", ".log", ".d"))
+        super().__init__(folder / f"{name}.yml", folder / f"{name}.log")
+        self.data = folder / f"{name}.d"
         self.page = page
         self.configure(password)
-        self.process = Process(witness.command("rust", self.file), self.log, env=self.env())
+        self.run(["env", f"PG_WITNESS_HTTP_LISTEN={page}"])
 
     def configure(self, password):
         witness.configure(self.file, self.address, self.partners, self.data, password, self.address)
@@ -48,15 +46,6 @@ class Witness:
         with urllib.request.urlopen(f"http://{self.page}/status.txt", timeout=10) as answer:
             return answer.read().decode()
 
-    def output(self):
-        return self.log.read_text()
-
-    def await_line(self, text, count=1):
-        await_that(lambda: self.output().count(text) >= count, START_LIMIT_S, self.output)
-
-    def reload(self):
-        os.kill(self.process.pid, signal.SIGHUP)
-
     def accepts(self, folder, password):
         file = folder / "password"
         file.write_text(password)
@@ -69,9 +58,9 @@ def test_a_command_is_answered_by_its_own_witness(tmp_path):
     page = f"127.0.0.1:{free_port()}"
     first = Witness(tmp_path, "first", page)
     try:
-        first.await_line("the status is at")
+        first.await_log("the status is at")
         second = Witness(tmp_path, "second", page)
-        second.await_line("cannot listen on")
+        second.await_log("cannot listen on")
         second.process.kill()
         assert first.look("alive").returncode == 0
         for name in ("alive", "status", "members"):
@@ -86,16 +75,16 @@ def test_a_reload_compares_with_what_is_in_force(tmp_path):
     one = Witness(tmp_path, "one", f"127.0.0.1:{free_port()}", "right")
     try:
         # It derives its key now; a reload is taken when that is done.
-        one.await_line("the status is at")
-        one.reload()
-        one.await_line("configuration reloaded")
+        one.await_log("the status is at")
+        one.request_reload()
+        one.await_log("configuration reloaded")
         one.file.write_text("raft: {self_addr: nowhere}\n")
-        one.reload()
-        one.await_line("configuration not reloaded: ")
+        one.request_reload()
+        one.await_log("configuration not reloaded: ")
         assert "The configuration was not reloaded" in one.status()
         one.configure("new")
-        one.reload()
-        one.await_line("password changed")
+        one.request_reload()
+        one.await_log("password changed")
         assert "The configuration was not reloaded" not in one.status()
         assert one.accepts(tmp_path, "right") and one.accepts(tmp_path, "new")
     finally:
@@ -106,17 +95,17 @@ def test_a_reload_that_waits_holds_up_nothing(tmp_path):
     """A pipe stands for what else may be slow: a disk, or the name server."""
     one = Witness(tmp_path, "one", f"127.0.0.1:{free_port()}")
     try:
-        one.await_line("the status is at")
+        one.await_log("the status is at")
         text = one.file.read_bytes()
         one.file.unlink()
         os.mkfifo(one.file, 0o600)
         with open(one.file, "r+b", buffering=0) as pipe:
-            one.reload()
+            one.request_reload()
             opened = Path(f"/proc/{one.process.pid}/fd")
-            await_that(lambda: str(one.file) in map(os.path.realpath, opened.iterdir()), 30, one.output)
+            await_that(lambda: str(one.file) in map(os.path.realpath, opened.iterdir()), 30, one.log.read_text)
             assert one.status()
             pipe.write(text)
-        one.await_line("configuration reloaded")
+        one.await_log("configuration reloaded")
     finally:
         one.process.kill()
 
@@ -131,13 +120,13 @@ def test_the_page_stays_open_while_the_probes_are_changed(tmp_path):
             "clusters": [{"name": "orders", "self_addr": address, "bootstrap": "new"}]}))
 
     configure(10)
-    process = Process([paths.pg_witness(), "run", file], log)
+    process = witness.launch(file, log)
     try:
-        await_that(lambda: "the status is at" in log.read_text(), START_LIMIT_S, log.read_text)
+        await_that(lambda: "the status is at" in log.read_text(), witness.LOG_LIMIT_S, log.read_text)
         for reloads in (1, 2):
             configure(10 + reloads)
             os.kill(process.pid, signal.SIGHUP)
-            await_that(lambda: log.read_text().count("configuration reloaded") == reloads, START_LIMIT_S, log.read_text)
+            await_that(lambda: log.read_text().count("configuration reloaded") == reloads, witness.LOG_LIMIT_S, log.read_text)
         assert log.read_text().count("the status is at") == 1
     finally:
         process.kill()

@@ -16,7 +16,8 @@ from e2e.status.browser import Chromium
 from e2e.status.pretender import Pretender, many, recorded
 from framework import paths
 from framework.ports import free_port
-from framework.process import Process, await_that
+from framework.process import await_that
+from framework.witness import launch
 
 AXE = (paths.VENVS.parent / "tools/axe.min.js")
 SHOTS = Path(os.environ.get("PG_WITNESS_SCREENSHOTS") or "/nonexistent")
@@ -356,7 +357,7 @@ def crowd(tmp_path_factory):
     (folder / "config.json").write_text(json.dumps({
         "data_dir": str(folder / "data"), "clusters": clusters,
         "http": {"listen": f"127.0.0.1:{port}"}}))
-    process = Process([paths.pg_witness(), "run", folder / "config.json"], folder / "log")
+    process = launch(folder / "config.json", folder / "log")
     process.port = port
     try:
         await_that(lambda: asked(process, "/readyz")[0] == 200, 120,

@@ -170,7 +170,7 @@ class Witness(Member):
         witness.configure(
             file, self.address, partners or self.cluster.partners_of(self), self.data,
             self.cluster.password if password is ... else password, bind=self.bind)
-        self.process = Process(witness.command(self.kind, file, self.pysyncobj), self.log, self.machine)
+        self.process = witness.launch(file, self.log, self.machine, kind=self.kind, pysyncobj=self.pysyncobj)
 
     def votes(self):
         """Whether its word counts (S7), by the last that ours has said of that."""
