@@ -23,15 +23,19 @@ jobs:
       # The tests create network namespaces and run systemd in a Docker engine of their own, whose
       # data in /tmp cannot be on overlayfs. Patroni takes an unreaped PostgreSQL for a running one.
       options: --privileged --cgroupns host --volume /tmp --init --shm-size 1g
-    timeout-minutes: 240
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-          # The upgrade tests build the released commits.
-          fetch-depth: 0
       - run: .github/scripts/prepare
       - run: .ci/run
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        if: failure()
+        with:
+          name: test-results
+          path: target/test-results/*-rust
+          retention-days: 14
 
   programs:
     runs-on: ubuntu-24.04

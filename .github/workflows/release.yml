@@ -13,6 +13,9 @@ jobs:
   ci:
     uses: ./.github/workflows/ci.yml
 
+  long:
+    uses: ./.github/workflows/long.yml
+
   build:
     runs-on: ubuntu-24.04
     container: buildpack-deps:bookworm-scm
@@ -37,7 +40,7 @@ jobs:
           retention-days: 7
 
   sign:
-    needs: [ci, build]
+    needs: [ci, long, build]
     runs-on: ubuntu-24.04
     container: buildpack-deps:bookworm-scm
     environment: release

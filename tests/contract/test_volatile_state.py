@@ -6,9 +6,9 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from framework.raft.harness import LIMIT_S
 from framework import paths
 from framework.process import await_that
+from framework.raft.harness import LIMIT_S
 
 from . import scene
 

@@ -11,8 +11,12 @@ import itertools
 import os
 import signal
 import subprocess
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from .process import Process
 
 PREFIX = "pgw"
 #: Of linux/sched.h.
@@ -158,6 +162,19 @@ class Machine:
         """From now on so many of a hundred packets are lost on the way in, and on the way out."""
         self._everywhere(f"numgen random mod 100 < {percent} drop")
 
+    def move_away(self, round_trip_ms: float, loss_percent: float, log: Path) -> None:
+        """Puts a long link between the machine and the switch, for as long as the network exists."""
+        switch, number = self.network.switch, len(self.network.delay_lines)
+        site, near, far = (f"{name}{number}" for name in ("site", "near", "far"))
+        _ip("-n", switch, "link", "add", "name", site, "up", "type", "bridge", "forward_delay", "0")
+        _ip("-n", switch, "link", "set", "dev", self._port, "master", site)
+        for tap, bridge in ((near, "switch"), (far, site)):
+            _ip("-n", switch, "tuntap", "add", tap, "mode", "tap")
+            _ip("-n", switch, "link", "set", "dev", tap, "master", bridge, "up")
+        self.network.delay_lines.append(Process(
+            ["ip", "netns", "exec", switch, sys.executable, "-I", Path(__file__).with_name("delay_line.py"), near, far,
+             round_trip_ms / 2, loss_percent], log))
+
     def turn(self, port, to, mark):
         """What is dialled to `port` of others from now on reaches `to` on this machine in
         its place, unless it bears `mark`. Links of before do not turn: they are cut."""
@@ -204,6 +221,7 @@ class Network:
         self.switch = f"{self.name}-switch"
         self.subnet = subnet
         self.machines = {}
+        self.delay_lines = []
 
     def __enter__(self):
         sweep()
@@ -216,6 +234,8 @@ class Network:
         self.close()
 
     def close(self):
+        for line in self.delay_lines:
+            line.kill()
         for machine in self.machines.values():
             machine.kill_all()
         for machine in self.machines.values():

@@ -8,7 +8,6 @@ import zlib
 import pytest
 from framework.raft.harness import Cluster
 from framework import witness
-from framework.room import await_room
 
 #: name: (pysyncobj of a, of b, password, whether the witness dials)
 SETS = {
@@ -32,24 +31,21 @@ SIZES = {
 
 
 def pytest_addoption(parser):
-    parser.addoption("--witness", choices=witness.KINDS, default="rust")
+    parser.addoption("--witness", choices=[*witness.KINDS, "etcd"], default="rust")
     parser.addoption("--size", choices=list(SIZES), default="normal")
     parser.addoption("--published", action="store_true",
                      help="test every board's program as it is published; without it only that for x86_64 is, "
                           "and the others are built faster")
     parser.addoption("--seed", type=int, default=None,
                      help="of random faults; default: the clock, but fixed in tests/e2e/raft unless --size is long")
-    parser.addoption("--no-timeouts", action="store_true",
-                     help="ignore the timeout of each test, because the caller limits the whole run")
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_timeout_set_timer(item):
-    """Any result but None keeps pytest-timeout from setting its timer."""
-    return item.config.getoption("--no-timeouts") or None
 
 
 def pytest_configure():
+    # The timeline of a failover reads the times in Patroni's log.
+    os.environ["TZ"] = "UTC"
+
+
+def pytest_runtest_setup():
     # Servers run as other users, and read what the tests write.
     os.umask(0o022)
 
@@ -61,32 +57,21 @@ def pytest_generate_tests(metafunc):
 
 
 def pytest_collection_modifyitems(config, items):
-    if config.getoption("--size") != "long":
-        left_out = set(items) - set(of_turn(items))
+    if not config.getoption("--all-variants"):
+        left_out = set(items) - set(of_turn(items, config.getoption("--turn")))
         config.hook.pytest_deselected(items=list(left_out))
         items[:] = [item for item in items if item not in left_out]
     if config.getoption("--witness") == "python":
         reason = pytest.mark.skip(reason="Python's witness is known to fail it")
         for item in items:
-            if "ours" in item.keywords:
+            if "ours" in item.keywords or item.nodeid.startswith(("e2e/etcd3", "e2e/notify", "e2e/status")):
                 item.add_marker(reason)
-    if hasattr(config, "workerinput"):
-        # Several at once: the longest begin, so that none is left over at the end.
-        items.sort(key=_longest_s, reverse=True)
 
 
-@pytest.hookimpl(wrapper=True, tryfirst=True)
-def pytest_runtest_protocol(item):
-    """Tests that run in parallel wait for room first; that does not count towards their timeout."""
-    if hasattr(item.config, "workerinput"):
-        await_room(20)
-    return (yield)
-
-
-def of_turn(items):
+def of_turn(items, offset):
     """What is left of `items` when `versions`, and the arguments that a mark `in_turn` names,
     have one value only in each case of a test, in another case another value. Which one
-    follows from the name of the test and the number of the case alone, so that it is the
+    follows from the name of the test, the number of the case and `offset` alone, so that it is the
     same in every run. A mark `sets` names those of `versions` that a test is about."""
     given = {item: item.callspec.params if hasattr(item, "callspec") else {} for item in items}
     values = collections.defaultdict(list)
@@ -100,7 +85,7 @@ def of_turn(items):
         turning = {"versions", *(name for mark in item.iter_markers("in_turn") for name in mark.args)}
         numbers = {name: values[_test(item), name].index(value) for name, value in given[item].items()}
         others = [number for name, number in sorted(numbers.items()) if name not in turning]
-        turn = zlib.crc32(item.originalname.encode()) + sum(place * n for place, n in enumerate(others, 1))
+        turn = offset + zlib.crc32(item.originalname.encode()) + sum(place * n for place, n in enumerate(others, 1))
         about = item.get_closest_marker("sets")
         if about and len(values[_test(item), "versions"]) > 1:
             return given[item]["versions"] in [SETS[name] for name in about.args]
@@ -112,11 +97,6 @@ def of_turn(items):
 
 def _test(item):
     return item.nodeid.partition("[")[0]
-
-
-def _longest_s(item):
-    mark = item.get_closest_marker("timeout")
-    return mark.args[0] if mark else 0
 
 
 @pytest.fixture

@@ -6,6 +6,7 @@ import tempfile
 from pathlib import Path
 
 import pytest
+
 from framework.paths import ROOT
 
 SCRIPTS = ["tests/run", "tests/demo", "tests/setup"]
@@ -18,7 +19,7 @@ def bare():
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         root.chmod(0o755)
-        for script in [*SCRIPTS, "tests/stereo/suite", ".ci/run"]:
+        for script in [*SCRIPTS, ".ci/run"]:
             (root / script).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / script, root / script)
         (root / "bin").mkdir()
@@ -32,7 +33,7 @@ def bare():
         yield run
 
 
-@pytest.mark.parametrize("script", [*SCRIPTS, "tests/stereo/suite", ".ci/run"])
+@pytest.mark.parametrize("script", [*SCRIPTS, ".ci/run"])
 def test_help_needs_nothing(bare, script):
     done = bare(script, "--help", user=NOBODY)
     assert (done.returncode, done.stderr) == (0, "") and "tests/setup" in done.stdout
@@ -44,7 +45,7 @@ def test_an_unknown_argument_is_refused(bare, script):
     assert done.returncode == 2 and done.stderr.endswith(f"--typo: unknown argument; see {script} --help\n")
 
 
-@pytest.mark.parametrize("script", [*SCRIPTS, "tests/stereo/suite"])
+@pytest.mark.parametrize("script", SCRIPTS)
 def test_without_root_the_first_line_says_so(bare, script):
     done = bare(script, user=NOBODY)
     assert done.returncode == 1 and "run this as root" in done.stderr.splitlines()[0]

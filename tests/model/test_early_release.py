@@ -89,24 +89,18 @@ def test_handover_leads_to_a_failover(tmp_path):
     assert HANDOVER in counterexample(tmp_path, "HANDOVER_ONLY RELEASE_ONLY REACH_FAILOVER")
 
 
-def on_demand(*variants):
-    return [pytest.param(variant, marks=pytest.mark.on_demand) for variant in variants]
-
-
 @pytest.mark.parametrize("bug", [
     "RELEASE_ONLY UNCONFIRMED_REWRITE",
     "RELEASE_ONLY DELETE_IGNORES_RENEWALS",
-    *on_demand(
-        "RELEASE_ONLY NO_REWRITE",
-        "RELEASE_ONLY UNCONDITIONAL_REWRITE",
-        "RELEASE_ONLY INDEX_READ_AFTER_REWRITE",
-        "RAFT PROMPT_NODES NO_SETTLING",
-        "RELEASE_ONLY SETTLING_IGNORES_LEASE",
-        "RELEASE_ONLY NO_CONFIRMATION UNSEEN_NAME",
-        "RELEASE_ONLY NO_CATCH_UP UNSEEN_NAME",
-        "RELEASE_ONLY RAFT PHANTOM_WRITE=0",
-        "HOLDER_NOT_RECORDED",
-    ),
+    "RELEASE_ONLY NO_REWRITE",
+    "RELEASE_ONLY UNCONDITIONAL_REWRITE",
+    "RELEASE_ONLY INDEX_READ_AFTER_REWRITE",
+    "RAFT PROMPT_NODES NO_SETTLING",
+    "RELEASE_ONLY SETTLING_IGNORES_LEASE",
+    "RELEASE_ONLY NO_CONFIRMATION UNSEEN_NAME",
+    "RELEASE_ONLY NO_CATCH_UP UNSEEN_NAME",
+    "RELEASE_ONLY RAFT PHANTOM_WRITE=0",
+    "HOLDER_NOT_RECORDED",
 ])
 def test_handover_without_a_precondition_loses_a_commit(tmp_path, bug):
     steps = counterexample(tmp_path, f"HANDOVER_ONLY {bug}")
@@ -120,13 +114,12 @@ def test_other_form_of_handover_leaves_no_leader(tmp_path, bug):
 
 @pytest.mark.parametrize("variant, mode", [
     ("HANDOVER_ONLY RELEASE_ONLY", "on"),
-    *(pytest.param("HANDOVER", mode, marks=pytest.mark.on_demand) for mode in ("on", "quorum")),
+    *(("HANDOVER", mode) for mode in ("on", "quorum")),
 ])
 def test_interrupted_handover_leaves_a_leader(tmp_path, variant, mode):
     assert counterexample(tmp_path, f"{variant} RECOVERY", mode, optimize=True) is None
 
 
-@pytest.mark.on_demand
 @pytest.mark.parametrize("variant", [
     "RAFT PHANTOM_WRITE=1",
     "RAFT PHANTOM_WRITE=0 ONLY_AS_RAFT_LEADER",
@@ -137,7 +130,6 @@ def test_release_loses_a_commit_outside_its_assumptions(tmp_path, variant):
     assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {variant}")
 
 
-@pytest.mark.on_demand
 @pytest.mark.parametrize("mode", ["on", "quorum"])
 @pytest.mark.parametrize("variant", [
     "NO_RELEASE",
@@ -149,7 +141,6 @@ def test_variant_loses_no_commit(tmp_path, variant, mode):
     assert counterexample(tmp_path, variant, mode, optimize=True) is None
 
 
-@pytest.mark.on_demand
 @pytest.mark.parametrize("variant", [
     "LONG_STALL",
     "STALE_RACE",

@@ -10,6 +10,7 @@ import pytest
 from framework.certificates import Authority
 from framework.process import await_that
 from framework.served import LIMIT_S, ServedWitness, command, partner_of
+
 from e2e.etcd3.stores import encoded
 
 METRIC = "pg_witness_watched_certificate_expiry_timestamp_seconds"

@@ -14,6 +14,7 @@ from framework import paths
 from framework.ports import free_port
 from framework.process import Process, await_that
 from framework.witness import launch
+
 from e2e.etcd3.stores import LIMIT_S, Etcd, PgWitness
 
 #: Runs Patroni's own client of the DCS with the configuration in its argument.

@@ -13,6 +13,7 @@ from framework.certificates import Authority
 from framework.ports import free_port
 from framework.process import await_that
 from framework.served import HEALTH, LIMIT_S, ServedWitness, command
+
 from e2e.etcd3.stores import encoded
 
 #: For each port, a request that needs the login.

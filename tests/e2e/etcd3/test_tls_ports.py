@@ -19,6 +19,7 @@ from framework import paths
 from framework.certificates import Authority
 from framework.process import await_that
 from framework.served import HEALTH, LIMIT_S, ServedWitness, command, partner_of
+
 from e2e.etcd3.stores import encoded
 
 KEY = encoded("/test/key")

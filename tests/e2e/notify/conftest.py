@@ -2,6 +2,7 @@
 
 import pytest
 from framework.certificates import Authority
+
 from e2e.notify.servers import Recorder
 
 

@@ -4,9 +4,10 @@ import json
 import time
 
 import pytest
-from framework.raft.harness import Cluster
 from framework.ports import free_port
 from framework.process import await_that
+from framework.raft.harness import Cluster
+
 from e2e.notify.sender import Witness, member
 from e2e.notify.servers import Recorder
 

@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 from framework.certificates import Authority
 from framework.process import await_that
+
 from e2e.notify.sender import Witness, secret_file
 from e2e.notify.servers import Recorder, Rsyslog, Submission, TlsRsyslog
 
@@ -170,7 +171,7 @@ def test_a_bad_server_gets_nothing_and_the_cause_is_named(tmp_path, start, autho
     assert (web.requests, rsyslog.lines()) == ([], []) and not {"AUTH", "MAIL"} & set(mail.commands())
 
 
-@pytest.mark.on_demand
+@pytest.mark.long
 def test_a_peer_that_waits_in_the_other_protocol_is_named_after_the_time_limit(tmp_path, start, authority, identity):
     rsyslog, mail = start(Rsyslog, tmp_path), start(Submission, tmp_path, "implicit", identity, LOGIN)
     witness = Witness(tmp_path, {"ca_file": str(authority.cert), "syslog": [f"tls://localhost:{rsyslog.port}"],

@@ -4,6 +4,7 @@ import socket
 from concurrent.futures import ThreadPoolExecutor
 
 from framework.network import Network
+
 from e2e.notify.sender import Witness
 
 

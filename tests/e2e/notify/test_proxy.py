@@ -4,6 +4,7 @@ import pytest
 from framework.certificates import Authority
 from framework.ports import free_port
 from framework.process import Process, await_that
+
 from e2e.notify.sender import Witness, secret_file
 from e2e.notify.servers import TOOLS, Recorder, is_open
 

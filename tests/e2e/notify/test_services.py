@@ -3,9 +3,10 @@
 import json
 
 import pytest
-from framework.raft.harness import Cluster
-from e2e.notify.hosted import ROUTING_KEY, Chat, Healthchecks, PagerDuty
 from framework.process import await_that
+from framework.raft.harness import Cluster
+
+from e2e.notify.hosted import ROUTING_KEY, Chat, Healthchecks, PagerDuty
 from e2e.notify.sender import Witness, member, secret_file
 from e2e.notify.servers import Alertmanager
 
@@ -22,7 +23,7 @@ def test_alertmanager_over_https_notifies_of_each_test(tmp_path, start, recorder
     assert [alert["labels"]["alertname"] for alert in alertmanager.alerts()] == ["PgWitnessTest"] * 2
 
 
-@pytest.mark.on_demand
+@pytest.mark.long
 def test_a_lasting_alert_returns_after_a_restart_of_alertmanager(tmp_path, start, recorder, authority, identity):
     alertmanager = start(Alertmanager, tmp_path, identity)
     targets = [{"url": alertmanager.url}, {"url": f"http://127.0.0.1:{recorder.port}/script"}]

@@ -8,10 +8,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from e2e.probe.postgres import Server
 from framework import paths
 from framework.certificates import Authority, Identity
 from framework.process import await_that
+
+from e2e.probe.postgres import Server
 
 SSLMODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 SCRAM = "all all all scram-sha-256"

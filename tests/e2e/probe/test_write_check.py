@@ -1,4 +1,4 @@
-"""The write check against real servers. tests/stereo has the faults of disks."""
+"""The write check against real servers. tests/framework/patroni has the faults of disks."""
 
 import json
 import os
@@ -6,8 +6,9 @@ import signal
 
 import psycopg
 import pytest
-from e2e.probe.conftest import asks
 from framework.process import Process, await_that
+
+from e2e.probe.conftest import asks
 
 
 class Check:
@@ -109,7 +110,7 @@ def test_frozen_postmaster_is_a_stall_only_while_no_session_commits(make, check)
     assert it.await_state("commits")["stalled_s"] is None
 
 
-@pytest.mark.on_demand
+@pytest.mark.long
 def test_locked_catalog_is_no_stall(make, check):
     server = make()
     admin = start(server)
@@ -122,7 +123,7 @@ def test_locked_catalog_is_no_stall(make, check):
     assert {result["stalled_s"] for result in it.results()} == {None}
 
 
-@pytest.mark.on_demand
+@pytest.mark.long
 def test_exhausted_connections_are_reported_although_the_check_has_its_sessions(make, check):
     server = make()
     admin = start(server)

@@ -7,8 +7,8 @@ The node still forgets its term in every other restart, also if the deposed lead
 
 import struct
 
-from framework.raft.harness import LIMIT_S, DataNode
 from framework.process import await_that
+from framework.raft.harness import LIMIT_S, DataNode
 
 #: The journal's header ends with the offset at which its records end (spec 7.1).
 HEADER = struct.Struct("<36xI")

@@ -4,9 +4,9 @@ import json
 import subprocess
 
 import pytest
-from framework.raft.harness import LIMIT_S
 from framework import paths
 from framework.process import await_that
+from framework.raft.harness import LIMIT_S
 
 pytestmark = pytest.mark.ours
 

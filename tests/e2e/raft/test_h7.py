@@ -2,14 +2,15 @@
 
 import pickle
 
-from e2e.raft import h7
 import pytest
-from e2e.raft.faults import Faults
-from framework.raft.harness import LIMIT_S, Cluster
 from framework.network import Network
 from framework.process import await_that
+from framework.raft.harness import LIMIT_S, Cluster
 
-pytestmark = pytest.mark.on_demand
+from e2e.raft import h7
+from e2e.raft.faults import Faults
+
+pytestmark = pytest.mark.long
 
 
 @pytest.fixture

@@ -3,9 +3,9 @@
 import subprocess
 
 import pytest
-from framework.raft.harness import Cluster, Member
 from framework import paths
 from framework.network import Network
+from framework.raft.harness import Cluster, Member
 
 
 def check_paths(witness: Member) -> tuple[int, dict[str, str]]:

@@ -1,11 +1,11 @@
 """One cluster for the tests of a module, with a witness of ours."""
 
 import pytest
-
-from stereo import Stereo
+from framework.patroni.cluster import Cluster
+from framework.patroni.options import EXISTING
 
 
 @pytest.fixture(scope="module")
 def stereo():
-    with Stereo("rust") as running:
+    with Cluster(**EXISTING) as running:
         yield running.start()

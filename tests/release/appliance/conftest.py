@@ -44,12 +44,6 @@ def card(published, tmp_path_factory):
     return made
 
 
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items):
-    """The longest begins first: the others run beside it."""
-    items.sort(key=lambda item: "test_power_cuts_lose_nothing" not in item.name)
-
-
 def cluster_with(board, card, folder, link):
     with Network(f"g{board[0]}") as network:
         with BootedCluster(folder, network, board, card(BOARDS[board][0]), "secret", link) as cluster:

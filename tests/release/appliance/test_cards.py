@@ -16,8 +16,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 
 # At each change the power cuts go through all of it.
-@pytest.mark.on_demand
-@on("raspi3b", "x86", "virt")
+@on("raspi3b", pytest.param("x86", marks=pytest.mark.smoke), "virt")
 def test_a_card_votes_and_remembers(booted):
     witness = booted.witness
     witness.configure()
@@ -55,8 +54,7 @@ def test_a_card_votes_and_remembers(booted):
     witness.await_line("from now on, a kernel error reboots this appliance")
 
 
-@on("raspi3b", *(pytest.param(board, marks=pytest.mark.on_demand)
-                 for board in ("raspi3b, lts", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)))
+@on("raspi3b", "raspi3b, lts", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)
 def test_a_machine_finds_its_disk_and_its_network(booted):
     """And what its host tells it, if it is a virtual one."""
     witness = booted.witness
@@ -70,7 +68,6 @@ def test_a_machine_finds_its_disk_and_its_network(booted):
     assert "sandbox: complete" in witness.output()
 
 
-@pytest.mark.on_demand
 @on("raspi3b, usb")
 def test_u_boot_starts_a_raspberry_pi_from_usb(booted):
     """As far as PID 1: on qemu's controller, Linux finds no device once U-Boot has used it."""
@@ -83,7 +80,6 @@ def test_u_boot_starts_a_raspberry_pi_from_usb(booted):
         assert card.read(512).startswith(b"disk=new\nsystem=a\n")
 
 
-@pytest.mark.on_demand
 @on("usb, rtl8139")
 def test_a_disk_that_was_away_for_a_moment_restarts_the_board(booted):
     witness = booted.witness
@@ -120,7 +116,7 @@ def test_a_wrong_configuration_is_shown_until_it_is_right(booted):
     witness.await_line("sandbox: not complete: landlock: not supported by this kernel")
 
 
-@on("virt", pytest.param("intel", marks=pytest.mark.on_demand))
+@on("virt", "intel")
 def test_a_board_whose_engine_alone_stands_still_is_reset(booted, card):
     witness = booted.witness
     image, _ = BOARDS[witness.board]
@@ -176,7 +172,6 @@ def damage_superblock(image):
     overwrite(image, 1, 0, 1024)
 
 
-@pytest.mark.on_demand
 @pytest.mark.parametrize("damage", [damage_inode, damage_journal, damage_superblock])
 @on("virt")
 def test_a_damaged_file_system_is_recreated_and_the_card_votes_again(booted, damage):
@@ -227,7 +222,6 @@ def test_a_witness_that_does_not_stay_up_is_shown_with_its_last_words(booted):
     await_that(lambda: any(map(said.match, witness.notes() or [])), BOOT_LIMIT_S, witness.output)
 
 
-@pytest.mark.on_demand
 @on("virt")
 def test_the_clock_is_set_by_the_server_that_the_file_names(booted, tmp_path):
     witness = booted.witness

@@ -7,7 +7,7 @@ import pytest
 from release.appliance.guest import BOOT_LIMIT_S, extract, insert, on
 from framework.process import await_that
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 SEVERAL = "Several disks have pg-witness"
 

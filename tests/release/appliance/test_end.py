@@ -6,7 +6,7 @@ import pytest
 from release.appliance.guest import BOOT_LIMIT_S, data_offset, on
 from framework.process import await_that
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 #: Two ticks of PID 1 and its goodbye, emulated; that of a witness that hangs takes longer.
 END_LIMIT_S = 30

@@ -9,7 +9,7 @@ import pytest
 from release.appliance.guest import PCS, PIS, on
 from framework.process import await_that
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 
 def when(line):

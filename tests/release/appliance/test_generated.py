@@ -5,10 +5,11 @@ import re
 import subprocess
 
 import pytest
-from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, on
 from framework import generated
 from framework.paths import pg_witness
 from framework.process import await_that
+
+from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, on
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -52,7 +53,6 @@ def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_
         pg2.await_witness_commit(after=index)
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_syntax_error_is_shown_at_the_static_address(wired, tmp_path):
     generated.generate(tmp_path, *STATIC)

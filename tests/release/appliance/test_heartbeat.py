@@ -12,7 +12,7 @@ from framework.paths import ROOT
 from kit import build
 from kit.common import target
 
-pytestmark = [pytest.mark.timeout(3600), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(3600)
 
 
 @pytest.fixture(scope="module", params=["aarch64", "armv7"])

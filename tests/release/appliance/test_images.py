@@ -52,7 +52,7 @@ def packed_mb(image, limit):
 
 
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize("name", ["pi", *(pytest.param(name, marks=pytest.mark.on_demand) for name in CARDS if name != "pi")])
+@pytest.mark.parametrize("name", CARDS)
 def test_the_layout_has_room_for_a_second_system(card, published, name):
     made = card(name)
     boot, data, *reserve = partitions(made)
@@ -74,7 +74,6 @@ def test_the_layout_has_room_for_a_second_system(card, published, name):
     assert b"HOLDS THE CLUSTER'S PASSWORD" in extract(made, "pg-witness.example.txt")
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(1800)
 def test_the_network_cards_that_are_left_out_can_be_added(card):
     """As the manual says, and there is room for two systems still."""
@@ -218,7 +217,6 @@ def test_raspberry_pi_imager_takes_the_list_of_images(tmp_path, suffix):
         assert entry["devices"] and offered.issuperset(entry["devices"])
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(1800)
 def test_the_machine_for_vmware_has_the_image_as_its_disk(card, tmp_path):
     """What it says of the hardware is booted by tests/release/appliance/test_cards.py: pvscsi, vmxnet3."""
@@ -240,7 +238,6 @@ def test_the_machine_for_vmware_has_the_image_as_its_disk(card, tmp_path):
         assert sha256(tmp_path / name) == told
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 def test_two_builds_are_the_same(tmp_path):
     """In two folders, with two homes of cargo; tests/release/packages does that with std."""

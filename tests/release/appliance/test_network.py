@@ -8,7 +8,7 @@ import pytest
 from release.appliance.guest import BOOT_LIMIT_S, PAGE, Wire, extract, on
 from framework.process import Process, await_that
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 #: From qemu's hardware address for the first card, 52:54:00:12:34:56 (RFC 4291).
 BY_ITSELF = "fd78::5054:ff:fe12:3456"

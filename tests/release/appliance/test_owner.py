@@ -11,7 +11,7 @@ from release.appliance.guest import BOOT_LIMIT_S, Wire, extract, insert, on
 from framework.process import await_that
 from release.appliance.test_cards import on_data, replay_journal
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 #: The levels of the first 32 pins of a Raspberry Pi 3, and the LED's bit on a Zero 2 W, which is
 #: lit while that is 0.

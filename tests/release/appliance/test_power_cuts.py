@@ -137,7 +137,6 @@ def test_power_cuts_lose_nothing_and_no_vote_is_given_twice(booted, dice):
         assert ordeal.disk.lost > 0, "no cut met a write that was not flushed: nothing was tried"
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(600 + 300 * CUTS_FOR_A_LOSS)
 @on("virt")
 def test_a_card_that_acknowledges_before_the_disk_has_it_is_found_out(booted, dice, card):

@@ -41,7 +41,6 @@ def publish(published, key, folder):
     return web
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(5400)
 def test_three_boards_take_what_is_published(card, published, key, tmp_path):
     images = [card(BOARDS[board][0]) for board in THREE]
@@ -95,7 +94,6 @@ def release_pi(folder, key, *options):
     return dist
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 def test_a_released_card_installs_a_released_os_image_only_with_the_release_key(key, tmp_path):
     # One driver more distinguishes the next release.

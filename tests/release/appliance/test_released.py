@@ -34,7 +34,6 @@ def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedClus
         yield cluster
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
     """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
@@ -55,7 +54,6 @@ def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web)
     wired.settle()
 
 
-@pytest.mark.on_demand
 def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, tmp_path):
     witness, directory = wired.witness, tmp_path / "copy"
     witness.configure(appliance=wired_board(key))

@@ -7,13 +7,21 @@ import subprocess
 
 import pytest
 from contract import built
-from release.appliance.disk import Disk
-from release.appliance.guest import BOOT_LIMIT_S, BootedCluster, Wire, copy_onto_card, insert, on
-from kit import build
-from kit.common import target
 from framework.network import Network
 from framework.paths import pg_witness
 from framework.process import await_that
+from kit import build
+from kit.common import target
+
+from release.appliance.disk import Disk
+from release.appliance.guest import (
+    BOOT_LIMIT_S,
+    BootedCluster,
+    Wire,
+    copy_onto_card,
+    insert,
+    on,
+)
 from release.appliance.updates import ENDS, HURRY, made, program, push, writing
 
 pytestmark = pytest.mark.timeout(1800)
@@ -93,7 +101,6 @@ def released(tmp_path, key):
         yield cluster
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_path):
     witness = released.witness
@@ -128,7 +135,6 @@ def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_p
     witness.await_line("no state in", times=2)
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 def test_power_cut_during_the_move_and_a_second_update(released, key, dice, tmp_path):
     witness, binary = released.witness, build.trial(target("aarch64")).read_bytes()

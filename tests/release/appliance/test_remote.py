@@ -9,10 +9,11 @@ import time
 from contextlib import contextmanager
 
 import pytest
-from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, on
 from framework import generated
 from framework.paths import pg_witness
 from framework.process import Process, await_that
+
+from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, on
 from release.appliance.test_generated import STATIC, behind_a_router
 from release.appliance.updates import made
 
@@ -119,7 +120,6 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
     assert site.boots() == 2
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_refusals_are_quick_and_do_not_disturb_the_vote(site, key, tmp_path):
     def refuses(why, *arguments):
@@ -154,7 +154,6 @@ def test_refusals_are_quick_and_do_not_disturb_the_vote(site, key, tmp_path):
     site.pg2.await_witness_commit()
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_wrong_address_or_password_is_rolled_back(site):
     with site.temporarily():
@@ -170,7 +169,6 @@ def test_wrong_address_or_password_is_rolled_back(site):
     site.pg2.await_witness_commit()
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_precedence(site):
     def cut_power():
@@ -211,7 +209,6 @@ def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_pr
     assert in_effect() == on_card
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_five_megabytes_are_pushed_with_progress(site, key, tmp_path):
     site.edit(lambda it: it["appliance"].update(update_keys=[key.public]))

@@ -18,7 +18,7 @@ from kit.common import target, version, versions
 from kit.disk import WITNESS
 from kit.system import kernel_version
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 #: Where a Raspberry Pi has its second system.
 RESERVE = "105M"

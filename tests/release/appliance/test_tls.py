@@ -5,13 +5,14 @@ import json
 from pathlib import Path
 
 import pytest
-from release.appliance.guest import BOOT_LIMIT_S, PAGE, Guest, Wire, insert, on
 from framework.certificates import Authority, https_server
 from framework.process import await_that
+
+from release.appliance.guest import BOOT_LIMIT_S, PAGE, Guest, Wire, insert, on
 from release.appliance.test_cards import on_data
 from release.appliance.updates import ENDS, HURRY, WEB_PORT, made, program
 
-pytestmark = [pytest.mark.timeout(1800), pytest.mark.on_demand]
+pytestmark = pytest.mark.timeout(1800)
 
 NAME = "witness.example.org"
 HTTP = {"listen": f":::{PAGE}", "hosts": [NAME], "cert_file": "/boot/witness.crt", "key_file": "/boot/witness.key"}

@@ -84,7 +84,6 @@ def test_a_version_that_votes_is_kept_and_another_is_undone(wired, key, web, tmp
     assert not any("Version" in note for note in witness.notes())
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_what_is_refused_and_what_a_power_cut_leaves(wired, key, tmp_path):
     witness = wired.witness
@@ -131,7 +130,6 @@ def test_what_is_refused_and_what_a_power_cut_leaves(wired, key, tmp_path):
     assert wired.b.ask("set", key="/after", value="2", limit_s=60) is True
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_a_key_that_is_built_in_need_not_be_on_the_card(wired, key, monkeypatch, tmp_path):
     monkeypatch.setenv("PG_WITNESS_UPDATE_KEY", key.public)
@@ -147,7 +145,6 @@ def test_a_key_that_is_built_in_need_not_be_on_the_card(wired, key, monkeypatch,
     witness.await_line("Version 91.0.0 waits: it is ready to be installed")
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(600 + 120 * CUTS)
 @on("virt", cluster="wired")
 def test_the_power_may_go_at_any_moment_of_an_update(wired, key, web, dice):

@@ -18,7 +18,6 @@ pytestmark = pytest.mark.timeout(1800)
 BUGS = {"BUG_OF_UPDATE1": "never-a-voter", "BUG_OF_UPDATE2": "never-catches-up"}
 
 
-@pytest.mark.on_demand
 @on("virt", cluster="wired")
 def test_what_answers_and_does_not_vote_is_undone(wired, key, web, card, tmp_path):
     """S20. The first one is copied onto the card; the second one arrives while that is on trial."""
@@ -56,7 +55,6 @@ def paired(card, tmp_path):
         yield cluster
 
 
-@pytest.mark.on_demand
 def test_two_boards_of_a_cluster_take_turns(paired, key, tmp_path):
     """S20: a key in the cluster's store, which expires, says whose turn it is."""
     file = made(tmp_path, key, "91.0.0", build.trial(target("aarch64")).read_bytes())

@@ -162,7 +162,6 @@ def test_the_group_is_private_and_follows_a_server_that_moves(tunnelled):
     assert dialled.returncode == 7, "not refused"
 
 
-@pytest.mark.on_demand
 def test_without_a_tunnel_nothing_takes_another_way(tunnelled):
     """Behind the gateway there is a machine with the data nodes' address."""
     witness, machine = tunnelled.witness, tunnelled.machine
@@ -174,7 +173,6 @@ def test_without_a_tunnel_nothing_takes_another_way(tunnelled):
     assert not leaked(machine)
 
 
-@pytest.mark.on_demand
 def test_a_board_behind_a_router_that_forgets_it_keeps_its_vote(tunnelled):
     survivor, machine = tunnelled.a, tunnelled.machine
     with Router(machine) as router:
@@ -194,7 +192,6 @@ def test_a_board_behind_a_router_that_forgets_it_keeps_its_vote(tunnelled):
         assert seen().startswith(f"{Wire.host}:")
 
 
-@pytest.mark.on_demand
 def test_a_server_that_moved_and_came_back_is_dialled_again(tunnelled):
     machine = tunnelled.machine
     key = start(tunnelled)
@@ -212,7 +209,6 @@ def test_a_server_that_moved_and_came_back_is_dialled_again(tunnelled):
     tunnelled.settle()
 
 
-@pytest.mark.on_demand
 def test_a_board_without_its_clock_and_its_file_system_is_let_in_again(tunnelled):
     """The server refuses what is dated earlier than before, and knows the old key alone."""
     witness = tunnelled.witness

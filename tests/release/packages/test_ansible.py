@@ -15,7 +15,7 @@ from framework.paths import ROOT, VENVS
 from framework.ports import free_port
 from framework.process import await_that
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+pytestmark = pytest.mark.timeout(1500)
 
 ANSIBLE = VENVS / "ansible"
 ROLE = ROOT / "image/ansible/pg_witness"

@@ -7,6 +7,8 @@ import pytest
 from kit import clang
 from kit.common import Fault, target
 
+pytestmark = pytest.mark.smoke
+
 ARMV6 = [target("armv6")]
 CC = "CC_arm_unknown_linux_musleabi"
 

@@ -110,7 +110,6 @@ def test_a_server_is_verified_with_the_bundle_or_with_one_that_is_mounted(engine
         assert '"event":"test"' in log.read_text()
 
 
-@pytest.mark.on_demand
 def test_compose_file(tmp_path, engine, image):
     """It comes up, is held as the file says, and votes."""
     with Cluster(tmp_path, password="secret") as cluster:
@@ -125,7 +124,6 @@ def test_compose_file(tmp_path, engine, image):
     engine("volume", "rm", "composed_state")
 
 
-@pytest.mark.on_demand
 @pytest.mark.parametrize("missing", ["PATRONI_RAFT_SELF_ADDR", "PATRONI_RAFT_PARTNER_ADDRS", "PATRONI_RAFT_PASSWORD"])
 def test_compose_refuses_to_start_unconfigured(missing):
     given = {"PATRONI_RAFT_SELF_ADDR": "10.0.3.9:2222", "PATRONI_RAFT_PARTNER_ADDRS": "10.0.1.1:2222",
@@ -137,7 +135,6 @@ def test_compose_refuses_to_start_unconfigured(missing):
     assert done.returncode != 0 and missing in done.stderr and "set it to" in done.stderr
 
 
-@pytest.mark.on_demand
 def test_quadlet_file(tmp_path):
     """Podman's own generator (Debian 13 has it) makes a unit of it."""
     archive = Archive("trixie", "amd64")

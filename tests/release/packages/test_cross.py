@@ -3,8 +3,11 @@
 import os
 import subprocess
 
-from kit.common import TARGETS
+import pytest
 from framework.paths import ROOT
+from kit.common import TARGETS
+
+pytestmark = pytest.mark.smoke
 
 #: Fails like cross if another image has compiled the build scripts. ldconfig is static and stripped.
 CROSS = """#!/bin/sh -e

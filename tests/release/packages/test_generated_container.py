@@ -4,15 +4,17 @@ import tempfile
 from pathlib import Path
 
 import pytest
-from release.packages.engine import Container, Engine
-from kit.artifacts import container
 from framework import generated
 from framework.network import Network
+from framework.patroni.cluster import Cluster
+from framework.patroni.named import NAMED, HostNames, survive_power_cuts
+from framework.patroni.witness_machine import WitnessMachine
 from framework.process import await_that
-from stereo.named import Named
-from stereo.reference import Witness
+from kit.artifacts import container
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+from release.packages.engine import Container, Engine
+
+pytestmark = pytest.mark.timeout(1500)
 
 
 def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path):
@@ -39,7 +41,7 @@ def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path):
             pg2.await_witness_commit(after=index)
 
 
-class ContainerHost(Witness):
+class ContainerHost(WitnessMachine):
     """The third host, once its container has been created."""
 
     engine = None
@@ -53,15 +55,18 @@ class ContainerHost(Witness):
         self.engine("kill", "pg-witness")
 
 
-class WithContainer(Named):
-    THIRD, OPTIONS = ContainerHost, ("--witness", "container")
+class WithContainer(HostNames):
+    def adjust_command(self, command):
+        super().adjust_command(command)
+        command += ["--witness", "container"]
 
 
 def test_failovers_of_real_patroni_nodes(built):
-    with (WithContainer() as s, tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
+    with (Cluster(**NAMED, addons=(WithContainer,), third_host=ContainerHost) as s,
+          tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
           Engine(Path(docker), s.witness.machine) as s.witness.engine):
         container({"x86_64": built("x86_64")}, s.generated)
         s.witness.machine.run("env", "-C", s.generated, f"DOCKER_HOST=unix://{s.witness.engine.socket}",
-                              "sh", "-ec", "\n".join(s.steps_of_witness), capture_output=True)
-        s.start()
-        s.survive_power_cuts()
+                              "sh", "-ec", "\n".join(s.addon(WithContainer).steps_of_witness), capture_output=True)
+        s.start(generated.LIMIT_S)
+        survive_power_cuts(s)

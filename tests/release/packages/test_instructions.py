@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from framework.paths import ROOT
 
+pytestmark = pytest.mark.smoke
+
 #: Beyond the noise, which is one per cent.
 TOLERANCE = 1.05
 

@@ -12,13 +12,23 @@ from dataclasses import dataclass
 from pathlib import Path
 
 import pytest
-from release.packages.engine import Engine
 from framework.network import Network
 from framework.paths import ROOT, pg_witness
 from framework.process import await_that
-from release.packages.test_readme import LIMIT_S, PG1, PG2, THIRD, Machine, await_yes, commands, story
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
+from release.packages.engine import Engine
+from release.packages.test_readme import (
+    LIMIT_S,
+    PG1,
+    PG2,
+    THIRD,
+    Machine,
+    await_yes,
+    commands,
+    story,
+)
+
+pytestmark = pytest.mark.timeout(3000)
 
 NAMES = {PG1: "pg1.example.test", PG2: "pg2.example.test", THIRD: "witness.example.test"}
 PASSWORD = "secret-4711"

@@ -8,6 +8,8 @@ import pytest
 from kit import deb, manual
 from kit.common import IMAGE, epoch
 
+pytestmark = pytest.mark.smoke
+
 MONITORING = "usr/share/pg-witness/monitoring"
 
 

@@ -14,7 +14,7 @@ from release.packages.test_programs import lead_lose_and_return
 from kit import deb
 from kit.common import Fault, epoch, target_dir, version
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+pytestmark = pytest.mark.timeout(1500)
 
 UNIT = ROOT / "image/systemd/pg-witness.service"
 #: What `systemd-analyze security` may say at most; 10 is a service without any guard.

@@ -8,6 +8,8 @@ from kit import pins
 from kit.common import IMAGE, Fault, versions
 from kit.debian import Offer
 
+pytestmark = pytest.mark.smoke
+
 TEXT = (IMAGE / "versions.toml").read_text()
 PINNED = versions()
 

@@ -13,10 +13,7 @@ from framework.process import Process, await_that
 from kit.build import BYTES_MAX, prepare
 from kit.common import cache, target
 
-#: Built and run each time; the others on demand.
-BOARDS = ["x86_64", "aarch64",
-          pytest.param("armv7", marks=pytest.mark.on_demand),
-          pytest.param("armv6", marks=pytest.mark.on_demand)]
+BOARDS = [pytest.param("x86_64", marks=pytest.mark.smoke), "aarch64", "armv7", "armv6"]
 MACHINES = {"x86_64": "Advanced Micro Devices X86-64", "aarch64": "AArch64", "armv7": "ARM", "armv6": "ARM"}
 
 
@@ -112,7 +109,6 @@ NOT_EMULATED = (
 )
 
 
-@pytest.mark.on_demand
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("board", ["x86_64", "aarch64", "armv7", "armv6"])
 def test_unit_tests_pass_there(board):

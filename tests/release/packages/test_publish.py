@@ -7,10 +7,12 @@ import subprocess
 
 import pytest
 import yaml
+from framework.paths import ROOT
 from kit import cpio, publish, sign, system
 from kit.common import Fault, version
 from kit.release import FOR_BOARDS, entry
-from framework.paths import ROOT
+
+pytestmark = pytest.mark.smoke
 
 WORKFLOWS = {file.name: yaml.safe_load(file.read_text()) for file in (ROOT / ".github/workflows").iterdir()}
 JOBS = {f"{name}:{key}": job for name, workflow in WORKFLOWS.items() for key, job in workflow["jobs"].items()}

@@ -19,7 +19,7 @@ from framework.network import Network
 from framework.paths import ROOT
 from framework.process import await_that
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3000)]
+pytestmark = pytest.mark.timeout(3000)
 
 PG1, PG2, THIRD = "10.0.1.1", "10.0.2.1", "10.0.3.9"
 LIMIT_S = 180

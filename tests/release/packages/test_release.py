@@ -16,7 +16,7 @@ from kit import sign, symbols
 from kit.build import BYTES_MAX
 from kit.common import TARGETS, cache, version
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(3600)]
+pytestmark = pytest.mark.timeout(3600)
 
 
 def assert_symbols_fit(binary):

@@ -3,13 +3,14 @@
 import functools
 
 import pytest
-from release.packages import rpm_host
-from release.packages.debian import CONFIG, STATE, Debian, ServedWitness
 from framework.raft.harness import Cluster
 from kit import deb, rpm
 from kit.common import epoch
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+from release.packages import rpm_host
+from release.packages.debian import CONFIG, STATE, Debian, ServedWitness
+
+pytestmark = pytest.mark.timeout(1500)
 
 ENVIRONMENT = "/etc/pg-witness/environment"
 CONTROLLER = "/usr/bin/patroni_raft_controller"

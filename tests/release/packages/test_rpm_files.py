@@ -34,7 +34,6 @@ def test_rpmlint_accepts_the_package(package):
     lint(package)
 
 
-@pytest.mark.on_demand
 def test_rpmlint_accepts_the_package_for_aarch64(made):
     (file,) = made("packages", "aarch64").glob("*.rpm")
     assert (file.name, query(file, "%{ARCH}")) == (f"pg-witness-{version()}-1.aarch64.rpm", "aarch64")

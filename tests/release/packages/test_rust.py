@@ -97,7 +97,6 @@ def test_the_pinned_release_builds_this_project():
     assert rust.numbers(common.versions()["rust"]["version"]) >= rust.numbers(wanted)
 
 
-@pytest.mark.on_demand
 def test_cargo_finds_the_package_that_the_manual_installs(tmp_path):
     (line,) = re.findall(r"cargo install .*", (ROOT / "src/manual/installing.md").read_text())
     words = [*line.replace("URL", ROOT.as_uri()).split(), "--root", tmp_path]

@@ -10,6 +10,8 @@ import pytest
 from kit import debian, snapshot
 from kit.common import Fault
 
+pytestmark = pytest.mark.smoke
+
 PACKAGE, VERSION, CONTENT = "linux-binary-7.1+deb13", "1:7.1-1~bpo13+1", b"the pinned package"
 DIGEST = hashlib.sha256(CONTENT).hexdigest()
 LIST = f"/mr/binary/{PACKAGE}/{VERSION}/binfiles"

@@ -8,7 +8,7 @@ from release.packages.debian import Debian, ServedWitness
 from framework.raft.harness import LIMIT_S, Cluster
 from framework.process import await_that
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+pytestmark = pytest.mark.timeout(1500)
 
 DROP_IN = "/etc/systemd/system/pg-witness.service.d/override.conf"
 

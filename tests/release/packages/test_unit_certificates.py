@@ -4,11 +4,12 @@ import json
 import ssl
 
 import pytest
-from release.packages.debian import CONFIG, STATE, Debian
 from framework.certificates import Authority
 from framework.ports import free_port
 
-pytestmark = [pytest.mark.on_demand, pytest.mark.timeout(1500)]
+from release.packages.debian import CONFIG, STATE, Debian
+
+pytestmark = pytest.mark.timeout(1500)
 
 KEY = "/etc/ssl/private/witness.key"
 DROP_IN = "/etc/systemd/system/pg-witness.service.d/override.conf"

@@ -1,0 +1,109 @@
+"""The time without writes for each single fault, with fast failover and stall failover. The published figures are the limits."""
+
+import random
+import re
+from itertools import pairwise
+
+from framework import clock, paths
+from framework.patroni import early_release, faults, judgement, stalls
+from framework.patroni.application import Application
+from framework.patroni.cluster import Cluster, await_that
+from framework.patroni.cuts import await_whole
+from framework.patroni.options import LIGHT, STALLS
+from framework.patroni.scenario import ANY_ROLE, scenario
+
+#: A fault lasts at least for the first time, which exceeds the `ttl`. If writes do not resume, it lasts for the second.
+FAULT_MIN_S, FAULT_MAX_S = 30, 60
+#: A longer interval between two commits counts as time without writes.
+GAP_MIN_S = 1
+#: A run may exceed the published worst run by one `loop_wait`.
+NOISE_S = 2
+
+#: systemd or Patroni restarts these processes, so redundancy is timed from the fault.
+SELF_HEALING = [faults.POSTGRES_KILLED, faults.restarted(faults.PATRONI_KILLED), DCS_KILLED := faults.restarted(faults.DCS_KILLED)]
+OF_DATA_NODE = [faults.POWER_CUT, faults.UNPLUGGED, faults.HOST_FROZEN, *SELF_HEALING, faults.POSTGRES_FROZEN,
+                faults.POSTMASTER_FROZEN, faults.PATRONI_FROZEN, faults.DCS_FROZEN, faults.DISK_HANGS, faults.DISK_READ_ONLY,
+                faults.DISK_FULL]
+OF_WITNESS = [faults.POWER_CUT, faults.UNPLUGGED, DCS_KILLED, faults.DCS_FROZEN, faults.link_cut("primary"),
+              faults.link_cut("standby")]
+#: The rows of the README's table, by their names in RESULTS.md.
+README_ROWS = {"primary: power cut": "the primary loses power", "primary: disk hangs": "the primary's disk hangs",
+               "primary: disk read-only": "the primary's disk becomes read-only"}
+MEASURED = {**LIGHT, **STALLS, "fast_failover": True, "tier": "benchmark", "peer": "etcd", "leader": ANY_ROLE}
+
+
+def published_worst_s(row: str) -> float:
+    """Returns the worst run through HAProxy; infinity if writes resume only after the repair."""
+    file, start = ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", rf"{row} \| \d+ ")
+    [(seconds, needs_repair)] = re.findall(rf"^\| {start}\| [\d.]+ / ([\d.]+)(\+?) ", (paths.ROOT / file).read_text(), re.MULTILINE)
+    return float("inf" if needs_repair else seconds)
+
+
+def test_each_row_of_the_readme_is_a_limit() -> None:
+    worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", (paths.ROOT / "README.md").read_text(), re.MULTILINE)
+    assert list(map(float, worst)) == list(map(published_worst_s, README_ROWS))
+
+
+@scenario(**MEASURED, role=["primary", "standby"], fault=OF_DATA_NODE)
+@scenario(**MEASURED, role="standby", fault=faults.link_cut("primary"))
+@scenario(**MEASURED, role="witness", fault=OF_WITNESS)
+@scenario(**MEASURED, role="primary", fault=faults.POWER_CUT, production=True)
+def test_single_fault(s: Cluster, role: str, fault: faults.Fault, leader: str, speed_limit) -> None:
+    measure(s, role, fault, leader)
+    if s.witness.ours:
+        speed_limit("proxied", s.seen["proxied"], published_worst_s(f"{role}: {fault}") + NOISE_S)
+
+
+def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
+    """Injects the fault while the role `leader` leads Raft. `s.seen` receives the seconds."""
+    needs_repair = fault not in SELF_HEALING
+    if s.kind != "etcd":
+        early_release.await_reason(s, "armed")
+        stalls.await_reason(s, "armed")
+    leads = s.in_role(leader).name
+    s.give_raft_to(leads)
+    await_whole(s)
+    # The fault comes at any moment of the loops of Patroni and of the write check.
+    s.endure(1 + random.uniform(0, 5))
+    assert s.raft_leader() == leads, f"{s.raft_leader()} leads Raft, not {leads}"
+    routes = {"proxied": s.proxied, "client": s.application}
+    began = degraded = clock.now()
+    with fault(s, s.in_role(role)):
+        while clock.now() < began + (FAULT_MAX_S if _blocked(routes, GAP_MIN_S) else FAULT_MIN_S):
+            _restart_exited(s)
+            s.endure(0.5)
+            if not s.well():
+                degraded = clock.now()
+        repaired, unended = clock.now(), _blocked(routes, 3)
+    if needs_repair or not _is_redundant(s):
+        await_that(lambda: _is_redundant(s), judgement.WELL_S, s.describe, every_s=0.5)
+        judgement.streaming(s)
+        degraded = clock.now()
+    for application in routes.values():
+        application.await_writes(1)
+    s.seen = {name: round(sum(_gaps(application, began)), 1) for name, application in routes.items()}
+    s.seen |= {"redundant": round(degraded - (repaired if needs_repair else began), 1), "unended": unended}
+
+
+def _blocked(routes: dict[str, Application], seconds: float) -> list[str]:
+    """Returns the routes without a commit in the last `seconds`."""
+    return [name for name, application in routes.items() if not application.first_after(clock.now() - seconds)]
+
+
+def _gaps(application: Application, since: float) -> list[float]:
+    """Returns the seconds of each interruption. A fault can cause several, and its repair another."""
+    intervals = pairwise(write.end for write in application.acknowledged())
+    return [round(end - start, 1) for start, end in intervals if end > since and end - start > GAP_MIN_S]
+
+
+def _restart_exited(s: Cluster) -> None:
+    """Restarts a Patroni or an etcd server that has exited, as systemd does."""
+    for node in s.nodes.values():
+        node.supervise()
+        if s.kind == "etcd" and node.store.died:
+            node.store.start()
+
+
+def _is_redundant(s: Cluster) -> bool:
+    _restart_exited(s)
+    return bool(all(node.running for node in s.nodes.values()) and s.well() and s.leadership())

@@ -1,0 +1,91 @@
+"""A running cluster moves from `raft:` to `etcd3:` and back."""
+
+import re
+import shlex
+import shutil
+
+from framework.patroni.cluster import await_that
+from framework.patroni.host import PATRONI_CONFIG
+from framework.patroni.installation import install_node
+from framework.patroni.options import EXISTING
+from framework.patroni.scenario import scenario
+
+
+def migrate(s, node, *options):
+    """Runs each step that `pg-witness migrate` prints. Returns its last output."""
+    def last_output():
+        output = node.host.shell(shlex.join(["pg-witness", "migrate", *options, PATRONI_CONFIG])).stdout
+        if step := re.search("^next  (.*)", output, re.MULTILINE):
+            s.step(f"{node}: {step[1]}")
+            carry_out(node, step[1])
+        return not step and output
+
+    return await_that(last_output, 180, s.describe)
+
+
+def carry_out(node, command):
+    """A start remains the next step until the program answers."""
+    match shlex.split(command, comments=True):
+        case ["systemctl", "stop", "patroni"]:
+            node.patroni.stop()
+        case ["systemctl", "start", "patroni"]:
+            if not node.patroni.running:
+                node.patroni.start()
+        case ["systemctl", "disable", "--now", "pg-witness"]:
+            node.store.stop()
+            node.use_dcs("raft")
+        case ["systemctl", "enable", "--now", "pg-witness"]:
+            if not node.store:
+                node.use_dcs("etcd3")
+                node.store.start()
+        case words:
+            assert words[0] in ("patronictl", "pg-witness"), f"an unknown step: {command}"
+            node.host.shell(command)
+
+
+def move(s, node, dcs):
+    """Changes the files by hand. The new member at the node's address starts without data."""
+    s.step(f"{node}: Patroni moves to {dcs}")
+    for program in reversed(node.programs()):
+        program.stop()
+    shutil.rmtree(node.raft_data)
+    node.use_dcs(dcs)
+    install_node(s, node)
+    if node.store:
+        node.store.start()
+        await_that(node.votes, 60, f"the store of {node} to have a vote")
+    node.patroni.start()
+
+
+@scenario(**EXISTING, tier="default")
+def test_migrated_and_back(s):
+    # As `pg-witness migrate` says, while the applications write.
+    for options in ([], ["--back"], []):
+        primary, standby = s.primary(), s.standby()
+        assert "Run the same command on" in migrate(s, standby, *options)
+        s.await_following(standby)
+        assert "All servers have moved. End the pause" in migrate(s, primary, *options)
+        s.patronictl("resume", "--wait")
+        s.await_unnoticed(primary)
+
+
+@scenario(**EXISTING, how=["paused", "switchover"])
+def test_moved_to_etcd3_and_back(s, how):
+    # Node by node, as the manual says, while the applications write.
+    for store in ("etcd3", "raft"):
+        primary, standby = s.primary(), s.standby()
+        if how == "paused":
+            s.patronictl("pause", "--wait")
+            for node in (standby, primary):
+                move(s, node, store)
+                s.await_following(node)
+            s.patronictl("resume", "--wait")
+            s.await_unnoticed(primary)
+        else:
+            move(s, standby, store)
+            s.await_following(standby)
+            s.await_well()
+            s.switch_over(primary, standby)
+            move(s, primary, store)
+            s.await_following(primary)
+            assert s.await_well() is standby

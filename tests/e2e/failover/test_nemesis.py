@@ -1,0 +1,30 @@
+"""Seeded random faults that overlap. `--faults`, `--seed` and `--stalls` choose other schedules."""
+
+import pytest
+from framework.patroni.judgement import LostCommits
+from framework.patroni.nemesis import campaign
+from framework.patroni.nemesis.schedule import Schedule, schedules
+from framework.patroni.options import LIGHT, STALLS
+from framework.patroni.scenario import scenario
+
+#: This schedule loses commits with `PG_WITNESS_BUG=old-primary-retakes-key`.
+SHORT = Schedule(seed=127, faults=2)
+#: Whether a schedule meets one of the known defects depends on timing, so this mark is not strict.
+KNOWN_LOSSES = pytest.mark.xfail(raises=LostCommits, strict=False, reason="the losses of test_production.py")
+
+
+def case(schedule, **keywords):
+    return {"schedule": schedule, "fast_failover": schedule.is_fast, **(STALLS if schedule.has_stalls else {}), **keywords}
+
+
+def cases(config):
+    seed = config.getoption("--seed") or 1 + 4 * config.getoption("--turn")
+    if count := config.getoption("--faults"):
+        return [case(it) for it in schedules(seed, count, config.getoption("--stalls"))]
+    return [case(SHORT, tier="default"), *map(case, schedules(seed, 30)), case(Schedule(seed + 2, 6, has_stalls=True)),
+            case(Schedule(seed + 3, 6, has_stalls=True), production=True, marks=(KNOWN_LOSSES,))]
+
+
+@scenario(**LIGHT, cases=cases)
+def test_nemesis(s, schedule):
+    campaign.run(s, schedule)

@@ -1,0 +1,93 @@
+"""The production profile, and the known defects that it reproduces. Each expected failure names its exception, so that
+a fault of the test cannot pass for the defect."""
+
+import re
+import socket
+from pathlib import Path
+from statistics import median
+
+import pytest
+from framework import clock
+from framework.patroni import early_release, faults, judgement, production, stalls
+from framework.patroni.cluster import await_that
+from framework.patroni.failover_time import first_commit
+from framework.patroni.host import DATABASE_DISK
+from framework.patroni.judgement import LostCommits
+from framework.patroni.node import RAFT_PORT
+from framework.patroni.options import LIGHT
+from framework.patroni.production import Production
+from framework.patroni.scenario import scenario
+
+PRODUCTION = {**LIGHT, "production": True, "fast_failover": True, "stall_failover": True}
+
+
+class NoHandover(AssertionError):
+    """Stall failover was armed, and has not acted."""
+
+
+def round_trip_ms(s):
+    began = clock.now()
+    s.outside.do(lambda: socket.create_connection((s.witness.machine.address, RAFT_PORT), 30).close())
+    return 1000 * (clock.now() - began)
+
+
+@scenario(**PRODUCTION)
+def test_profile_has_its_properties_and_survives_a_power_cut(s):
+    old = s.primary()
+    for member in s.members.values():
+        status = Path(f"/proc/{member.store.process.pid}/status").read_text()
+        assert re.search(r"Uid:\s+(\d+)", status)[1] == member.host.shell(f"id -u {production.ACCOUNT}").stdout.strip()
+    assert median(round_trip_ms(s) for _ in range(5)) >= production.ROUND_TRIP_MS
+    await_that(lambda: s.query(old, "SELECT 1 FROM pg_class WHERE relpersistence = 't'"), 30, "a temporary table")
+
+    def longest_checkpoint_s():
+        return max(map(float, re.findall(r"checkpoint complete.* total=([\d.]+) s", old.log.read_text())))
+
+    await_that(lambda: longest_checkpoint_s() > 0.9 * production.CHECKPOINT_S, 4 * production.CHECKPOINT_S, "a long checkpoint",
+               every_s=1)
+    old.host.shell(f"cd {DATABASE_DISK} && echo kept >synced && sync synced . && echo dropped >unsynced")
+    with faults.POWER_CUT(s, old):
+        assert old.host.shell(f"cat {DATABASE_DISK}/*synced").stdout == "kept\n"
+        s.await_failover(old)
+
+
+@pytest.mark.xfail(raises=LostCommits, reason="commits do not wait for a new standby until the checkpointer has reloaded")
+@scenario(**PRODUCTION, ends_degraded=True)
+def test_standby_that_rejoins_during_a_checkpoint_loses_no_commit(s):
+    old, new, profile = s.primary(), s.standby(), s.addon(Production)
+    # A query timeout would be a second cause of a loss.
+    profile.jdbc.stop()
+    with faults.PATRONI_STOPPED(s, new):
+        await_that(lambda: not s.query(old, "SHOW synchronous_standby_names"), 60, s.describe)
+        s.application.await_writes(5)
+        profile.begin_busy_checkpoint(old, seconds=90)
+    s.await_well(180)
+    early_release.await_reason(s, "armed")
+    s.seen["checkpointer_busy"] = profile.is_checkpointer_busy(old)
+    with old.machine.partitioned([new.machine, s.witness.machine], "drop"):
+        first_commit(new.application, new, clock.now())
+        old.crash()
+    judgement.no_lost_commits(s)
+
+
+@pytest.mark.xfail(raises=LostCommits, reason="the driver's cancel request ends the wait for the standby with a success")
+@scenario(**PRODUCTION)
+def test_jdbc_query_timeout_loses_no_commit_if_the_disk_hangs(s):
+    old, new, profile = s.primary(), s.standby(), s.addon(Production)
+    # The monitoring session would prevent the handover.
+    profile.monitoring.kill()
+    stalls.await_reason(s, "armed")
+    with faults.DISK_HANGS(s, old):
+        first_commit(s.proxied, new, clock.now())
+
+
+@pytest.mark.xfail(raises=NoHandover, reason="a commit that needs no WAL flush counts as progress")
+@scenario(**PRODUCTION)
+def test_monitoring_session_does_not_prevent_the_handover(s):
+    s.addon(Production).jdbc.stop()
+    stalls.await_reason(s, "armed")
+    with faults.DISK_HANGS(s, s.primary()):
+        limit = clock.now() + 4 * stalls.STALL_TIMEOUT_S
+        await_that(lambda: stalls.handovers(s, s.began) or clock.now() > limit, 120, "the handover")
+        if not stalls.handovers(s, s.began):
+            raise NoHandover(f"the standby reports {stalls.state(s, s.standby())}")

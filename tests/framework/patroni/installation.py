@@ -1,0 +1,100 @@
+"""Installs the files that `pg-witness new-cluster` writes on the hosts of a cluster. `_customize` and the add-ons
+make all changes to Patroni's file."""
+
+import json
+import re
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import yaml
+
+from framework import paths
+
+from .host import PATRONI_CONFIG, RAFT_DIR, SCOPE, WITNESS_CONFIG
+from .node import STORE_PORT, Node
+from .options import TIMERS
+from .parts import Program
+
+if TYPE_CHECKING:
+    from .cluster import Cluster
+
+PROXY_PORT, HAPROXY_CONFIG = 5000, "/etc/haproxy.cfg"
+
+
+def documented_conninfo() -> str:
+    """Returns the libpq connection string of the manual."""
+    found = re.search(r"^    (host=.*)$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
+    assert found, "clients.md has no connection string"
+    return found[1]
+
+
+def generate(s: "Cluster") -> tuple[str, str]:
+    """Runs `new-cluster`. Returns the steps that it prints, and the password of the Raft group."""
+    command = [str(Path(paths.pg_witness()).resolve()), "new-cluster", SCOPE,
+               *(f"{name}={address}" for name, address in s.first_addresses.items()),
+               "--postgresql", str(paths.POSTGRES_MAJOR)]
+    if s.options.fast_failover:
+        command.append("--fast-failover")
+    if s.options.stall_failover:
+        command.append("--stall-failover")
+    for addon in s.addons:
+        addon.adjust_command(command)
+    printed = subprocess.check_output(command, cwd=s.folder, text=True)
+    return printed, json.loads((s.generated / "witness/pg-witness.json").read_text())["clusters"][0]["password"]
+
+
+def install_witness(s: "Cluster") -> None:
+    if s.options.patroni_defaults:
+        s.witness.use_patronis_file(s.partners, s.password)
+    else:
+        s.witness.host.install(WITNESS_CONFIG, (s.generated / "witness/pg-witness.json").read_text(), s.witness.account)
+
+
+def install_node(s: "Cluster", node: Node) -> None:
+    """A node that `new-cluster` did not know gets the files of pg1, with its own name and address."""
+    source = node.name if node.name in s.first_addresses else "pg1"
+
+    def read(name: str) -> str:
+        return str((s.generated / source / name).read_text().replace(s.first_addresses[source], node.machine.address))
+
+    if node.store:
+        node.host.install(WITNESS_CONFIG, read("pg-witness.json"), node.account)
+    text = read("patroni.yml")
+    s.secrets.update(re.findall(r'password: "(.+)"', text))
+    patroni = {**yaml.safe_load(text), "name": node.name}
+    _customize(s, patroni, node)
+    for addon in s.addons:
+        addon.customize(patroni, node)
+    s.failsafe = patroni["bootstrap"]["dcs"].get("failsafe_mode", False)
+    [node.restart_s] = map(int, re.findall(r"^Restart=on-failure\nRestartSec=(\d+)$", read("patroni.service"), re.MULTILINE))
+    node.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
+
+
+def install_haproxy(s: "Cluster") -> Program:
+    s.client_host.shell("id haproxy || /usr/sbin/useradd --system --user-group --no-log-init haproxy")
+    s.client_host.install(HAPROXY_CONFIG, (s.generated / "haproxy.cfg").read_text().replace("/dev/log", "stdout"))
+    return Program("HAProxy", lambda: [paths.HAPROXY, "-db", "-f", HAPROXY_CONFIG], s.folder / "haproxy.log", s.outside, s.step)
+
+
+def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
+    """Admits the applications as the manual says, and the observer. Applies the options."""
+    bootstrap, subnet = patroni["bootstrap"], f"{s.network.subnet}.0/24"
+    assert "{ttl}/{loop_wait}/{retry_timeout}".format(**bootstrap["dcs"]) == TIMERS, "TIMERS differs from new-cluster's"
+    observer = f"host all postgres {s.outside.address}/32 trust"
+    if s.options.patroni_defaults:
+        del bootstrap["post_bootstrap"]
+        records = ["local all all peer", "local replication all scram-sha-256", observer,
+                   f"host all all {subnet} scram-sha-256", f"host replication all {subnet} scram-sha-256"]
+        bootstrap["dcs"] = {"postgresql": {"use_pg_rewind": True, "parameters": {}, "pg_hba": records}}
+    else:
+        bootstrap["dcs"]["postgresql"]["pg_hba"] += [f"host {s.database} {s.role} {subnet} scram-sha-256", observer]
+    bootstrap["dcs"].update({**s.timing, "synchronous_mode": s.synchronous, **s.options.dynamic})
+    bootstrap["dcs"]["postgresql"]["parameters"].update(s.options.parameters)
+    if not node.store:
+        del patroni["etcd3"]
+        patroni["raft"] = {"self_addr": node.raft_address, "partner_addrs": s.partners(node), "password": s.password,
+                           "data_dir": RAFT_DIR}
+    if s.options.dcs == "two hosts":
+        stores = patroni["etcd3"]["hosts"] = [f"{it.machine.address}:{STORE_PORT}" for it in (node, s.other(node))]
+        s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(listen=stores[0]))

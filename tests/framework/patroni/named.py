@@ -1,0 +1,88 @@
+"""The files of `new-cluster` with `--tls`, `--fast-failover` and host names."""
+
+import functools
+import subprocess
+from typing import Any
+
+from framework import clock, generated
+
+from . import judgement
+from .cluster import Cluster, await_that
+from .early_release import await_reason, releases
+from .failover_time import first_commit
+from .node import STATUS_PORT
+from .options import LIGHT, Addon
+
+
+class HostNames(Addon):
+    """`steps_of_witness` has the printed commands for the third host, which the test carries out."""
+
+    def hosts_file(self) -> str:
+        return str(generated.hosts_file(self.cluster.first_addresses))
+
+    def adjust_command(self, command: list[str]) -> None:
+        for name, address in self.cluster.first_addresses.items():
+            command[command.index(f"{name}={address}")] = f"{name}={generated.host_name(name)}"
+        command.append("--tls")
+
+    def install(self) -> None:
+        *_, self.steps_of_witness, _ = generated.follow_first_steps(self.cluster.printed, self.cluster.folder)
+        for host in (self.cluster.client_host, *(member.host for member in self.cluster.members.values())):
+            host.install("/etc/hosts", "127.0.0.1 localhost\n" + self.hosts_file(), mode="644")
+        self.cluster.client_host.shell(f"install -D -m 644 {self.cluster.generated}/ca.crt /etc/haproxy/ca.crt")
+        for name, node in self.cluster.nodes.items():
+            node.host.shell(f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/ && "
+                            "install -o postgres -m 600 *.crt server.key /etc/patroni/")
+        self.cluster.observer.rest_api_identity = [str(self.cluster.generated / f"pg1/server.{it}") for it in ("crt", "key")]
+        for member in self.cluster.members.values():
+            member.get = functools.partial(self._get, member.name)
+
+    def _get(self, name: str, path: str, timeout_s: float = 10) -> str | None:
+        token = (self.cluster.generated / name / "token").read_text().strip()
+        done = self.cluster.outside.run("curl", "-sf", "-m", timeout_s, "--cacert", self.cluster.generated / "ca.crt", "--oauth2-bearer", token,
+                                f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}",
+                                check=False, capture_output=True, text=True)
+        return str(done.stdout) if done.returncode == 0 else None
+
+
+#: The options of such a cluster, apart from the add-on.
+NAMED: dict[str, Any] = {**LIGHT, "fast_failover": True}
+
+
+def pg_witness(s: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
+    """Runs a command on the operator's host, in the generated directory."""
+    return s.outside.run("env", "-C", s.generated, "/usr/local/bin/pg-witness", *arguments, check=False,
+                         capture_output=True, text=True)
+
+
+def await_commits(s: Cluster) -> None:
+    """Waits for a commit through HAProxy, and checks that none has been lost."""
+    s.proxied.await_writes(3, limit_s=generated.LIMIT_S)
+    assert not judgement.lost_writes(s)
+    judgement.one_primary_at_a_time(s)
+
+
+def survive_power_cuts(s: Cluster) -> None:
+    """Cuts the primary's power, and later that of all hosts, after which the primary stays down."""
+    await_reason(s, "armed")
+    first = s.await_well()
+    second = s.other(first)
+    first.crash()
+    failed = s.steps[-1][0]
+    print(f"writes through HAProxy resumed after {first_commit(s.proxied, second, failed) - failed:.1f} s")
+    assert releases(s, failed), "the leader key was not released early"
+    first.start()
+    await_commits(s)
+    judgement.streaming(s)
+    assert s.await_well() is second, s.describe()
+
+    for member in s.members.values():
+        member.crash()
+    first.start()
+    s.witness.start()
+    restarted = clock.now()
+    await_that(lambda: not first.supervise() and s.primary() is first, generated.LIMIT_S, s.describe)
+    print(f"after a power cut of all hosts, writes resumed in {first_commit(s.proxied, first, restarted) - restarted:.0f} s")
+    await_commits(s)
+    second.start()
+    await_commits(s)

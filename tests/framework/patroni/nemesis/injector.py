@@ -1,0 +1,126 @@
+"""Injects and repairs the faults of an episode. Each fault is a generator that yields while it waits, so that no
+fault delays another. Threads would not do: a child process ends with the thread that started it."""
+
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+
+from framework import clock
+from framework.process import Process
+
+from .. import faults
+from ..cluster import Cluster
+from ..host import PATRONI_CONFIG, SCOPE
+from ..parts import Program
+from . import schedule
+from .schedule import HANG, KILL, PAUSE, POWER_CUT, STOP, Episode, Injection
+
+#: systemd's default `TimeoutStopSec`, after which it kills the process.
+STOP_LIMIT_S = 90
+
+#: The fault for each part and kind of a schedule. A host is powered off after its programs have stopped.
+FAULTS = {
+    schedule.HOST: {POWER_CUT: faults.POWER_CUT, STOP: faults.POWER_CUT, KILL: faults.HOST_KILLED, PAUSE: faults.HOST_PAUSED},
+    schedule.PATRONI: {STOP: faults.PATRONI_STOPPED, KILL: faults.PATRONI_KILLED, PAUSE: faults.PATRONI_FROZEN},
+    schedule.POSTGRESQL: {STOP: faults.POSTGRES_STOPPED, KILL: faults.POSTGRES_KILLED, PAUSE: faults.POSTGRES_FROZEN},
+    schedule.DCS: {STOP: faults.DCS_STOPPED, KILL: faults.DCS_KILLED, PAUSE: faults.DCS_FROZEN},
+    schedule.HAPROXY: {STOP: faults.HAPROXY_STOPPED, KILL: faults.HAPROXY_KILLED, PAUSE: faults.HAPROXY_FROZEN},
+    schedule.DISK: {HANG: faults.DISK_HANGS},
+}
+
+Steps = Iterator[None]
+
+
+def _until(condition: Callable[[], object], limit_s: float) -> Steps:
+    deadline = clock.now() + limit_s
+    while not condition() and clock.now() < deadline:
+        yield
+
+
+class Injector:
+    """Runs one episode on a cluster that is redundant."""
+
+    def __init__(self, s: Cluster) -> None:
+        self._s, self._began = s, clock.now()
+        primary = s.await_well()
+        self._members = {schedule.PRIMARY: primary, schedule.STANDBY: s.other(primary), schedule.WITNESS: s.witness}
+        self._machines = {schedule.CLIENT: s.outside, **{role: it.machine for role, it in self._members.items()}}
+        #: The faults that have been injected. PostgreSQL may be down throughout the time of its fault.
+        self.injected: list[Injection] = []
+
+    def run(self, episode: Episode) -> None:
+        """Returns when every fault has been repaired."""
+        running = [self._fault(fault) for fault in episode.faults]
+        if episode.batch_s is not None:
+            running.append(self._batch_load(episode.batch_s))
+        while running := [steps for steps in running if next(steps, True) is None]:
+            self._supervise()
+            time.sleep(0.05)
+
+    def _supervise(self, at_once: bool = False) -> None:
+        for node in self._s.nodes.values():
+            node.supervise(at_once)
+
+    def _at(self, seconds: float) -> Steps:
+        while clock.now() < self._began + seconds:
+            yield
+
+    def _batch_load(self, start_s: float) -> Steps:
+        yield from self._at(start_s)
+        self._s.step("a batch load starts")
+        self._s.batches.start()
+        yield from self._at(start_s + schedule.BATCH_LOAD_S)
+        self._s.batches.stop()
+
+    def _fault(self, fault: Injection) -> Steps:
+        yield from self._at(fault.start_s)
+        if fault.part == schedule.POSTGRESQL:
+            yield from _until(self._members[fault.role].postgres.postmaster, max(10, fault.end_s - fault.start_s))
+            if not self._members[fault.role].postgres.postmaster():
+                return
+        # A fault needs a process, and systemd restarts nothing on a paused host.
+        self._supervise(at_once=True)
+        self._s.step(f"fault on {self._machines[fault.role].name}, {fault}")
+        self.injected.append(fault)
+        inject = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}.get(fault.kind, self._hit)
+        with ExitStack() as repairs:
+            yield from inject(fault, repairs)
+            yield from self._at(fault.end_s)
+            self._s.step(f"repair on {self._machines[fault.role].name}, {fault}")
+
+    def _partition(self, fault: Injection, repairs: ExitStack) -> Steps:
+        peers = [self._machines[role] for role in fault.peers]
+        repairs.enter_context(self._machines[fault.role].partitioned(peers, fault.how))
+        yield
+
+    def _switch_over(self, fault: Injection, repairs: ExitStack) -> Steps:
+        old, new = self._members[schedule.PRIMARY], self._members[schedule.STANDBY]
+        command = Process(["/usr/local/bin/patronictl", "-c", PATRONI_CONFIG, "switchover", SCOPE, "--force",
+                           "--leader", old.name, "--candidate", new.name], self._s.folder / "switchover.log", old.machine)
+        repairs.callback(command.kill)
+        yield from _until(lambda: not command.alive(), 20)
+
+    def _hit(self, fault: Injection, repairs: ExitStack) -> Steps:
+        for program in self._programs(fault):
+            assert program.running, f"{program.name} died"
+            if fault.kind == STOP:
+                yield from self._stop(program)
+        repairs.enter_context(FAULTS[fault.part][fault.kind](self._s, self._members.get(fault.role)))
+
+    def _programs(self, fault: Injection) -> list[Program]:
+        """Returns the programs that the fault signals, in the order in which they stop."""
+        if fault.part == schedule.HAPROXY:
+            return [self._s.haproxy]
+        member = self._members[fault.role]
+        if fault.part in (schedule.PATRONI, schedule.DCS):
+            return [member.patroni if fault.part == schedule.PATRONI else member.store]
+        return member.programs()[::-1] if (fault.part, fault.kind) == (schedule.HOST, STOP) else []
+
+    def _stop(self, program: Program) -> Steps:
+        """Unlike `Program.stop`, this delays no other fault."""
+        self._s.step(f"{program.name}: SIGTERM")
+        os.kill(program.process.pid, signal.SIGTERM)
+        yield from _until(lambda: not program.running, STOP_LIMIT_S)
+        program.process.kill()
