@@ -1,7 +1,7 @@
 //! Plain scalars as PyYAML's SafeLoader resolves them, which is YAML 1.1 with
 //! its own expressions: `0123` is 83, `yes` is true, `1:30` is 90 and `1e3` is a
 //! text. A witness that read them otherwise than the data nodes would derive
-//! another key from the same file. `tests/python/yaml_scalars.py` writes the
+//! another key from the same file. `tests/integration/python/yaml_scalars.py` writes the
 //! table that holds this to the real PyYAML.
 
 use super::node::YamlNode;

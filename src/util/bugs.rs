@@ -2,7 +2,7 @@
 //!
 //! With the feature `deliberate-bugs`, the variable `PG_WITNESS_BUG` enables one of
 //! them. Without it, [`planted`] is constant and no bug is compiled in. `tests/bugs`
-//! runs the specific test for some; `tests/simulate --all-bugs` searches for all that
+//! runs the specific test for some; `tests/simulation/run --all-bugs` searches for all that
 //! break a safety rule. The last two break none: `tests/release/appliance` has updates with them,
 //! which a board must undo. Never in a release.
 
@@ -157,7 +157,7 @@ impl Bug {
     };
 }
 
-/// The bugs that `tests/simulate` must find, each with the option that it must be given.
+/// The bugs that `tests/simulation/run` must find, each with the option that it must be given.
 #[cfg(feature = "deliberate-bugs")]
 pub fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
     let found = Bug::ALL.iter().filter_map(|(name, _, found)| match found {
@@ -169,7 +169,7 @@ pub fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
     found.collect()
 }
 
-/// The bugs that `tests/simulate` must find: none is compiled in.
+/// The bugs that `tests/simulation/run` must find: none is compiled in.
 #[cfg(not(feature = "deliberate-bugs"))]
 pub const fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
     Vec::new()

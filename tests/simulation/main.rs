@@ -6,13 +6,13 @@
 //! asked for by name. Operators change members, make mistakes and correct them.
 //!
 //! `cargo test --test simulation` runs short worlds of the first seeds in some
-//! minutes. `tests/simulate` (`simulate.rs`) runs the world of one seed and prints its whole
+//! minutes. `tests/simulation/run` (`simulate.rs`) runs the world of one seed and prints its whole
 //! log, or runs worlds for hours of simulated time; see its `--help`. A failure shows the
 //! command that repeats it.
 //!
 //! Equal seeds give equal logs, byte for byte, in debug and release builds: time, random
 //! numbers, disk and network come from `reactor::simulated` and `disk::SimulatedDisk`. Any
-//! difference between two runs of a seed is a defect; `tests/simulate --compare` looks for one between
+//! difference between two runs of a seed is a defect; `tests/simulation/run --compare` looks for one between
 //! builds.
 //!
 //! | module | what it does |
@@ -66,6 +66,7 @@
 mod cast;
 mod client;
 mod contender;
+mod conversation;
 mod data_node;
 mod faults;
 mod gateway;
@@ -79,6 +80,7 @@ mod oracle;
 mod patroni;
 mod promises;
 mod pysyncobj;
+mod pysyncobj_model;
 mod registry;
 mod scripts;
 mod sync_pair;
@@ -146,7 +148,7 @@ fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
     }
 }
 
-/// What `tests/simulate --all-bugs` is told of each bug.
+/// What `tests/simulation/run --all-bugs` is told of each bug.
 #[test]
 fn bugs_are_searched_for_in_worlds_that_exist() {
     let kinds = Kind::ALL.map(|kind| ["--kind".into(), trial::name_of(&kind)]);
@@ -165,7 +167,7 @@ fn worlds_hold() {
     }
 }
 
-/// Worlds in which `tests/simulate` has found a defect. Each is a test of its own, so that they run
+/// Worlds in which `tests/simulation/run` has found a defect. Each is a test of its own, so that they run
 /// beside each other. `tests/run` has them only with `--long`.
 mod once_violated {
     use super::*;

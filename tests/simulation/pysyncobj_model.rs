@@ -5,18 +5,12 @@
 //! A failure names its seed; PG_WITNESS_SEED repeats it, PG_WITNESS_CASES sets how
 //! many conversations each version has.
 
-// The helpers of a test may fail as loudly as the test.
-#![allow(clippy::indexing_slicing, clippy::panic, clippy::unwrap_used)]
-
-mod conversation;
-mod pysyncobj;
-
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-use conversation::partner::converse;
-use conversation::real::Real;
-use pysyncobj::Version;
+use crate::conversation::partner::converse;
+use crate::conversation::real::Real;
+use crate::pysyncobj::Version;
 
 /// How many conversations each version has, unless told otherwise.
 const CONVERSATIONS: u64 = 100;

@@ -1,5 +1,5 @@
 //! Some rows of each script (`world::script`), which fails where one of its rules is broken.
-//! `tests/simulate --all-scripts` plays all rows, with many seeds each.
+//! `tests/simulation/run --all-scripts` plays all rows, with many seeds each.
 
 use super::{Fault, Kind, Plan, Script, plan, run};
 

@@ -1,4 +1,4 @@
-//! `tests/simulate`: the worlds of `main.rs`, one with its whole log or many for hours.
+//! `tests/simulation/run`: the worlds of `main.rs`, one with its whole log or many for hours.
 
 // The worlds fail by panicking.
 #![allow(
@@ -46,14 +46,14 @@ const HELP: &str = "\
 Runs whole members under simulated time, with faults drawn from a seed. Equal seeds give
 equal logs.
 
-    tests/simulate --seed 7                     one world, with its whole log
-    tests/simulate --hours 100                  worlds for 100 simulated hours; lists all violations
-    tests/simulate --hours 10 --bug vote-twice  how soon that bug of src/util/bugs.rs is found
-    tests/simulate --all-bugs --jobs 2          whether each bug is found within ten hours
-    tests/simulate --all-scripts --jobs 2       each script for twenty hours, and whether a cut line
-                                                costs more than with a PySyncObj node as the witness
-    tests/simulate --compare                    whether builds with and without optimizations give
-                                                equal logs
+    tests/simulation/run --seed 7                     one world, with its whole log
+    tests/simulation/run --hours 100                  worlds for 100 simulated hours; lists all violations
+    tests/simulation/run --hours 10 --bug vote-twice  how soon that bug of src/util/bugs.rs is found
+    tests/simulation/run --all-bugs --jobs 2          whether each bug is found within ten hours
+    tests/simulation/run --all-scripts --jobs 2       each script for twenty hours, and whether a cut line
+                                                      costs more than with a PySyncObj node as the witness
+    tests/simulation/run --compare                    whether builds with and without optimizations give
+                                                      equal logs
 
 --seed N       the world's seed; with --hours the first one (default 1)
 --hours N      simulated time of all worlds together
@@ -182,7 +182,7 @@ fn main() -> ExitCode {
             return ExitCode::SUCCESS;
         }
         Err(error) => {
-            eprintln!("{error}; see tests/simulate --help");
+            eprintln!("{error}; see tests/simulation/run --help");
             return ExitCode::from(2);
         }
     };

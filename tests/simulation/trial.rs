@@ -107,7 +107,7 @@ impl Plan {
     /// The command that runs this world again with its whole log.
     fn command(&self) -> String {
         let mut command = format!(
-            "tests/simulate --seed {} --seconds {}",
+            "tests/simulation/run --seed {} --seconds {}",
             self.seed,
             self.time.as_secs()
         );

@@ -1,4 +1,4 @@
-//! The text of each command. `tests/members/pasted.rs` runs the commands in a shell.
+//! The text of each command. `tests/integration/members/pasted.rs` runs the commands in a shell.
 
 use super::*;
 use crate::config::tests::Folder;

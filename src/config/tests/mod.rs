@@ -185,7 +185,7 @@ fn environment() {
     check(include_str!("../../../tests/data/config/environment.txt"));
 }
 
-/// As `tests/python/yaml_scalars.py` writes values.
+/// As `tests/integration/python/yaml_scalars.py` writes values.
 fn canonical(node: &YamlNode) -> String {
     match node {
         YamlNode::Null => "none".into(),

@@ -1,6 +1,6 @@
 //! The check "eligibility": whether Patroni would promote a standby. These are the rules of
 //! `is_healthiest_node` in Patroni's `ha.py`, for the release that the standby runs.
-//! `tests/patroni_differential.rs` compares them with that code.
+//! `tests/integration/patroni_differential.rs` compares them with that code.
 
 use super::CheckFinding;
 use super::standby::{Silence, not_streaming, older_timeline, silence};

@@ -2,7 +2,7 @@
 
 pub mod dice;
 pub mod messages;
-#[path = "../../kv/oracle.rs"]
+#[path = "../../integration/kv/oracle.rs"]
 #[allow(dead_code)] // Only its words and how it is started are wanted.
 pub mod oracle;
 pub mod pair;

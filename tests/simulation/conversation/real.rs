@@ -1,4 +1,4 @@
-//! `tests/python/pysyncobj_host.py`: the real node, and what it says of itself.
+//! `tests/integration/python/pysyncobj_host.py`: the real node, and what it says of itself.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout};

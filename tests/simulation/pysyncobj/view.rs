@@ -91,7 +91,7 @@ impl Node {
     }
 
     /// All of the state, by name, as the real one's is read out by
-    /// `tests/python/pysyncobj_host.py`; what `status` shows and what it does not.
+    /// `tests/integration/python/pysyncobj_host.py`; what `status` shows and what it does not.
     pub fn internals(&self) -> Vec<(&'static str, Value)> {
         let float = |seconds: f64| Value::Float(seconds);
         let indices = |of: &BTreeMap<NodeId, i64>| {

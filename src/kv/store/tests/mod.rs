@@ -1,5 +1,5 @@
 //! Tests of the store and the speculative store through their interfaces.
-//! `tests/kv_differential.rs` shows that the rules are Python's. Here is what Python
+//! `tests/integration/kv_differential.rs` shows that the rules are Python's. Here is what Python
 //! does not have: ages, refusal of poison, order.
 
 use pysyncobj::value::Str;

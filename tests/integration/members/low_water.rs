@@ -1,0 +1,267 @@
+//! S21: heartbeats of a steady leader, and a follower's answers to ours, lie unread for a moment,
+//! and nobody else notices.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use pg_witness::config::{ClusterConfig, Election, Timing};
+use pg_witness::reactor::{Instant, Timer};
+use pysyncobj::command;
+use pysyncobj::ids::Entry;
+use pysyncobj::message::Message;
+
+use crate::members::fake::{Fake, id, noop, set};
+use crate::members::quorum::leading_with;
+use crate::members::rig::{Rig, Running, addresses, quick, run, until};
+
+/// How long an answer may take that does not wait for a heartbeat: the disk has its time.
+const AT_ONCE: Duration = Duration::from_millis(40);
+
+/// A witness as most are, the leader, of whose heartbeats it reads three at once and answers a few,
+/// and the other node. No heartbeat lies unread.
+async fn steady(rig: &Rig) -> (Running, Rc<Fake>, Rc<Fake>) {
+    let (witness, leader, other) = following(rig, quick()).await;
+    let mut answers = Vec::new();
+    while !answers.ends_with(&[0, 0, 1]) {
+        answers.push(beat(&leader).await);
+    }
+    (witness, leader, other)
+}
+
+/// A witness that acknowledges what its leader sends, the leader, and the other node.
+async fn following(rig: &Rig, timing: Timing) -> (Running, Rc<Fake>, Rc<Fake>) {
+    let [w, a, b] = addresses();
+    let all = [&w, &a, &b];
+    let (leader, other) = (Fake::listen(&a, &all).await, Fake::listen(&b, &all).await);
+    let config = ClusterConfig {
+        election: Election::Reluctant,
+        timing,
+        ..rig.voter(&w, &[&a, &b])
+    };
+    let witness = rig.start(config).await;
+    leader.dial(&w).await;
+    other.dial(&w).await;
+    until("success", async || {
+        leader.append(1, id(1, 0), &[noop(2, 1)], 2);
+        leader.answer().await.success
+    })
+    .await;
+    (witness, leader, other)
+}
+
+/// A heartbeat; how many answers have come until the next one.
+async fn beat(leader: &Fake) -> usize {
+    beat_and_pause(leader, quick().append_entries_period).await
+}
+
+async fn beat_and_pause(leader: &Fake, pause: Duration) -> usize {
+    leader.append(1, id(2, 1), &[], 2);
+    Timer::after(pause).await;
+    leader.drain().len()
+}
+
+/// Whether the witness votes for the candidate, whose log ends with this entry.
+async fn votes(candidate: &Fake, term: u64, last: u64) -> bool {
+    candidate.ask_vote(term, id(last, last - 1));
+    Timer::after(AT_ONCE).await;
+    let answers = candidate.drain();
+    answers
+        .iter()
+        .any(|answer| matches!(answer, Message::ResponseVote { .. }))
+}
+
+#[test]
+fn few_heartbeats_are_answered_while_the_others_are_there() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, leader, other) = steady(&rig).await;
+        let mut answers = 0;
+        for _ in 0..36 {
+            answers += beat(&leader).await;
+        }
+        // In two seconds; its silence never becomes as long as `sign_of_life` and three heartbeats.
+        assert!((3..=6).contains(&answers), "{answers}");
+        // Now the witness is what a write waits for.
+        other.hang_up();
+        beat(&leader).await;
+        for _ in 0..20 {
+            assert_eq!(beat(&leader).await, 1);
+        }
+    });
+}
+
+/// PySyncObj sends a heartbeat every 100 ms, and up to 50 ms later (spec 5.2).
+#[test]
+fn few_heartbeats_are_answered_where_three_take_too_long() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, leader, _other) = steady(&rig).await;
+        let pause = quick().min_timeout * 3 / 8;
+        let mut answers = 0;
+        for _ in 0..30 {
+            answers += beat_and_pause(&leader, pause).await;
+        }
+        assert!((5..=10).contains(&answers), "{answers}");
+    });
+}
+
+#[test]
+fn nothing_lies_unread_any_more_once_the_leader_was_silent() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, leader, _other) = steady(&rig).await;
+        assert_eq!(beat(&leader).await, 0);
+        Timer::after(quick().min_timeout * 2).await;
+        leader.drain();
+        assert_eq!(beat(&leader).await, 1);
+    });
+}
+
+#[test]
+fn a_candidate_gets_its_vote_as_soon_as_if_all_had_been_read() {
+    // How many heartbeats lie unread; how long ago the last one came; whether its sender is gone
+    // for the witness by then, though connected.
+    for unread in 0..3 {
+        for (silence_ms, votes_for_other) in [(235, false), (265, true)] {
+            let test = move || {
+                run(async move {
+                    let rig = Rig::new();
+                    let (_witness, leader, other) = steady(&rig).await;
+                    for _ in 0..unread {
+                        assert_eq!(beat(&leader).await, 0);
+                    }
+                    let silence = Duration::from_millis(silence_ms);
+                    Timer::after(silence - quick().append_entries_period).await;
+                    let voted = votes(&other, 2, 2).await;
+                    assert_eq!(voted, votes_for_other, "{unread} unread, {silence:?}");
+                });
+            };
+            std::thread::spawn(test).join().unwrap();
+        }
+    }
+}
+
+/// A leader that another's request has taken into a later term asks for votes at once (spec 5.2).
+#[test]
+fn who_has_just_led_gets_its_vote_at_once() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, leader, other) = steady(&rig).await;
+        assert_eq!(beat(&leader).await, 0);
+        assert!(!votes(&other, 2, 1).await);
+        assert!(votes(&leader, 3, 2).await);
+    });
+}
+
+/// From one heartbeat of a witness that leads to the next, where a moment is to be told from it.
+const PERIOD: Duration = Duration::from_millis(500);
+
+/// A witness that leads two plain followers, and has just sent them another heartbeat.
+async fn leading_slowly(rig: &Rig) -> (Running, [Rc<Fake>; 2]) {
+    let timing = Timing {
+        append_entries_period: PERIOD,
+        min_timeout: PERIOD * 4,
+        max_timeout: PERIOD * 5,
+        ..Timing::default()
+    };
+    let slow = |config| ClusterConfig { timing, ..config };
+    let (witness, followers) = leading_with(rig, &addresses(), slow).await;
+    for _ in 0..3 {
+        heartbeat(&followers[0]).await;
+    }
+    (witness, followers)
+}
+
+/// Waits until the follower has just heard the witness.
+async fn heartbeat(follower: &Fake) {
+    let before = follower.plain.heard.get();
+    until("a heartbeat", async || follower.plain.heard.get() != before).await;
+}
+
+/// How long it takes until the witness has a short command of one follower, which awaits no answer,
+/// and sends it to the other.
+async fn time_to_pass(from: &Fake, to: &Fake) -> Duration {
+    let (began, length) = (Instant::now(), to.plain.log.borrow().len());
+    from.send(&Message::ApplyCommand {
+        command: command::noop(),
+        request_id: None,
+    });
+    until("the command", async || to.plain.log.borrow().len() > length).await;
+    began.elapsed()
+}
+
+#[test]
+fn an_answer_lies_unread_until_more_comes_or_the_next_heartbeat() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, [a, b]) = leading_slowly(&rig).await;
+        let behind_the_answer = time_to_pass(&a, &b).await;
+        assert!(behind_the_answer < AT_ONCE, "{behind_the_answer:?}");
+        heartbeat(&a).await;
+        a.plain.answers.set(false);
+        heartbeat(&a).await;
+        // It is shorter than the answer for which the witness leaves room.
+        let in_place_of_it = time_to_pass(&a, &b).await;
+        let expected = PERIOD / 2..PERIOD + AT_ONCE;
+        assert!(expected.contains(&in_place_of_it), "{in_place_of_it:?}");
+    });
+}
+
+/// It answers two heartbeats with a reset, and is sent nothing before both are read.
+#[test]
+fn who_has_lost_entries_gets_them_with_the_next_but_one_heartbeat() {
+    run(async {
+        let rig = Rig::new();
+        let (_witness, [a, _b]) = leading_slowly(&rig).await;
+        let length = a.plain.log.borrow().len();
+        a.plain.log.borrow_mut().pop();
+        let began = Instant::now();
+        until("the entry", async || a.plain.log.borrow().len() == length).await;
+        let after = began.elapsed();
+        assert!(after < PERIOD * 2 + AT_ONCE, "{after:?}");
+    });
+}
+
+#[test]
+fn a_candidate_gets_the_vote_of_a_leader_at_once() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, [a, _b]) = leading_slowly(&rig).await;
+        let term = witness.member.leading_term().unwrap().get();
+        let last = a.plain.log.borrow().last().unwrap().id;
+        let began = Instant::now();
+        a.ask_vote(term + 1, last);
+        until("its end", async || witness.member.leading_term().is_none()).await;
+        let after = began.elapsed();
+        assert!(after < AT_ONCE, "{after:?}");
+    });
+}
+
+/// S8: a follower looks after its store more rarely than heartbeats come, which is less often than
+/// every 100 ms if the leader's machine is busy.
+#[test]
+fn keys_grow_old_while_a_steady_leader_is_followed() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, leader, other) = following(&rig, Timing::default()).await;
+        let entry = Entry {
+            id: id(3, 1),
+            command: set("/service/a/leader", 30.0),
+        };
+        leader.append(1, id(2, 1), &[entry], 3);
+        // Nothing is awaited of the other node either.
+        if let Some(status) = other.status.borrow_mut().as_mut() {
+            (status.log_len, status.commit_idx, status.last_applied) = (3, 3, 3);
+        }
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(20) {
+            leader.append(1, id(3, 1), &[], 3);
+            Timer::after(Duration::from_millis(150)).await;
+        }
+        let replica = witness.member.local_state_for_tests();
+        let replica = replica.borrow();
+        let mut keys = replica.store.lifetimes(Instant::now(), Duration::ZERO);
+        let age = keys.next().unwrap().age;
+        assert!(age > Duration::from_secs(19), "{age:?}");
+    });
+}

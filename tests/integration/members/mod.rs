@@ -1,0 +1,42 @@
+//! Whole members in real folders, tested through the wire. Their peers are scripted
+//! and say what a PySyncObj node may say, or what nobody should. A test names the rule
+//! that it proves.
+//!
+//! Time and network are simulated (`rig::run`), so a test may wait for minutes. What only
+//! real sockets and CPU time can show runs on loopback (`rig::run_on_sockets`): `budget`,
+//! `hostile`, `liveness`, `pasted` and `unidentified`.
+
+mod amnesia;
+mod anew;
+mod budget;
+mod etcd3;
+mod etcd3_leader_key;
+mod fake;
+mod forming;
+mod hostile;
+mod joining;
+mod links;
+mod liveness;
+mod low_water;
+mod memory;
+mod newcomers;
+mod orphaned;
+mod pasted;
+mod placement;
+mod plain;
+mod pre_vote;
+mod proposals;
+mod quorum;
+mod quota;
+mod recovery_steps;
+mod remedies;
+mod removal;
+mod rig;
+mod sidelined;
+mod slow_disk;
+mod storage;
+mod terms;
+mod transfer;
+mod turn;
+mod unidentified;
+mod words;

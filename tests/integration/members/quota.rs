@@ -1,0 +1,201 @@
+//! S15: a store that another leader lets grow exceeds its quota costs the vote, not
+//! the process, and ends by itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pg_witness::util::limits::{KV_BYTES_MAX, MEMBERS_MAX, UNAPPLIED_ENTRIES_MAX};
+use pysyncobj::ids::Entry;
+use pysyncobj::message::Message;
+use pysyncobj::snapshot::Snapshot;
+use pysyncobj::{Value, command};
+
+use crate::members::amnesia::lived;
+use crate::members::fake::{Fake, id, noop, set_to};
+use crate::members::hostile::linked;
+use crate::members::rig::{Rig, Running, addresses, run, until};
+use crate::members::storage::following;
+
+/// An entry that sets a key to a text of this length.
+fn large(i: u64, bytes: usize) -> Entry {
+    Entry {
+        command: set_to(&format!("/junk/{i}"), Value::str(&"x".repeat(bytes)), 60.0),
+        ..noop(i, 5)
+    }
+}
+
+fn delete_junk(i: u64) -> Entry {
+    let Value::Str(key) = Value::str("/junk/") else {
+        unreachable!()
+    };
+    let command: Arc<[u8]> = command::delete(&key, &[("recursive", Value::Bool(true))]);
+    Entry {
+        command,
+        ..noop(i, 5)
+    }
+}
+
+/// Stores an entry behind the last, committed.
+async fn store(witness: &Running, leader: &Fake, entry: Entry) {
+    let i = entry.id.index.get();
+    let before = id(i - 1, if i == 2 { 0 } else { 5 });
+    leader.append(5, before, &[entry], i);
+    witness.shows("it stored", |s| s.last_applied == i).await;
+}
+
+async fn votes(a: &Fake, t: u64) -> bool {
+    a.drain();
+    a.ask_vote(t, id(1 << 40, t));
+    pg_witness::reactor::Timer::after(Duration::from_millis(700)).await;
+    a.drain()
+        .iter()
+        .any(|m| matches!(m, Message::ResponseVote { .. }))
+}
+
+#[test]
+fn beyond_the_quota_no_vote_until_it_shrinks() {
+    run(async {
+        let rig = Rig::new();
+        let here = addresses();
+        let (witness, a, b) = linked(&rig, &here).await;
+        // Who does not vote asks how the others are.
+        for fake in [&a, &b] {
+            lived(fake, &a.address, 5, 7);
+        }
+        for i in 2..8 {
+            store(&witness, &a, large(i, 1 << 20)).await;
+        }
+        until("the alarm", async || {
+            !witness.logged("exceeds its quota").is_empty()
+        })
+        .await;
+        assert!(!votes(&b, 20).await);
+        witness.stop().await;
+        // It starts with what it holds, and knows it.
+        let witness = rig.start(rig.voter(&here[0], &[&here[1], &here[2]])).await;
+        a.dial(&here[0]).await;
+        b.dial(&here[0]).await;
+        witness.shows("what it held", |s| s.last_applied == 7).await;
+        assert!(!votes(&b, 21).await);
+        until("success", async || {
+            a.append(5, id(7, 5), &[delete_junk(8)], 8);
+            a.answer().await.success
+        })
+        .await;
+        witness.gets_its_vote().await;
+        assert_eq!(witness.raft().counters.keys, 0);
+        until("a vote", async || {
+            votes(&b, 30).await || votes(&b, 31).await
+        })
+        .await;
+    });
+}
+
+#[test]
+fn large_entries_are_forgotten_once_applied() {
+    // One key, written again and again: the store stays small.
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, _b) = linked(&rig, &addresses()).await;
+        for i in 2..22 {
+            let key = set_to("/junk", Value::str(&"x".repeat(1 << 20)), 60.0);
+            let entry = Entry {
+                command: key,
+                ..noop(i, 5)
+            };
+            store(&witness, &a, entry).await;
+        }
+        // That may take a second. A leader that says nothing for so long has a successor.
+        until("a short log", async || {
+            a.append(5, id(21, 5), &[], 21);
+            witness.status().await.unwrap().log_len < 12
+        })
+        .await;
+        store(&witness, &a, noop(22, 5)).await;
+    });
+}
+
+#[test]
+fn beyond_the_most_only_a_snapshot_is_stored() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, b) = linked(&rig, &addresses()).await;
+        for fake in [&a, &b] {
+            lived(fake, &a.address, 5, 7);
+        }
+        let third = usize::try_from(KV_BYTES_MAX / 3).unwrap();
+        for i in 2..5 {
+            store(&witness, &a, large(i, third)).await;
+        }
+        // Refused, with the question for a snapshot, once; the link lives.
+        let refusal = async || {
+            a.append(5, id(4, 5), &[noop(5, 5)], 5);
+            a.next("a refusal", |message| match message {
+                Message::NextNodeIdx(reply) if !reply.success => Some(*reply),
+                _ => None,
+            })
+            .await
+        };
+        let (first, second) = (refusal().await, refusal().await);
+        assert!(first.reset && first.next == 5, "{first:?}");
+        assert!(!second.reset, "{second:?}");
+        assert_eq!(witness.status().await.unwrap().last_applied, 4);
+        assert_eq!(witness.logged("stops replicating").len(), 1);
+        let snapshot = Snapshot {
+            data: Vec::new(),
+            last: delete_junk(6),
+            prev: noop(5, 5),
+            members: witness.members().await,
+        };
+        a.snapshot(5, 6, &snapshot.encode());
+        witness.shows("the snapshot", |s| s.last_applied == 6).await;
+        store(&witness, &a, noop(7, 5)).await;
+    });
+}
+
+/// S10
+#[test]
+fn entries_that_are_never_committed_are_capped_in_number() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, _b) = following(&rig, &addresses(), false).await;
+        let (batch, mut end) = (4_096, 2);
+        a.drain();
+        loop {
+            let entries: Vec<Entry> = (end + 1..=end + batch).map(|at| noop(at, 1)).collect();
+            a.append(1, id(end, 1), &entries, 2);
+            if !a.answer().await.success {
+                break;
+            }
+            end += batch;
+            assert!(
+                end <= 2 + UNAPPLIED_ENTRIES_MAX as u64,
+                "{end} entries are taken"
+            );
+        }
+        assert_eq!(witness.logged("the Raft log is full").len(), 1);
+        // The next leader may replace them.
+        a.append(2, id(2, 1), &[noop(3, 2)], 3);
+        witness
+            .shows("its entry", |it| (it.log_len, it.commit_idx) == (3, 3))
+            .await;
+    });
+}
+
+/// S10: each member is dialled, and each change holds all of them.
+#[test]
+fn members_are_capped_in_number() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, a, _b) = following(&rig, &addresses(), false).await;
+        let add = |at: u64| Entry {
+            command: command::membership(true, &format!("127.255.0.1:{at}").parse().unwrap()),
+            ..noop(at, 1)
+        };
+        let entries: Vec<Entry> = (3..).map(add).take(MEMBERS_MAX).collect();
+        a.drain();
+        a.append(1, id(2, 1), &entries, 2);
+        assert!(!a.answer().await.success);
+        assert_eq!(witness.members().await.len(), 3);
+    });
+}

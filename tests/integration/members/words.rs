@@ -1,0 +1,567 @@
+//! What a member says of itself and of its cluster, in its log and to whoever
+//! asks: the reason why it does not vote, and nothing twice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use pg_witness::config::{Bind, ClusterConfig, Etcd3Config, ProbeConfig};
+use pg_witness::driver::offline::{self, Adopted};
+use pg_witness::failover::{Assessment, Failover, FailoverAnswer, Reason, VoteState};
+use pg_witness::probe::Prober;
+use pg_witness::reactor::{self, TcpListener, Timer};
+use pg_witness::status::{Overview, Watcher, metrics};
+use pg_witness::util::limits;
+use pysyncobj::address::Address;
+use pysyncobj::ids::Entry;
+use pysyncobj::utility::{MemberTarget, NodeState, StatusReply, UtilityRequest};
+use pysyncobj::{Key, Value};
+
+use crate::members::fake::{Fake, fresh_status, id, noop, set, set_to};
+use crate::members::quorum::leading;
+use crate::members::rig::{Rig, Running, addresses, run, until};
+
+/// Patroni's leader key, held by `name`.
+fn leader_key(name: &str) -> Arc<[u8]> {
+    set_to("/service/main/leader", Value::str(name), 30.0)
+}
+
+fn condition(witness: &Running) -> Assessment {
+    witness.member.assess(&[], Duration::from_secs(60))
+}
+
+/// A witness without partners, which leads.
+async fn alone(rig: &Rig, w: &Address) -> Running {
+    let witness = rig.start(rig.voter(w, &[])).await;
+    let leads = |status: &StatusReply| status.state == NodeState::Leader;
+    witness.shows("that it leads", leads).await;
+    witness
+}
+
+/// Has the witness store and commit what follows the first entry.
+async fn commits(leader: &Fake, term: u64, entries: &[Entry]) {
+    let last = 1 + u64::try_from(entries.len()).unwrap();
+    until("success", async || {
+        leader.append(term, id(1, 0), entries, last);
+        leader.answer().await.success
+    })
+    .await;
+}
+
+#[test]
+fn one_that_has_diverged_says_so_and_no_election() {
+    // S2
+    run(async {
+        let rig = Rig::new();
+        let [w, a, b]: [Address; 3] = addresses();
+        let all = [&w, &a, &b];
+        let (first, second) = (Fake::listen(&a, &all).await, Fake::listen(&b, &all).await);
+        let witness = rig.start(rig.voter(&w, &[&a, &b])).await;
+        first.dial(&w).await;
+        second.dial(&w).await;
+        let key = Entry {
+            id: id(3, 5),
+            command: leader_key("pg1"),
+        };
+        commits(&first, 5, &[noop(2, 5), key]).await;
+        witness.shows("the commit", |s| s.commit_idx == 3).await;
+        second.append(6, id(1, 0), &[noop(2, 6), noop(3, 6), noop(4, 6)], 4);
+        until("the reason", async || {
+            witness.member.reason() == Some(Reason::Diverged)
+        })
+        .await;
+        second.append(6, id(4, 6), &[], 4);
+        until("its leader", async || {
+            condition(&witness).raft.leader.is_some()
+        })
+        .await;
+        let cluster = condition(&witness);
+        let raft = &cluster.raft;
+        assert_eq!(raft.leader.as_deref(), Some(b.as_str()));
+        assert_eq!((raft.state.as_str(), raft.votes), ("diverged", false));
+        assert_eq!(raft.reason_code(), Some("diverged"));
+        let verdict = &cluster.failover;
+        assert_eq!(
+            (verdict.answer, verdict.reason.as_str()),
+            (FailoverAnswer::No, "no-vote")
+        );
+        assert!(verdict.sentence.contains("it has diverged"), "{verdict:?}");
+        let remedy = verdict.remedy.as_ref().unwrap().to_string();
+        assert!(remedy.contains(" reset "), "{remedy}");
+        let unready = witness.member.unready().unwrap();
+        assert!(unready.contains("no vote (diverged)") && unready.contains(&remedy));
+        let clocks = cluster.postgresql.iter().flat_map(|it| &it.scope.members);
+        assert!(
+            clocks
+                .clone()
+                .all(|member| member.key.clock_ahead_ms.is_none())
+        );
+        assert!(witness.logged("DIVERGED")[0].contains(&remedy));
+        witness.stop().await;
+    });
+}
+
+#[test]
+fn what_is_replayed_at_the_start_is_no_news() {
+    // S8: nor does it tell when it was written.
+    run(async {
+        let rig = Rig::new();
+        let [w]: [Address; 1] = addresses();
+        let witness = alone(&rig, &w).await;
+        let client = Fake::client(&w).await;
+        let member = Value::str("{\"conn_url\":\"postgres://10.0.0.1:5432/postgres\"}");
+        // One write alone shows no clock.
+        for ttl in [599.0, 600.0] {
+            client
+                .write(set_to("/service/main/members/pg1", member.clone(), ttl))
+                .await;
+            pg_witness::reactor::Timer::after(Duration::from_secs(1)).await;
+        }
+        client.write(set("/service/main/leader", 0.5)).await;
+        until("the expiry", async || {
+            witness.raft().counters.keys_expired > 0
+        })
+        .await;
+        let before = condition(&witness);
+        assert_eq!(before.raft.counters.keys_expired, 1);
+        assert!(
+            before.postgresql[0].scope.members[0]
+                .key
+                .clock_ahead_ms
+                .is_some()
+        );
+        witness.stop().await;
+
+        let again = rig.start(rig.voter(&w, &[])).await;
+        until("all applied", async || {
+            condition(&again).raft.applied_index > before.raft.applied_index
+        })
+        .await;
+        let after = condition(&again);
+        assert_eq!(again.logged("key expired").len(), 1);
+        assert_eq!(after.raft.counters.keys_expired, 0);
+        assert_eq!(
+            after.postgresql[0].scope.members[0].key.clock_ahead_ms,
+            None
+        );
+        again.stop().await;
+    });
+}
+
+#[test]
+fn a_failover_names_both_primaries() {
+    run(async {
+        let rig = Rig::new();
+        let [w]: [Address; 1] = addresses();
+        let witness = alone(&rig, &w).await;
+        let client = Fake::client(&w).await;
+        let server = |name: &str, role: &str, ttl| {
+            let url = format!("postgres://10.0.0.{}:5432/postgres", &name[2..]);
+            let json = format!(r#"{{"conn_url":"{url}","state":"running","role":"{role}"}}"#);
+            let key = format!("/service/main/members/{name}");
+            set_to(&key, Value::str(&json), ttl)
+        };
+        client.write(server("pg1", "primary", 2.0)).await;
+        client.write(server("pg2", "replica", 600.0)).await;
+        let held = |name, ttl| set_to("/service/main/leader", Value::str(name), ttl);
+        client.write(held("pg1", 2.0)).await;
+        until("the primary", async || {
+            witness.logged("PostgreSQL main: pg1 is the primary").len() == 1
+        })
+        .await;
+        until("its end", async || {
+            witness
+                .logged("there is no primary: the leader key of pg1 expired")
+                .len()
+                == 1
+        })
+        .await;
+        client.write(held("pg2", 600.0)).await;
+        let line = "PRIMARY of main: pg1 -> pg2";
+        until("the new holder", async || {
+            witness.logged("pg2 took the leader key").len() == 1
+        })
+        .await;
+        assert!(witness.logged(line).is_empty(), "it is not promoted yet");
+        client.write(server("pg2", "primary", 600.0)).await;
+        until("the next", async || witness.logged(line).len() == 1).await;
+        until("pg1 to be gone", async || {
+            condition(&witness).postgresql[0]
+                .scope
+                .members
+                .iter()
+                .any(|m| m.gone)
+        })
+        .await;
+        let cluster = condition(&witness);
+        let scope = &cluster.postgresql[0].scope;
+        assert_eq!(scope.previous_primary, Some("pg1".into()));
+        assert_eq!(scope.primary_changes, 1);
+        let gone: Vec<_> = scope.members.iter().filter(|m| m.gone).collect();
+        assert_eq!((gone.len(), gone[0].name.raw()), (1, "pg1"));
+        assert_eq!(gone[0].key.host.as_deref(), Some("10.0.0.1"));
+        // A failover that has just gone well is no red "there is no replica".
+        let verdict = &cluster.failover;
+        let told = (verdict.answer, verdict.reason.as_str());
+        assert_eq!(told, (FailoverAnswer::UnderWay, "failed-over"));
+        let sentence = "pg2 has been the primary for ";
+        assert!(verdict.sentence.contains(sentence), "{verdict:?}");
+        assert!(
+            !witness
+                .logged("(verdict under-way, reason failed-over)")
+                .is_empty()
+        );
+        let overview = Overview {
+            watcher: Watcher::default(),
+            clusters: vec![cluster],
+        };
+        let metrics: String = metrics::text(&overview, metrics::MetricsFormat::Text).collect();
+        let scope = "namespace=\"/service\",scope=\"main\"";
+        for sample in [
+            format!(
+                "pg_witness_patroni_primary{{cluster=\"{}\",{scope},server=\"pg2\"}} 1\n",
+                w.host()
+            ),
+            format!(
+                "pg_witness_patroni_primary_changes_total{{cluster=\"{}\",{scope}}} 1\n",
+                w.host()
+            ),
+        ] {
+            assert!(metrics.contains(&sample), "{sample}");
+        }
+        let history = |witness: &Running| -> Vec<String> {
+            let failovers = witness.member.failovers().into_iter();
+            let line = |it: Failover| format!("{} {it}, {}", it.number, it.cause.as_str());
+            failovers.map(line).collect()
+        };
+        let before = history(&witness);
+        assert_eq!(before[0], "1 PRIMARY of main: pg1, unknown");
+        assert!(before[1].starts_with("2 PRIMARY of main: pg1 -> pg2"));
+        assert!(before[1].ends_with(", expired"), "{before:?}");
+        witness.stop().await;
+
+        // The history is kept, and a restart is no change of primary.
+        let again = rig.start(rig.voter(&w, &[])).await;
+        assert_eq!(history(&again), before);
+        until("the primary", async || {
+            again.logged("PostgreSQL main: pg2 is the primary").len() == 1
+        })
+        .await;
+        assert_eq!(again.logged(line).len(), 1);
+        assert_eq!(again.logged("PostgreSQL main: pg1 is the primary").len(), 1);
+        again.stop().await;
+    });
+}
+
+fn concerns(witness: &Running) -> Vec<&'static str> {
+    let notes = condition(witness).notes.into_iter();
+    notes
+        .filter_map(|note| Some(note.reason?.as_str()))
+        .collect()
+}
+
+#[test]
+fn a_port_that_is_taken_stands_in_the_answer() {
+    run(async {
+        let rig = Rig::new();
+        let [w]: [Address; 1] = addresses();
+        let taken = TcpListener::bind(w.as_str().parse().unwrap()).unwrap();
+        let witness = rig.start(rig.voter(&w, &[])).await;
+        until("the note", async || concerns(&witness) == ["port-unusable"]).await;
+        let condition = condition(&witness);
+        let note = condition.notes.iter().find(|note| note.reason.is_some());
+        let note = note.unwrap();
+        assert!(note.text.contains(w.as_str()), "{note:?}");
+        assert!(note.remedy.is_some());
+        drop(taken);
+        until("it to listen", async || concerns(&witness).is_empty()).await;
+        witness.stop().await;
+    });
+}
+
+#[test]
+fn a_name_to_listen_on_that_has_no_address_is_reported_once() {
+    run(async {
+        let rig = Rig::new();
+        let [w]: [Address; 1] = addresses();
+        let bind = Bind {
+            host: "nobody".into(),
+            port: w.port(),
+        };
+        let config = ClusterConfig {
+            bind_addr: Some(bind),
+            ..rig.voter(&w, &[])
+        };
+        let witness = rig.start(config).await;
+        until("the note", async || concerns(&witness) == ["port-unusable"]).await;
+        Timer::after(Duration::from_secs(10)).await;
+        assert_eq!(witness.logged("cannot listen on nobody").len(), 1);
+        witness.stop().await;
+    });
+}
+
+#[test]
+fn passwords_that_differ_stand_in_the_answer() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b]: [Address; 2] = addresses();
+        let key = |text: &str| Arc::new(Key::derive(text.as_bytes()));
+        let one = rig.start_with(rig.voter(&a, &[&b]), vec![key("one")]).await;
+        let other = rig
+            .start_with(rig.voter(&b, &[&a]), vec![key("other")])
+            .await;
+        for member in [&one, &other] {
+            until("the note", async || {
+                concerns(member).contains(&"password-mismatch")
+            })
+            .await;
+        }
+        let unready = one.member.unready().unwrap();
+        assert!(unready.contains("password mismatch?"), "{unready}");
+        assert_eq!(one.member.vote_state(), VoteState::Hindered);
+        other.stop().await;
+        let mended = rig.start_with(rig.voter(&b, &[&a]), vec![key("one")]).await;
+        // Each takes the other for what it is.
+        for member in [&one, &mended] {
+            until("no note", async || concerns(member) == ["second-witness"]).await;
+        }
+        mended.stop().await;
+        one.stop().await;
+    });
+}
+
+#[test]
+fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b, w]: [Address; 3] = addresses();
+        let of_data_node = |me: &Address, partners: &[&Address]| ClusterConfig {
+            etcd3: Some(Etcd3Config {
+                listen: Bind {
+                    host: me.host().into(),
+                    port: 2379,
+                },
+                url: format!("http://{}:2379", me.host()),
+                login: None,
+                tls: None,
+            }),
+            ..rig.voter(me, partners)
+        };
+        let members = [
+            rig.start(of_data_node(&a, &[&b, &w])).await,
+            rig.start(of_data_node(&b, &[&a, &w])).await,
+            rig.start(rig.voter(&w, &[&a, &b])).await,
+        ];
+        for member in &members {
+            until("it to know them all", async || {
+                let known = condition(member).raft.members;
+                known.len() == 3 && known.iter().all(|member| member.version.is_some())
+            })
+            .await;
+            assert!(concerns(member).is_empty(), "{:?}", concerns(member));
+        }
+        // One more stays outside, and its status has that one remedy.
+        let [more] = addresses();
+        let second = rig.start(rig.config(&more, &[&a, &b])).await;
+        until("it to say why", async || {
+            let verdict = condition(&second).failover;
+            verdict.sentence.contains("has a witness already")
+        })
+        .await;
+        Timer::after(Duration::from_secs(10)).await;
+        let state = second.member.vote_state();
+        assert_eq!(state, VoteState::Stuck(Some(Reason::NoMember)));
+        let notes = condition(&second).notes;
+        assert!(notes.iter().all(|it| it.remedy.is_none()), "{notes:?}");
+        for member in members.iter().chain([&second]) {
+            member.stop().await;
+        }
+    });
+}
+
+#[test]
+fn who_looks_while_a_member_is_asked_waits_for_its_answer() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, [lost, _other]) = leading(&rig, &addresses()).await;
+        until("a status of each", async || {
+            let known = condition(&witness).raft.members;
+            known.iter().all(|member| member.version.is_some())
+        })
+        .await;
+        // Its machine has lost its power, which closes no connection.
+        *lost.status.borrow_mut() = None;
+        Timer::after(limits::STATUS_FRESH * 2).await;
+        let look = async || {
+            witness.member.refresh_peers(1).await;
+            condition(&witness).raft.reachable
+        };
+        assert_eq!(smol::future::zip(look(), look()).await, (2, 2));
+    });
+}
+
+#[test]
+fn disk_fault_that_a_peer_reports_is_in_the_assessment() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, [a, _b]) = leading(&rig, &addresses()).await;
+        *a.status.borrow_mut() = Some(StatusReply {
+            disk_fault: Some("hangs".into()),
+            log_len: 9,
+            last_applied: 9,
+            ..fresh_status(&a.address)
+        });
+        until("the note", async || {
+            witness.member.refresh_peers(1).await;
+            concerns(&witness).contains(&"member-disk")
+        })
+        .await;
+        assert!(!condition(&witness).raft.survives_one_more_loss);
+        witness.stop().await;
+    });
+}
+
+#[test]
+fn a_member_counts_only_while_it_has_a_vote() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, [a, _b]) = leading(&rig, &addresses()).await;
+        let says = |has_vote| {
+            *a.status.borrow_mut() = Some(StatusReply {
+                has_vote,
+                log_len: 9,
+                last_applied: 9,
+                ..fresh_status(&a.address)
+            });
+        };
+        let one_may_fail = || condition(&witness).raft.survives_one_more_loss;
+        assert!(one_may_fail());
+        says(false);
+        until("a vote less", async || {
+            witness.member.refresh_peers(1).await;
+            !one_may_fail()
+        })
+        .await;
+        says(true);
+        // It holds everything, so only who looks has it asked again, of however many clusters.
+        Timer::after(limits::STATUS_FRESH * 2).await;
+        assert!(!one_may_fail());
+        witness.member.refresh_peers(usize::MAX).await;
+        assert!(one_may_fail());
+    });
+}
+
+#[test]
+fn a_change_of_the_members_names_who_asked() {
+    run(async {
+        let rig = Rig::new();
+        let [w, added]: [Address; 2] = addresses();
+        let witness = alone(&rig, &w).await;
+        let target = MemberTarget::Address(added.clone());
+        witness.ask(UtilityRequest::Add(target)).await.unwrap();
+        let asked = format!("asks to add {added}, from a host that is not a member");
+        assert_eq!(witness.logged(&asked).len(), 1);
+        let line = format!("new member {added}; the Raft group has 2 members");
+        until("the line", async || witness.logged(&line).len() == 1).await;
+        witness.stop().await;
+    });
+}
+
+#[test]
+fn a_voter_is_not_adopted() {
+    run(async {
+        let rig = Rig::new();
+        let [w, a]: [Address; 2] = addresses();
+        let voter = rig.voter(&w, &[]);
+        let witness = rig.start(voter.clone()).await;
+        witness
+            .shows("that it leads", |s| s.state == NodeState::Leader)
+            .await;
+        witness.stop().await;
+        let adopted = offline::adopt(&voter, &rig.worker).await.unwrap();
+        assert!(matches!(adopted, Adopted::Already(_)), "{adopted:?}");
+        let lost = rig.config(&a, &[&w]);
+        for expected in [false, true] {
+            let adopted = offline::adopt(&lost, &rig.worker).await.unwrap();
+            assert_eq!(matches!(adopted, Adopted::Already(_)), expected);
+        }
+    });
+}
+
+#[test]
+fn after_a_reset_there_is_one_story() {
+    // S7: it is no damage, and nothing was found.
+    run(async {
+        let rig = Rig::new();
+        let [w, a, b]: [Address; 3] = addresses();
+        let config = rig.voter(&w, &[&a, &b]);
+        let witness = rig.start(config.clone()).await;
+        witness.stop().await;
+        assert_eq!(witness.logged("state found").len(), 1);
+        let kept = offline::reset(&config).unwrap();
+
+        let again = rig.start(config.clone()).await;
+        let line = format!(
+            "an earlier Raft state was archived; it is kept in {}",
+            kept.display()
+        );
+        assert_eq!(again.logged(&line).len(), 1);
+        assert_eq!(again.logged("no state in").len(), 1);
+        assert_eq!(again.logged("cannot be used"), [""; 0]);
+        assert_eq!(again.logged("state found").len(), 1);
+        let cluster = condition(&again);
+        assert_eq!(
+            (cluster.raft.votes, cluster.raft.reason_code()),
+            (false, Some("recovering"))
+        );
+        let why = cluster.raft.why.clone().unwrap();
+        let unready = again.member.unready().unwrap();
+        assert!(
+            unready.starts_with("no vote (recovering): it started without Raft state"),
+            "{unready}"
+        );
+        // Of no member that answers the verdict tells another reason first.
+        let mut notes = cluster.notes.iter();
+        assert!(notes.any(|note| note.text.contains(&why)), "{cluster:?}");
+        let overview = Overview {
+            watcher: Watcher::default(),
+            clusters: vec![cluster],
+        };
+        let metrics: String = metrics::text(&overview, metrics::MetricsFormat::Text).collect();
+        let sample = format!(
+            "pg_witness_raft_no_vote{{cluster=\"{}\",reason=\"recovering\"}} 1\n",
+            w.host()
+        );
+        assert!(metrics.contains(&sample), "{metrics}");
+        again.stop().await;
+
+        // From now on there is a state, and it is no voter's.
+        let third = rig.start(config).await;
+        assert_eq!(
+            third.logged("state found, term 0, not a voter yet").len(),
+            1
+        );
+        assert_eq!(third.logged("was archived").len(), 1);
+        third.stop().await;
+    });
+}
+
+#[test]
+fn verdict_is_evaluated_although_the_servers_keep_changing() {
+    run(async {
+        let rig = Rig::new();
+        let [w, postgresql]: [Address; 2] = addresses();
+        let witness = alone(&rig, &w).await;
+        let client = Fake::client(&w).await;
+        let prober = Prober::new(&ProbeConfig::default());
+        let _probing = reactor::spawn(witness.member.clone().keep_probed(prober));
+        let mut database = 0;
+        until("a verdict that nobody has requested", async || {
+            database += 1;
+            let json = format!(r#"{{"conn_url":"postgres://{postgresql}/db{database}"}}"#);
+            let member = set_to("/service/main/members/pg1", Value::str(&json), 600.0);
+            client.write(member).await;
+            !witness.logged("would a failover work?").is_empty()
+        })
+        .await;
+    });
+}
