@@ -1,7 +1,6 @@
 //! Which files and variables are read, and which of them goes over which.
 
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 
 use log::LevelFilter;
@@ -272,7 +271,8 @@ fn is_this_machine(host: &str, env: &Env) -> Option<bool> {
     if env.path(variables::ON_A_BOARD).is_some() {
         return None;
     }
-    let mut addresses = (host, 0).to_socket_addrs().ok()?.peekable();
+    let addresses = reactor::resolve_blocking(host, 0).ok()?;
+    let mut addresses = addresses.iter().peekable();
     addresses.peek()?;
     addresses.try_fold(false, |found, it| Some(found || reactor::is_ours(it.ip())?))
 }

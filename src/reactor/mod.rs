@@ -5,6 +5,7 @@
 //! * `epoll`: the machine's sockets;
 //! * `clock`: what time it is, [`Instant`] and [`wall_clock`];
 //! * `random`: [`rng`] and [`draw`];
+//! * `resolver`: host names, for [`resolve`];
 //! * `timer`: [`Timer`], [`within`] and [`before`];
 //! * `simulated`, only with the feature `test-hooks`: time that passes when nothing
 //!   can run, chance from a seed, a network in memory and an executor a process.
@@ -17,6 +18,7 @@ mod clock;
 mod epoll;
 mod executor;
 mod random;
+mod resolver;
 #[cfg(feature = "test-hooks")]
 pub mod simulated;
 mod timer;
@@ -30,6 +32,7 @@ pub use epoll::Readable;
 #[cfg(not(feature = "test-hooks"))]
 pub use epoll::{TcpListener, TcpStream};
 pub use executor::{block_on, spawn, spawn_detached};
+pub use resolver::resolve_blocking;
 #[cfg(feature = "test-hooks")]
 pub use simulated::socket::{TcpListener, TcpStream};
 pub use timer::{Timer, before, within};
@@ -38,16 +41,17 @@ pub use timer::{Timer, before, within};
 ///
 /// # Errors
 /// The name has no address, or the resolver fails.
-#[allow(
-    clippy::disallowed_methods,
-    reason = "this is what is to be called instead"
-)]
 pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     #[cfg(feature = "test-hooks")]
     if let Some(found) = simulated::resolve(host, port) {
         return found;
     }
-    smol::net::resolve((host, port)).await
+    // An address needs no thread.
+    if let Ok(ip) = host.parse() {
+        return Ok(vec![SocketAddr::new(ip, port)]);
+    }
+    let host = host.to_owned();
+    smol::unblock(move || resolve_blocking(&host, port)).await
 }
 
 /// Drops what a peer sends until it closes the connection. Others run in between, however
@@ -88,16 +92,7 @@ pub fn is_surely_ours(ip: IpAddr) -> bool {
     if let Some(host) = simulated::host() {
         return host == ip;
     }
-    let any = match ip {
-        IpAddr::V4(_) => IpAddr::from([0; 4]),
-        IpAddr::V6(_) => IpAddr::from([0; 16]),
-    };
-    // Nothing is sent.
-    let source = UdpSocket::bind((any, 0)).and_then(|socket| {
-        socket.connect((ip, 9))?;
-        socket.local_addr()
-    });
-    source.is_ok_and(|source| source.ip() == ip)
+    resolver::source_address(ip).is_ok_and(|source| source == ip)
 }
 
 #[cfg(test)]

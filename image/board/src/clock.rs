@@ -3,11 +3,12 @@
 //! handshakes by it; no vote depends on it. PID 1 reports it as untrusted until a server has answered.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use pg_witness::config::Ntp;
+use pg_witness::reactor::resolve_blocking;
 use pg_witness::util::limits::SERVERS_MAX;
 use rustix::time::{ClockId, Timespec, clock_settime};
 
@@ -100,9 +101,9 @@ fn servers(config: &Ntp, known: &KnownNetwork) -> Vec<String> {
 /// Sets the clock from a server. True on success.
 fn set(server: &str, polls: &mut RecentPolls) -> bool {
     let mut attempt = || -> io::Result<()> {
-        let addresses = (server, PORT).to_socket_addrs()?;
+        let addresses = resolve_blocking(server, PORT)?;
         let mut last = io::Error::from(io::ErrorKind::NotFound);
-        for address in addresses.take(SERVERS_MAX) {
+        for address in addresses.into_iter().take(SERVERS_MAX) {
             match ask(address, polls) {
                 Ok((time, at)) => return adjust(time, at),
                 Err(error) => last = error,

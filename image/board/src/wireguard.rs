@@ -10,7 +10,7 @@
 //! set to the last handshake at least.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
@@ -20,6 +20,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use netlink_sys::{Socket, SocketAddr as KernelAddr, protocols::NETLINK_GENERIC};
 use pg_witness::config::{WireguardConfig, WireguardPeer, wireguard_key};
+use pg_witness::reactor::resolve_blocking;
 use zeroize::Zeroizing;
 
 use super::background::spawn;
@@ -192,8 +193,8 @@ fn watch(config: &WireguardConfig, family: &WireguardFamily, partition: &Path, n
 /// another one since, from which it has come back.
 fn direct(family: &WireguardFamily, peer: &WireguardPeer) {
     let Some(host) = &peer.endpoint else { return };
-    let found = (host.host.as_str(), host.port).to_socket_addrs();
-    let Some(address) = found.ok().and_then(|mut addresses| addresses.next()) else {
+    let found = resolve_blocking(&host.host, host.port);
+    let Some(address) = found.into_iter().flatten().next() else {
         return;
     };
     if let Err(error) = family.set_peer(peer, Some(address)) {

@@ -5,7 +5,7 @@
 //! failure counts only if the same exchange succeeds with a lower TCP maximum segment size.
 
 use std::io::{self, ErrorKind, Read as _, Write as _};
-use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -66,11 +66,12 @@ enum PathDiagnosis {
 
 /// Tests the path to and from a partner that has answered a `status` request.
 pub async fn check(partner: Address, key: Option<Arc<Key>>) -> CheckResult {
-    let server = (partner.host().to_owned(), partner.port());
+    let (host, port) = (partner.host().to_owned(), partner.port());
     let test = move || {
         // Of several addresses, the first that accepts a connection.
         let accepts = |it: &SocketAddr| TcpStream::connect_timeout(it, STEP_TIME_MAX).is_ok();
-        let target = server.to_socket_addrs().into_iter().flatten().find(accepts);
+        let addresses = reactor::resolve_blocking(&host, port);
+        let target = addresses.into_iter().flatten().find(accepts);
         target.map_or(PathDiagnosis::Unreliable, |target| {
             diagnose(|mtu| exchange(target, key.clone(), mtu))
         })

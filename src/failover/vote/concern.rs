@@ -202,7 +202,7 @@ impl Concern {
                 "Check that self_addr in pg-witness.json on the SD card is this appliance's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
             }
             Self::Unresolved if is_board => {
-                "Add the name to DNS, or write its address and the name into the file hosts on the SD card"
+                "Add the name to DNS, or write its address and the name into the file hosts on the SD card (not hosts.txt)"
             }
             Self::Unresolved => "Add the name to DNS, or to /etc/hosts on this host",
             Self::SlowDisk if is_board => NEW_CARD,

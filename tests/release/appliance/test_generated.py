@@ -41,7 +41,7 @@ def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_
         assert "the MAC address is 52:54:00:12:34:56" in witness.output()
         witness.kill()
 
-        insert(witness.image, "hosts", generated.hosts_file(addresses).replace("\n", "\r\n"))
+        insert(witness.image, "hosts", "\ufeff" + generated.hosts_file(addresses).upper().strip().replace("\n", "\r\n"))
         witness.start()
         index = pg2.await_witness_commit()
         assert not re.search("unresolved-name|volatile-state", pg2.witness_status())

@@ -84,6 +84,23 @@ def test_completes_tls_handshakes(built, tmp_path, board):
         witness.kill()
 
 
+@pytest.mark.timeout(1500)
+@pytest.mark.parametrize("hosts", [
+    pytest.param(b"127.0.0.1 pg1.test", id="no final newline"),
+    pytest.param(b"127.0.0.1 PG1.Test\n", id="capitals"),
+    pytest.param("127.0.0.1 pg1.test\r\n".encode("utf-8-sig"), id="byte order mark"),
+    pytest.param("127.0.0.1 pg1.test\r\n".encode("utf-16"), id="UTF-16"),
+])
+@pytest.mark.smoke
+def test_finds_a_name_in_the_hosts_file(built, tmp_path, hosts):
+    """The network namespace has no DNS server, so a refused connection shows that the file was used."""
+    (tmp_path / "hosts").write_bytes(hosts)
+    script = 'ip link set lo up && mount --bind "$0" /etc/hosts && exec "$1" raft status pg1.test:2222'
+    done = subprocess.run(["unshare", "--mount", "--net", "sh", "-c", script, tmp_path / "hosts", built("x86_64")],
+                          capture_output=True, text=True)
+    assert "Connection refused" in done.stderr, done
+
+
 def lead_lose_and_return(cluster):
     """What a witness is there for: its vote and its word make a majority with one node,
     before and after its own restart; at the end nothing is missing."""
