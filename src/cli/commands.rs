@@ -352,8 +352,9 @@ pub const COMMANDS: &[CliCommand] = &[
              directory. Each run checks the server and the Raft group, prints the migration \
              steps, and marks the next step.",
             "With --write, the command creates /etc/pg-witness/config from the raft section, adds \
-             an etcd3 section to FILE, and archives outdated Raft state. With --back --write, it \
-             removes the etcd3 section, or comments it out if you wrote it.",
+             an etcd3 section to FILE, and archives outdated Raft state. A new etcd3 port gets a \
+             password. With --back --write, the command removes the etcd3 section, or comments it \
+             out if you wrote it.",
             "The command fails before the first step if FILE names another DCS or other etcd \
              servers, or if --write would fail.",
             "The output also recommends failsafe_mode and python3-etcd if they are missing.",

@@ -1,4 +1,4 @@
-//! Where a command finds the password of the Raft group whose node it asks.
+//! Generates passwords, and finds the password of the Raft group that a command contacts.
 
 use std::fs;
 use std::path::PathBuf;
@@ -6,16 +6,23 @@ use std::sync::Arc;
 
 use pysyncobj::Key;
 use pysyncobj::address::Address;
+use zeroize::Zeroizing;
 
 use super::arguments::Arguments;
 use super::configured::configured_if_possible;
 use super::failure::{Failure, UsageError};
 use super::options;
 use crate::config::{self, ConfigSource, Env, Source};
+use crate::reactor;
 use crate::util::secret::Secret;
 
 /// The variable that holds the password for Patroni.
 const PASSWORD_VARIABLE: &str = "PATRONI_RAFT_PASSWORD";
+
+/// Returns a random password that needs no escaping.
+pub(super) fn generate() -> Zeroizing<String> {
+    Zeroizing::new(format!("{:032x}", reactor::draw::<u128>()))
+}
 
 /// A file with the password, or a configuration that has it; none: the environment, or the
 /// configuration of this machine.

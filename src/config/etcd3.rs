@@ -54,19 +54,25 @@ impl Etcd3Config {
             }
         };
         let tls = tls::server(etcd3)?;
-        let verifies_clients = tls.as_ref().is_some_and(|it| it.client_ca_file.is_some());
-        if login.is_none() && !verifies_clients && !bind.is_loopback() {
+        let config = Self {
+            url: url(&bind, self_addr, tls.is_some()),
+            listen: bind.clone(),
+            login,
+            tls,
+        };
+        if config.is_open() && !bind.is_loopback() {
             return Err(listen.place.refuse(format!(
                 "{bind} is reachable from the network without authentication, so anyone could \
                  write to the DCS; set user and password_file, or listen on 127.0.0.1"
             )));
         }
-        Ok(Self {
-            url: url(&bind, self_addr, tls.is_some()),
-            listen: bind,
-            login,
-            tls,
-        })
+        Ok(config)
+    }
+
+    /// Returns `true` if a client needs neither a password nor a certificate.
+    pub fn is_open(&self) -> bool {
+        let tls = self.tls.as_ref();
+        self.login.is_none() && tls.is_none_or(|it| it.client_ca_file.is_none())
     }
 
     /// Returns the settings that only a restart of the cluster can change. A reload replaces the

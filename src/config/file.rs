@@ -23,7 +23,7 @@ const READ_BY_GROUP: u32 = 0o040;
 const USED_BY_OTHERS: u32 = 0o066;
 
 /// Permission bits by which everybody reads or writes.
-const USED_BY_ALL: u32 = 0o006;
+pub(super) const USED_BY_ALL: u32 = 0o006;
 
 /// A file's text and who may read it.
 pub struct Text {
@@ -55,7 +55,7 @@ impl Text {
 }
 
 /// The commands that hide a file from others, and not from who reads it.
-fn commands_to_hide(path: &Path) -> String {
+pub(super) fn commands_to_hide(path: &Path) -> String {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
     let us = rustix::process::geteuid().as_raw();

@@ -5,12 +5,13 @@
 use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
 use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place, shown};
 use super::node::{YamlKey, YamlNode};
-use super::{Bind, file, patroni, patroni_directory, yaml};
+use super::{Bind, Etcd3Section, file, patroni, patroni_directory, yaml};
+use crate::util::secret::Secret;
 
 /// The stores, besides `etcd3`, that Patroni prefers to `raft`.
 const PREFERRED: [&str; 4] = ["consul", "etcd", "exhibitor", "kubernetes"];
@@ -44,6 +45,8 @@ struct Part {
     place: Place,
     text: String,
     is_changed: bool,
+    /// Whether every account has access to the file.
+    is_public: bool,
 }
 
 impl PatroniFile {
@@ -71,6 +74,7 @@ impl PatroniFile {
                 place: file.place,
                 text: file.text.as_str().into(),
                 is_changed: false,
+                is_public: file.mode & file::USED_BY_ALL != 0,
             });
         }
         Self::of_parts(Place::top(path.display().to_string()), path.is_dir(), parts)
@@ -174,6 +178,28 @@ impl PatroniFile {
         }
     }
 
+    /// Returns `etcd3.username` and `password`, unless Patroni ignores them because of a URL.
+    pub fn etcd3_login(&self) -> Option<(String, Secret)> {
+        let section = self.sections.get(&YamlKey::text("etcd3"))?;
+        let text = |key| section.get(key)?.as_str().filter(|it| !it.is_empty());
+        let login = (text("username")?.into(), Secret::new(text("password")?)?);
+        text("url").or(text("proxy")).is_none().then_some(login)
+    }
+
+    /// Returns a warning if every account can read the file that contains `etcd3.password`.
+    pub fn etcd3_exposure(&self) -> Option<String> {
+        let mut public = self.parts.iter().filter(|part| part.is_public);
+        public.find_map(|part| {
+            let sections = sections(&part.text, &part.place).ok()?;
+            sections.get(&YamlKey::text("etcd3"))?.get("password")?;
+            Some(format!(
+                "All users can read the etcd3 password in {}.\nTo restrict access, run: {}",
+                part.place,
+                file::commands_to_hide(&part.path)
+            ))
+        })
+    }
+
     /// Returns `etcd3.cert`, the file of Patroni's client certificate.
     pub fn etcd3_certificate(&self) -> Option<&Path> {
         let section = self.sections.get(&YamlKey::text("etcd3"))?;
@@ -192,18 +218,26 @@ impl PatroniFile {
         api.and_then(|it| it.get("certfile")?.as_str()).is_some()
     }
 
-    /// Returns the configuration with a section `etcd3`, which in a directory goes into the last
-    /// file that can take it. Nothing is written.
+    /// Returns the configuration with this section `etcd3` in place of any other. In a directory, it
+    /// goes into the last file that can take it; with a password, preferably a private one. Nothing
+    /// is written.
     ///
     /// # Errors
     /// The file is written in a way to which nothing can be added.
-    pub fn with_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
-        let hosts = [(YamlKey::text("hosts"), YamlNode::text(address))];
-        let etcd3 = YamlNode::Map(hosts.into());
-        let mut parts = self.parts.clone();
-        for part in parts.iter_mut().rev() {
+    pub fn with_etcd3(&self, new: &Etcd3Section) -> Result<Self, ConfigError> {
+        let entry = |key, value: &str| (YamlKey::text(key), YamlNode::text(value));
+        let mut keys = BTreeMap::from([entry("hosts", &new.address)]);
+        if let Some((user, password)) = &new.login {
+            let password = String::from_utf8_lossy(password.expose());
+            keys.extend([entry("username", user), entry("password", &password)]);
+        }
+        let etcd3 = YamlNode::Map(keys);
+        let mut parts = self.without_etcd3(&new.address)?.parts;
+        let mut candidates: Vec<_> = parts.iter_mut().rev().collect();
+        candidates.sort_by_key(|part| part.is_public && new.login.is_some());
+        for part in candidates {
             let line_end = if part.text.ends_with('\n') { "" } else { "\n" };
-            let text = format!("{}{line_end}{}", part.text, section(address));
+            let text = format!("{}{line_end}{}", part.text, section(new));
             if part.edit(text, Some(&etcd3)) {
                 break;
             }
@@ -217,12 +251,16 @@ impl PatroniFile {
     /// # Errors
     /// The section does not have its lines to itself.
     pub fn without_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
+        let generated = section(&Etcd3Section {
+            address: address.into(),
+            login: self.etcd3_login(),
+        });
         let mut parts = self.parts.clone();
         for part in &mut parts {
             let commented = etcd3_as_comment(&part.text);
             // Patroni rejects a file that has only comments.
             let emptied = format!("{commented}\n{{}}\n");
-            let removed = part.text.replacen(&section(address), "", 1);
+            let removed = part.text.replacen(&generated, "", 1);
             for text in [removed, commented, emptied] {
                 if part.edit(text, None) {
                     break;
@@ -278,7 +316,7 @@ impl Part {
         before.remove(&key);
         let is_expected = after.remove(&key).as_ref() == etcd3 && before == after;
         if is_expected {
-            self.is_changed = text != self.text;
+            self.is_changed |= text != self.text;
             self.text = text;
         }
         is_expected
@@ -338,10 +376,10 @@ fn has(sections: &BTreeMap<YamlKey, YamlNode>, name: &str) -> bool {
     sections.contains_key(&YamlKey::text(name))
 }
 
-fn section(address: &str) -> String {
+fn section(etcd3: &Etcd3Section) -> String {
     format!(
-        "\n# Added by pg-witness migrate. Without this section Patroni uses raft again.\n\
-         etcd3:\n  hosts: {address}\n"
+        "\n# Added by pg-witness migrate. Without this section Patroni uses raft again.\n{}\n",
+        etcd3.yaml()
     )
 }
 
@@ -355,7 +393,10 @@ fn replace(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let before = fs::metadata(&path)?;
     let fresh = path.with_added_extension("new");
-    let mut file = File::create(&fresh)?;
+    // Another account must not open the file before it has its permissions.
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(&fresh)?;
     file.set_permissions(fs::Permissions::from_mode(before.mode()))?;
     chown(&fresh, Some(before.uid()), Some(before.gid()))?;
     file.write_all(text.as_bytes())?;
@@ -396,9 +437,13 @@ mod tests {
             let path = folder.path().join("patroni.yml");
             assert_eq!(patroni.rest_api(), Some("0.0.0.0:8008"));
             assert!(!patroni.has_etcd3());
-            patroni.with_etcd3(ADDRESS).unwrap().write().unwrap();
+            patroni
+                .with_etcd3(&Etcd3Section::new("1234"))
+                .unwrap()
+                .write()
+                .unwrap();
             let written = fs::read_to_string(&path).unwrap();
-            assert!(written.starts_with(TEXT) && written.ends_with("hosts: 127.0.0.1:2379\n"));
+            assert!(written.starts_with(TEXT) && written.ends_with("password: \"1234\"\n"));
             assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
 
             let patroni = PatroniFile::read(&path).unwrap();
@@ -429,7 +474,7 @@ mod tests {
         fs::write(path("3.yml"), "{name: pg1}").unwrap();
         assert_eq!(read().rest_api(), Some("a:1"));
 
-        let changed = read().with_etcd3(ADDRESS).unwrap();
+        let changed = read().with_etcd3(&Etcd3Section::new("1234")).unwrap();
         assert_eq!(changed.changed_files().collect::<Vec<_>>(), [path("2.yml")]);
         changed.write().unwrap();
         assert!(read().has_etcd3());
@@ -440,6 +485,19 @@ mod tests {
         assert_eq!(text("1.yml"), TEXT);
         assert_eq!(text("2.yml"), "restapi: {listen: 'a:1'}\n");
         assert_eq!(text("4.yml"), "# etcd3:\n#   protocol: http\n\n{}\n");
+    }
+
+    #[test]
+    fn password_goes_into_a_private_file_or_causes_a_warning() {
+        let (directory, _) = file(TEXT);
+        let path = |name| directory.path().join(name);
+        fs::write(path("tags.yml"), "tags: {}\n").unwrap();
+        for (public, is_exposed) in [("tags.yml", false), ("patroni.yml", true)] {
+            fs::set_permissions(path(public), fs::Permissions::from_mode(0o644)).unwrap();
+            let patroni = PatroniFile::read(directory.path()).unwrap();
+            let changed = patroni.with_etcd3(&Etcd3Section::new("1234")).unwrap();
+            assert_eq!(changed.etcd3_exposure().is_some(), is_exposed);
+        }
     }
 
     #[test]
@@ -463,7 +521,11 @@ mod tests {
     #[test]
     fn what_cannot_be_changed_is_left_with_the_remedy() {
         let (folder, read) = file("{raft: {self_addr: '10.0.0.1:2222'}}\n");
-        let error = read.unwrap().with_etcd3(ADDRESS).err().unwrap();
+        let error = read
+            .unwrap()
+            .with_etcd3(&Etcd3Section::new("1234"))
+            .err()
+            .unwrap();
         assert!(error.to_string().contains("without braces"), "{error}");
         let path = folder.path().join("patroni.yml");
         assert!(!fs::read_to_string(path).unwrap().contains("etcd3"));

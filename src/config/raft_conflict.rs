@@ -19,8 +19,8 @@ pub(super) fn warning(cluster: &ClusterConfig) -> Option<String> {
         format!(
             "{path}: has no section etcd3, so Patroni uses raft and competes with pg-witness for \
              {me}; whichever starts second waits forever. Add the section etcd3 with hosts: \
-             {listen}, also to any template that generates this file, and restart Patroni. To stay \
-             with raft, stop and disable pg-witness on this server"
+             {listen} and the port's username and password, also to any template that generates this \
+             file, and restart Patroni. To stay with raft, stop and disable pg-witness on this server"
         )
     })
 }

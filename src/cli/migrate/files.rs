@@ -9,8 +9,10 @@ use super::access;
 use super::args::MigrateArgs;
 use super::plan::{LocalMember, PatroniStore};
 use crate::cli::failure::Failure;
+use crate::cli::password;
 use crate::config::{
-    self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, PatroniFile,
+    self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, Etcd3Config,
+    Etcd3Section, PatroniFile,
 };
 use crate::disk;
 use crate::driver::offline;
@@ -20,6 +22,10 @@ use crate::util::limits::CLUSTER_NAME_BYTES_MAX;
 
 /// The account of the service.
 const ACCOUNT: &str = "pg-witness";
+
+const OPEN_PORT: &str = "The existing configuration of pg-witness sets no password for the etcd3 port,\n\
+     so every local account can run commands as postgres. To add one, see\n\
+     pg-witness help etcd3.";
 
 /// What the files of this server say.
 pub(super) struct Files {
@@ -31,6 +37,9 @@ pub(super) struct Files {
     pub(super) rest_api_tls: TlsClient,
     /// The configuration of pg-witness; none if there is none yet.
     pub(super) own: Option<Config>,
+    /// The port's settings: those of pg-witness if it is configured, and otherwise a new port with
+    /// Patroni's login or a random password.
+    pub(super) etcd3: Etcd3Section,
 }
 
 impl Files {
@@ -42,7 +51,8 @@ impl Files {
         let own = order.config.exists().then(|| config::load(&source, env));
         let rest_api_tls = raft.probe.rest_api_tls;
         let raft = raft.clusters.into_iter().next();
-        let files = Self {
+        let mut files = Self {
+            etcd3: Etcd3Section::new(&password::generate()),
             patroni,
             rest_api_tls,
             raft: raft.ok_or_else(|| {
@@ -51,6 +61,12 @@ impl Files {
             own: own.transpose()?,
         };
         let listen = files.listen();
+        files.etcd3.address = listen.to_string();
+        if let Some(existing) = files.member().and_then(|it| it.etcd3.as_ref()) {
+            files.etcd3.login = existing.login.clone();
+        } else if let Some(login) = files.patroni.etcd3_login() {
+            files.etcd3.login = Some(login);
+        }
         let is_ours = |server: &Bind| is_our_store(server, &listen, &files.raft);
         files.patroni.check_etcd3(&listen, is_ours)?;
         if order.target == PatroniStore::Etcd3 {
@@ -62,10 +78,11 @@ impl Files {
 
     /// Patroni's file as it is to be; none if it is so already.
     fn changed_patroni(&self, target: PatroniStore) -> Result<Option<PatroniFile>, Failure> {
-        let address = self.listen().to_string();
+        let needs_login = self.own.is_none() && self.patroni.etcd3_login().is_none();
         Ok(match (target, self.patroni.has_etcd3()) {
-            (PatroniStore::Etcd3, true) | (PatroniStore::Raft, false) => None,
-            (PatroniStore::Etcd3, false) => Some(self.patroni.with_etcd3(&address)?),
+            (PatroniStore::Etcd3, true) if !needs_login => None,
+            (PatroniStore::Etcd3, _) => Some(self.patroni.with_etcd3(&self.etcd3)?),
+            (PatroniStore::Raft, false) => None,
             // Relative to the folder in which Patroni was started.
             (PatroniStore::Raft, true) if self.raft.data_dir.is_relative() => {
                 return Err(Failure::Failed(format!(
@@ -74,7 +91,7 @@ impl Files {
                     self.raft.self_addr
                 )));
             }
-            (PatroniStore::Raft, true) => Some(self.patroni.without_etcd3(&address)?),
+            (PatroniStore::Raft, true) => Some(self.patroni.without_etcd3(&self.etcd3.address)?),
         })
     }
 
@@ -157,22 +174,24 @@ impl Files {
         } else if state.exists() {
             found.extend(unwritable(state, access::check_directory(state)));
         }
-        if !self.patroni.has_etcd3() && member.etcd3.as_ref().is_some_and(|it| it.login.is_some()) {
-            found.push(format!(
-                "{}: add a section etcd3 with hosts: {}, and the username and password from \
-                 pg-witness's etcd3 settings",
-                order.patroni.display(),
-                self.listen()
-            ));
-        }
         found
+    }
+
+    /// Returns a warning if every local account can use the port after the migration.
+    pub(super) fn exposure(&self) -> Option<String> {
+        let existing = self.member().and_then(|it| it.etcd3.as_ref());
+        if existing.is_some_and(Etcd3Config::is_open) {
+            return Some(OPEN_PORT.into());
+        }
+        let changed = self.changed_patroni(PatroniStore::Etcd3).ok()?;
+        changed.as_ref().unwrap_or(&self.patroni).etcd3_exposure()
     }
 
     /// Returns the text of the configuration that is created for pg-witness.
     fn new_config(&self, order: &MigrateArgs) -> String {
         let patroni = std::path::absolute(&order.patroni);
         let patroni = patroni.as_deref().unwrap_or(&order.patroni);
-        member_config(&self.raft, &self.listen().to_string(), patroni)
+        member_config(&self.raft, &self.etcd3, patroni)
     }
 
     /// Loads [`Self::new_config`] without writing it.
@@ -196,27 +215,28 @@ impl Files {
     }
 
     /// Writes the files of this server, whose member is stopped.
-    pub(super) fn write(&mut self, order: &MigrateArgs, env: &Env) -> Result<(), Failure> {
+    pub(super) fn write(&self, order: &MigrateArgs, env: &Env) -> Result<(), Failure> {
         let patroni = self.changed_patroni(order.target)?;
         match order.target {
             PatroniStore::Raft => set_pysyncobj_aside(&self.raft)?,
-            PatroniStore::Etcd3 => self.prepare_member(order, env)?,
+            PatroniStore::Etcd3 => self.reset_member(order, env)?,
         }
-        Ok(patroni.as_ref().map_or(Ok(()), PatroniFile::write)?)
-    }
-
-    /// Gives pg-witness on this server its configuration and an empty state.
-    fn prepare_member(&mut self, order: &MigrateArgs, env: &Env) -> Result<(), Failure> {
-        if self.own.is_none() {
-            let source = ConfigSource::named(Some(order.config.clone()));
+        // Patroni's file comes first: after an interruption, the next run takes the password from it.
+        patroni.as_ref().map_or(Ok(()), PatroniFile::write)?;
+        if order.target == PatroniStore::Etcd3 && self.own.is_none() {
             create(&order.config, &self.new_config(order))
                 .map_err(|error| Failure::Failed(format!("{}: {error}", order.config.display())))?;
-            self.own = Some(config::load(&source, env).inspect_err(|_| {
-                let _ = fs::remove_file(&order.config);
-            })?);
         }
-        // State from before another member had this address must not vote again.
-        if let Some(member) = self.member().filter(|member| member.data_dir.exists()) {
+        Ok(())
+    }
+
+    /// Archives the state of pg-witness, which must not vote after another member had its address.
+    fn reset_member(&self, order: &MigrateArgs, env: &Env) -> Result<(), Failure> {
+        let own = match &self.own {
+            Some(own) => own,
+            None => &self.planned_config(order, env).map_err(Failure::Failed)?,
+        };
+        if let Some(member) = self.member_in(own).filter(|it| it.data_dir.exists()) {
             offline::reset(member).map_err(|error| Failure::Failed(error.to_string()))?;
         }
         Ok(())
@@ -271,7 +291,7 @@ fn cluster_name(scope: &str) -> String {
 }
 
 /// The configuration of a member that serves the Patroni beside it.
-fn member_config(raft: &ClusterConfig, address: &str, patroni: &Path) -> String {
+fn member_config(raft: &ClusterConfig, etcd3: &Etcd3Section, patroni: &Path) -> String {
     let json = |text: &str| encode(&text).unwrap_or_default();
     let partners: Vec<String> = raft
         .partner_addrs
@@ -299,7 +319,7 @@ fn member_config(raft: &ClusterConfig, address: &str, patroni: &Path) -> String 
             json(&patroni.to_string_lossy())
         ));
     }
-    keys.push(format!("\"etcd3\": {{\"listen\": {}}}", json(address)));
+    keys.push(etcd3.json());
     format!(
         "{{\n  \"data_dir\": \"/var/lib/pg-witness\",\n  \"clusters\": [\n    {{\n      {}\n    }}\n  ]\n}}\n",
         keys.join(",\n      ")
@@ -355,11 +375,11 @@ mod tests {
             let config = config::load(&ConfigSource::named(Some(file.into())), &Env::default());
             config.unwrap().clusters.remove(0)
         };
-        let raft = load(&patroni);
-        create(&own, &member_config(&raft, "127.0.0.1:2379", &patroni)).unwrap();
+        let (raft, etcd3) = (load(&patroni), Etcd3Section::new("1234"));
+        create(&own, &member_config(&raft, &etcd3, &patroni)).unwrap();
         let member = load(&own);
         assert_eq!(Path::new(member.commands.patroni_file()), patroni);
-        let with_default = member_config(&raft, "127.0.0.1:2379", Path::new(DEFAULT_PATRONI_FILE));
+        let with_default = member_config(&raft, &etcd3, Path::new(DEFAULT_PATRONI_FILE));
         assert!(!with_default.contains("patroni_config"), "{with_default}");
         assert_eq!(member.name, "orders-16");
         assert_eq!(

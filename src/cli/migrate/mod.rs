@@ -59,7 +59,7 @@ struct Findings {
 
 /// Looks, writes the files if it is told to, and prints the steps.
 pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> {
-    let mut files = Files::read(order, env)?;
+    let files = Files::read(order, env)?;
     let mut findings = reactor::block_on(look(order.target, &files));
     let mut next = findings.situation.next();
     if !findings.situation.is_written {
@@ -73,6 +73,9 @@ pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> 
     }
     if order.target == PatroniStore::Etcd3 {
         print(&advice(order, &findings, env));
+        if let Some(warning) = files.exposure() {
+            print(&format!("\nWarning: {warning}\n"));
+        }
     }
     // Once the files are written, the server is without a member until the steps are done.
     if next.is_some_and(|step| step <= MigrationStep::Write) {
@@ -80,10 +83,9 @@ pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> 
             print("\nNothing was changed. Repair what failed, and run this command again.\n");
             return Ok(commands::EXIT_FAILED.into());
         }
-        let listen = files.listen().to_string();
         print(&template::warning(
             order.target,
-            &listen,
+            &files.etcd3,
             files.patroni.header(),
         ));
         if order.writes && next == Some(MigrationStep::Write) {

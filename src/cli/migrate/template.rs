@@ -1,7 +1,8 @@
 //! Warns that a configuration management run may revert the edit of Patroni's file.
 
 use super::plan::PatroniStore;
-use crate::config::shown;
+use crate::config::{Etcd3Section, shown};
+use crate::util::secret::Secret;
 
 /// Phrases by which the header of a generated file identifies itself, in lower case.
 const MARKERS: [&str; 10] = [
@@ -18,10 +19,10 @@ const MARKERS: [&str; 10] = [
 ];
 
 /// Returns the paragraph that is printed before Patroni's file is edited. `header`: the comments at
-/// the top of that file. `listen`: the address of the store.
+/// the top of that file.
 pub(super) fn warning<'a>(
     target: PatroniStore,
-    listen: &str,
+    etcd3: &Etcd3Section,
     mut header: impl Iterator<Item = &'a str>,
 ) -> String {
     let marker = header.find(|comment| {
@@ -41,8 +42,8 @@ pub(super) fn warning<'a>(
     let change = match target {
         PatroniStore::Etcd3 => format!(
             "add this section to the template too. Otherwise the next run removes it. After a\n\
-             restart, Patroni then uses raft and waits forever for the port of pg-witness.\n\n    \
-             etcd3:\n      hosts: {listen}"
+             restart, Patroni then uses raft and waits forever for the port of pg-witness.\n\n    {}",
+            without_password(etcd3)
         ),
         PatroniStore::Raft => {
             "remove the section etcd3 from the template too. Otherwise the next run restores\n\
@@ -51,4 +52,15 @@ pub(super) fn warning<'a>(
         }
     };
     format!("\n{opening}\n{change}\n")
+}
+
+/// Returns the indented section with a placeholder for the password: S11 (secret redaction).
+fn without_password(etcd3: &Etcd3Section) -> String {
+    let (mut etcd3, mut explanation) = (etcd3.clone(), "");
+    if let Some((_, password)) = &mut etcd3.login {
+        *password = Secret::verbatim("PASSWORD");
+        explanation = "\n\nCopy PASSWORD from Patroni's file after the --write step. A generated password\n\
+                       differs on each server.";
+    }
+    etcd3.yaml().replace('\n', "\n    ") + explanation
 }

@@ -4,6 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 
 use super::*;
+use crate::config::Etcd3Section;
+use crate::util::secret::Secret;
 
 const RAFT: &str = "raft:\n  self_addr: 10.0.0.1:2222\n  partner_addrs: [10.0.0.2:2222, \
                     10.0.0.9:2222]\n  data_dir: /raft\n";
@@ -88,7 +90,8 @@ fn a_store_that_patroni_prefers_to_raft_is_refused_even_if_it_is_empty() {
 fn what_could_not_be_written_is_refused_at_the_first_look() {
     use PatroniStore::{Etcd3, Raft};
     let moved = format!("{RAFT}etcd3: {{host: localhost}}\n");
-    let moved_in_a_line = format!("{{{FLOW}, etcd3: {{host: localhost}}}}\n");
+    let moved_in_a_line =
+        format!("{{{FLOW}, etcd3: {{host: localhost, username: u, password: p}}}}\n");
     let cannot = "cannot be changed automatically";
     for (target, text, wanted) in [
         (Etcd3, format!("---\n{RAFT}"), ""),
@@ -127,11 +130,13 @@ fn template_warning_quotes_a_managed_header_and_is_general_otherwise() {
                 "remove the section etcd3 from the template",
             ),
         ] {
-            let warning = template::warning(target, "127.0.0.1:2379", file.header());
+            let warning = template::warning(target, &Etcd3Section::new("hunter2"), file.header());
+            assert!(!warning.contains("hunter2"), "{warning}");
             assert!(warning.contains(change), "{warning}");
             // Scripts run the line that begins with this word.
             assert!(!warning.contains("\nnext"), "{warning}");
-            assert_eq!(warning.split('"').nth(1), quoted, "{warning}");
+            let line = warning.lines().find(|line| line.starts_with('"'));
+            assert_eq!(line.map(|it| it.trim_matches('"')), quoted, "{warning}");
         }
     }
 }
@@ -206,7 +211,83 @@ fn all_obstacles_are_reported_together() {
     fs::write(&order.config, own).unwrap();
     fs::create_dir(directory.path().join("patroni.yml.new")).unwrap();
     let found = obstacles(&order, LocalMember::PgWitness);
-    for wanted in ["is a directory", "it is running", "username and password"] {
+    for wanted in ["is a directory", "it is running"] {
         assert!(found.contains(wanted), "{found}");
+    }
+}
+
+/// The scope names the state directory that `--write` resets, so no real cluster must have it.
+const SCOPE: &str = "scope: unit-test-of-migrate\n";
+
+/// Writes the files for `target`, and reads them again.
+fn migrated(order: &MigrateArgs, target: PatroniStore) -> Files {
+    let (mut order, env) = (order.clone(), Env::default());
+    order.target = target;
+    let files = Files::read(&order, &env).unwrap();
+    files.write(&order, &env).unwrap();
+    Files::read(&order, &env).unwrap()
+}
+
+/// Migrates to `etcd3`, and returns the login on which both files agree.
+fn migrated_login(order: &MigrateArgs) -> Option<(String, Secret)> {
+    assert_eq!(obstacles(order, LocalMember::Absent), "");
+    let files = migrated(order, PatroniStore::Etcd3);
+    let port = files.member().unwrap().etcd3.clone().unwrap();
+    assert_eq!(port.login, files.patroni.etcd3_login());
+    port.login
+}
+
+#[test]
+fn new_port_gets_a_random_password_that_survives_a_return_to_raft() {
+    let mut logins = std::collections::HashSet::new();
+    for section in [
+        "",
+        "etcd3:\n  hosts: 127.0.0.1:2379\n",
+        "etcd3: {host: localhost, username: u, password: ''}\n",
+        "etcd3: {url: 'http://localhost', username: u, password: ignored}\n",
+    ] {
+        let directory = tempfile::tempdir().unwrap();
+        let text = format!("{SCOPE}{section}{RAFT}");
+        let order = order_in(directory.path(), &text, "config");
+        let login = migrated_login(&order).unwrap();
+        assert_eq!(login.1.expose().len(), 32, "{section}");
+
+        migrated(&order, PatroniStore::Raft);
+        let restored = fs::read_to_string(&order.patroni).unwrap();
+        assert_eq!(restored.replace("# ", ""), text);
+        assert_eq!(migrated_login(&order).unwrap(), login);
+        assert!(logins.insert(login));
+    }
+}
+
+#[test]
+fn login_in_one_file_is_copied_to_the_other() {
+    let directory = tempfile::tempdir().unwrap();
+    let section = r#"etcd3: {host: localhost, username: 'no', password: 'a"\ #é'}"#;
+    let text = format!("{SCOPE}{RAFT}{section}\n");
+    let order = order_in(directory.path(), &text, "config");
+    let login = Some(("no".into(), Secret::verbatim(r#"a"\ #é"#)));
+    assert_eq!(migrated_login(&order), login);
+    assert_eq!(fs::read_to_string(&order.patroni).unwrap(), text);
+    migrated(&order, PatroniStore::Raft);
+    assert_eq!(migrated_login(&order), login);
+}
+
+#[test]
+fn open_port_of_an_older_release_is_migrated_with_a_warning() {
+    let directory = tempfile::tempdir().unwrap();
+    let text = format!(
+        "{RAFT}\n# Added by pg-witness migrate. Without this section Patroni uses raft again.\n\
+         etcd3:\n  hosts: 127.0.0.1:2379\n"
+    );
+    let order = order_in(directory.path(), &text, "config");
+    let own = r#"{"data_dir": "/state", "clusters": [{"name": "a", "self_addr": "10.0.0.1:2222",
+        "partner_addrs": ["10.0.0.2:2222"], "etcd3": {"listen": "127.0.0.1:2379"}}]}"#;
+    fs::write(&order.config, own).unwrap();
+    for (target, expected) in [(PatroniStore::Raft, RAFT), (PatroniStore::Etcd3, &text)] {
+        let files = migrated(&order, target);
+        assert!(files.is_written(target));
+        assert!(files.exposure().unwrap().contains("no password"));
+        assert_eq!(fs::read_to_string(&order.patroni).unwrap(), expected);
     }
 }

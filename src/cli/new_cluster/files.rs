@@ -4,17 +4,14 @@ use zeroize::Zeroizing;
 
 use super::args::{NewCluster, NewHost};
 use super::platform::{Platform, StaticAddress};
-use crate::config::DEFAULT_PATRONI_FILE;
+use crate::config::{DEFAULT_PATRONI_FILE, Etcd3Section};
 
 pub(super) const RAFT_PORT: u16 = 2222;
 pub(super) const POSTGRESQL_PORT: u16 = 5432;
 pub(super) const REST_API_PORT: u16 = 8008;
 pub(super) const STATUS_PORT: u16 = 8272;
 
-/// The address at which Patroni reaches the pg-witness on its own host.
-const DCS: &str = "127.0.0.1:2379";
-
-/// The user name for Patroni's REST API and for the `etcd3` port.
+/// The user name for Patroni's REST API.
 const USER: &str = "patroni";
 
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
@@ -72,11 +69,8 @@ fn only_if(condition: bool, text: &str) -> &str {
 fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {
     let address = |host: &NewHost| format!("\"{}:{RAFT_PORT}\"", host.address);
     let partners: Vec<_> = cluster.partners(host).map(address).collect();
-    let etcd3 = Zeroizing::new(format!(
-        r#",
-      "etcd3": {{"listen": "{DCS}", "user": "{USER}", "password": "{}"}}"#,
-        *secrets.etcd3
-    ));
+    let etcd3 = Zeroizing::new(Etcd3Section::new(&secrets.etcd3).json());
+    let etcd3 = Zeroizing::new(format!(",\n      {}", *etcd3));
     let http = format!(
         r#"
   "http": {{
@@ -182,11 +176,10 @@ ctl:
         include_str!("patroni.yml.in"),
         scope = cluster.name,
         name = server.name,
-        dcs = DCS,
+        etcd3 = Etcd3Section::new(&secrets.etcd3).yaml(),
         rest_api_listen = server.address.listen(REST_API_PORT),
         rest_api = server.address.with_port(REST_API_PORT),
         user = USER,
-        etcd3_password = *secrets.etcd3,
         rest_api_password = *secrets.rest_api,
         rest_api_tls = only_if(cluster.tls, rest_api_tls),
         create_role = only_if(cluster.stall_failover, &create_role),

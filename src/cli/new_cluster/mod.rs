@@ -6,16 +6,14 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
-use zeroize::Zeroizing;
-
 use self::args::NewCluster;
 use self::files::ClusterSecrets;
 use self::platform::Platform;
 use super::appliance::directory::new_key;
 use super::failure::Failure;
 use super::output::{print, write_private};
+use super::password;
 use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
-use crate::reactor;
 
 mod address;
 pub mod args;
@@ -48,17 +46,16 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         .mode(0o700)
         .create(directory)
         .map_err(failed)?;
-    let password = || Zeroizing::new(format!("{:032x}", reactor::draw::<u128>()));
-    let write_check = password();
+    let write_check = password::generate();
     let secrets = ClusterSecrets {
         write_check_verifier: postgres_protocol::password::scram_sha_256(write_check.as_bytes()),
         write_check,
-        raft: password(),
-        superuser: password(),
-        replication: password(),
-        rest_api: password(),
-        etcd3: password(),
-        status_token: password(),
+        raft: password::generate(),
+        superuser: password::generate(),
+        replication: password::generate(),
+        rest_api: password::generate(),
+        etcd3: password::generate(),
+        status_token: password::generate(),
     };
     let mut files = files::all(cluster, &secrets);
     if let (Platform::Appliance(_), Some(key)) = (&cluster.platform, new_key()) {

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt as _;
 
+use zeroize::Zeroizing;
+
 use super::*;
 use crate::cli::{Invocation, parse};
 use crate::config::{self, Bind, ConfigSource, Env, PatroniFile};

@@ -2,7 +2,7 @@
 
 use super::Folder;
 use crate::config::setting::names;
-use crate::config::{ConfigSource, Election, Env, keys, load, variables};
+use crate::config::{ConfigSource, Election, Env, Etcd3Section, keys, load, variables};
 
 /// The words in backticks of the first column of the table of the manual whose head
 /// begins with `head`.
@@ -118,11 +118,10 @@ fn the_example_of_a_data_nodes_member_can_be_pasted() {
     }
     let example = page.split("\n\n").find(|block| block.starts_with("    {"));
     let folder = Folder::new();
-    let password = folder.write("orders.password", 0o600, "hunter2");
-    let json = example.unwrap().replace(
-        "/etc/pg-witness/orders.password",
-        password.to_str().unwrap(),
-    );
+    folder.write("orders.password", 0o600, "hunter2");
+    let password = folder.write("etcd3.password", 0o600, "DCS_PASSWORD");
+    let directory = password.parent().unwrap().to_str().unwrap();
+    let json = example.unwrap().replace("/etc/pg-witness", directory);
     let source = ConfigSource {
         file: Some(folder.write("config", 0o600, &json)),
         ..ConfigSource::default()
@@ -131,5 +130,8 @@ fn the_example_of_a_data_nodes_member_can_be_pasted() {
     let cluster = &config.clusters[0];
     let etcd3 = cluster.etcd3.as_ref().unwrap();
     assert_eq!(etcd3.url, "http://127.0.0.1:2379");
+    let generated = Etcd3Section::new("DCS_PASSWORD");
+    assert_eq!(etcd3.login, generated.login);
+    assert!(page.contains(&generated.yaml().replace('\n', "\n    ")));
     assert_eq!(cluster.election, Election::Equal);
 }

@@ -27,6 +27,8 @@ pub enum Concern {
     VoteNotWanted,
     /// No Patroni uses the `etcd3` store of this data node.
     StoreUnused,
+    /// The `etcd3` port requires neither a password nor a client certificate.
+    StoreNoPassword,
     /// A write has not ended for seconds, now or lately.
     SlowDisk,
     /// `data_dir` is on a file system in RAM.
@@ -67,6 +69,7 @@ impl Concern {
             Self::SecondWitness => "second-witness",
             Self::VoteNotWanted => "vote-not-wanted",
             Self::StoreUnused => "store-unused",
+            Self::StoreNoPassword => "store-no-password",
             Self::SlowDisk => "slow-disk",
             Self::VolatileState => "volatile-state",
             Self::CutLine => "cut-line",
@@ -105,7 +108,7 @@ impl Concern {
             | Self::StoreTlsClient
             | Self::StoreTlsFailed
             | Self::DeadMember => Level::Warning,
-            Self::NoPassword | Self::VoteNotWanted => Level::Advice,
+            Self::NoPassword | Self::StoreNoPassword | Self::VoteNotWanted => Level::Advice,
         }
     }
 
@@ -144,6 +147,9 @@ impl Concern {
             Self::PasswordMismatch => about.into(),
             Self::NoPassword => format!(
                 "This Raft group has no password: anyone who can connect to {about} can change the DCS and the membership."
+            ),
+            Self::StoreNoPassword => format!(
+                "The etcd3 port {about} has no password: every local account can change the DCS, and so run commands as postgres."
             ),
             Self::NotStanding => format!("{opening} does not start a Raft election: {about}."),
             Self::CannotApply => format!(
@@ -196,7 +202,7 @@ impl Concern {
                 "Stop the process that uses the port, or correct bind_addr; pg-witness retries every second. If that process is Patroni, it uses the section raft: add the section etcd3 to {file}, and restart Patroni"
             ),
             Self::StoreUnused => &format!(
-                "Start Patroni on this server. If it is running, check that {file} has the section etcd3 with hosts: {about}; configuration management may have removed it. Without it, Patroni uses the section raft and waits forever for the port that pg-witness holds. Restore the section, in the template too, and restart Patroni"
+                "Start Patroni on this server. If it is running, check that {file} has the section etcd3 with hosts: {about} and the port's username and password; configuration management may have removed it. Without it, Patroni uses the section raft and waits forever for the port that pg-witness holds. Restore the section, in the template too, and restart Patroni"
             ),
             Self::NotDialled if is_board => {
                 "Check that self_addr in pg-witness.json on the SD card is this appliance's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
@@ -235,6 +241,9 @@ impl Concern {
             }
             Self::NoPassword => {
                 "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
+            }
+            Self::StoreNoPassword => {
+                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help etcd3"
             }
             Self::NotStanding => START_ALL,
             Self::CannotApply => {

@@ -185,7 +185,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 20] = [
+const CONCERNS: [(Concern, [bool; 2]); 21] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -194,6 +194,7 @@ const CONCERNS: [(Concern, [bool; 2]); 20] = [
     (Concern::SecondWitness, [false, false]),
     (Concern::VoteNotWanted, [false, false]),
     (Concern::StoreUnused, [false, false]),
+    (Concern::StoreNoPassword, [false, false]),
     (Concern::SlowDisk, [false, false]),
     (Concern::VolatileState, [false, false]),
     (Concern::Unresolved, [false, false]),

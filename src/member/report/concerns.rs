@@ -88,6 +88,9 @@ impl Member {
         if let Some(listen) = self.unused_store() {
             add(Concern::StoreUnused, &listen, None);
         }
+        if let Some(etcd3) = self.config.etcd3.as_ref().filter(|it| it.is_open()) {
+            add(Concern::StoreNoPassword, &etcd3.listen.to_string(), None);
+        }
         if self.is_open() {
             let about = reach(&self.me, &self.config.allow_from);
             add(Concern::NoPassword, &about, None);

@@ -26,3 +26,14 @@ def test_a_refusal_is_a_no_only_if_patroni_needs_the_request(tmp_path):
         assert reason_after("Patroni/9.0.0", of_tomorrow=True) == "store-refuses"
     finally:
         store.process.kill()
+
+
+def test_a_port_without_a_password_is_reported_as_advice(tmp_path):
+    page = f"127.0.0.1:{free_port()}"
+    store = PgWitness(tmp_path, page)
+    try:
+        with urllib.request.urlopen(f"http://{page}/status.json", timeout=LIMIT_S) as answer:
+            notes = json.load(answer)["status"]["clusters"][0]["notes"]
+        assert [note["level"] for note in notes if note["reason"] == "store-no-password"] == ["advice"]
+    finally:
+        store.process.kill()

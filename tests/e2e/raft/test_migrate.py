@@ -106,3 +106,15 @@ def test_a_configuration_directory_is_moved_and_restored(cluster, tmp_path):
         done = subprocess.run([*command, "--write", *options, directory], capture_output=True, text=True)
         assert done.returncode == 0, done
         assert yaml.safe_load(last.read_text()) == {"scope": "заказы", **added}
+
+
+@pytest.mark.sets("0.3.17")
+def test_a_new_port_gets_a_password_that_is_not_printed(cluster):
+    cluster.a.kill()
+    command = migrate_a(cluster, f"127.0.0.1:{free_port()}")
+    done = subprocess.run([*command, "--write"], capture_output=True, text=True)
+    assert done.returncode == 0, done
+    port = json.loads(Path(command[-2]).read_text())["clusters"][0]["etcd3"]
+    section = yaml.safe_load(Path(command[-1]).read_text())["etcd3"]
+    assert section == {"hosts": port["listen"], "username": port["user"], "password": port["password"]}
+    assert port["password"] not in done.stdout + done.stderr
