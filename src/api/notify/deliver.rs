@@ -145,7 +145,8 @@ async fn send_over_tcp(server: &Endpoint, frame: &[u8], is_test: bool) -> io::Re
     if stream.is_tls() {
         return stream.close().await.map(|()| Delivery::Accepted);
     }
-    Ok(match closes_with_tls_alert(stream).await {
+    let closed = within(limits::CLOSE_TIME_MAX, closes_with_tls_alert(stream)).await;
+    Ok(match closed.unwrap_or(Ok(false)) {
         Err(error) => Delivery::Failed(format!("{error}; if the port uses TLS, write tls://")),
         Ok(has_alert) if has_alert || (is_test && expects_tls(server).await) => {
             Delivery::Failed("the server expects TLS; write tls://".into())
@@ -157,20 +158,28 @@ async fn send_over_tcp(server: &Endpoint, frame: &[u8], is_test: bool) -> io::Re
 /// Returns `true` if the server answers an empty connection with a TLS alert. rsyslog does so, whereas
 /// it may discard plain text silently. A handshake would put binary data into a plain server's log.
 async fn expects_tls(server: &Endpoint) -> bool {
-    let attempt = async { closes_with_tls_alert(server.connect().await?).await };
-    attempt.await.unwrap_or(false)
+    let attempts = async {
+        for _ in 0..limits::SYSLOG_TLS_CHECKS {
+            if let Ok(stream) = server.connect().await
+                && matches!(closes_with_tls_alert(stream).await, Ok(true))
+            {
+                return true;
+            }
+        }
+        false
+    };
+    within(limits::SYSLOG_TLS_CHECK_TIME_MAX, attempts).await == Some(true)
 }
 
 /// Closes a plain connection, and returns `true` if the server replies with a TLS alert.
 async fn closes_with_tls_alert(stream: Stream) -> io::Result<bool> {
     let mut first = [0];
-    let close = async {
-        stream.finish().await;
-        stream.read(&mut first).await?;
-        stream.drain().await
-    };
-    within(limits::CLOSE_TIME_MAX, close).await.transpose()?;
-    Ok(first == [ALERT_RECORD])
+    stream.finish().await;
+    stream.read(&mut first).await?;
+    if first == [ALERT_RECORD] {
+        return Ok(true);
+    }
+    stream.drain().await.map(|()| false)
 }
 
 /// Sends a request. `format` is that of its body.

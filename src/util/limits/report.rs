@@ -130,6 +130,13 @@ pub const NOTIFY_URL_BYTES_MAX: usize = 2048;
 /// Longest time for one attempt to notify a target, and for a command of `on_change`.
 pub const NOTIFY_TIME_MAX: Duration = Duration::from_secs(20);
 
+/// Number of empty connections with which a test notification checks a syslog port for TLS. rsyslog
+/// occasionally closes one without an alert.
+pub const SYSLOG_TLS_CHECKS: usize = 3;
+
+/// Time limit for all of those connections. A server that is busy or starting replies late.
+pub const SYSLOG_TLS_CHECK_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// How much longer a mail relay may take to check a mail before it accepts it (RFC 5321,
 /// 4.5.3.2.6): one that is given up then is delivered all the same, and sent again.
 pub const MAIL_CHECK_TIME_MAX: Duration = Duration::from_secs(600);

@@ -1,8 +1,10 @@
 """Notifications over TLS: logins, client certificates, the sources of trust, and each way to fail."""
 
+import itertools
 import socketserver
 import ssl
 import threading
+import time
 from pathlib import Path
 
 import pytest
@@ -192,12 +194,17 @@ def test_plain_text_to_a_tls_port_fails_and_suggests_tls(tmp_path, start, author
     assert "FAILED" in results["syslog-1"] and "tls://" in results["syslog-1"], results
 
 
-@pytest.mark.parametrize("alerts_after_text", [True, False])
-def test_tls_port_is_recognized_without_a_reset(tmp_path, alerts_after_text):
-    """rsyslog 8.2504 may read all of the plain text, and then close with or without an alert."""
+@pytest.mark.parametrize("silent_connections, delay_s", [(0, 0), (1, 0), (2, 0), (1, 2)])
+def test_tls_port_is_recognized_without_a_reset(tmp_path, silent_connections, delay_s):
+    """rsyslog 8.2504 may read all of the plain text, and then close with or without an alert. It can do the same
+    with an empty connection, and replies late on a busy host."""
+    connections = itertools.count()
+
     class Handler(socketserver.StreamRequestHandler):
         def handle(self):
-            if bool(self.rfile.read()) == alerts_after_text:
+            self.rfile.read()
+            if next(connections) == silent_connections:
+                time.sleep(delay_s)
                 self.wfile.write(bytes.fromhex("15030300020232"))
 
     with socketserver.TCPServer(("127.0.0.1", 0), Handler) as server:
