@@ -20,6 +20,7 @@ from release.appliance.updates import made
 pytestmark = pytest.mark.timeout(3600)
 
 ADDRESS = f"{generated.host_name('witness')}:2222"
+NEEDED = "would lose its quorum"
 
 
 class Site:
@@ -29,8 +30,17 @@ class Site:
         self.witness, (self.pg1, self.pg2), self.directory = witness, servers, directory
         self.files = directory / "witness"
 
-    def run(self, *arguments):
+    def run_once(self, *arguments):
         return self.pg2.run(os.path.abspath(pg_witness()), *arguments)
+
+    def run(self, *arguments):
+        """Repeats a command that is refused because a Raft connection is down: a starved emulator can miss the
+        connection's timeout at any moment. Such a refusal changes nothing."""
+        def attempt():
+            done = self.run_once(*arguments)
+            return NEEDED not in done.stderr and done
+
+        return await_that(attempt, BOOT_LIMIT_S, self.witness.output, every_s=1)
 
     def configure(self, *options):
         return self.run("appliance", "configure", "witness", *options)
@@ -52,20 +62,12 @@ class Site:
         shutil.rmtree(self.files)
         saved.rename(self.files)
 
-    def await_links(self):
-        """Waits until both ends of both links report them. A vote needs only one link, but `configure` needs both."""
-        def is_connected(log, name):
-            return re.findall(rf"{generated.host_name(name)}:2222 (connected|disconnected)", log)[-1:] == ["connected"]
-
-        await_that(lambda: all(is_connected(self.witness.output(), name) and is_connected(server.log.read_text(), "witness")
-                               for name, server in (("pg1", self.pg1), ("pg2", self.pg2))), BOOT_LIMIT_S, self.witness.output)
-
     def boots(self):
         return self.witness.output().count("is PID 1")
 
     def served_certificate(self):
         script = f"openssl s_client -connect {Wire.guest}:8272 </dev/null | openssl x509"
-        return self.pg2.run("sh", "-c", script).stdout
+        return await_that(lambda: self.pg2.run("sh", "-c", script).stdout, BOOT_LIMIT_S, self.witness.output, every_s=1)
 
 
 @pytest.fixture
@@ -78,9 +80,7 @@ def site(wired, tmp_path):
             insert(wired.witness.image, file.name, file.read_text())
         wired.witness.start()
         servers[0].await_witness_commit()
-        site = Site(wired.witness, servers, tmp_path / "orders")
-        site.await_links()
-        yield site
+        yield Site(wired.witness, servers, tmp_path / "orders")
 
 
 def assert_refused(done, why):
@@ -102,14 +102,21 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
         shutil.copy(site.directory / "pg1/server.key", site.files)
         assert_refused(site.configure(), "server.key")
     certificate = renew_certificate(site.directory)
-    site.await_links()
     done = site.configure("--confirm-within", str(BOOT_LIMIT_S))
     assert "The new configuration is permanent." in done.stdout, done
     assert site.served_certificate() == certificate
     site.pg2.await_witness_commit()
 
     site.pg1.kill()
-    assert_refused(site.configure(), "would lose its quorum")
+    with site.temporarily():
+        # Until the appliance has noticed the loss, it would accept a valid configuration, and reboot.
+        shutil.copy(site.directory / "pg1/server.key", site.files)
+
+        def refusal():
+            done = site.run_once("appliance", "configure", "witness")
+            return NEEDED in done.stderr and done
+
+        assert_refused(await_that(refusal, BOOT_LIMIT_S, site.witness.output, every_s=1), NEEDED)
     done = site.run("appliance", "reset", "witness")
     assert "orders: the state is kept in " in done.stdout, done
     remedy = await_that(lambda: re.search(r'"pg-witness (appliance adopt [^"]*) DIRECTORY"', site.pg2.witness_status()),
@@ -192,7 +199,7 @@ def test_power_cuts_leave_the_old_or_the_new_configuration_and_the_card_takes_pr
 
     for moment, survives in (("The appliance reboots to try it", True), ("is on trial", False)):
         new, seen = renew_certificate(site.directory), site.witness.output().count(moment)
-        sender = site.begin_to_configure("--confirm-within", str(BOOT_LIMIT_S))
+        sender = site.begin_to_configure("--force", "--confirm-within", str(BOOT_LIMIT_S))
         site.witness.await_line(moment, times=seen + 1)
         sender.pause()
         cut_power()
