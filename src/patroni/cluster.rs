@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use super::settings::values::integer;
-use super::timelines::switchpoint;
+use super::timelines::{LatestTimeline, switchpoint};
 use super::{Config, Key, Member, MemberKey, Name, Sync};
 use crate::util::format::ms;
 use crate::util::json::{Object, count};
@@ -63,6 +63,8 @@ pub struct ClusterState {
     pub requested: Option<Requested>,
     /// The number of timelines that have ended.
     pub history: Option<u64>,
+    /// The latest timeline that a primary has recorded.
+    pub latest_timeline: LatestTimeline,
     /// The position at which each timeline of a member has ended, if it has.
     pub switchpoints: Vec<(u64, u64)>,
     /// The database system identifier.
@@ -236,6 +238,7 @@ impl<'a> Rows<'a> {
             failsafe_members: failsafe.into_iter().map(Name::from).collect(),
             requested: self.value(Key::Failover).and_then(Requested::parse),
             history: history.and_then(count),
+            latest_timeline: LatestTimeline::parse(history.unwrap_or_default()),
             switchpoints: timelines.into_iter().filter_map(ended).collect(),
             system_identifier: identifier.map(Name::from),
             abandoned: self.are_abandoned(),

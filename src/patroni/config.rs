@@ -136,6 +136,11 @@ pub fn is_bound_by_sync(config: &str, member: &MemberKey<'_>) -> bool {
     mode != SyncMode::Off && !is_standby(config) && !is_on(config, "pause")
 }
 
+/// Returns `true` if the value of the dynamic configuration pauses Patroni.
+pub fn is_paused(config: &str) -> bool {
+    Object::parse(config).is_some_and(|config| is_on(&config, "pause"))
+}
+
 /// Implements Patroni's `is_standby_cluster`.
 fn is_standby(config: &Object<'_>) -> bool {
     let section = config.object("standby_cluster").unwrap_or_default();

@@ -1,6 +1,33 @@
 //! The `history` key, which has one entry for each timeline that has ended.
 
-use crate::util::json::elements;
+use super::Name;
+use crate::util::json::{elements, string};
+
+/// The latest timeline in the `history` key.
+#[derive(Debug, Clone, Default)]
+pub struct LatestTimeline {
+    /// The timeline ID.
+    pub id: u64,
+    /// The primary that recorded the timeline.
+    pub primary: Option<Name>,
+}
+
+impl LatestTimeline {
+    /// Reads the value of the `history` key.
+    pub fn parse(history: &str) -> Self {
+        let entry = elements(history).last().unwrap_or_default();
+        Self {
+            id: last_timeline(history),
+            primary: elements(entry).nth(4).and_then(string).map(Name::from),
+        }
+    }
+
+    /// Returns `true` if another server has led a later timeline than `timeline`. A server that is
+    /// behind its own timeline has been restored or upgraded, and has no successor.
+    pub fn supersedes(&self, server: &str, timeline: u64) -> bool {
+        timeline < self.id && self.primary.as_ref().is_none_or(|it| *it != server)
+    }
+}
 
 /// Returns the position at which `timeline` ended, from the value of the `history` key.
 pub fn switchpoint(history: &str, timeline: u64) -> Option<u64> {

@@ -192,6 +192,11 @@ fn text(key: &str) -> Option<String> {
     read(&format!("\"{key}\""))
 }
 
+/// Returns the string in `json`, or `None` for any other value.
+pub fn string(json: &str) -> Option<String> {
+    read(json)
+}
+
 /// A value, whose depth was asked before.
 fn read<T: DeserializeOwned>(json: &str) -> Option<T> {
     let mut unescaped = vec![0; json.len()];

@@ -167,8 +167,13 @@ fn unsettled(scope: &Scope, standbys: Standbys<'_>) -> Option<Verdict> {
             &Diagnosis::new(why, "Correct it with patronictl edit-config"),
         ));
     }
+    if let Some(old) = scope.replicas().find(|it| scope.is_superseded_primary(it)) {
+        return Some(superseded_primary(scope, &old.name));
+    }
     let primary = match key_holder(scope) {
-        Ok(_) if scope.config.paused => return Some(vacancy::paused()),
+        Ok(primary) if scope.config.paused => {
+            return Some(second_primary(scope, standbys, primary).unwrap_or_else(vacancy::paused));
+        }
         Ok(primary) => primary,
         Err(vacancy) => return Some(vacancy.verdict(scope, standbys)),
     };
@@ -195,6 +200,23 @@ fn by_an_old_copy(raft: &Raft, scope: &Scope) -> Verdict {
     let objection = primary.and_then(|it| quorum::objection(raft, scope, &it.to_string()));
     let certain = objection.filter(|it| it.answer == FailoverAnswer::No);
     certain.unwrap_or_else(|| quorum::old_copy(raft))
+}
+
+/// Returns the verdict about a primary that S27 (no return of an old primary) refuses in a pause.
+fn superseded_primary(scope: &Scope, name: &Name) -> Verdict {
+    let latest = &scope.keys.latest_timeline;
+    let successor = latest.primary.as_ref();
+    let successor = successor.map_or("its successor".into(), ToString::to_string);
+    let why = format!(
+        "{name} is a primary on an old timeline: it lacks the commits of {successor} on timeline {}. \
+         Patroni is paused, and does not demote it.",
+        latest.id
+    );
+    let advice = format!(
+        "Stop PostgreSQL on {name}, make sure that PostgreSQL and Patroni run on {successor}, and \
+         then end the pause. To keep {name} instead, see pg-witness help troubleshooting"
+    );
+    Verdict::no(VerdictReason::SecondPrimary, &Diagnosis::new(why, advice))
 }
 
 /// Split brain is worse than any failure that may follow.

@@ -45,6 +45,11 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     };
     let rank = |it: &&Server| (fault(it).is_none(), scope.is_primary(it));
     if let Some(primary) = with(Seen::Yes).max_by_key(rank) {
+        if is_current && scope.is_superseded_primary(primary) {
+            let name = &primary.name;
+            let why = format!("{name} is on an old timeline, so its commits wait or will be lost.");
+            return Writes::no(WritesReason::NoPrimary, &why);
+        }
         let is_managed = is_current && scope.is_primary(primary) && !primary.stale;
         let blocked = fault(primary).or_else(|| refusal(primary));
         let blocked =

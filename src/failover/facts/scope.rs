@@ -80,6 +80,17 @@ impl Scope {
         was_primary && !self.is_primary(server) && (server.stale || !server.is_running())
     }
 
+    /// Returns `true` if a pause keeps the server running as a primary without the leader key, although
+    /// another server has led a later timeline.
+    pub fn is_superseded_primary(&self, server: &Server) -> bool {
+        let is_behind = |own| self.keys.latest_timeline.supersedes(server.name.raw(), own);
+        self.config.paused
+            && !self.is_primary(server)
+            && !server.stale
+            && server.key.says_primary()
+            && server.key.timeline.is_some_and(is_behind)
+    }
+
     /// Returns the primary's timeline.
     pub fn timeline(&self) -> Option<u64> {
         self.primary_member()?.key.timeline

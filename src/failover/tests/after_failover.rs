@@ -78,3 +78,36 @@ fn diverged_former_primary_would_be_promoted_with_loss() {
     assert_eq!(risks(&cluster).machines[0].what_if.outcome, "writes-lost");
     assert_eq!(scope.scope.members[1].wal.lag_bytes, None);
 }
+
+/// Returns a paused cluster without a leader, in which `primary` has led a later timeline than that of a.
+fn paused_after(primary: &str) -> Case {
+    let mut case = Case::healthy();
+    case.config(r#""pause": true"#);
+    case.remove("leader");
+    case.set("history", format!(r#"[[3, 7, "z", "2026", "{primary}"]]"#));
+    case
+}
+
+#[test]
+fn superseded_primary_in_a_pause_is_split_brain_and_an_outage() {
+    let mut case = paused_after("b");
+    case.probes.clear();
+    case.lasted_s = 60;
+    let cluster = case.judged();
+    assert_eq!(cluster.failover.answer, FailoverAnswer::No);
+    assert_eq!(cluster.condition.sentence, "Risk of split brain.");
+    assert_eq!(cluster.writes.level, Some(Level::Alarm));
+    let advice = cluster.failover.remedy.unwrap().advice;
+    assert!(advice.starts_with("Stop PostgreSQL on a,"), "{advice}");
+
+    let restored = paused_after("a").judged();
+    assert_eq!(restored.failover.reason, VerdictReason::Paused);
+}
+
+#[test]
+fn pause_does_not_hide_a_second_primary() {
+    let mut case = Case::healthy();
+    case.config(r#""pause": true"#);
+    case.rest_api("b", |it| it.is_primary = true);
+    assert_eq!(case.judged().failover.reason, VerdictReason::SecondPrimary);
+}

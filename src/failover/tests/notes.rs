@@ -15,7 +15,7 @@ const NOTES: &[Row3] = &[
         "two primaries, where we may ask",
         |c| {
             c.in_recovery("b", false);
-            c.config("\"pause\": true");
+            c.age("leader", 20, 10);
         },
         "b does not hold the leader key, but its PostgreSQL reports that it is a primary.",
     ),

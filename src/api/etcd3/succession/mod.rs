@@ -3,11 +3,13 @@
 //!
 //! Patroni makes that decision from its cached copy of the store, which can predate a whole
 //! failover. etcd checks only that the key is absent, so an old primary can take the key after its
-//! successor has acknowledged commits and stopped. Two rules refuse that:
+//! successor has acknowledged commits and stopped. Three rules refuse that:
 //!
 //! * An *update* of the key recreates it only for its last holder.
 //! * In synchronous mode, only a member that the `sync` key names may create it, unless an operator
 //!   has chosen another.
+//! * In a pause, Patroni lets any running primary take the key. The second rule is then replaced: a
+//!   primary may not create the key if another server has led a later timeline.
 //!
 //! After `pg-witness recover`, only the primary that the operator has confirmed may create it: S28
 //! (forced recovery).
@@ -21,8 +23,10 @@ use pysyncobj::Value;
 use super::request::Put;
 use crate::kv::Store;
 use crate::patroni::recovery::confirmed_primary;
-use crate::patroni::timelines::last_timeline;
-use crate::patroni::{Key, MemberKey, Name, ReportedRole, Requested, Sync, is_bound_by_sync};
+use crate::patroni::timelines::{LatestTimeline, last_timeline};
+use crate::patroni::{
+    Key, MemberKey, Name, ReportedRole, Requested, Sync, is_bound_by_sync, is_paused,
+};
 use crate::raft::holders::LastHolder;
 use crate::util::bugs::{Bug, planted};
 use crate::util::text;
@@ -59,6 +63,8 @@ pub enum Refusal {
     Succeeded(String),
     /// The `sync` key names this other member as the leader, and omits the claimant.
     NotSynchronous(String),
+    /// Another member has led this timeline, which the claimant has not reported.
+    TimelineBehind(u64),
     /// The operator has confirmed this other member as the primary of a recovered group.
     NotConfirmed(String),
 }
@@ -66,6 +72,12 @@ pub enum Refusal {
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (name, why) = match self {
+            Self::TimelineBehind(latest) => {
+                return write!(
+                    f,
+                    "that member has not reported the latest timeline, {latest}"
+                );
+            }
             Self::Succeeded(name) => (name, "has been the primary more recently"),
             Self::NotConfirmed(name) => (name, "was named as the primary in pg-witness recover"),
             Self::NotSynchronous(name) => (
@@ -125,6 +137,8 @@ impl<'a> ClusterKeys<'a> {
             Ruling::Allow
         } else if let Some(leader) = self.leader_that_excludes_claimant() {
             Ruling::Refuse(Refusal::NotSynchronous(leader))
+        } else if let Some(latest) = self.timeline_that_excludes_claimant() {
+            Ruling::Refuse(Refusal::TimelineBehind(latest))
         } else if is_update && holder == LastHolder::Unknown {
             Ruling::Undecidable
         } else {
@@ -154,15 +168,44 @@ impl<'a> ClusterKeys<'a> {
         let Sync {
             leader, standbys, ..
         } = Sync::parse(self.value(Key::Sync))?;
-        let is_claimant = |name: &Name| name.raw().to_lowercase() == self.name.to_lowercase();
-        let is_named = is_claimant(&leader) || standbys.iter().any(is_claimant);
-        let candidate = Requested::parse(self.value(Key::Failover)).and_then(|it| it.to);
+        let is_named = self.is_claimant(&leader) || standbys.iter().any(|it| self.is_claimant(it));
         let member = MemberKey::parse(self.value(Key::Member(self.name)));
         let may_lead = is_named
             || !is_bound_by_sync(self.value(Key::Config), &member)
-            || candidate.as_ref().is_some_and(is_claimant)
+            || self.is_candidate()
             || self.has_current_reason(&member);
         (!may_lead).then(|| leader.raw().into())
+    }
+
+    /// Returns the latest timeline if the cluster is paused and the claimant may be the primary of an
+    /// earlier one. Outside a pause, Patroni compares the timelines itself.
+    fn timeline_that_excludes_claimant(&self) -> Option<u64> {
+        // `pg_upgrade` restarts at timeline 1, and Patroni then requires a reset of `initialize`.
+        let is_same_database = self.written(Key::Initialize)? < self.written(Key::History)?;
+        let member = MemberKey::parse(self.value(Key::Member(self.name)));
+        let timeline = match (member.role(), member.timeline()) {
+            // In a pause, only an operator promotes a running standby.
+            (ReportedRole::Replica | ReportedRole::StandbyLeader, Some(_)) => return None,
+            // After `pg_ctl start`, Patroni claims the key before it reports a timeline. A refusal
+            // demotes nothing in a pause, and the claim is repeated in the next cycle.
+            (_, timeline) => timeline.unwrap_or(1),
+        };
+        let latest = LatestTimeline::parse(self.value(Key::History));
+        let is_excluded = is_same_database
+            && is_paused(self.value(Key::Config))
+            && latest.supersedes(self.name, timeline)
+            && !self.is_candidate();
+        is_excluded.then_some(latest.id)
+    }
+
+    fn is_claimant(&self, name: &Name) -> bool {
+        name.raw().to_lowercase() == self.name.to_lowercase()
+    }
+
+    /// Returns `true` if an operator has requested a failover to the claimant.
+    fn is_candidate(&self) -> bool {
+        let candidate = Requested::parse(self.value(Key::Failover)).and_then(|it| it.to);
+        candidate.is_some_and(|it| self.is_claimant(&it))
     }
 
     /// Returns `true` if the claimant has reported since `sync` last changed, and is not an old

@@ -13,6 +13,9 @@ const BOTH: Key = ("sync", r#"{"leader":"old","sync_standby":"new"}"#);
 const OLD_PRIMARY: Key = ("members/old", r#"{"role":"primary","timeline":1}"#);
 const OLD_STANDBY: Key = ("members/old", r#"{"role":"replica","timeline":1}"#);
 const PROMOTED: Key = ("members/old", r#"{"role":"primary","timeline":2}"#);
+const PAUSED: Key = ("config", r#"{"synchronous_mode":true,"pause":true}"#);
+const NEW_LED_2: Key = ("history", r#"[[1,96,"no target","2026","new"]]"#);
+const STOPPED: Key = ("members/old", r#"{"role":"primary","state":"stopped"}"#);
 
 /// Returns a holder whose write is later than that of any other key.
 const fn held_by(name: &str) -> LastHolder<'_> {
@@ -94,7 +97,6 @@ fn member_that_sync_omits_acquires_the_key_only_for_a_current_reason() {
     let allowed = || Ruling::Allow;
     let config = |json| ("config", json);
     let failover = |json| ("failover", json);
-    let paused = config(r#"{"synchronous_mode":true,"pause":true}"#);
     let follows = config(r#"{"synchronous_mode":true,"standby_cluster":{"host":"a"}}"#);
     let named = ("sync", r#"{"leader":"new","sync_standby":"third,OLD"}"#);
     let history = ("history", r#"[[1,96,"no recovery target specified"]]"#);
@@ -119,12 +121,76 @@ fn member_that_sync_omits_acquires_the_key_only_for_a_current_reason() {
         (&[SYNCHRONOUS, named], allowed()),
         (&[SYNCHRONOUS, ("sync", "{}")], allowed()),
         (&[config("{}"), ONLY_NEW], allowed()),
-        (&[paused, ONLY_NEW], allowed()),
+        (&[PAUSED, ONLY_NEW], allowed()),
         (&[follows, ONLY_NEW], allowed()),
     ] {
         let keys = [&[INITIALIZE], keys].concat();
         let found = ruling(Acquisition, held_by("new"), &keys);
         assert_eq!(found, expected, "{keys:?}");
+    }
+}
+
+#[test]
+fn primary_of_an_earlier_timeline_is_refused_in_a_pause() {
+    let asynchronous = ("config", r#"{"pause":true}"#);
+    let demoted = ("members/old", r#"{"role":"demoted"}"#);
+    for keys in [
+        &[PAUSED, ONLY_NEW, OLD_PRIMARY][..],
+        &[PAUSED, BOTH, OLD_PRIMARY],
+        &[asynchronous, OLD_PRIMARY],
+        &[PAUSED, ONLY_NEW, STOPPED],
+        &[PAUSED, ONLY_NEW, demoted],
+        &[PAUSED, ONLY_NEW],
+    ] {
+        let keys = [&[INITIALIZE, NEW_LED_2], keys].concat();
+        for holder in [held_by("new"), LastHolder::Unknown] {
+            let found = ruling(Acquisition, holder, &keys);
+            assert_eq!(
+                found,
+                Ruling::Refuse(Refusal::TimelineBehind(2)),
+                "{keys:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn maintenance_in_a_pause_gets_the_key() {
+    let restored = ("members/old", r#"{"role":"primary","timeline":3}"#);
+    let own = ("history", r#"[[1,96,"no target","2026","old"]]"#);
+    let chosen = ("failover", r#"{"member":"old"}"#);
+    for (case, keys) in [
+        ("rename", &[INITIALIZE, NEW_LED_2, PROMOTED][..]),
+        (
+            "rename on timeline 1",
+            &[INITIALIZE, ("history", "[]"), STOPPED],
+        ),
+        ("pg_ctl promote", &[INITIALIZE, NEW_LED_2, OLD_STANDBY]),
+        (
+            "forced failover",
+            &[INITIALIZE, NEW_LED_2, OLD_PRIMARY, chosen],
+        ),
+        ("pg_upgrade", &[NEW_LED_2, OLD_PRIMARY]),
+        (
+            "pg_upgrade, new ID set",
+            &[NEW_LED_2, INITIALIZE, OLD_PRIMARY],
+        ),
+        (
+            "restore to a new timeline",
+            &[INITIALIZE, NEW_LED_2, restored],
+        ),
+        (
+            "restore of the last primary",
+            &[INITIALIZE, own, OLD_PRIMARY],
+        ),
+        ("restore without history", &[INITIALIZE, OLD_PRIMARY]),
+    ] {
+        let keys = [keys, &[PAUSED, ONLY_NEW]].concat();
+        assert_eq!(
+            ruling(Acquisition, held_by("new"), &keys),
+            Ruling::Allow,
+            "{case}"
+        );
     }
 }
 
