@@ -1,5 +1,6 @@
 //! Formats the output of `recover`: the evidence, the possible loss and the next steps.
 
+use std::cmp::Ordering;
 use std::fmt::Write as _;
 
 use pysyncobj::address::Address;
@@ -22,6 +23,8 @@ struct ServerState {
     role: &'static str,
     timeline: Option<u64>,
     lsn: Option<u64>,
+    /// Whether `lsn` is the current end of the WAL. A recorded LSN is only a lower bound.
+    is_current: bool,
     source: &'static str,
 }
 
@@ -38,6 +41,7 @@ impl ServerState {
                 role,
                 timeline: report.timeline,
                 lsn: report.written.max(report.received).max(report.replayed),
+                is_current: true,
                 source: "Patroni, now",
             };
         }
@@ -52,11 +56,17 @@ impl ServerState {
             },
             timeline: record.timeline,
             lsn: record.lsn,
+            is_current: false,
         }
     }
 
-    fn position(&self) -> Option<(u64, u64)> {
-        self.timeline.zip(self.lsn)
+    /// Compares this server's position with the end of the other's WAL, if that is known.
+    fn compare(&self, other: &Self) -> Option<Ordering> {
+        match self.timeline?.cmp(&other.timeline?) {
+            Ordering::Equal if other.is_current => Some(self.lsn?.cmp(&other.lsn?)),
+            Ordering::Equal => None,
+            order => Some(order),
+        }
     }
 }
 
@@ -83,11 +93,11 @@ pub(super) fn findings(config: &ClusterConfig, found: &Inspection, reports: &Rep
     let (name, saved) = (&config.name, &found.saved);
     let mut out = line(&match (saved.generation(), saved.written()) {
         (None, _) => format!("{name}: the Raft state of this host is empty."),
-        (Some(_), None) => format!("{name}: the Raft state of this host has no keys."),
+        (Some(_), None) => format!("{name}: the Raft state of this host has no committed keys."),
         (Some(_), Some(written)) => {
             let age = reactor::wall_clock().duration_since(written);
             format!(
-                "{name}: the Raft state of this host was last written {} ago, at {}. It ends with entry {}.",
+                "{name}: the last committed write in the Raft state of this host was {} ago, at {}. The log ends with entry {}.",
                 seconds(ms(age.unwrap_or_default())),
                 utc_seconds(written),
                 saved.last().index
@@ -185,21 +195,30 @@ pub(super) fn cost(found: &Inspection, choices: &[Choice<'_>], reports: &Reports
     out
 }
 
-/// Returns the evidence that the chosen server lacks commits.
+/// Returns the reasons to suspect that the chosen server lacks commits.
 fn doubts(choice: &Choice<'_>, reports: &Reports) -> Vec<String> {
     let (cluster, primary) = (choice.cluster, shown(&choice.primary));
-    let position = |name: &str| ServerState::of(cluster, name, reports).position();
-    let chosen = position(&choice.primary);
-    let names = cluster.servers.keys();
-    let ahead = names.filter(|name| chosen.is_some() && position(name) > chosen);
-    let ahead = ahead.map(|name| format!("{} is ahead of {primary}.", shown(name)));
-    let is_synchronous = cluster.synchronous_standbys.contains(&choice.primary);
-    let last = cluster.last_primary.as_ref();
-    let last = last.filter(|last| **last != choice.primary && !is_synchronous);
-    let last = last.map(|last| {
-        format!("According to this state, {primary} was not a synchronous standby of {}, and may lack acknowledged commits.", shown(last))
-    });
-    ahead.chain(last).collect()
+    let chosen = ServerState::of(cluster, &choice.primary, reports);
+    let doubt = |name: &String| {
+        let other = ServerState::of(cluster, name, reports);
+        let was_primary = cluster.last_primary.as_ref() == Some(name);
+        let name = shown(name);
+        if other.compare(&chosen) == Some(Ordering::Greater) {
+            Some(format!("{name} is ahead of {primary}."))
+        } else if !was_primary || chosen.compare(&other).is_some_and(Ordering::is_ge) {
+            None
+        } else if cluster.synchronous_standbys.contains(&choice.primary) {
+            Some(format!(
+                "{name} was the last known primary, and may have committed without {primary} since this state was written. Choose {name} unless its data is lost or its WAL is behind."
+            ))
+        } else {
+            Some(format!(
+                "According to this state, {primary} was not a synchronous standby of {name}, and may lack acknowledged commits."
+            ))
+        }
+    };
+    let others = cluster.servers.keys().filter(|it| **it != choice.primary);
+    others.filter_map(doubt).collect()
 }
 
 /// Returns the steps of a recovery that has not been confirmed yet.
@@ -208,7 +227,7 @@ pub(super) fn plan(config: &ClusterConfig, names: Option<&str>) -> String {
     let mut out = String::from("\nNothing was changed. To recover:\n");
     out += &item(
         "1.",
-        "Choose the primary: the server on the highest timeline, and then with the highest LSN. This state may be outdated, so run pg_controldata on each server whose source is not Patroni.",
+        "Choose the primary: the last known primary, unless another server has a higher timeline, or the same timeline and a later end of WAL. A server whose source is not Patroni may be far ahead of this state; pg-witness help recovery shows how to read the end of its WAL.",
     );
     out += &item(
         "2.",
@@ -245,4 +264,62 @@ fn remaining_steps(config: &ClusterConfig, names: Option<&str>, first: usize) ->
     out + &line(
         "Old members must stay off, or be reset as soon as they start. The new group ignores them, but two of them could form a quorum of their own and cause split brain.",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::patroni::recovery::clusters;
+    use crate::probe::rest_api::PatroniAnswer;
+
+    /// Returns the warnings against pg1 and against pg2. `running` has the name, timeline and LSN of each
+    /// server whose Patroni responds.
+    fn warnings(running: &[(&str, u64, u64)]) -> [String; 2] {
+        let keys = [
+            (
+                "/service/a/sync",
+                r#"{"leader":"pg1","sync_standby":"pg2"}"#,
+            ),
+            (
+                "/service/a/members/pg1",
+                r#"{"timeline":1,"xlog_location":100}"#,
+            ),
+            (
+                "/service/a/members/pg2",
+                r#"{"timeline":1,"xlog_location":110}"#,
+            ),
+        ];
+        let cluster = &clusters(keys.into_iter())[0];
+        let mut reports = Reports::default();
+        for &(name, timeline, lsn) in running {
+            let report = PatroniAnswer {
+                is_running: true,
+                timeline: Some(timeline),
+                replayed: Some(lsn),
+                ..PatroniAnswer::default()
+            };
+            reports.insert(&cluster.path, name, report.into());
+        }
+        ["pg1", "pg2"].map(|name| {
+            let primary = name.into();
+            doubts(&Choice { cluster, primary }, &reports).concat()
+        })
+    }
+
+    #[test]
+    fn last_primary_is_preferred_while_the_end_of_its_wal_is_unknown() {
+        for running in [&[][..], &[("pg2", 1, 200)]] {
+            let [pg1, pg2] = warnings(running);
+            assert_eq!(pg1, "");
+            assert!(pg2.starts_with("pg1 was the last known primary"), "{pg2}");
+        }
+    }
+
+    #[test]
+    fn higher_timeline_or_later_end_of_wal_overrides_the_last_primary() {
+        let prefers_pg2 = ["pg2 is ahead of pg1.", ""];
+        assert_eq!(warnings(&[("pg2", 2, 90)]), prefers_pg2);
+        assert_eq!(warnings(&[("pg1", 2, 150), ("pg2", 2, 200)]), prefers_pg2);
+        assert_eq!(warnings(&[("pg1", 1, 200), ("pg2", 1, 200)]), ["", ""]);
+    }
 }

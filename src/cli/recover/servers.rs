@@ -59,10 +59,14 @@ impl Reports {
             if let Ok(report) = request.await
                 && report.name.as_ref().map_or(is_recorded, |it| it == name)
             {
-                reports.0.insert((path.clone(), name.clone()), report);
+                reports.insert(path, name, report);
             }
         }
         reports
+    }
+
+    pub(super) fn insert(&mut self, path: &str, name: &str, report: Rc<PatroniAnswer>) {
+        self.0.insert((path.into(), name.into()), report);
     }
 
     pub(super) fn get(&self, cluster: &PatroniCluster, name: &str) -> Option<&PatroniAnswer> {

@@ -30,7 +30,7 @@ impl Commands {
         };
         RemedyStep {
             how: format!(
-                "Only the server NAME can then become the primary, and commits that it lacks are lost, so choose the one on the highest timeline with the highest LSN. Add this line to the cluster {apply}"
+                "Only the server NAME can then become the primary, and commits that it lacks are lost, so choose the last primary unless another server is ahead; see {NAME} help recovery. Add this line to the cluster {apply}"
             ),
             action: action(format!("\"recover\": \"{code}:NAME\"")),
         }

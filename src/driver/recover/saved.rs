@@ -29,6 +29,7 @@ pub struct SavedState {
     /// acknowledged to Patroni, so it is applied too.
     pub store: Store,
     pub(super) hard_state: HardState,
+    written: Option<SystemTime>,
 }
 
 impl SavedState {
@@ -39,16 +40,18 @@ impl SavedState {
         let now = Instant::now();
         let mut store = state.map_or_else(|| Store::new(now), |it| Store::load(it.data, now));
         store.replaying(true);
-        for stored in log.from(log.commit().next()) {
-            if let Some(Ok(call)) = call_of(&stored.entry.command) {
-                store.apply(stored.entry.id.index, &call, now);
-            }
-        }
+        let (committed, uncommitted) = log
+            .from(log.commit().next())
+            .partition(|stored| Some(stored.entry.id.index) <= found.commit);
+        apply(&mut store, committed, now);
+        let written = last_write(&store);
+        apply(&mut store, uncommitted, now);
         let hard_state = found.hard_state.clone().unwrap_or_else(HardState::lost);
         Ok(Self {
             log,
             store,
             hard_state,
+            written,
         })
     }
 
@@ -67,13 +70,10 @@ impl SavedState {
         Generation::of(self.last().index)
     }
 
-    /// Returns the time of the latest write to a key, by the writer's clock.
+    /// Returns the time of the latest committed write to a key, by the writer's clock. An isolated
+    /// Raft leader still appends entries, which do not show that its state is current.
     pub fn written(&self) -> Option<SystemTime> {
-        let time = |(_, stored): (_, &Value)| match stored.get("updated")? {
-            Value::Float(seconds) => Duration::try_from_secs_f64(*seconds).ok(),
-            _ => None,
-        };
-        UNIX_EPOCH.checked_add(self.store.iter().filter_map(time).max()?)
+        self.written
     }
 
     pub(super) fn host_state(&self, me: &Address) -> HostState {
@@ -104,6 +104,22 @@ impl SavedState {
     }
 }
 
+fn apply(store: &mut Store, entries: Vec<&StoredEntry>, now: Instant) {
+    for stored in entries {
+        if let Some(Ok(call)) = call_of(&stored.entry.command) {
+            store.apply(stored.entry.id.index, &call, now);
+        }
+    }
+}
+
+fn last_write(store: &Store) -> Option<SystemTime> {
+    let time = |(_, stored): (_, &Value)| match stored.get("updated")? {
+        Value::Float(seconds) => Duration::try_from_secs_f64(*seconds).ok(),
+        _ => None,
+    };
+    UNIX_EPOCH.checked_add(store.iter().filter_map(time).max()?)
+}
+
 /// Returns the checkpoint of a group whose only member is `me`, with the keys in `pairs`. It covers
 /// two entries from `start` on, because a snapshot for a joining member needs two (spec 7.3).
 pub(super) fn first_checkpoint(
@@ -125,4 +141,44 @@ pub(super) fn first_checkpoint(
     let mut log = Log::starting_at(no_op(start.index), [me.clone()].into());
     log.push(no_op(last));
     checkpoint::encode(&log, last, &Store::load(pairs, Instant::now()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::Condition;
+
+    #[test]
+    fn uncommitted_entry_is_applied_but_does_not_reduce_the_age() {
+        let first = Log::initial(Members::default()).last();
+        let write = |index, key: &str, time| {
+            let times = ["created", "updated"].map(|it| (it, Value::Float(time)));
+            let value = Value::dict([("value", Value::str("x"))].into_iter().chain(times));
+            StoredEntry {
+                epoch: first.term.epoch,
+                entry: Entry {
+                    id: EntryId {
+                        index,
+                        term: first.term.term,
+                    },
+                    command: command::set(&key.into(), &value, &[]),
+                },
+            }
+        };
+        let commit = first.index.next();
+        let found = Recovered {
+            hard_state: None,
+            checkpoint: None,
+            entries: vec![
+                write(commit, "/a", 100.0),
+                write(commit.next(), "/b", 160.0),
+            ],
+            commit: Some(commit),
+            condition: Condition::Intact,
+            set_aside: false,
+        };
+        let saved = SavedState::of(&found, Members::default()).unwrap();
+        assert_eq!(saved.written(), Some(UNIX_EPOCH + Duration::from_secs(100)));
+        assert!(saved.store.get("/b").is_some());
+    }
 }
