@@ -3,12 +3,12 @@ The old primary must not take it, but an operator can still choose any server.""
 
 from contextlib import ExitStack
 
-from framework import clock
+from framework import clock, paths
 from framework.patroni import judgement
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.early_release import await_reason, patronictl
 from framework.patroni.failover_time import first_commit
-from framework.patroni.host import SCOPE
+from framework.patroni.host import DATA_DIR, SCOPE
 from framework.patroni.node import Node
 from framework.patroni.options import EXISTING, NEWEST, OLDEST, RELEASES
 from framework.patroni.scenario import rotate, scenario
@@ -48,6 +48,10 @@ def _end(node: Node, end: str) -> None:
     else:
         node.patroni.kill()
         node.postgres.kill()
+
+
+def _pg_ctl(node: Node, action: str) -> None:
+    node.host.shell(f"runuser -u postgres -- {paths.POSTGRES_BIN}/pg_ctl {action} -D {DATA_DIR} -l /dev/null")
 
 
 def _accept_the_loss(s: Cluster) -> None:
@@ -147,3 +151,37 @@ def test_outage_of_the_whole_network_does_not_crash_the_primary(s: Cluster) -> N
     log = primary.log.read_text(errors="replace").partition("Demoting self")[2]
     assert log.startswith(" (offline)"), s.describe()
     assert "immediate shutdown" not in log and "not properly shut down" not in log, s.describe()
+
+
+@scenario(ending=["successor returns", "forced failover"])
+def test_old_primary_is_refused_in_a_pause(s: Cluster, ending: str) -> None:
+    old = s.await_well()
+    new, failed = s.other(old), clock.now()
+    old.patroni.kill()
+    await_that(lambda: new.application.first_after(failed), 3 * s.timing["ttl"], s.describe)
+    await_that(lambda: new.name in s.patronictl("history", SCOPE), 60, s.describe, every_s=1)
+    s.patronictl("pause", SCOPE, "--wait")
+    _pg_ctl(new, "stop")
+    old.patroni.start()
+
+    def has_led() -> bool:
+        return "PAUSE: acquired session lock" in old.log.read_text(errors="replace")
+
+    def nagios() -> str:
+        return s.witness.host.shell("pg-witness status --nagios", check=False).stdout
+
+    await_that(lambda: has_led() or "refused the free leader key" in old.store.log.read_text(), 60, s.describe)
+    assert not has_led(), f"{old} has taken the leader key"
+    await_that(lambda: f"{old.name} is a primary on an old timeline" in nagios(), 60, nagios, every_s=1)
+    assert nagios().startswith("PG-WITNESS CRITICAL")
+    if ending == "forced failover":
+        s.patronictl("failover", SCOPE, "--candidate", old.name, "--force")
+        await_that(has_led, 60, s.describe)
+        new.crash()
+        _accept_the_loss(s)
+    else:
+        _pg_ctl(old, "stop")
+        _pg_ctl(new, "start")
+        await_that(lambda: s.view(new).get(new.name) == "leader", 60, s.describe)
+    s.patronictl("resume", SCOPE)
+    assert s.await_well() is (old if ending == "forced failover" else new), s.describe()

@@ -150,6 +150,30 @@ def test_stale_standby_starts_first(s, mode):
     book.report()
 
 
+@scenario()
+def test_manual_chooses_the_crashed_primary(s):
+    """The primary commits alone and loses power. The only Raft state is that of the running, stale standby."""
+    primary, standby = s.primary(), s.standby()
+    choosing = Runbook(s, PAGE, "Choosing the primary")
+    with standby.machine.partitioned([primary.machine, s.witness.machine], "drop"):
+        await_that(lambda: s.query(primary, "SHOW synchronous_standby_names") == "", 60, s.describe, every_s=1)
+        s.application.await_writes(100)
+        _lose_state(primary)
+        _lose_state(s.witness)
+    for node in (primary, standby):
+        shown = standby.host.shell(f"pg-witness recover --primary {node.name} {SCOPE}").stdout
+        assert ("WARNING" in shown) == (node is standby), shown
+    printed = re.findall(r"timeline: (\w+), lsn: (\w+)/(\w+)", choosing.run())
+    of_primary, of_standby = ([int(number, 16) for number in end] for end in printed)
+    assert of_primary > of_standby, printed
+    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": standby}, {"--primary pg1": f"--primary {primary.name}"})
+    book.run()
+    primary.start()
+    s.witness.start()
+    _await_primary(s, primary)
+    book.report()
+
+
 def _move_all(s):
     """Stops all hosts, with commits that only the primary has, and returns the runbook for their new addresses."""
     primary, standby = s.primary(), s.standby()
