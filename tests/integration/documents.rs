@@ -64,7 +64,8 @@ fn rust_files() -> impl Iterator<Item = String> {
 
 /// What a pure file may not name outside its tests: clocks, chance, tasks, sockets,
 /// disks and the log.
-const WORLD: [&str; 11] = [
+const WORLD: &[&str] = &[
+    "SystemTime::now(",
     "Instant::now(",
     ".elapsed()",
     "wall_clock(",
@@ -76,57 +77,88 @@ const WORLD: [&str; 11] = [
     "log::warn",
     "log::error",
     "Stream",
+    "spawn(",
+    "fs::",
+    "rand::random",
+    "rand::rng(",
 ];
 
-/// The pure modules, and the pure files of others. Of a file of the member it is the rule, which stands
-/// before the methods of `Member`.
-const PURE: &[&str] = &[
-    "image/board/src/arp/claim/mod.rs",
-    "image/board/src/arp/packet.rs",
-    "image/board/src/remote/rules.rs",
-    "src/appliance/remote/keys.rs",
-    "src/appliance/remote/request.rs",
-    "src/cli/new_cluster/address.rs",
-    "src/cli/new_cluster/files.rs",
-    "src/cli/new_cluster/instructions.rs",
-    "src/cli/new_cluster/args.rs",
-    "src/cli/new_cluster/os.rs",
-    "src/config/port_reload/mod.rs",
-    "src/disk/write_latency.rs",
-    "src/kv",
-    "src/raft/epoch.rs",
-    "src/raft/follower/mod.rs",
-    "src/raft/leader",
-    "src/transport/low_water.rs",
-    "src/raft/reconcile.rs",
-    "src/member",
-    "src/net/http/response.rs",
-    "src/net/tls/backend/chain.rs",
-    "src/net/tls/backend/legacy.rs",
-    "src/net/tls/backend/names.rs",
-    "src/net/tls/backend/openssl.rs",
-    "src/net/tls/backend/peer.rs",
-    "src/net/tls/backend/unsupported.rs",
-    "src/net/tls/backend/x509.rs",
-    "src/api/notify/http",
-    "src/api/notify/mail.rs",
-    "src/api/notify/notification.rs",
-    "src/api/notify/queue.rs",
-    "src/api/notify/saved/record.rs",
-    "src/api/notify/smtp/mod.rs",
-    "src/api/notify/syslog.rs",
-    "src/api/notify/watch/certificates.rs",
-    "src/api/notify/watch/mod.rs",
-    "src/api/notify/watch/problem.rs",
-    "src/api/notify/watch/wording.rs",
-    "src/probe/refusal.rs",
-    "src/probe/transport.rs",
-    "src/probe/write_check/record",
-    "src/probe/write_check/sql.rs",
-    "src/raft/reservation.rs",
-    "src/status",
-    "src/crates/pysyncobj",
+/// The directories and files that may use clocks, I/O or the log. All other code is pure.
+const IMPURE: &[&str] = &[
+    "image/board/src/",
+    "src/api/etcd3/client_certificate.rs",
+    "src/api/etcd3/connection.rs",
+    "src/api/etcd3/server.rs",
+    "src/api/etcd3/service/",
+    "src/api/etcd3/watch.rs",
+    "src/api/http/",
+    "src/api/notify/deliver.rs",
+    "src/api/notify/dispatcher.rs",
+    "src/api/notify/notifier.rs",
+    "src/api/notify/outbox.rs",
+    "src/api/notify/saved/mod.rs",
+    "src/appliance/host/",
+    "src/appliance/remote/mod.rs",
+    "src/appliance/update/",
+    "src/build.rs",
+    "src/cli/",
+    "src/cli/new_cluster/mod.rs",
+    "src/config/card.rs",
+    "src/config/file.rs",
+    "src/config/patroni_file.rs",
+    "src/config/service.rs",
+    "src/disk/",
+    "src/driver/",
+    "src/net/endpoint.rs",
+    "src/net/http/mod.rs",
+    "src/net/http/proxy.rs",
+    "src/net/mod.rs",
+    "src/net/stream.rs",
+    "src/net/tls/absent.rs",
+    "src/net/tls/backend/pem.rs",
+    "src/net/tls/backend/session.rs",
+    "src/net/tls/backend/warnings.rs",
+    "src/net/tls/server.rs",
+    "src/net/tls/testing.rs",
+    "src/probe/ask/",
+    "src/probe/certificates.rs",
+    "src/probe/prober/",
+    "src/probe/write_check/task.rs",
+    "src/raft/engine/",
+    "src/raft/log_store.rs",
+    "src/raft/network.rs",
+    "src/raft/runtime/",
+    "src/raft/state_machine.rs",
+    "src/raft/types.rs",
+    "src/reactor/",
+    "src/status/metrics/manual_tests.rs",
+    "src/transport/",
+    "src/util/bugs.rs",
+    "src/util/logging/",
 ];
+
+/// The pure parts of the directories in [`IMPURE`].
+const PURE: &[&str] = &[
+    "image/board/src/arp/claim/",
+    "image/board/src/arp/packet.rs",
+    "image/board/src/dhcp/client/",
+    "image/board/src/dhcp/packet.rs",
+    "image/board/src/remote/rules.rs",
+    "src/api/http/request/",
+    "src/cli/new_cluster/",
+    "src/disk/format/",
+    "src/disk/write_latency.rs",
+    "src/transport/low_water.rs",
+];
+
+/// Returns `true` unless the longest listed prefix of `path` is in [`IMPURE`].
+fn is_pure(path: &str) -> bool {
+    let longest = |list: &[&str]| {
+        let prefixes = list.iter().filter(|prefix| path.starts_with(**prefix));
+        prefixes.map(|prefix| prefix.len()).max()
+    };
+    longest(PURE) >= longest(IMPURE)
+}
 
 /// The files of Rust in these directories, and these files, each with what stands there outside its
 /// tests.
@@ -147,12 +179,22 @@ fn sources(paths: &[&str]) -> Vec<(String, String)> {
 
 #[test]
 fn pure_code_uses_no_clock_io_or_log() {
-    let pure = sources(PURE);
-    assert!(pure.len() > 100, "too few files: {}", pure.len());
+    for path in IMPURE.iter().chain(PURE) {
+        assert!(root().join(path).exists(), "{path} does not exist");
+    }
+    let mut pure = sources(&CRATES);
+    pure.retain(|(path, _)| is_pure(path));
+    assert!(pure.len() > 300, "too few files: {}", pure.len());
     for (path, text) in &pure {
+        // The methods of `Member` apply the pure rule that precedes them, and may log.
         let text = text.split("\nimpl Member {").next().unwrap();
+        // PostgreSQL's replication state is no socket.
+        let text = text.replace("Streaming", "");
         for word in WORLD {
-            assert!(!text.contains(word), "{path} is pure, and names {word}");
+            assert!(
+                !text.contains(word),
+                "{path} uses {word}, but is not listed in IMPURE"
+            );
         }
     }
 }
