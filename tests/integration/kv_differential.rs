@@ -90,12 +90,6 @@ fn agrees_with_patroni_3_0_2() {
 
 #[test]
 #[ignore = "needs Python; run tests/run"]
-fn agrees_with_patroni_3_3_7() {
-    run("3.3.7", Rules::New);
-}
-
-#[test]
-#[ignore = "needs Python; run tests/run"]
 fn agrees_with_patroni_4_1_5() {
     run("4.1.5", Rules::New);
 }
@@ -256,5 +250,16 @@ fn compare(ours: &Ours, theirs: &str, seen: &mut BTreeMap<String, u32>) -> Resul
             fits.then_some(()).ok_or(format!("{poison} does not raise"))
         }
         _ => Ok(()),
+    }
+}
+
+/// The releases between the oldest and the newest, for `tests/run --long`.
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs Python; run tests/run"]
+    fn agrees_with_patroni_3_3_7() {
+        run("3.3.7", Rules::New);
     }
 }

@@ -72,18 +72,23 @@ fn agrees_with_0_3_11() {
 
 #[test]
 #[ignore = "needs Python; run tests/run"]
-fn agrees_with_0_3_14() {
-    agrees(Version::V0_3_14);
-}
-
-#[test]
-#[ignore = "needs Python; run tests/run"]
-fn agrees_with_0_3_16() {
-    agrees(Version::V0_3_16);
-}
-
-#[test]
-#[ignore = "needs Python; run tests/run"]
 fn agrees_with_0_3_17() {
     agrees(Version::V0_3_17);
+}
+
+/// The releases between the oldest and the newest, for `tests/run --long`.
+mod long {
+    use super::*;
+
+    #[test]
+    #[ignore = "needs Python; run tests/run"]
+    fn agrees_with_0_3_14() {
+        agrees(Version::V0_3_14);
+    }
+
+    #[test]
+    #[ignore = "needs Python; run tests/run"]
+    fn agrees_with_0_3_16() {
+        agrees(Version::V0_3_16);
+    }
 }

@@ -1,5 +1,5 @@
 //! Some rows of each script (`world::script`), which fails where one of its rules is broken.
-//! `tests/simulation/run --all-scripts` plays all rows, with many seeds each.
+//! The module `long` has further rows, and `test_long_runs.py` plays each script for hours.
 
 use super::{Fault, Kind, Plan, Script, plan, run};
 
@@ -15,21 +15,10 @@ fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&m
     }
 }
 
-/// S22: each way of the line between the data nodes while the standby leads; with `etcd3`; with a
-/// slow disk, behind which the witness's election waits for several terms.
+/// S22: the link between the data nodes fails while the standby is Raft leader.
 #[test]
 fn a_cut_line_costs_no_primary() {
-    play(Script::CutLine, [9, 12, 15], |_| {});
-    play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
-    play(Script::CutLine, [66], |plan| {
-        plan.only = Some(Fault::SlowDisk)
-    });
-}
-
-/// S22
-#[test]
-fn a_line_that_comes_and_goes_costs_few_elections() {
-    play(Script::FlappingLine, [1], |_| {});
+    play(Script::CutLine, [9], |_| {});
 }
 
 /// S22
@@ -38,22 +27,22 @@ fn a_node_that_returns_causes_no_election_of_the_witness() {
     play(Script::NodeReturns, [2], |_| {});
 }
 
-/// S22: each way to lose the leader.
+/// S22
 #[test]
 fn a_lost_leader_of_stores_is_replaced_within_one_timeout() {
-    play(Script::StoreLeaderDies, 0..4, |_| {});
+    play(Script::StoreLeaderDies, [0], |_| {});
 }
 
 /// S23
 #[test]
 fn a_slow_disk_delays_no_election() {
-    play(Script::LeaderDies, 0..4, |_| {});
+    play(Script::LeaderDies, [3], |_| {});
 }
 
 /// S23
 #[test]
 fn a_witness_that_returns_unseats_nobody() {
-    play(Script::WitnessReturns, [1, 11], |_| {});
+    play(Script::WitnessReturns, [11], |_| {});
 }
 
 /// S14
@@ -71,30 +60,25 @@ fn a_wrong_clock_costs_no_key_and_keeps_none() {
 /// S24
 #[test]
 fn of_twins_one_votes() {
-    play(Script::Twin, [0, 2, 4], |_| {});
+    play(Script::Twin, [0], |_| {});
 }
 
-/// S25: a clock ahead beside a Python leader, a watchdog, the lines from the witness to the Raft leader and
-/// between the servers, a member that was replaced, a copied file, and a data node that was stopped.
+/// S25
 #[test]
 fn the_answer_is_true_and_its_remedy_harmless() {
-    play(
-        Script::Answer,
-        [25, 1, 2, 28, 4, 5, 6, 16, 17, 18, 19],
-        |_| {},
-    );
+    play(Script::Answer, [25, 4], |_| {});
 }
 
-/// S25: refreshes that are applied late, and a link that waits for a snapshot to be written.
+/// S25: refreshes that are applied late.
 #[test]
 fn a_witness_that_is_behind_blames_nobody_else() {
-    play(Script::Behind, [5, 6, 41], |_| {});
+    play(Script::Behind, [5], |_| {});
 }
 
-/// S26: a power cut, a partition and killed processes, while the primary's member leads the Raft group.
+/// S26: a power cut while the primary's member leads the Raft group.
 #[test]
 fn writes_resume_soon_after_the_primary_fails() {
-    play(Script::PrimaryFails, 0..3, |_| {});
+    play(Script::PrimaryFails, [0], |_| {});
 }
 
 /// S26: each staged race between a release and a primary that drops its standby.
@@ -103,22 +87,10 @@ fn a_release_that_races_with_the_primary_loses_no_commit() {
     play(Script::ReleaseRace, 0..3, |_| {});
 }
 
-/// S27: each way in which a server that lacks commits asks for the free leader key.
+/// S27: a server that lacks commits asks for the free leader key.
 #[test]
 fn an_old_primary_does_not_take_the_key_over_newer_commits() {
-    play(Script::OldPrimary, [0, 5, 10, 3], |_| {});
-}
-
-/// S26
-#[test]
-fn repeated_interruptions_of_the_primary_lose_no_commit() {
-    play(Script::PrimaryFalters, [0], |_| {});
-}
-
-/// S26
-#[test]
-fn the_key_of_a_healthy_primary_is_not_released() {
-    play(Script::PrimaryIsHealthy, [2], |_| {});
+    play(Script::OldPrimary, [0], |_| {});
 }
 
 /// S26: the standby led the Raft group, so all connections are silent until the next election.
@@ -127,21 +99,118 @@ fn a_primary_that_receives_raft_traffic_is_not_isolated() {
     play(Script::PrimaryCannotConnect, [1], |_| {});
 }
 
-/// S28: each way in which old members return, with each host as the survivor.
+/// S28
 #[test]
 fn old_members_neither_overwrite_a_recovered_group_nor_vote_in_it() {
-    play(Script::ForcedRecovery, [10, 6, 2, 8], |_| {});
+    play(Script::ForcedRecovery, [10, 6], |_| {});
 }
 
-/// S25, S28: each combination of intact, empty, readdressed and absent hosts.
+/// S25, S28: each host is intact, empty, readdressed and absent once. Two bits select its state.
 #[test]
 fn following_the_status_restores_the_quorum() {
-    // In the last row, the old Raft leader outlasts the recovery.
-    play(Script::LostQuorum, (0..64).chain([116]), |_| {});
+    play(
+        Script::LostQuorum,
+        [0b10_01_00, 0b11_10_01, 0b00_11_10, 0b01_00_11],
+        |_| {},
+    );
 }
 
 /// S28
 #[test]
 fn recovery_survives_a_kill_at_each_call_to_the_disk() {
     play(Script::ForcedRecovery, [4], |_| {});
+}
+
+/// The longest scripts, and further rows of the others, for `tests/run --long`.
+mod long {
+    use super::*;
+
+    /// S22
+    #[test]
+    fn a_line_that_comes_and_goes_costs_few_elections() {
+        play(Script::FlappingLine, [1], |_| {});
+    }
+
+    /// S26
+    #[test]
+    fn repeated_interruptions_of_the_primary_lose_no_commit() {
+        play(Script::PrimaryFalters, [0], |_| {});
+    }
+
+    /// S26
+    #[test]
+    fn the_key_of_a_healthy_primary_is_not_released() {
+        play(Script::PrimaryIsHealthy, [2], |_| {});
+    }
+
+    /// S22: in one direction; with `etcd3`; with a slow disk, which delays the witness's election
+    /// for several terms.
+    #[test]
+    fn other_partial_partitions_demote_no_primary() {
+        play(Script::CutLine, [12, 15], |_| {});
+        play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
+        play(Script::CutLine, [66], |plan| {
+            plan.only = Some(Fault::SlowDisk)
+        });
+    }
+
+    /// S22
+    #[test]
+    fn raft_leader_is_replaced_after_each_kind_of_failure() {
+        play(Script::StoreLeaderDies, 1..4, |_| {});
+    }
+
+    /// S23
+    #[test]
+    fn other_disk_latencies_delay_no_election() {
+        play(Script::LeaderDies, 0..3, |_| {});
+    }
+
+    /// S23
+    #[test]
+    fn another_restart_of_the_witness_deposes_no_leader() {
+        play(Script::WitnessReturns, [1], |_| {});
+    }
+
+    /// S24
+    #[test]
+    fn other_duplicate_addresses_leave_one_voter() {
+        play(Script::Twin, [2, 4], |_| {});
+    }
+
+    /// S25
+    #[test]
+    fn verdict_is_correct_during_other_faults() {
+        play(Script::Answer, [1, 2, 28, 5, 6, 16, 17, 18, 19], |_| {});
+    }
+
+    /// S25: includes a connection that waits for a snapshot to be written.
+    #[test]
+    fn other_apply_lags_are_not_blamed_on_the_cluster() {
+        play(Script::Behind, [6, 41], |_| {});
+    }
+
+    /// S26
+    #[test]
+    fn writes_resume_soon_after_a_partition_or_a_crash() {
+        play(Script::PrimaryFails, 1..3, |_| {});
+    }
+
+    /// S27
+    #[test]
+    fn other_claims_of_an_old_primary_are_refused() {
+        play(Script::OldPrimary, [5, 10, 3], |_| {});
+    }
+
+    /// S28
+    #[test]
+    fn other_returns_of_old_members_leave_a_recovered_group_intact() {
+        play(Script::ForcedRecovery, [2, 8], |_| {});
+    }
+
+    /// S25, S28: in the last row, the old Raft leader outlasts the recovery.
+    #[test]
+    fn following_the_status_restores_the_quorum_in_every_combination() {
+        play(Script::LostQuorum, (0..64).chain([116]), |_| {});
+    }
 }
