@@ -9,6 +9,7 @@ use super::state::InitialState;
 use super::{Member, RebuildReason};
 use crate::raft::engine::Role;
 use crate::raft::local_state::LocalState;
+use crate::util::bugs::{Bug, planted};
 
 impl Member {
     pub(super) fn on_engine_started(&mut self, engine: EngineState) {
@@ -138,7 +139,9 @@ impl Member {
             connection.abort();
         }
         self.supervisor.disk_error = None;
-        if reasons.iter().any(RebuildReason::defers_election) {
+        if reasons.iter().any(RebuildReason::defers_election)
+            && !planted(Bug::CampaignsAfterStepDown)
+        {
             self.let_others_lead();
         }
     }

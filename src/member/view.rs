@@ -18,6 +18,7 @@ use crate::raft::epoch::EpochId;
 use crate::raft::leader::Leader;
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
+use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
 
 impl Member {
@@ -217,6 +218,7 @@ impl Member {
         self.leadership.as_ref().is_some_and(|leadership| {
             let silence = self.majority_silence(&leadership.leader);
             check_quorum::may_be_superseded(silence, &self.config.timing)
+                && !planted(Bug::IsolatedLeaderReplicates)
         })
     }
 

@@ -263,7 +263,12 @@ pub async fn ask_for_change(
 ) {
     let (node, keys) = (node.clone(), keys.to_vec());
     let asked = reactor::spawn_detached(async move {
-        let _ = ask(&node, &keys, request, limits::CHANGE_TIME_MAX).await;
+        let timeout = if planted(Bug::ChangeRequestClosed) {
+            limit
+        } else {
+            limits::CHANGE_TIME_MAX
+        };
+        let _ = ask(&node, &keys, request, timeout).await;
     });
     within(limit, asked).await;
 }

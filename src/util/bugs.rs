@@ -1,178 +1,126 @@
 //! Deliberate bugs, to prove that the tests detect them.
 //!
-//! With the feature `deliberate-bugs`, the variable `PG_WITNESS_BUG` enables one of
-//! them. Without it, [`planted`] is constant and no bug is compiled in. `tests/bugs`
-//! runs the specific test for some; `tests/simulation/run --all-bugs` searches for all that
-//! break a safety rule. The last two break none: `tests/release/appliance` has updates with them,
-//! which a board must undo. Never in a release.
+//! With the feature `deliberate-bugs`, the environment variable `PG_WITNESS_BUG` enables one of
+//! them. Without it, as in every release, [`planted`] is constant and no bug is compiled in.
+//! `tests/simulation/test_planted_bugs.py` names the test that detects each bug. The last two also
+//! serve as faulty updates, which an appliance must roll back.
 
 use std::time::UNIX_EPOCH;
 
 use crate::reactor;
 
-/// A deliberate bug.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Bug {
-    /// `acknowledge-before-fsync`: a write is acknowledged once it is written, before
-    /// it is durable (S1).
-    AcknowledgeBeforeFsync,
-    /// `vote-twice`: a vote is lost when the process ends (S1, H7).
-    VoteTwice,
-    /// `stale-match`: a reply to an earlier leadership counts in the current one (S4,
-    /// H9).
-    StaleMatch,
-    /// `wall-clock-expiry`: keys expire by the wall clock (S8).
-    WallClockExpiry,
-    /// `recovering-success`: a recovering witness acknowledges appends (S7).
-    RecoveringSuccess,
-    /// `stale-log-kept`: a stale log is kept although the cluster has restarted without
-    /// it (S13).
-    StaleLogKept,
-    /// `anothers-status`: a reply from another node than the one that was asked counts
-    /// as its own (S7, S13).
-    AnothersStatus,
-    /// `diverged-forgotten`: the state `diverged` is lost when the process ends (S2).
-    DivergedForgotten,
-    /// `joins-without-all`: the witness asks to be added while a member does not answer
-    /// (S17).
-    JoinsWithoutAll,
-    /// `probes-below`: a read-only client is sent appends below the last index that it
-    /// may hold (S3).
-    ProbesBelow,
-    /// `lease-without-keys`: a lease is renewed, and its keys are not (S19).
-    LeaseWithoutKeys,
-    /// `read-without-barrier`: a linearizable read is answered from what this store has applied (S19).
-    ReadWithoutBarrier,
-    /// `votes-behind-a-sync`: each vote waits for a sync of its own (S23).
-    VotesBehindASync,
-    /// `hands-over-blindly`: leadership goes to a data node whether or not that hears the others (S22).
-    HandsOverBlindly,
-    /// `release-without-rewrite`: the leader key is released early without rewriting `sync` (S26).
-    ReleaseWithoutRewrite,
-    /// `release-ignores-renewal`: the leader key is released early although it was renewed (S26).
-    ReleaseIgnoresRenewal,
-    /// `release-without-settling`: fast failover is armed as soon as `sync` names the standby (S26).
-    ReleaseWithoutSettling,
-    /// `old-primary-retakes-key`: any member may create a free leader key, as with etcd (S27).
-    OldPrimaryRetakesKey,
-    /// `old-member-admitted`: a recovered group treats members of the old group as its own (S28).
-    OldMemberAdmitted,
-    /// `recovery-keeps-sync`: a recovery keeps the old `sync` key, and names no primary (S28).
-    RecoveryKeepsSync,
-    /// `never-a-voter`: however long a witness follows its leader, its vote does not count.
-    NeverAVoter,
-    /// `never-catches-up`: a witness answers its leader, and takes nothing from it.
-    NeverCatchesUp,
-}
+/// Defines [`Bug`], with the name of each variant in `PG_WITNESS_BUG`.
+macro_rules! bugs {
+    ($($(#[$attribute:meta])* $variant:ident = $name:literal,)*) => {
+        /// A deliberate bug.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        pub enum Bug {
+            $($(#[$attribute])* $variant,)*
+        }
 
-/// The simulated worlds in which a bug is found.
-#[cfg(feature = "deliberate-bugs")]
-#[derive(Debug, Clone, Copy)]
-enum FoundIn {
-    /// Those that are drawn.
-    Any,
-    /// Those of this kind, which is to be named.
-    Kind(&'static str),
-    /// Those with this script.
-    Script(&'static str),
-    /// None: it breaks no safety rule.
-    Nowhere,
-}
-
-#[cfg(feature = "deliberate-bugs")]
-impl Bug {
-    /// All bugs with their names in `PG_WITNESS_BUG`.
-    const ALL: [(&str, Self, FoundIn); 22] = {
-        use FoundIn::{Any, Kind, Nowhere, Script};
-        [
-            (
-                "acknowledge-before-fsync",
-                Self::AcknowledgeBeforeFsync,
-                Any,
-            ),
-            ("vote-twice", Self::VoteTwice, Any),
-            // It takes repeated elections while answers are on their way.
-            ("stale-match", Self::StaleMatch, Kind("bad-lines")),
-            ("wall-clock-expiry", Self::WallClockExpiry, Any),
-            ("recovering-success", Self::RecoveringSuccess, Any),
-            // Both data nodes must have forgotten their terms while the witness was away.
-            (
-                "stale-log-kept",
-                Self::StaleLogKept,
-                Kind("forgetful-nodes"),
-            ),
-            ("anothers-status", Self::AnothersStatus, Any),
-            ("diverged-forgotten", Self::DivergedForgotten, Any),
-            ("joins-without-all", Self::JoinsWithoutAll, Any),
-            ("probes-below", Self::ProbesBelow, Any),
-            ("lease-without-keys", Self::LeaseWithoutKeys, Kind("stores")),
-            (
-                "read-without-barrier",
-                Self::ReadWithoutBarrier,
-                Kind("stores"),
-            ),
-            (
-                "votes-behind-a-sync",
-                Self::VotesBehindASync,
-                Script("leader-dies"),
-            ),
-            (
-                "hands-over-blindly",
-                Self::HandsOverBlindly,
-                Script("cut-line"),
-            ),
-            (
-                "release-without-rewrite",
-                Self::ReleaseWithoutRewrite,
-                Script("release-race"),
-            ),
-            (
-                "release-ignores-renewal",
-                Self::ReleaseIgnoresRenewal,
-                Script("release-race"),
-            ),
-            (
-                "release-without-settling",
-                Self::ReleaseWithoutSettling,
-                Script("release-race"),
-            ),
-            (
-                "old-primary-retakes-key",
-                Self::OldPrimaryRetakesKey,
-                Script("old-primary"),
-            ),
-            (
-                "old-member-admitted",
-                Self::OldMemberAdmitted,
-                Script("forced-recovery"),
-            ),
-            (
-                "recovery-keeps-sync",
-                Self::RecoveryKeepsSync,
-                Script("forced-recovery"),
-            ),
-            ("never-a-voter", Self::NeverAVoter, Nowhere),
-            ("never-catches-up", Self::NeverCatchesUp, Nowhere),
-        ]
+        #[cfg(feature = "deliberate-bugs")]
+        fn named(name: &str) -> Option<Bug> {
+            match name {
+                $($name => Some(Bug::$variant),)*
+                _ => None,
+            }
+        }
     };
 }
 
-/// The bugs that `tests/simulation/run` must find, each with the option that it must be given.
-#[cfg(feature = "deliberate-bugs")]
-pub fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
-    let found = Bug::ALL.iter().filter_map(|(name, _, found)| match found {
-        FoundIn::Any => Some((*name, None)),
-        FoundIn::Kind(kind) => Some((*name, Some(["--kind", *kind]))),
-        FoundIn::Script(script) => Some((*name, Some(["--script", *script]))),
-        FoundIn::Nowhere => None,
-    });
-    found.collect()
-}
-
-/// The bugs that `tests/simulation/run` must find: none is compiled in.
-#[cfg(not(feature = "deliberate-bugs"))]
-pub const fn to_be_found() -> Vec<(&'static str, Option<[&'static str; 2]>)> {
-    Vec::new()
+bugs! {
+    /// A write is acknowledged once it is written, before it is durable (S1).
+    AcknowledgeBeforeFsync = "acknowledge-before-fsync",
+    /// A vote is lost when the process ends (S1, H7).
+    VoteTwice = "vote-twice",
+    /// A reply to an earlier leadership counts in the current one (S4, H9).
+    StaleMatch = "stale-match",
+    /// Keys expire by the wall clock (S8).
+    WallClockExpiry = "wall-clock-expiry",
+    /// A recovering witness acknowledges appends (S7).
+    RecoveringSuccess = "recovering-success",
+    /// A stale log is kept although the cluster has restarted without it (S13).
+    StaleLogKept = "stale-log-kept",
+    /// A reply from another node than the one that was asked counts as its own (S7, S13).
+    AnothersStatus = "anothers-status",
+    /// The state `diverged` is lost when the process ends (S2).
+    DivergedForgotten = "diverged-forgotten",
+    /// The witness asks to be added while a member does not answer (S17).
+    JoinsWithoutAll = "joins-without-all",
+    /// A read-only client is sent appends below the last index that it may hold (S3).
+    ProbesBelow = "probes-below",
+    /// A lease is renewed, and its keys are not (S19).
+    LeaseWithoutKeys = "lease-without-keys",
+    /// A linearizable read is answered from what this store has applied (S19).
+    ReadWithoutBarrier = "read-without-barrier",
+    /// Each vote waits for a sync of its own (S23).
+    VotesBehindASync = "votes-behind-a-sync",
+    /// Leadership goes to a data node whether or not that hears the others (S22).
+    HandsOverBlindly = "hands-over-blindly",
+    /// The leader key is released early without rewriting `sync` (S26).
+    ReleaseWithoutRewrite = "release-without-rewrite",
+    /// The leader key is released early although it was renewed (S26).
+    ReleaseIgnoresRenewal = "release-ignores-renewal",
+    /// Fast failover is armed as soon as `sync` names the standby (S26).
+    ReleaseWithoutSettling = "release-without-settling",
+    /// Any member may create a free leader key, as with etcd (S27).
+    OldPrimaryRetakesKey = "old-primary-retakes-key",
+    /// A recovered group treats members of the old group as its own (S28).
+    OldMemberAdmitted = "old-member-admitted",
+    /// A recovery keeps the old `sync` key, and names no primary (S28).
+    RecoveryKeepsSync = "recovery-keeps-sync",
+    /// A witness whose uncommitted `add` entry was lost concludes that it may have been removed
+    /// (S17).
+    LostAddIsRemoval = "lost-add-is-removal",
+    /// The connection of an `add` or `remove` request is closed before the reply (H32).
+    ChangeRequestClosed = "change-request-closed",
+    /// A peer that reports that it cannot vote is evidence of a recreated cluster (S13).
+    WipedPeerIsVoter = "wiped-peer-is-voter",
+    /// A snapshot that arrived while the disk was unusable is not requested again (S14).
+    MissedSnapshotForgotten = "missed-snapshot-forgotten",
+    /// An address remains the leader's after a different member has replied there (S3).
+    MisidentifiedLeaderKept = "misidentified-leader-kept",
+    /// An outgoing connection is trusted although the peer reports us as disconnected (S3).
+    UnconfirmedConnectionUsed = "unconfirmed-connection-used",
+    /// A recovering witness keeps a log that conflicts with the leader's (S13).
+    RecoveringDiverges = "recovering-diverges",
+    /// A deposed leader sends appends until its successor's term is durable (S13, H24).
+    DeposedLeaderContinues = "deposed-leader-continues",
+    /// A data node in a restart loop postpones our election forever (S18).
+    UnlimitedDeferrals = "unlimited-deferrals",
+    /// A term reset is ignored if the peers were upgraded afterwards (S13).
+    UpgradeHidesTermReset = "upgrade-hides-term-reset",
+    /// A snapshot is compared with the log while another waits to be installed (S9).
+    ConcurrentSnapshots = "concurrent-snapshots",
+    /// With `vote: auto`, a witness outside the group ignores a leader that joined later.
+    ReaderIgnoresNewLeader = "reader-ignores-new-leader",
+    /// With `vote: auto`, a leader that steps down leaves the others no time for an election.
+    CampaignsAfterStepDown = "campaigns-after-step-down",
+    /// A leader without a quorum sends appends before it checks the peer's commit index (S13).
+    IsolatedLeaderReplicates = "isolated-leader-replicates",
+    /// A leader accepts commands from a peer that has committed beyond its log (H3).
+    OutdatedLeaderAccepts = "outdated-leader-accepts",
+    /// A voter starts with another member's address (S7).
+    ForeignAddressAccepted = "foreign-address-accepted",
+    /// A vote is valid although it was not requested on its connection (S7).
+    UnrequestedVoteValid = "unrequested-vote-valid",
+    /// The vote request that reports a partial partition has a term in which it can be granted
+    /// (S1).
+    PartitionReportWinsVote = "partition-report-wins-vote",
+    /// The verdict is No for lack of our vote, although the group does not need it (S25).
+    VerdictNeedsSpareVote = "verdict-needs-spare-vote",
+    /// The verdict reports no standby if clock skew expires its key early (S25).
+    VerdictIgnoresEarlyExpiry = "verdict-ignores-early-expiry",
+    /// The verdict reports no quorum if only this witness cannot reach one (S25).
+    VerdictIgnoresPartition = "verdict-ignores-partition",
+    /// The verdict of a witness without a vote is Yes despite clock skew (S25).
+    VerdictIgnoresClockSkew = "verdict-ignores-clock-skew",
+    /// A witness that reaches no quorum ignores the leader that a peer reports (S25).
+    ReportedLeaderIgnored = "reported-leader-ignored",
+    /// However long a witness follows its leader, its vote does not count.
+    NeverAVoter = "never-a-voter",
+    /// A witness answers its leader, and takes nothing from it.
+    NeverCatchesUp = "never-catches-up",
 }
 
 /// Plants no bug: only the feature can.
@@ -193,12 +141,6 @@ compile_error!("deliberate bugs are for tests, not for a release");
 /// The bug that is planted in this process.
 #[cfg(feature = "deliberate-bugs")]
 static PLANTED: std::sync::OnceLock<Option<Bug>> = std::sync::OnceLock::new();
-
-#[cfg(feature = "deliberate-bugs")]
-fn named(name: &str) -> Option<Bug> {
-    let known = Bug::ALL.iter().find(|(known, ..)| *known == name);
-    known.map(|(_, bug, _)| *bug)
-}
 
 /// Plants the bug of this name, instead of the one that the environment names. False if
 /// there is none of this name, or another is planted.

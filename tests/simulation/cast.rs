@@ -65,6 +65,7 @@ pub enum Kind {
 
 impl Kind {
     /// All of them.
+    #[allow(dead_code)] // Only `simulate` selects by name.
     pub const ALL: [Self; 10] = [
         Self::Witnesses,
         Self::Stores,

@@ -12,7 +12,7 @@
 //!
 //! Equal seeds give equal logs, byte for byte, in debug and release builds: time, random
 //! numbers, disk and network come from `reactor::simulated` and `disk::SimulatedDisk`. Any
-//! difference between two runs of a seed is a defect; `tests/simulation/run --compare` looks for one between
+//! difference between two runs of a seed is a defect; `test_long_runs.py` looks for one between
 //! builds.
 //!
 //! | module | what it does |
@@ -112,7 +112,6 @@ fn plan(seed: u64) -> Plan {
         only: None,
         operators: true,
         asks: true,
-        contenders: true,
         kind: None,
         script: None,
         bug: None,
@@ -148,196 +147,11 @@ fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
     }
 }
 
-/// What `tests/simulation/run --all-bugs` is told of each bug.
-#[test]
-fn bugs_are_searched_for_in_worlds_that_exist() {
-    let kinds = Kind::ALL.map(|kind| ["--kind".into(), trial::name_of(&kind)]);
-    let scripts = Script::ALL.map(|script| ["--script".into(), trial::name_of(&script)]);
-    let known: Vec<[String; 2]> = kinds.into_iter().chain(scripts).collect();
-    for (bug, option) in pg_witness::util::bugs::to_be_found() {
-        let is_known = |option| known.iter().any(|known| *known == option);
-        assert!(option.is_none_or(is_known), "{bug}: {option:?}");
-    }
-}
-
 #[test]
 fn worlds_hold() {
     for seed in SEEDS {
         println!("seed {seed}: {:?}", run(&plan(seed)));
     }
-}
-
-/// Worlds in which `tests/simulation/run` has found a defect. Each is a test of its own, so that they run
-/// beside each other. `tests/run` has them only with `--long`.
-mod once_violated {
-    use super::*;
-
-    /// These were found before operators did anything, and are others with them.
-    fn plan(seed: u64) -> Plan {
-        Plan {
-            operators: false,
-            asks: false,
-            contenders: false,
-            ..super::plan(seed)
-        }
-    }
-
-    fn run_long(seed: u64, kind: Option<Kind>) {
-        run(&Plan {
-            time: LONG_TIME,
-            kind,
-            ..plan(seed)
-        });
-    }
-
-    /// S17: a leader that had added the witness lost that, and the next one was not asked.
-    #[test]
-    fn a_lost_request_to_join_is_repeated() {
-        run(&plan(1_400_063));
-    }
-
-    /// H32: a data node of 0.3.11 ended when it answered a witness that had given up.
-    #[test]
-    fn a_late_answer_ends_no_data_node() {
-        run(&plan(2_200_112));
-    }
-
-    /// A member that had lost its state, beside one that was far behind, were taken for a cluster
-    /// that had been made anew; a leader waited for what had become of its snapshot.
-    #[test]
-    fn members_that_lag_are_no_new_cluster() {
-        for seed in [700_100_045, 700_200_032] {
-            run_long(seed, Some(Kind::Stores));
-        }
-    }
-
-    /// S3: a leader that was heard first where another's address led was ignored for its term.
-    #[test]
-    fn a_leader_behind_another_address_is_followed() {
-        run_long(22_300_035, None);
-    }
-
-    /// S3: a data node was led under another's name as well. It had been dialled at an address that
-    /// led to it, and answered the greeting only when that address was right again.
-    #[test]
-    fn who_is_connected_in_anothers_place_is_not_led() {
-        run_long(243_000_125, None);
-    }
-
-    /// S13: of two histories of forgetful data nodes, a witness without a vote kept the first.
-    #[test]
-    fn a_recovering_witness_takes_the_later_history() {
-        run_long(32_200_090, None);
-    }
-
-    /// S13: while its disk was slow, a witness led on although a later leader was heard, and a data
-    /// node that had forgotten its term followed it.
-    #[test]
-    fn a_deposed_leader_with_a_slow_disk_is_silent() {
-        run_long(60_100_016, None);
-    }
-
-    /// S18: a data node that ended again and again put off the witness's election without end.
-    #[test]
-    fn a_data_node_that_keeps_ending_defers_no_election_forever() {
-        run_long(230_500_011, None);
-    }
-
-    /// S13: data nodes forgot their terms and got a version that keeps them, all while the witness
-    /// was away: its old log won, and could commit nothing.
-    #[test]
-    fn terms_that_were_forgotten_before_an_upgrade_are_noticed() {
-        run_long(240_600_033, None);
-    }
-
-    /// S9: snapshots of two nodes that both took themselves for the leader came at once, and the
-    /// engine ended.
-    #[test]
-    fn of_two_snapshots_the_second_is_judged_by_the_first() {
-        run_long(832_000_015, Some(Kind::ThirdDataNode));
-    }
-
-    /// `vote: auto`: a witness that only read knew the members of when it left, and never found a
-    /// leader that was added since.
-    #[test]
-    fn a_reader_finds_a_leader_that_was_added_later() {
-        run_long(831_000_002, Some(Kind::ThirdDataNode));
-    }
-
-    /// `vote: auto`: a witness that stopped leading, because its vote is not wanted, was elected
-    /// again within a second, each time.
-    #[test]
-    fn a_leader_that_gives_way_lets_others_lead() {
-        run_long(831_000_018, Some(Kind::ThirdDataNode));
-    }
-
-    /// A witness that had led alone met a data node that had been led by another since, and had
-    /// forgotten it at its restart. It answered a command of that node too late (H3), and cut what
-    /// the node had committed (S13).
-    #[test]
-    fn who_led_alone_does_a_data_node_no_harm() {
-        run_long(81_900_133, None);
-    }
-
-    /// S7: a witness was started with the address of another member, and counted a vote that a data
-    /// node gave to that one. Now it does not start.
-    #[test]
-    fn who_has_the_address_of_another_does_not_take_part() {
-        run(&Plan {
-            time: LONG_TIME,
-            operators: true,
-            ..plan(1_363_000_018)
-        });
-    }
-
-    /// S25: a no for a vote that the others did not need, for a replica whose key expired at once, and
-    /// for members that only this witness did not hear; a yes beside a wrong clock, by one without a vote.
-    #[test]
-    fn the_answer_holds_beside_wrong_clocks_and_a_third_data_node() {
-        for seed in [781, 1_743, 1_048, 1_270] {
-            run(&Plan {
-                time: LONG_TIME,
-                ..super::plan(seed)
-            });
-        }
-    }
-
-    /// S1: a witness that had been put back to a copy voted for one that only wanted to be heard.
-    #[test]
-    fn who_wants_to_be_heard_gets_no_vote() {
-        run(&Plan {
-            time: LONG_TIME,
-            ..super::plan(1_836)
-        });
-    }
-}
-
-/// What operators do, each by itself (S7, S13, S17).
-#[test]
-fn operators_do_no_harm() {
-    for fault in &Fault::ALL[Fault::USUAL..] {
-        let kinds = [Kind::TwoDataNodes, Kind::ThirdDataNode];
-        for kind in kinds.into_iter().filter(|kind| kind.can_have(*fault)) {
-            let plan = Plan {
-                only: Some(*fault),
-                kind: Some(kind),
-                asks: false,
-                ..plan(1)
-            };
-            println!("{kind:?}, {fault:?}: {:?}", run(&plan));
-        }
-    }
-}
-
-/// `vote: auto`: the members change, and the witness with them, whatever happens.
-#[test]
-fn a_vote_is_withdrawn_and_offered_again() {
-    let plan = Plan {
-        time: LONG_TIME,
-        kind: Some(Kind::ThirdDataNode),
-        ..plan(1)
-    };
-    println!("{:?}", run(&plan));
 }
 
 /// S19: two Patronis never take themselves for the leader at the same time, and the history of each key
@@ -363,4 +177,37 @@ fn the_leader_key_has_one_holder_while_disks_hang() {
         ..plan(1)
     });
     assert!(report.linearized > 100, "{report:?}");
+}
+
+/// Simulations for `tests/run --long`.
+mod long {
+    use super::*;
+
+    /// What operators do, each by itself (S7, S13, S17).
+    #[test]
+    fn operators_do_no_harm() {
+        for fault in &Fault::ALL[Fault::USUAL..] {
+            let kinds = [Kind::TwoDataNodes, Kind::ThirdDataNode];
+            for kind in kinds.into_iter().filter(|kind| kind.can_have(*fault)) {
+                let plan = Plan {
+                    only: Some(*fault),
+                    kind: Some(kind),
+                    asks: false,
+                    ..plan(1)
+                };
+                println!("{kind:?}, {fault:?}: {:?}", run(&plan));
+            }
+        }
+    }
+
+    /// `vote: auto`: the members change, and the witness with them, whatever happens.
+    #[test]
+    fn a_vote_is_withdrawn_and_offered_again() {
+        let plan = Plan {
+            time: LONG_TIME,
+            kind: Some(Kind::ThirdDataNode),
+            ..plan(1)
+        };
+        println!("{:?}", run(&plan));
+    }
 }

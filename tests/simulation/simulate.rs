@@ -32,7 +32,7 @@ mod world;
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -49,11 +49,6 @@ equal logs.
     tests/simulation/run --seed 7                     one world, with its whole log
     tests/simulation/run --hours 100                  worlds for 100 simulated hours; lists all violations
     tests/simulation/run --hours 10 --bug vote-twice  how soon that bug of src/util/bugs.rs is found
-    tests/simulation/run --all-bugs --jobs 2          whether each bug is found within ten hours
-    tests/simulation/run --all-scripts --jobs 2       each script for twenty hours, and whether a cut line
-                                                      costs more than with a PySyncObj node as the witness
-    tests/simulation/run --compare                    whether builds with and without optimizations give
-                                                      equal logs
 
 --seed N       the world's seed; with --hours the first one (default 1)
 --hours N      simulated time of all worlds together
@@ -63,14 +58,15 @@ equal logs.
 --script NAME  one fault, and rules that hold during it; with --hours, a table of what it cost.
                cut-line can be played with --fault slow-disk, and by the kinds stores, new-witness
                and controller, which has a PySyncObj node in the witness's place
---no-operators nobody changes members or makes mistakes, as in the worlds of once_violated
---no-answers   nobody asks the witness whether a failover would work, as in those too
---no-contenders
-               in the kind stores, no clients whose histories must be linearizable, as in those too
+--no-operators nobody changes members or makes mistakes
+--no-answers   nobody asks the witness whether a failover would work
+--against-controller
+               with --hours and --script cut-line, also fails if the primary waits longer than
+               with the kind controller
 --bug NAME     plants a bug of src/util/bugs.rs; with --hours, ends when it is found
 --jobs N       so many worlds at a time (default 1)
 
-Exit status: 0 if all worlds held, or if the bug, or each of all, was found; else 1.
+Exit status: 0 if all worlds held, or if the bug was found; else 1.
 ";
 
 /// What the command line asks for.
@@ -79,17 +75,9 @@ struct Options {
     /// Worlds until so much time has passed; none: one world, with its log.
     time: Option<Duration>,
     jobs: usize,
-    /// Searches for all bugs, one after the other.
-    all_bugs: bool,
-    /// Plays all scripts, one after the other.
-    all_scripts: bool,
+    /// Repeats the runs with a PySyncObj node as the witness, and compares the results.
+    against_controller: bool,
 }
-
-/// How long a bug is searched for, unless `--hours` is given.
-const BUG_TIME: Duration = Duration::from_secs(10 * 3_600);
-
-/// How long a script is played, unless `--hours` is given.
-const SCRIPT_TIME: Duration = Duration::from_secs(20 * 3_600);
 
 /// By how much the worst worlds of two equal programs may differ: one election timeout.
 const CHANCE: Duration = Duration::from_millis(1_400);
@@ -103,15 +91,13 @@ impl Options {
                 only: None,
                 operators: true,
                 asks: true,
-                contenders: true,
                 kind: None,
                 script: None,
                 bug: None,
             },
             time: None,
             jobs: 1,
-            all_bugs: false,
-            all_scripts: false,
+            against_controller: false,
         };
         let mut seeded = false;
         while let Some(arg) = parser.next()? {
@@ -135,7 +121,6 @@ impl Options {
                 }
                 Arg::Long("no-operators") => options.plan.operators = false,
                 Arg::Long("no-answers") => options.plan.asks = false,
-                Arg::Long("no-contenders") => options.plan.contenders = false,
                 Arg::Long("kind") => {
                     options.plan.kind = Some(named(&parser.value()?.string()?, &Kind::ALL)?);
                 }
@@ -149,15 +134,18 @@ impl Options {
                     }
                     options.plan.bug = Some(bug);
                 }
-                Arg::Long("all-bugs") => options.all_bugs = true,
-                Arg::Long("all-scripts") => options.all_scripts = true,
+                Arg::Long("against-controller") => options.against_controller = true,
                 Arg::Long("jobs") => options.jobs = parser.value()?.parse()?,
                 other => return Err(other.unexpected()),
             }
         }
         if options.plan.kind == Some(Kind::Controller) && options.plan.script.is_none() {
             Err("--kind controller needs --script cut-line".into())
-        } else if seeded || options.time.is_some() || options.all_bugs || options.all_scripts {
+        } else if options.against_controller
+            && (options.time.is_none() || options.plan.script != Some(Script::CutLine))
+        {
+            Err("--against-controller needs --hours and --script cut-line".into())
+        } else if seeded || options.time.is_some() {
             Ok(Some(options))
         } else {
             Err("--seed or --hours is missing".into())
@@ -187,8 +175,7 @@ fn main() -> ExitCode {
         }
     };
     let holds = match options.time {
-        _ if options.all_bugs => find_all_bugs(&options),
-        _ if options.all_scripts => play_all_scripts(&options),
+        Some(time) if options.against_controller => compare_with_controller(&options, time),
         None => replay(&options.plan),
         Some(time) => {
             let total = run_many(&options.plan, time, options.jobs);
@@ -248,64 +235,25 @@ fn run_many(plan: &Plan, time: Duration, jobs: usize) -> Total {
     total
 }
 
-/// Plays each script, and the cut line with other members too. Whether all held, and no row of the cut
-/// line was worse than with a PySyncObj node in the witness's place.
-fn play_all_scripts(options: &Options) -> bool {
-    let play = |script, kind, only| {
-        println!("\n== {script:?}, kind {kind:?}, fault {only:?}");
-        let plan = Plan {
-            script: Some(script),
-            kind,
-            only,
-            ..options.plan.clone()
-        };
-        run_many(&plan, options.time.unwrap_or(SCRIPT_TIME), options.jobs)
+/// Returns `true` if no rule is violated, and the primary waits no longer in any row than with a
+/// PySyncObj node as the witness.
+fn compare_with_controller(options: &Options, time: Duration) -> bool {
+    let controller = Plan {
+        kind: Some(Kind::Controller),
+        ..options.plan.clone()
     };
-    let mut totals = Vec::from(Script::ALL.map(|script| play(script, None, None)));
-    totals.push(play(Script::CutLine, None, Some(Fault::SlowDisk)));
-    totals.extend([Kind::Stores, Kind::NewWitness].map(|it| play(Script::CutLine, Some(it), None)));
-    let mut held: Vec<_> = totals.iter().map(|it| it.failures.is_empty()).collect();
-
-    let worst = |worlds: &[Measured]| worlds.iter().map(|world| world.time).max();
-    for (row, theirs) in &play(Script::CutLine, Some(Kind::Controller), None).rows {
-        let ours = totals[0].rows.get(row).and_then(|ours| worst(ours));
-        let is_worse = ours > worst(theirs).map(|theirs| theirs + CHANCE);
-        if is_worse {
+    let [ours, theirs] =
+        [&options.plan, &controller].map(|plan| run_many(plan, time, options.jobs));
+    let worst = |runs: &[Measured]| runs.iter().map(|run| run.time).max();
+    let mut passed = ours.failures.is_empty();
+    for (row, theirs) in &theirs.rows {
+        let ours = ours.rows.get(row).and_then(|ours| worst(ours));
+        if ours > worst(theirs).map(|theirs| theirs + CHANCE) {
             println!("S22: {row}: the primary waits longer than with the controller");
+            passed = false;
         }
-        held.push(!is_worse);
     }
-    print_result(&held)
-}
-
-/// Ends as cargo does, for `tests/suite.py`. Whether all held.
-fn print_result(held: &[bool]) -> bool {
-    let passed = held.iter().filter(|held| **held).count();
-    let failed = held.len() - passed;
-    let word = if failed == 0 { "ok" } else { "FAILED" };
-    println!("test result: {word}. {passed} passed; {failed} failed; 0 ignored");
-    passed > 0 && failed == 0
-}
-
-/// Searches for each bug in a process of its own, as no more than one can be planted. Whether all were
-/// found.
-fn find_all_bugs(options: &Options) -> bool {
-    let hours = options.time.unwrap_or(BUG_TIME).as_secs_f64() / 3_600.0;
-    let numbers = [hours.to_string(), options.jobs.to_string()];
-    let (mut found, mut missing) = (Vec::new(), Vec::new());
-    for (bug, option) in pg_witness::util::bugs::to_be_found() {
-        println!("\n== {bug}");
-        let mut search = Command::new(std::env::current_exe().unwrap());
-        search.args(["--bug", bug, "--hours", &numbers[0], "--jobs", &numbers[1]]);
-        search.args(option.into_iter().flatten());
-        // Waiting for answers would take hours from the faults.
-        search.arg("--no-answers");
-        let is_found = search.status().unwrap().success();
-        found.push(is_found);
-        missing.extend((!is_found).then_some(bug));
-    }
-    println!("\nnot found: {missing:?}");
-    print_result(&found)
+    passed
 }
 
 /// The CPU time of this process.

@@ -23,14 +23,10 @@ pub struct Plan {
     pub time: Duration,
     /// The only fault of it; none: all of them.
     pub only: Option<Fault>,
-    /// Whether operators do something too: change members, and make mistakes. In the worlds of
-    /// `once_violated` they do not, for those were found before.
+    /// Whether operators do something too: change members, and make mistakes.
     pub operators: bool,
-    /// Whether its data nodes have Patronis, and the witness is asked whether a failover would work. Not
-    /// in the worlds of `once_violated` either.
+    /// Whether its data nodes have Patronis, and the witness is asked whether a failover would work.
     pub asks: bool,
-    /// Whether clients contend for keys where its members serve their stores. Not in those worlds either.
-    pub contenders: bool,
     /// Who its members are; none: it is drawn.
     pub kind: Option<Kind>,
     /// What happens in it; none: faults are drawn.
@@ -119,9 +115,6 @@ impl Plan {
         }
         if !self.asks {
             command.push_str(" --no-answers");
-        }
-        if !self.contenders {
-            command.push_str(" --no-contenders");
         }
         if let Some(kind) = &self.kind {
             let _ = write!(command, " --kind {}", name_of(kind));

@@ -126,7 +126,7 @@ impl World {
         if world.plan.script.is_none() {
             world.start_client();
             world.start_patronis();
-            world.registry.record.is_on.set(world.plan.contenders);
+            world.registry.record.is_on.set(true);
         }
         let second = cast.second;
         world.second = second.map(|cast| Second::begin(*cast, &mut world.nodes));

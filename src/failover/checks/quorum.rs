@@ -10,6 +10,7 @@ use crate::failover::{
     CheckName, CheckState, Diagnosis, DiskFault, LogState, Note, Raft, RaftMember, Reason, Remedy,
     Scope, Seen, Server, Verdict, VerdictReason,
 };
+use crate::util::bugs::{Bug, planted};
 use crate::util::format::{capital, seconds};
 
 pub const SET_CLOCKS: &str = "Synchronize the clocks of the data nodes, for example with NTP";
@@ -44,14 +45,15 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
         // An old log may list us although we were removed.
         let needed = majority_of(if raft.reads_only { others } else { total });
         // They may bear the loss of one by themselves.
-        return Some(match others > needed {
-            true => unknown_without_vote(raft),
-            false => no_vote(raft),
+        return Some(if others > needed && !planted(Bug::VerdictNeedsSpareVote) {
+            unknown_without_vote(raft)
+        } else {
+            no_vote(raft)
         });
     }
     let votes = raft.votes_there();
     // Others are led, and may hear those whom we do not.
-    let enough = if raft.store_outdated {
+    let enough = if raft.store_outdated && !planted(Bug::VerdictIgnoresPartition) {
         Seen::Unknown
     } else {
         Seen::Yes
@@ -280,7 +282,7 @@ fn wrong_clock(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
     let why = format!(
         "The clock of {name} is behind. If it leads the Raft group, the leader key of {primary} expires late, which delays a failover."
     );
-    (!raft.votes)
+    (!raft.votes && !planted(Bug::VerdictIgnoresClockSkew))
         .then(|| Verdict::unknown(VerdictReason::WrongClock, &Diagnosis::new(why, SET_CLOCKS)))
 }
 

@@ -7,6 +7,7 @@ use crate::failover::checks::{eligibility, standby};
 use crate::failover::{
     CheckName, Diagnosis, FailoverAnswer, Scope, Server, Verdict, VerdictReason,
 };
+use crate::util::bugs::{Bug, planted};
 use crate::util::format::{capital, seconds};
 use crate::util::limits::FAILED_OVER_TIME;
 
@@ -68,7 +69,10 @@ pub(super) fn no_candidate(
         it.obstacle()
             .is_some_and(|it| it.check.name == CheckName::Replay)
     };
-    let too_soon = scope.expires_too_soon.as_ref();
+    let too_soon = scope
+        .expires_too_soon
+        .as_ref()
+        .filter(|_| !planted(Bug::VerdictIgnoresEarlyExpiry));
     if standbys.any(|it| it.unknown) {
         let certain = no_quorum.filter(|it| it.answer != FailoverAnswer::Unknown);
         let unknown = || Verdict::unknown(CandidateUnknown, &so(""));

@@ -18,6 +18,7 @@ use super::leader_challenge::LeaderChallenge;
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
 use crate::reactor::Instant;
+use crate::util::bugs::{Bug, planted};
 use crate::util::format::{ms, seconds};
 
 /// The grace period in which the leader may reconnect to a restarted or unfrozen member before we
@@ -260,7 +261,12 @@ impl Member {
     /// request for term 0. It is never granted, but a member that reaches both the leader and us
     /// then considers taking over.
     pub(super) fn signal_partition(&self) {
-        let (term, last) = (Term::ZERO, self.last_entry());
+        let term = if planted(Bug::PartitionReportWinsVote) {
+            self.saved_term()
+        } else {
+            Term::ZERO
+        };
+        let last = self.last_entry();
         for peer in self.connected_members() {
             let is_ours = self.peers.is_pg_witness(&peer);
             if let Some(connection) = self.connection(&peer).filter(|_| is_ours) {

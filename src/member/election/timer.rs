@@ -12,6 +12,7 @@ use rand::RngExt as _;
 use crate::config::{ClusterConfig, Election, Timing};
 use crate::member::Member;
 use crate::reactor::{self, Instant};
+use crate::util::bugs::{Bug, planted};
 
 /// How often to check an expired election timer while it is suspended because the leader's appends
 /// are waiting for our disk.
@@ -129,7 +130,7 @@ impl ElectionTimer {
     /// Postpones the election until at least `time` from now, unless it has been deferred too often
     /// since the last leader contact.
     pub fn defer(&mut self, time: Duration, now: Instant) {
-        if self.deferrals < DEFERRALS_MAX {
+        if self.deferrals < DEFERRALS_MAX || planted(Bug::UnlimitedDeferrals) {
             self.deferrals += 1;
             self.deferred = self.deferred.max(now + time);
         }

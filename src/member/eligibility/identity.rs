@@ -10,6 +10,7 @@ use std::collections::BTreeSet;
 use pysyncobj::address::Address;
 
 use crate::disk::VoterStatus;
+use crate::util::bugs::{Bug, planted};
 
 /// Returns `true` if `self_addr` is among the log's `members` but not among this witness's recorded
 /// addresses, `known`. Returns `false` if no address was recorded.
@@ -18,7 +19,10 @@ pub fn is_of_another_member(
     self_addr: &Address,
     members: &BTreeSet<Address>,
 ) -> bool {
-    !known.is_empty() && !known.contains(self_addr) && members.contains(self_addr)
+    !known.is_empty()
+        && !known.contains(self_addr)
+        && members.contains(self_addr)
+        && !planted(Bug::ForeignAddressAccepted)
 }
 
 /// Returns this witness's addresses to persist at startup, with the current one last.

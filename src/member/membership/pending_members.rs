@@ -30,6 +30,7 @@ use pysyncobj::utility::StatusReply;
 use crate::member::Member;
 use crate::member::eligibility::bootstrap::OwnState;
 use crate::member::event::BackgroundTask;
+use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
 
 /// Tracks nodes that the group may have added without our log showing it yet. At most one of them
@@ -171,7 +172,11 @@ impl Member {
     /// Accepts an unknown `leader` while we are a read-only client, because it may have been added
     /// after we left the group.
     pub(crate) fn read_from(&mut self, leader: &Address) {
-        if self.reads_only && *leader != self.me && !self.treats_as_member(leader) {
+        if self.reads_only
+            && *leader != self.me
+            && !self.treats_as_member(leader)
+            && !planted(Bug::ReaderIgnoresNewLeader)
+        {
             self.accept_pending_member(leader);
         }
     }

@@ -18,6 +18,7 @@ use crate::reactor::Instant;
 use crate::transport::connection::Connection;
 use crate::transport::resolve::UNRESOLVED;
 use crate::transport::utility_client::NoReply;
+use crate::util::bugs::{Bug, planted};
 use crate::util::format::shown;
 use crate::util::limits;
 
@@ -159,7 +160,7 @@ impl Member {
             Some(Some(other)) => other.to_string(),
             _ => "a node without an address".into(),
         };
-        if other.is_some() && self.dials(asked) {
+        if other.is_some() && self.dials(asked) && !planted(Bug::MisidentifiedLeaderKept) {
             self.forget_leader_at(asked);
         }
         let changed = self.peers.answered_by(asked, other);
@@ -209,7 +210,8 @@ impl Member {
         let Some(connection) = self.dialled(peer).cloned() else {
             return true;
         };
-        let linked = is_linked(status, &self.me, self.reads_only);
+        let linked =
+            is_linked(status, &self.me, self.reads_only) || planted(Bug::UnconfirmedConnectionUsed);
         let end = self.peers.link_end(peer, linked);
         if end == LinkEnd::Another {
             if let Some(times) = self.throttles.count_of_member("dialled another") {

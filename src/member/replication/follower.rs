@@ -258,7 +258,7 @@ impl Member {
         term: Term,
         snapshot: Snapshot,
     ) {
-        if self.awaits_install() {
+        if self.awaits_install() && !planted(Bug::ConcurrentSnapshots) {
             return self.pause(peer, connection, Awaited::OtherInstall(term, snapshot));
         }
         let verdict = {
@@ -302,7 +302,7 @@ impl Member {
                 );
             }
         } else if let Some(link) = self.live_link(peer, connection) {
-            link.exchange.snapshot_missed = true;
+            link.exchange.snapshot_missed = !planted(Bug::MissedSnapshotForgotten);
         }
     }
 

@@ -15,6 +15,7 @@ use crate::raft::follower::{self, AppendVerdict, Incoming};
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
 use crate::transport::low_water;
+use crate::util::bugs::{Bug, planted};
 
 impl Member {
     /// Records that a message from the leader `peer` arrived at `at`. Resets the election timer,
@@ -31,13 +32,13 @@ impl Member {
             // The members in the first log entry come from our configuration, so they do not prove
             // that we are a member.
             let has_commits = self.commit() > LogIndex::FIRST;
-            let is_member = has_commits && self.is_member_as_committed();
+            let is_member =
+                (has_commits && self.is_member_as_committed()) || planted(Bug::LostAddIsRemoval);
             self.joining.hears_leader(self.may_acknowledge(), is_member);
         }
-        if self
-            .leading_term()
-            .is_some_and(|ours| self.leaders.deposes(ours, term))
-        {
+        if self.leading_term().is_some_and(|ours| {
+            !planted(Bug::DeposedLeaderContinues) && self.leaders.deposes(ours, term)
+        }) {
             self.stop_leading();
         }
         if self.leaders.hear(peer, term, at) {

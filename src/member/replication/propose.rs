@@ -19,6 +19,7 @@ use crate::raft::proposal::Responder;
 use crate::raft::proposals::{Admitted, Route, route};
 use crate::raft::types::Payload;
 use crate::transport::connection::Connection;
+use crate::util::bugs::{Bug, planted};
 
 fn refuse(responder: Option<Responder>, error: ApplyError) {
     if let Some(responder) = responder {
@@ -35,7 +36,10 @@ impl Member {
         command: Arc<[u8]>,
         request_id: Option<i64>,
     ) {
-        let leads = self.leads() && !member.is_some_and(|member| self.is_behind(member));
+        let leads = self.leads()
+            && !member.is_some_and(|member| {
+                self.is_behind(member) && !planted(Bug::OutdatedLeaderAccepts)
+            });
         let accepted = leads.then(|| self.accepts_proposals());
         if let Some(member) = member.filter(|_| leads) {
             self.note_primary(member, &command);

@@ -17,6 +17,7 @@ use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{self, Name, StoreRow};
 use crate::probe::MemberReport;
 use crate::reactor;
+use crate::util::bugs::{Bug, planted};
 use crate::util::format::{capital, ms, shown, us};
 
 impl Member {
@@ -116,7 +117,9 @@ impl Member {
             let leader = self.peers.recent_status(peer, self.now)?.leader.clone();
             leader.filter(|leader| *leader != self.me)
         };
-        if self.reaches_too_few() || self.data_nodes_if_withdrawn().is_some() {
+        if (self.reaches_too_few() && !planted(Bug::ReportedLeaderIgnored))
+            || self.data_nodes_if_withdrawn().is_some()
+        {
             self.connected_members().iter().find_map(named_by)
         } else {
             self.unreachable_leader()

@@ -29,6 +29,7 @@ mod proposals;
 mod quorum;
 mod quota;
 mod recovery_steps;
+mod regressions;
 mod remedies;
 mod removal;
 mod rig;

@@ -88,6 +88,7 @@ pub enum Script {
 
 impl Script {
     /// All of them.
+    #[allow(dead_code)] // Only `simulate` selects by name.
     pub const ALL: [Self; 19] = [
         Self::CutLine,
         Self::FlappingLine,

@@ -32,6 +32,7 @@ use crate::raft::local_state::LocalState;
 use crate::raft::reconcile::{Finding, Reconciliation};
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
+use crate::util::bugs::{Bug, planted};
 
 /// Action to take when a leader's log conflicts with our committed entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl OwnState {
     /// log was empty, so no quorum depends on it. `held` is our current entry at the conflict's
     /// index, which must still be the conflicting one.
     fn may_reinitialize(self, held: Option<EntryId>, contradicted: Divergence) -> bool {
-        self.is_recovering() && held == Some(contradicted.ours)
+        self.is_recovering() && held == Some(contradicted.ours) && !planted(Bug::RecoveringDiverges)
     }
 
     /// Decides how to handle a conflict between our committed entries and the leader of

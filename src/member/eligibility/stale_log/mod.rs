@@ -85,7 +85,7 @@ impl LogSummary {
         let earlier = other.term < self.binding_term();
         match self.term_at_its_commit {
             // A leader of an earlier term has committed beyond the end of our log.
-            None if earlier => true,
+            None if earlier => forgets || !planted(Bug::UpgradeHidesTermReset),
             // Our entry at the leader's commit index has a term above the leader's own, which is
             // impossible if it is merely a former leader of the same log.
             Some(term) if earlier && term > other.term => forgets,

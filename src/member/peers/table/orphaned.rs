@@ -17,6 +17,7 @@ use pysyncobj::utility::StatusReply;
 
 use super::PeerTable;
 use crate::reactor::Instant;
+use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
 
 /// Records how far a peer's reported log falls short of our commit index.
@@ -74,7 +75,7 @@ impl PeerTable {
             since,
             end,
             committed: commit,
-            votes: status.has_vote,
+            votes: status.has_vote || planted(Bug::WipedPeerIsVoter),
         });
         lacks
     }

@@ -9,6 +9,7 @@ use crate::raft::follower::SharedPrefix;
 use crate::raft::leader::{ConnId, Fence};
 use crate::raft::reconcile::Reconciliation;
 use crate::reactor::Instant;
+use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
 
 /// State learned on a peer's most recent connection. A reconnect resets the record, so that votes
@@ -71,7 +72,7 @@ impl PeerTable {
     /// one that connected last (spec 1.6).
     pub fn grants(&mut self, peer: &Address, connection: ConnId, term: Term) {
         let link = &mut self.record(peer).link;
-        if link.asked != term {
+        if link.asked != term && !planted(Bug::UnrequestedVoteValid) {
             return;
         }
         link.granted = term;

@@ -1,0 +1,1 @@
+"""Runs the Rust tests with planted bugs, and the simulation for hours."""

@@ -1,0 +1,108 @@
+"""Each bug of `src/util/bugs.rs` fails a test that passes without it."""
+
+import re
+
+import pytest
+
+from .binaries import ROOT, run
+
+#: For each bug, the end of the name of a test in `src` that detects it.
+UNIT_TESTS = {
+    "acknowledge-before-fsync": "nothing_acknowledged_is_lost_whatever_happens",
+    "stale-match": "new_leader_closes_a_connection_that_may_still_deliver_replies_from_an_earlier_term",
+    "wall-clock-expiry": "expires_by_monotonic_age",
+    "wiped-peer-is-voter": "wiped_peer_that_cannot_vote_does_not_indicate_a_recreated_cluster",
+    "unlimited-deferrals": "heartbeats_votes_and_disk_waits_delay_the_election_and_a_leadership_transfer_starts_it",
+    "upgrade-hides-term-reset": "log_is_stale_only_if_a_leader_committed_other_entries_after_a_term_reset",
+    "unrequested-vote-valid": "vote_is_valid_only_if_requested_on_the_same_connection",
+    "verdict-needs-spare-vote": "says_whether_a_failover_would_work",
+    "verdict-ignores-early-expiry": "the_answer_holds_beyond_the_store",
+    "verdict-ignores-partition": "the_answer_holds_beyond_the_store",
+    "verdict-ignores-clock-skew": "the_answer_holds_beyond_the_store",
+}
+
+#: For each bug, the end of the name of a test in `tests/integration` that detects it.
+INTEGRATION_TESTS = {
+    "vote-twice": "a_vote_is_remembered",
+    "recovering-success": "an_old_commit_proves_nothing",
+    "stale-log-kept": "a_stale_past_is_set_aside",
+    "anothers-status": "an_answer_of_another_proves_nothing",
+    "diverged-forgotten": "a_divergence_outlives_a_restart_and_ends_with_its_evidence",
+    "joins-without-all": "under_an_address_that_nobody_expects_it_does_not_ask",
+    "votes-behind-a-sync": "a_promised_vote_waits_for_no_sync_and_a_stop_takes_the_rest_back",
+    "old-primary-retakes-key": "update_recreates_the_key_only_for_its_last_holder_also_after_a_restart",
+    "lost-add-is-removal": "one_whose_addition_was_lost_asks_again",
+    "change-request-closed": "membership_request_keeps_its_connection_after_the_timeout",
+    "missed-snapshot-forgotten": "snapshot_that_met_a_full_disk_is_requested_again",
+    "misidentified-leader-kept": "leader_first_reached_at_another_members_address_is_followed",
+    "unconfirmed-connection-used": "dialled_peer_that_reports_no_connection_is_redialled_before_any_append",
+    "recovering-diverges": "a_recovering_witness_gives_up_what_a_leader_contradicts",
+    "deposed-leader-continues": "deposed_leader_stops_sending_before_the_new_term_is_durable",
+    "concurrent-snapshots": "second_snapshot_is_compared_with_the_first",
+    "reader-ignores-new-leader": "witness_outside_the_group_follows_a_leader_that_joined_later",
+    "campaigns-after-step-down": "leader_whose_vote_is_not_needed_leaves_time_for_another_election",
+    "isolated-leader-replicates": "isolated_leader_sends_no_append_to_a_peer_that_committed_more",
+    "outdated-leader-accepts": "leader_refuses_commands_of_a_peer_that_committed_beyond_its_log",
+    "foreign-address-accepted": "a_voter_does_not_start_with_the_address_of_another_member",
+    "partition-report-wins-vote": "who_wants_to_be_heard_asks_for_no_vote_that_could_be_given",
+    "reported-leader-ignored": "witness_that_reaches_no_quorum_shows_the_leader_that_a_peer_reports",
+    "never-a-voter": "a_first_node_and_the_witness_found_a_cluster",
+    "never-catches-up": "a_vote_waits_for_its_sync",
+}
+
+#: For each bug, the options with which the simulator finds it. A bug that also has a Rust test is
+#: listed to test the simulator's own checks.
+SIMULATIONS = {
+    "acknowledge-before-fsync": [],
+    "vote-twice": [],
+    # Needs repeated elections while replies are in flight.
+    "stale-match": ["--kind=bad-lines"],
+    "wall-clock-expiry": [],
+    "recovering-success": [],
+    # Both data nodes must lose their terms while the witness is down.
+    "stale-log-kept": ["--kind=forgetful-nodes"],
+    "anothers-status": [],
+    "diverged-forgotten": [],
+    "joins-without-all": [],
+    "probes-below": [],
+    "lease-without-keys": ["--kind=stores"],
+    "read-without-barrier": ["--kind=stores"],
+    "votes-behind-a-sync": ["--script=leader-dies"],
+    "hands-over-blindly": ["--script=cut-line"],
+    "release-without-rewrite": ["--script=release-race"],
+    "release-ignores-renewal": ["--script=release-race"],
+    "release-without-settling": ["--script=release-race"],
+    "old-primary-retakes-key": ["--script=old-primary"],
+    "old-member-admitted": ["--script=forced-recovery"],
+    "recovery-keeps-sync": ["--script=forced-recovery"],
+}
+
+
+def test_every_bug_has_a_case():
+    bugs = re.findall(r'^    \w+ = "(.+)",$', (ROOT / "src/util/bugs.rs").read_text(), re.MULTILINE)
+    assert set(bugs) == {*UNIT_TESTS, *INTEGRATION_TESTS, *SIMULATIONS}
+
+
+@pytest.mark.timeout(240, func_only=True)
+@pytest.mark.parametrize(("bug", "target", "name"), [
+    pytest.param(bug, target, name, id=bug)
+    for target, tests in [("pg_witness", UNIT_TESTS), ("integration", INTEGRATION_TESTS)]
+    for bug, name in tests.items()
+])
+def test_rust_test_detects(rust_tests, bug, target, name):
+    command = rust_tests[target], f"::{name}"
+    assert "test result: ok. 1 passed;" in run(*command).stdout
+    assert "test result: FAILED. 0 passed; 1 failed;" in run(*command, bug=bug).stdout
+
+
+@pytest.mark.long
+@pytest.mark.timeout(1200, func_only=True)
+@pytest.mark.parametrize("bug", SIMULATIONS)
+def test_simulation_detects(simulator, bug):
+    """Searches for a failing seed, because the events of a fixed one change with the code."""
+    # Testing verdicts would leave fewer of the hours for faults.
+    command = simulator, "--no-answers", *SIMULATIONS[bug]
+    search = run(*command, "--bug", bug, "--hours", "10")
+    found = re.search(r"tests/simulation/run --seed (\d+)", search.stdout)
+    assert search.returncode == 0 and found, "no rule was violated"
+    assert run(*command, "--seed", found[1]).returncode == 0, "the seed also fails without the bug"
