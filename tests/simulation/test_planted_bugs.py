@@ -50,6 +50,9 @@ INTEGRATION_TESTS = {
     "never-catches-up": "a_vote_waits_for_its_sync",
 }
 
+#: The Rust tests of these bugs take several seconds.
+SLOW = {"acknowledge-before-fsync", "stale-log-kept"}
+
 #: For each bug, the options with which the simulator finds it. A bug that also has a Rust test is
 #: listed to test the simulator's own checks.
 SIMULATIONS = {
@@ -85,7 +88,7 @@ def test_every_bug_has_a_case():
 
 @pytest.mark.timeout(240, func_only=True)
 @pytest.mark.parametrize(("bug", "target", "name"), [
-    pytest.param(bug, target, name, id=bug)
+    pytest.param(bug, target, name, id=bug, marks=[pytest.mark.long] if bug in SLOW else [])
     for target, tests in [("pg_witness", UNIT_TESTS), ("integration", INTEGRATION_TESTS)]
     for bug, name in tests.items()
 ])

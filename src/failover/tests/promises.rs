@@ -271,6 +271,18 @@ const TABLE: &[Row3] = &[
         "unknown/leader-unheard",
     ),
     (
+        "of five members it reaches one, whose connections are unknown",
+        |c| {
+            for other in ["10.0.0.3:5010", "10.0.0.4:5010"] {
+                c.raft.members.push(member(other, false));
+                c.unlink(other);
+            }
+            unheard(c, "10.0.0.1:5010");
+            c.raft.members.iter_mut().for_each(|it| it.misses = None);
+        },
+        "unknown/leader-unheard",
+    ),
+    (
         "a dead member",
         dead_member,
         "no/no-majority-left raft remove",
