@@ -127,15 +127,6 @@ fn run(plan: &Plan) -> Report {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_log() {
-    let short = Plan {
-        kind: Some(Kind::TwoDataNodes),
-        ..plan(1)
-    };
-    assert_eq!(run(&short), run(&short));
-}
-
-#[test]
 fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
     for fault in Fault::ALL {
         for seed in 1..=12 {
@@ -183,7 +174,16 @@ fn the_leader_key_has_one_holder_while_disks_hang() {
 mod long {
     use super::*;
 
-    /// What operators do, each by itself (S7, S13, S17).
+    #[test]
+    fn the_same_seed_gives_the_same_log() {
+        let short = Plan {
+            kind: Some(Kind::TwoDataNodes),
+            ..plan(1)
+        };
+        assert_eq!(run(&short), run(&short));
+    }
+
+    /// Runs each operator action in isolation (S7, S13, S17).
     #[test]
     fn operators_do_no_harm() {
         for fault in &Fault::ALL[Fault::USUAL..] {
