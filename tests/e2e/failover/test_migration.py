@@ -1,12 +1,16 @@
 """A running cluster moves from `raft:` to `etcd3:` and back."""
 
+import json
+import os
 import re
 import shlex
 import shutil
+import signal
 
 from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG
 from framework.patroni.installation import install_node
+from framework.patroni.node import STORE_PORT
 from framework.patroni.options import EXISTING
 from framework.patroni.scenario import scenario
 
@@ -43,6 +47,12 @@ def carry_out(node, command):
             node.host.shell(command)
 
 
+def is_open(node):
+    """Returns True if the node's `etcd3` port serves a client without a login."""
+    url = f"http://127.0.0.1:{STORE_PORT}/v3/kv/range"
+    return "header" in json.loads(node.machine.run("curl", "-s", "-d", '{"key": "Lw=="}', url, capture_output=True).stdout)
+
+
 def move(s, node, dcs):
     """Changes the files by hand. The new member at the node's address starts without data."""
     s.step(f"{node}: Patroni moves to {dcs}")
@@ -67,6 +77,35 @@ def test_migrated_and_back(s):
         assert "All servers have moved. End the pause" in migrate(s, primary, *options)
         s.patronictl("resume", "--wait")
         s.await_unnoticed(primary)
+    assert not any(map(is_open, s.nodes.values()))
+
+
+@scenario(formed=False)
+def test_password_is_added_to_a_running_port(s):
+    """The steps of the manual, for a cluster that an older release has migrated."""
+    logins = {node: node.settings()["etcd3"] for node in s.nodes.values()}
+    for node, login in logins.items():
+        node.edit(etcd3={"hosts": login["hosts"]})
+        s.edit(node, lambda config, login=login: config["clusters"][0].update(etcd3={"listen": login["hosts"]}))
+    primary = s.start().await_well()
+    s.begin()
+    for node, login in logins.items():
+        add_password(s, node, login)
+    s.endure(s.timing["ttl"])
+    s.await_unnoticed(primary)
+
+
+def add_password(s, node, login):
+    assert is_open(node) and "store-no-password" in node.get("status.json")
+    logged, file = len(node.log.read_text()), "/etc/pg-witness/etcd3.password"
+    node.edit(etcd3=login)
+    os.kill(node.patroni.process.pid, signal.SIGHUP)
+    await_that(lambda: "Reloading PostgreSQL configuration" in node.log.read_text()[logged:], 30, s.describe)
+    node.host.install(file, login["password"])
+    s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(user=login["username"], password_file=file))
+    node.host.shell("pg-witness check-config")
+    os.kill(node.store.process.pid, signal.SIGHUP)
+    await_that(lambda: not is_open(node) and "store-no-password" not in node.get("status.json"), 30, s.describe)
 
 
 @scenario(**EXISTING, how=["paused", "switchover"])
