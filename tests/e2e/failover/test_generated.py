@@ -185,7 +185,8 @@ def test_verdict_follows_the_lag_rule(s: Cluster) -> None:
     assert int(s.query(primary, "SELECT pg_current_wal_lsn() - '0/0'")) - start > 60e6, "the load was too light"
     assert set(during_steady) == {"yes"}, during_steady
 
-    s.batches.batch_mb = 30
+    # Each batch takes more than two `loop_wait` to replicate. A shorter lag can fall between two samples; see checks.md.
+    s.batches.batch_mb = 60
     s.batches.start()
     began = clock.now()
     await_that(lambda: "repeatedly lags" in page(s, "status.txt"), 60, lambda: page(s, "status.txt"), every_s=1)
