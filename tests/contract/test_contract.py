@@ -11,7 +11,7 @@ from framework.process import await_that
 from . import answers, scene, states
 from .releases import HERE, RELEASES, installed, surface
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.quick]
 
 #: Where a later release differs and both cannot hold: a release, and patterns of its questions and
 #: facts. CHANGELOG.md names each.

@@ -9,12 +9,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from xdist.scheduler import LoadScopeScheduling
 
 #: For each value of `--tier`, the marks that select a test. Every test has one of them; see `marks_of`.
 TIERS = {"quick": {"quick"}, "default": {"default"}, "smoke": {"smoke"}, "long": {"default", "long"},
          "images": {"images"}, "benchmarks": {"benchmark", "timed"}}
 #: The tiers of the directories whose tests need no mark.
 DIRECTORIES = {"release": "images", "model": "long"}
+#: In these paths, the tests of a file share a cluster or a server. They stay in one shard and on one worker.
+BY_FILE = ("e2e/status/", "e2e/etcd3/test_same_answers.py", "release/packages/")
 #: Larger files of a failed test, such as disk images, are not kept.
 LOG_BYTES_MAX = 20 << 20
 
@@ -61,12 +64,13 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     tier, (number, count) = config.getoption("--tier"), config.getoption("--shard")
     chosen = [item for item in items if not tier or marks_of(item) & TIERS[tier]]
+    groups = list(dict.fromkeys(_group(item.nodeid) for item in chosen))
     if tier == "images":
         # Neighbouring tests need the same binaries and images, which take longer to build than to test.
-        chosen = chosen[len(chosen) * (number - 1) // count:len(chosen) * number // count]
+        groups = groups[len(groups) * (number - 1) // count:len(groups) * number // count]
     else:
-        groups = list(dict.fromkeys(map(_group, chosen)))[number - 1::count]
-        chosen = [item for item in chosen if _group(item) in groups]
+        groups = groups[number - 1::count]
+    chosen = [item for item in chosen if _group(item.nodeid) in groups]
     if config.getoption("--resume"):
         outcomes = {result["test"]: result["outcome"] for result in read_results(config.getoption("--results"))}
         chosen = [item for item in chosen if outcomes.get(item.nodeid, "failed") == "failed"]
@@ -75,15 +79,24 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     items[:] = sorted(chosen, key=_limit_s, reverse=True)
 
 
-def _group(item: pytest.Item) -> str:
-    """Tests that share a cluster stay in one shard."""
-    mark = item.get_closest_marker("xdist_group")
-    return str(mark.args[0]) if mark else item.nodeid
+def _group(test: str) -> str:
+    return test.partition("::")[0] if test.startswith(BY_FILE) else test
+
+
+class GroupScheduling(LoadScopeScheduling):
+    """Replaces the mark `xdist_group`, which has no effect with xdist 3.8 and pytest 9.2."""
+
+    def _split_scope(self, nodeid: str) -> str:
+        return _group(nodeid)
+
+
+def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> GroupScheduling:
+    return GroupScheduling(config, log)
 
 
 def _limit_s(item: pytest.Item) -> float:
     mark = item.get_closest_marker("timeout")
-    return float(mark.args[0]) if mark and not item.get_closest_marker("xdist_group") else 0
+    return float(mark.args[0]) if mark and not item.nodeid.startswith(BY_FILE) else 0
 
 
 def pytest_sessionfinish(session: pytest.Session, exitstatus: int) -> None:

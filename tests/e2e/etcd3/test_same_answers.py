@@ -9,8 +9,6 @@ import pytest
 
 from e2e.etcd3.stores import Etcd, PgWitness, encoded, has_written
 
-pytestmark = pytest.mark.xdist_group("etcd")
-
 KEYS = [f"/service/{scope}/{key}" for scope in "ab" for key in ("leader", "sync", "members/x")]
 LEASED = {"/service/a/members/y": "lease-a", "/service/b/members/y": "lease-b"}
 #: Keys of all scopes, and the key behind them.

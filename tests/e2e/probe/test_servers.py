@@ -17,6 +17,8 @@ from framework.network import Network
 from framework.ports import free_port
 from framework.process import await_that
 
+pytestmark = pytest.mark.quick
+
 REQUEST = b"R\0\0\0\x08\0\0\0\x03"
 
 

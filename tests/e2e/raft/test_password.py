@@ -8,6 +8,8 @@ from framework.raft.harness import Cluster
 from framework import witness
 from framework.process import await_that
 
+pytestmark = pytest.mark.quick
+
 
 @pytest.mark.ours
 @pytest.mark.parametrize("witness_dials", [True, False], ids=["dials", "is dialled"])

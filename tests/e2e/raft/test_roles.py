@@ -9,6 +9,8 @@ from framework.raft.harness import LIMIT_S, Cluster
 from framework.network import Network
 from framework.process import await_that
 
+pytestmark = pytest.mark.quick
+
 TTL_S = 5
 
 

@@ -13,8 +13,6 @@ from e2e.status.browser import Chromium
 from framework import clock
 from framework.process import await_that
 
-pytestmark = pytest.mark.xdist_group("status-failover")
-
 SHOTS = Path(os.environ.get("PG_WITNESS_SCREENSHOTS") or "/nonexistent")
 
 YES, FAILED, NO = 0, 1, 3

@@ -10,8 +10,6 @@ from e2e.status import view
 from framework import paths
 from framework.process import await_that
 
-pytestmark = pytest.mark.xdist_group("status-http")
-
 SECRETS = ("secret", "rewinder", "replicator")
 
 

@@ -19,8 +19,6 @@ from framework.ports import free_port
 from framework.process import await_that
 from framework.witness import launch
 
-pytestmark = pytest.mark.xdist_group("status-page")
-
 AXE = (paths.VENVS.parent / "tools/axe.min.js")
 SHOTS = Path(os.environ.get("PG_WITNESS_SCREENSHOTS") or "/nonexistent")
 PHONE, DESK = (360, 740), (1280, 900)
