@@ -38,7 +38,8 @@ class MutualTls(Addon):
         for member in self.cluster.members.values():
             member.status_tls = self.tls
             member.host.install(f"{OURS}/probe.password", PROBE_PASSWORD)
-            self.cluster.edit(member, _secure)
+            if member.store:
+                self.cluster.edit(member, _secure)
             for directory in self.directories(member):
                 member.host.install(f"{directory}/ca.crt", self.authority.cert.read_text(), mode="644")
                 self.issue(member, directory)
