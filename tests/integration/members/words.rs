@@ -11,6 +11,7 @@ use pg_witness::probe::Prober;
 use pg_witness::reactor::{self, TcpListener, Timer};
 use pg_witness::status::{Overview, Watcher, metrics};
 use pg_witness::util::limits;
+use pg_witness::util::secret::Secret;
 use pysyncobj::address::Address;
 use pysyncobj::ids::Entry;
 use pysyncobj::utility::{MemberTarget, NodeState, StatusReply, UtilityRequest};
@@ -341,7 +342,7 @@ fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
                     port: 2379,
                 },
                 url: format!("http://{}:2379", me.host()),
-                login: None,
+                login: Some(("patroni".into(), Secret::verbatim("secret"))),
                 tls: None,
             }),
             ..rig.voter(me, partners)
