@@ -50,7 +50,9 @@ def carry_out(node, command):
 def is_open(node):
     """Returns True if the node's `etcd3` port serves a client without a login."""
     url = f"http://127.0.0.1:{STORE_PORT}/v3/kv/range"
-    return "header" in json.loads(node.machine.run("curl", "-s", "-d", '{"key": "Lw=="}', url, capture_output=True).stdout)
+    # A reload reopens the port.
+    done = node.machine.run("curl", "-s", "--retry", 5, "--retry-all-errors", "-d", '{"key": "Lw=="}', url, capture_output=True)
+    return "header" in json.loads(done.stdout)
 
 
 def move(s, node, dcs):
