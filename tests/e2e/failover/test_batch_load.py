@@ -4,9 +4,9 @@ import json
 
 from framework import clock
 from framework.patroni.cluster import Cluster, await_that
+from framework.patroni.dcs_proxy import DcsKey
 from framework.patroni.early_release import await_history, await_reason, releases
 from framework.patroni.failover_time import first_commit
-from framework.patroni.host import SCOPE
 from framework.patroni.node import Node
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, offers, page, paste
@@ -69,15 +69,15 @@ def cut_power_while_standby_lags(s: Cluster) -> tuple[Node, Node, float]:
     s.batches.batch_mb = BATCH_MB
     s.batches.start()
     s.batches.await_writes(1)
+    status = DcsKey(old, "status")
 
     def received() -> int:
         return int(s.query(new, "SELECT pg_last_wal_receive_lsn() - '0/0'::pg_lsn"))
 
     def published() -> int | None:
         """Returns the primary's position in the DCS, with which Patroni compares the standby's, if it is far ahead."""
-        dcs = s.store()
-        position = dcs and json.loads(dcs["store"][f"/service/{SCOPE}/status"]["value"])["optime"]
-        return position if position and position - received() > 10 * DEFAULT_LAG_LIMIT else None
+        position = json.loads(status.value())["optime"]
+        return position if position - received() > 10 * DEFAULT_LAG_LIMIT else None
 
     position = await_that(published, 120, "the standby to lag")
     old.crash()

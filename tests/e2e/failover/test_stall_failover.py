@@ -9,7 +9,7 @@ from framework import clock
 from framework.patroni import faults, judgement, stalls
 from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
-from framework.patroni.dcs_proxy import PROXY_PORT, DcsProxy, SyncKey
+from framework.patroni.dcs_proxy import PROXY_PORT, DcsKey, DcsProxy
 from framework.patroni.early_release import await_history
 from framework.patroni.failover_time import first_commit
 from framework.patroni.node import POSTGRES_PORT, REST_PORT
@@ -185,7 +185,7 @@ def test_handover_is_interrupted(s, event):
     s.slow(s.nodes["pg2"], 200)
     await_whole(s)
     old, new = _arm(s, "primary")
-    sync = SyncKey(old)
+    sync = DcsKey(old, "sync")
     revision = sync.revision()
     with faults.DISK_HANGS(s, old):
         await_that(lambda: sync.revision() != revision, 90, "the rewrite of sync", every_s=0.01)

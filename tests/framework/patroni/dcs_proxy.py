@@ -84,16 +84,23 @@ def _read_message(source: socket.socket) -> bytes:
         message += data
 
 
-class SyncKey:
-    """Reads the `sync` key from the pg-witness on a data node."""
+class DcsKey:
+    """Reads one of Patroni's keys from the pg-witness on a data node."""
 
-    def __init__(self, node: Node) -> None:
+    def __init__(self, node: Node, name: str) -> None:
+        self._key = base64.b64encode(f"/service/{SCOPE}/{name}".encode()).decode()
         self._node, login = node, node.settings()["etcd3"]
         self._headers = {"Content-Type": "application/json"}
         self._headers["Authorization"] = self._post("auth/authenticate", name=login["username"], password=login["password"])["token"]
 
     def revision(self) -> int:
-        return int(self._post("kv/range", key=SYNC_KEY.decode(), serializable=True)["kvs"][0]["mod_revision"])
+        return int(self._read()["mod_revision"])
+
+    def value(self) -> bytes:
+        return base64.b64decode(self._read()["value"])
+
+    def _read(self) -> dict:
+        return dict(self._post("kv/range", key=self._key, serializable=True)["kvs"][0])
 
     def _post(self, path: str, **body: object) -> dict:
         def post() -> dict:
