@@ -98,8 +98,14 @@ def test_sole_survivor(s, others, speed_limit):
     _finish(s, book, primary, configuration, speed_limit)
 
 
+CONFLICTING_ADVICE = pytest.mark.xfail(
+    raises=pytest.RaisesExc(AssertionError, match="rebuild the Raft group from the state of this host"),
+    reason="a surviving Raft leader copies its log to the rebuilt hosts, and several then suggest a recovery on themselves")
+
+
 @pytest.mark.timed
-@scenario(survivor=["primary", "standby"])
+@scenario(survivor=["primary", "standby"], raft_leader="witness")
+@scenario(survivor="standby", raft_leader="standby", marks=(CONFLICTING_ADVICE,))
 def test_two_hosts_rebuilt(s, survivor, speed_limit):
     primary, survivor, configuration = s.primary(), s.in_role(survivor), _change_configuration(s)
     book = Runbook(s, PAGE, "Loss of quorum", {"pg1": survivor}, {"--primary pg1": f"--primary {primary.name}"})
