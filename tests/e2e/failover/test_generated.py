@@ -89,7 +89,7 @@ def hold(s: Cluster, node: Node, database: str, statement: str) -> Process:
     return session
 
 
-@scenario(tier="default")
+@scenario()
 def test_local_user_changes_nothing(s: Cluster) -> None:
     standby = s.other(s.await_well())
     before = dynamic_configuration(s)

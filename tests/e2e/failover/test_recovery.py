@@ -68,7 +68,7 @@ def _finish(s, book, primary, configuration, speed_limit):
 
 
 @pytest.mark.timed
-@scenario(others="return", tier="default")
+@scenario(others="return")
 @scenario(others="are rebuilt", production=True)
 def test_sole_survivor(s, others, speed_limit):
     primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)

@@ -158,7 +158,7 @@ def _renew(s: Cluster) -> None:
     _await_verified_yes(s)
 
 
-@scenario(**SECURED, patroni=rotate(NEWEST, OLDEST), tier="default")
+@scenario(**SECURED, patroni=rotate(NEWEST, OLDEST))
 def test_tls_renewed(s: Cluster) -> None:
     _fails_over(s, _renew)
 

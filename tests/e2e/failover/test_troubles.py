@@ -154,7 +154,7 @@ TROUBLES = [
             "is excluded from promotion", mend=as_before, synchronous=False),
     Trouble("failsafe_mode", dynamic(failsafe_mode=True), YES, TAKES_OVER, ", failsafe_mode"),
     Trouble("the primary's Patroni is killed", lambda s: s.primary().patroni.kill(), "no/second-primary", None,
-            mend=old_primary_stopped, tier="default"),
+            mend=old_primary_stopped),
     Trouble("the line from the witness to the primary, which leads Raft", cut("witness", "primary"),
             "unknown/leader-unheard", TAKES_OVER),
     Trouble("the line from the witness to the primary", cut("witness", "primary"), YES, TAKES_OVER,
@@ -181,6 +181,6 @@ TROUBLES = [
 
 
 @scenario(**EXISTING, cases=[{"row": row, "raft_leader": row.raft_leader, "timers": row.timers, "synchronous": row.synchronous,
-                              "patroni": row.patroni, "tier": row.tier} for row in TROUBLES])
+                              "patroni": row.patroni} for row in TROUBLES])
 def test_answer(s: Cluster, row: Trouble) -> None:
     trouble.run(s, row)

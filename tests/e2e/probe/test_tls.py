@@ -14,6 +14,8 @@ from framework.process import await_that
 
 from e2e.probe.postgres import Server
 
+pytestmark = pytest.mark.long
+
 SSLMODES = ("disable", "allow", "prefer", "require", "verify-ca", "verify-full")
 SCRAM = "all all all scram-sha-256"
 

@@ -5,6 +5,8 @@ import time
 from e2e.raft import faults
 import pytest
 
+pytestmark = pytest.mark.long
+
 SECONDS = {"quick": 30, "normal": 60, "long": 1200}
 #: Unplugs node b and then restarts node a, which is the case of h7.py if b was the leader.
 SEED = 1798451006

@@ -9,6 +9,8 @@ from framework import paths, witness
 from framework.ports import free_port
 from framework.process import Process, await_that
 
+pytestmark = pytest.mark.long
+
 #: How long the host of a node that never ran must refuse connections, and what elections
 #: and PySyncObj's repeated dials take on a busy machine.
 FOUNDED_S = 30 + LIMIT_S

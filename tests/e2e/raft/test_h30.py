@@ -11,6 +11,8 @@ from framework.raft.harness import LIMIT_S, Cluster
 from framework.network import Network
 from framework.process import await_that
 
+pytestmark = pytest.mark.long
+
 @pytest.mark.timeout(600)
 @pytest.mark.in_turn("witness")
 @pytest.mark.parametrize("witness", ["rust", "python"])

@@ -11,7 +11,7 @@ from framework.raft.harness import LIMIT_S, Cluster
 
 from e2e.raft.juju_unit import UID, Unit
 
-pytestmark = pytest.mark.ours
+pytestmark = [pytest.mark.ours, pytest.mark.long]
 
 PASSWORD = 'a "password" with $igns'
 #: Addresses of the unit's own namespace where nothing listens: connections are refused at once.
@@ -102,7 +102,6 @@ def test_witness_joins_leaves_and_serves_a_recreated_group(network, unit, tmp_pa
         assert list(unit.clusters.iterdir()) == []
 
 
-@pytest.mark.long
 @pytest.mark.timeout(480)
 def test_later_hook_removes_an_old_address_that_a_leaderless_group_kept(network, unit, tmp_path):
     with Cluster(tmp_path, password=PASSWORD, network=network) as cluster:
@@ -133,7 +132,6 @@ def test_later_hook_removes_an_old_address_that_a_leaderless_group_kept(network,
         assert [file.name for file in unit.clusters.iterdir()] == ["juju-7.json"]
 
 
-@pytest.mark.long
 def test_old_addresses_exclude_the_current_one_and_end_with_the_relation(unit):
     unit.relate(1, ABSENT, PASSWORD)
     unit.hook("watcher-relation-changed", 1)
@@ -147,7 +145,6 @@ def test_old_addresses_exclude_the_current_one_and_end_with_the_relation(unit):
     assert list(unit.clusters.iterdir()) == []
 
 
-@pytest.mark.long
 @pytest.mark.timeout(480)
 def test_each_relation_keeps_its_own_port_and_password(unit):
     unit.relate(1, ABSENT, PASSWORD)
@@ -177,7 +174,6 @@ def test_each_relation_keeps_its_own_port_and_password(unit):
     assert unit.model["status"] == ["active", "clusters: 2 served, 0 disabled"]
 
 
-@pytest.mark.long
 def test_unusable_relations_do_not_affect_a_served_one(unit):
     unit.relate(1, ABSENT, PASSWORD).clear()
     unit.relate(2, ABSENT, PASSWORD)["raft-secret-id"] = "secret:not-granted"
@@ -195,7 +191,6 @@ def test_unusable_relations_do_not_affect_a_served_one(unit):
     assert status(unit, "10.77.0.20:2223")
 
 
-@pytest.mark.long
 def test_repeated_hook_completes_a_failed_one(unit):
     def fail_and_repeat():
         unit.model["systemctl-fails"] = True
@@ -220,7 +215,6 @@ def test_second_unit_publishes_nothing(unit):
     assert unit.model["status"][0] == "blocked"
 
 
-@pytest.mark.long
 def test_unit_without_leadership_serves_until_the_relation_is_removed(unit):
     unit.relate(1, ABSENT, PASSWORD)
     unit.hook("watcher-relation-changed", 1)

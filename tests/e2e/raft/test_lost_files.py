@@ -11,6 +11,8 @@ from framework import paths
 from framework.process import await_that
 from e2e.raft.test_restarts import fill_and_compact
 
+pytestmark = pytest.mark.long
+
 WRITES = 20
 
 

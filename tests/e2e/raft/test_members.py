@@ -7,6 +7,8 @@ from framework.raft.harness import LIMIT_S
 from framework import paths
 from framework.process import await_that
 
+pytestmark = pytest.mark.long
+
 
 def members_of(cluster, member):
     return set(member.status()["members"])

@@ -81,6 +81,7 @@ def test_who_reconnects_is_not_cut(tmp_path, kind):
 
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize("pysyncobj, witness_dials", [("0.3.17", True), ("0.3.14", False)])
+@pytest.mark.long
 def test_it_leads_under_load(tmp_path, kind, size, pysyncobj, witness_dials):
     """S3, S5, H4, and that it goes on leading: the same term to the end."""
     with relayed(tmp_path, pysyncobj, kind, witness_dials) as cluster:

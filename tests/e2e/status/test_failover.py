@@ -13,6 +13,8 @@ from e2e.status.browser import Chromium
 from framework import clock
 from framework.process import await_that
 
+pytestmark = pytest.mark.long
+
 SHOTS = Path(os.environ.get("PG_WITNESS_SCREENSHOTS") or "/nonexistent")
 
 YES, FAILED, NO = 0, 1, 3

@@ -19,6 +19,8 @@ from framework.ports import free_port
 from framework.process import await_that
 from framework.witness import launch
 
+pytestmark = pytest.mark.long
+
 AXE = (paths.VENVS.parent / "tools/axe.min.js")
 SHOTS = Path(os.environ.get("PG_WITNESS_SCREENSHOTS") or "/nonexistent")
 PHONE, DESK = (360, 740), (1280, 900)

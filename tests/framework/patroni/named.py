@@ -39,9 +39,9 @@ class HostNames(Addon):
 
     def _get(self, name: str, path: str, timeout_s: float = 10) -> str | None:
         token = (self.cluster.generated / name / "token").read_text().strip()
-        done = self.cluster.outside.run("curl", "-sf", "-m", timeout_s, "--cacert", self.cluster.generated / "ca.crt", "--oauth2-bearer", token,
-                                f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}",
-                                check=False, capture_output=True, text=True)
+        done = self.cluster.outside.run(
+            "curl", "-sf", "-m", timeout_s, "--cacert", self.cluster.generated / "ca.crt", "--oauth2-bearer", token,
+            f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}", check=False, capture_output=True, text=True)
         return str(done.stdout) if done.returncode == 0 else None
 
 

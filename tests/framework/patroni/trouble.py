@@ -50,7 +50,6 @@ class Trouble:
     synchronous: bool = True
     timers: str = TIMERS
     patroni: str = NEWEST
-    tier: str = "long"
 
     def __str__(self) -> str:
         return self.name
