@@ -68,8 +68,7 @@ def _finish(s, book, primary, configuration, speed_limit):
 
 
 @pytest.mark.timed
-@scenario(others="return")
-@scenario(others="are rebuilt", production=True)
+@scenario(others=["return", "are rebuilt"])
 def test_sole_survivor(s, others, speed_limit):
     primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)
     book, returning = (Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "When an old member returns"))
@@ -96,6 +95,24 @@ def test_sole_survivor(s, others, speed_limit):
         standby.patroni.stop()
         returning.run()
     _finish(s, book, primary, configuration, speed_limit)
+
+
+@scenario(production=True)
+def test_recovery_after_a_temporary_table_has_blocked_the_demotion(s):
+    primary, lost = s.primary(), (s.standby(), s.witness)
+    book, abort = (Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "If PostgreSQL does not finish its shutdown"))
+    session = await_that(lambda: s.query(primary, "SELECT pid FROM pg_stat_activity WHERE application_name = 'monitoring' "
+                                                  "AND query LIKE 'INSERT%'"), 30, "the monitoring session")
+    for member in lost:
+        _lose_state(member)
+    _await_read_only(s, primary)
+    book.run()
+    assert primary.postgres.child("waiting for") == int(session)
+    abort.run()
+    _await_primary(s, primary)
+    for member in lost:
+        member.start()
+    book.report()
 
 
 CONFLICTING_ADVICE = pytest.mark.xfail(
