@@ -60,15 +60,20 @@ impl<'a> Key<'a> {
 
     /// Splits a full name into its path and its key. Returns `None` if it is not Patroni's.
     pub fn parse(full: &'a str) -> Option<(&'a str, Self)> {
-        let member = full.rsplit_once(MEMBERS);
-        let (path, key) = match member.filter(|(_, name)| !name.contains('/')) {
-            Some((_, "")) => return None,
-            Some((path, name)) => (path, Self::Member(name)),
-            None => Self::FIXED
-                .into_iter()
-                .find_map(|key| Some((full.strip_suffix(key.suffix())?, key)))?,
-        };
-        (!scope_of(path).is_empty()).then_some((path, key))
+        let fixed = |key: Self| Some((full.strip_suffix(key.suffix())?, key));
+        let mut fixed = Self::FIXED.into_iter().filter_map(fixed);
+        // The second component is the scope, even if it is named `members` or `optime`.
+        let (path, key) = if full.starts_with('/') && full.matches('/').count() == 3 {
+            fixed.next_back().or_else(|| Self::parse_member(full))
+        } else {
+            Self::parse_member(full).or_else(|| fixed.next())
+        }?;
+        (!scope_of(path).is_empty() && key != Self::Member("")).then_some((path, key))
+    }
+
+    fn parse_member(full: &'a str) -> Option<(&'a str, Self)> {
+        let (path, name) = full.rsplit_once(MEMBERS)?;
+        (!name.contains('/')).then_some((path, Self::Member(name)))
     }
 
     /// Returns the path and the server's name if `full` is a member key.
@@ -130,6 +135,10 @@ mod tests {
             ("/service/a/members/leader", Some(("a", member("leader")))),
             ("/service/main/leader", Some(("main", Key::Leader))),
             ("/service/a/optime/leader", Some(("a", Key::LeaderOptime))),
+            ("/service/members/leader", Some(("members", Key::Leader))),
+            ("/service/members/sync", Some(("members", Key::Sync))),
+            ("/service/optime/leader", Some(("optime", Key::Leader))),
+            ("/main/members/pg1", Some(("main", member("pg1")))),
             ("/service/main/members/", None),
             ("/service/main/members/a/b", None),
             ("/service/main/async", None),
