@@ -3,6 +3,8 @@
 //! itself, so that one which is not as expected costs only itself. What is too
 //! long or too deep is not looked at.
 
+use std::borrow::Cow;
+
 use serde::de::{DeserializeOwned, Deserializer, IgnoredAny, SeqAccess, Visitor};
 use serde::{Deserialize, Serialize};
 use serde_json_core::de;
@@ -199,9 +201,43 @@ pub fn string(json: &str) -> Option<String> {
 
 /// A value, whose depth was asked before.
 fn read<T: DeserializeOwned>(json: &str) -> Option<T> {
+    let json = without_surrogate_pairs(json);
     let mut unescaped = vec![0; json.len()];
     let mut reader = de::Deserializer::new(json.as_bytes(), Some(&mut unescaped));
     Option::<T>::deserialize(&mut reader).ok().flatten()
+}
+
+/// Replaces each escaped surrogate pair by its character. Python writes every character beyond U+FFFF
+/// as such a pair, and `serde-json-core` rejects it.
+fn without_surrogate_pairs(json: &str) -> Cow<'_, str> {
+    const ESCAPE_BYTES: usize = r"\u0000".len();
+    let unit = |at: usize| {
+        let digits = json.get(at..at + ESCAPE_BYTES)?.strip_prefix(r"\u")?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let character = |at: usize| {
+        let first = char::decode_utf16([unit(at)?, unit(at + ESCAPE_BYTES)?]).next();
+        first?.ok().filter(|it| it.len_utf16() == 2)
+    };
+    let (mut joined, mut copied, mut next) = (String::new(), 0, 0);
+    while let Some(at) = json
+        .get(next..)
+        .and_then(|rest| Some(next + rest.find('\\')?))
+    {
+        // The character after a backslash starts no escape.
+        next = at + 2;
+        if let Some(character) = character(at) {
+            joined.push_str(json.get(copied..at).unwrap_or_default());
+            joined.push(character);
+            next = at + 2 * ESCAPE_BYTES;
+            copied = next;
+        }
+    }
+    if copied == 0 {
+        json.into()
+    } else {
+        (joined + json.get(copied..).unwrap_or_default()).into()
+    }
 }
 
 /// How many elements a list has.
@@ -257,6 +293,18 @@ mod tests {
             ["nofailover".to_owned()]
         );
         assert!(member.object("state").is_none());
+    }
+
+    #[test]
+    fn character_beyond_the_basic_plane_is_read_from_its_surrogate_pair() {
+        for (json, expected) in [
+            (r#""a\ud83d\udd11\u00e4\uD83D\uDE00""#, Some("a🔑ä😀")),
+            (r#""\\ud83d\\udd11""#, Some(r"\ud83d\udd11")),
+            (r#""\ud83d\u0041""#, None),
+            (r#""\ud83d""#, None),
+        ] {
+            assert_eq!(string(json).as_deref(), expected, "{json}");
+        }
     }
 
     #[test]

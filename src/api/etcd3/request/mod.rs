@@ -5,13 +5,11 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use pysyncobj::ids::LogIndex;
 use serde::Deserialize;
-use serde_json_core::de::{from_slice, from_slice_escaped};
+use serde_json_core::de::from_slice;
 
 use super::leases::LeaseId;
 use super::response::Etcd3Error;
-
-/// Longest name or password with escapes in it, in bytes.
-const ESCAPED_BYTES_MAX: usize = 1024;
+use crate::util::json::Object;
 
 /// The fields of 64 bits. etcd takes each as a number and as text, and Patroni sends both.
 const NUMBERS: [&str; 6] = [
@@ -198,13 +196,11 @@ fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Etcd3Error> {
 
 /// The only request with texts that may hold escapes.
 fn authenticate(body: &[u8]) -> Result<Etcd3Request, Etcd3Error> {
-    let mut escaped = [0; ESCAPED_BYTES_MAX];
-    let read = from_slice_escaped::<LoginBody>(body, &mut escaped);
-    let (login, _) = read.map_err(|_| Etcd3Error::Unsupported)?;
-    Ok(Etcd3Request::Authenticate {
-        name: login.name,
-        password: login.password,
-    })
+    let body = str::from_utf8(body).ok().and_then(Object::parse);
+    let text = |name| body.as_ref()?.get(&[name]);
+    let login = text("name").zip(text("password"));
+    let (name, password) = login.ok_or(Etcd3Error::Unsupported)?;
+    Ok(Etcd3Request::Authenticate { name, password })
 }
 
 fn watch(create: CreateWatch<'_>) -> Result<Etcd3Request, Etcd3Error> {
@@ -250,13 +246,6 @@ fn key_range(key: &str, end: Option<&str>) -> Result<KeyRange, Etcd3Error> {
         true => Ok(KeyRange::Prefix(key)),
         false => Err(Etcd3Error::Unsupported),
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct LoginBody {
-    name: String,
-    password: String,
 }
 
 #[derive(Deserialize)]

@@ -32,10 +32,10 @@ fn what_patroni_asks_is_understood() {
         ("/v3/cluster/member/list", "{}", Etcd3Request::ListMembers),
         (
             "/v3/auth/authenticate",
-            r#"{"name": "patroni", "password": "a\"b\u00e4"}"#,
+            r#"{"name": "patroni", "password": "a\"b\u00e4\ud83d\udd11"}"#,
             Etcd3Request::Authenticate {
                 name: "patroni".into(),
-                password: "a\"b\u{e4}".into(),
+                password: "a\"b\u{e4}\u{1f511}".into(),
             },
         ),
         (
