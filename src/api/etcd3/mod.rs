@@ -9,6 +9,7 @@
 //!
 //! * [`request`]: what is asked; pure;
 //! * [`response`]: what is answered; pure;
+//! * [`cluster_id`]: the ID that all members report; pure;
 //! * [`command`]: a write as a command for the log; pure;
 //! * [`leader_key`]: the conditions that protect Patroni's leader key; pure;
 //! * [`succession`]: which member may create a free leader key; pure;
@@ -20,6 +21,7 @@
 //! * [`server`]: accepts connections.
 
 mod client_certificate;
+mod cluster_id;
 pub mod command;
 mod connection;
 mod head;

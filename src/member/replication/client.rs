@@ -20,7 +20,7 @@ pub struct StoreView<'a> {
     pub holders: &'a LastHolders,
     /// The index of the last log entry applied to the store.
     pub applied: LogIndex,
-    /// The term of this member.
+    /// The term of that entry. The member's own term can be ahead of its group's, and can decrease (S23).
     pub term: Term,
     /// Increases when a rebuild starts, and again when it reloads the state from disk. A reload can
     /// move the store back to an older state until it catches up.
@@ -33,13 +33,14 @@ impl Member {
     pub(crate) fn view_store<T>(&self, read: impl FnOnce(StoreView<'_>) -> T) -> Option<T> {
         let local = self.local.borrow();
         let recent = local.recent.as_deref()?;
+        let applied = local.log.id_at(local.applied);
         local.diverged.is_none().then(|| {
             read(StoreView {
                 store: &local.store,
                 recent,
                 holders: &local.holders,
                 applied: local.applied,
-                term: local.vote.term.term,
+                term: applied.map_or(Term::ZERO, |it| it.term.term),
                 reopened: self.counts.rebuilds + self.counts.reloads,
             })
         })

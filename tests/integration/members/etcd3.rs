@@ -310,6 +310,11 @@ async fn cluster_id_and_term(service: &Etcd3Service) -> [serde_json::Value; 2] {
     ["cluster_id", "raft_term"].map(|field| body["header"][field].clone())
 }
 
+async fn reported_term(service: &Etcd3Service) -> u64 {
+    let [_, term] = cluster_id_and_term(service).await;
+    term.as_str().unwrap().parse().unwrap()
+}
+
 /// The URLs of `member/list`.
 async fn listed(service: &Etcd3Service) -> Result<Vec<String>, Etcd3Error> {
     let body = service.answer(&Etcd3Request::ListMembers).await?;
@@ -373,9 +378,55 @@ fn reported_term_does_not_decrease_when_a_reservation_is_released() {
         smol::block_on(disk.close()).unwrap();
 
         let (at_c, service) = store(&rig, &c, &[&a, &b], "ours").await;
-        let before = cluster_id_and_term(&service).await;
+        let before = reported_term(&service).await;
         until("the leader's term", async || at_c.raft().term == term).await;
-        assert_eq!(cluster_id_and_term(&service).await, before);
+        assert!((before..=term).contains(&reported_term(&service).await));
+    });
+}
+
+/// S19: Patroni forgets the term if the cluster ID changes, and would accept the old leader key.
+#[test]
+fn isolated_store_reports_the_shared_cluster_id_with_an_older_term() {
+    run(async {
+        let rig = Rig::new();
+        let [a, b, c] = addresses();
+        let mut stores = vec![
+            store(&rig, &a, &[&b, &c], "ours").await,
+            store(&rig, &b, &[&a, &c], "ours").await,
+            store(&rig, &c, &[&a, &b], "ours").await,
+        ];
+        for (member, _) in &stores {
+            member.gets_its_vote().await;
+        }
+        let key = "/service/orders/initialize";
+        let put = Etcd3Request::Put(Put {
+            key: key.into(),
+            value: "7300000000000000001".into(),
+            lease: None,
+        });
+        let read = Etcd3Request::Range {
+            keys: KeyRange::One(key.into()),
+            linearizable: true,
+        };
+        until("a write", async || stores[0].1.answer(&put).await.is_ok()).await;
+        for (_, service) in &stores {
+            until("a read", async || service.answer(&read).await.is_ok()).await;
+        }
+
+        let leader = leader_of(&[&stores[0].0, &stores[1].0, &stores[2].0]).await;
+        let leader = leader.raft().self_addr;
+        let at = stores.iter().position(|it| it.0.raft().self_addr == leader);
+        let (old_leader, isolated) = stores.remove(at.unwrap());
+        let [id, _] = cluster_id_and_term(&isolated).await;
+        let old_term = reported_term(&isolated).await;
+        old_leader.stop().await;
+        for (_, service) in &stores {
+            until("a new term", async || {
+                reported_term(service).await > old_term
+            })
+            .await;
+            assert_eq!(cluster_id_and_term(service).await[0], id);
+        }
     });
 }
 

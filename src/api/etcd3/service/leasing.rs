@@ -31,7 +31,7 @@ impl Etcd3Service {
 
     /// Returns the number that distinguishes our leases from those of other stores and of earlier starts.
     pub(super) fn grantor(&self) -> u64 {
-        self.cluster >> 16
+        self.private_id >> 16
     }
 
     /// Writes every key of a lease again. How long the lease lives from now on; none if it

@@ -7,8 +7,9 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-use pysyncobj::ids::{LogIndex, Term};
+use pysyncobj::ids::LogIndex;
 
+use super::cluster_id;
 use super::command::{self, KeyLease, Stamp};
 use super::head::Head;
 use super::leader_key;
@@ -47,11 +48,8 @@ pub struct Etcd3Service {
     url: String,
     login: Option<ClientLogin>,
     leases: RefCell<Leases>,
-    /// Drawn at the start, because indices and terms may have begun anew since the last one.
-    cluster: u64,
-    /// The highest term of any response so far. Our own term can decrease (S23), but Patroni would
-    /// then reject every response as stale.
-    reported_term: Cell<Term>,
+    /// The random cluster ID that is reported until the store has caught up.
+    private_id: u64,
     /// Which opening of the state has caught up; see [`StoreView::reopened`].
     caught_up: Cell<Option<u64>>,
     /// CPU time of all clients together (S16).
@@ -87,8 +85,7 @@ impl Etcd3Service {
             url: config.url.clone(),
             login,
             leases: RefCell::default(),
-            cluster: u64::from(reactor::draw::<u32>()) << 16,
-            reported_term: Cell::new(Term::ZERO),
+            private_id: u64::from(reactor::draw::<u32>()) << 16,
             caught_up: Cell::new(None),
             account: Class::Member.account(),
             last_health: smol::lock::Mutex::default(),
@@ -144,14 +141,15 @@ impl Etcd3Service {
         self.member.view_store(look).ok_or(Etcd3Error::Unavailable)
     }
 
-    /// The header of a response as of `view`.
+    /// Returns the header of a response as of `view`. After a start or a reload, the state may be
+    /// older than a client has seen, so a private cluster ID makes Patroni forget the term.
     pub(super) fn header(&self, view: &StoreView<'_>) -> Header {
-        let term = self.reported_term.get().max(view.term);
-        self.reported_term.set(term);
+        let has_caught_up = self.caught_up.get() == Some(view.reopened);
+        let shared = cluster_id::shared(view).filter(|_| has_caught_up);
         Header {
-            cluster: self.cluster.wrapping_add(view.reopened),
+            cluster: shared.unwrap_or(self.private_id.wrapping_add(view.reopened)),
             revision: view.applied,
-            term,
+            term: view.term,
         }
     }
 
