@@ -62,6 +62,7 @@ impl Condition {
             _ if verdict.reason == VerdictReason::SecondPrimary => {
                 (SplitBrain, "Risk of split brain.".into())
             }
+            (_, WritesReason::SourceLost) => (Down, "Down: the source is not replicated.".into()),
             _ if writes.level.is_some() => (Down, "Down: writes are not accepted.".into()),
             (_, WritesReason::NoCluster) => (Unknown, String::new()),
             (_, WritesReason::NotObserved) => (Unknown, "The database state is unknown.".into()),

@@ -40,6 +40,8 @@ codes! {
         NoCluster = "no-cluster",
         /// The cluster follows another cluster.
         StandbyCluster = "standby-cluster",
+        /// The cluster follows another cluster, and does not stream from it.
+        SourceLost = "source-lost",
         /// The role of a server cannot be observed.
         NotObserved = "not-observed",
         /// No server is a primary.

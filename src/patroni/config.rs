@@ -6,10 +6,13 @@ use super::MemberKey;
 use super::release::{PatroniRelease, has};
 use super::settings::values::{integer, is_on, truth};
 use super::settings::{
-    FastFailoverSetting, PostgresSettings, RecoverySettings, StallTimeout, Timers,
+    FastFailoverSetting, PRIMARY_PARAMETERS, PostgresSettings, RecoverySettings, StallTimeout,
+    Timers,
 };
 use crate::util::codes::codes;
 use crate::util::json::Object;
+
+const RACE_BACKOFF: &str = "primary_race_backoff";
 
 codes! {
     /// The value of `synchronous_mode`.
@@ -36,6 +39,8 @@ pub struct Config {
     pub paused: bool,
     /// Whether the cluster follows another cluster.
     pub standby_cluster: bool,
+    /// Whether the cluster streams from that one, and does not only read an archive.
+    pub streams_from_source: bool,
     /// `failsafe_mode`.
     pub failsafe_mode: bool,
     /// `synchronous_mode`, which has no effect in a standby cluster.
@@ -54,6 +59,10 @@ pub struct Config {
     pub ttl_s: u64,
     /// The interval between two of Patroni's cycles.
     pub loop_wait_s: u64,
+    /// `primary_race_backoff`, by which a standby may postpone the leader race.
+    pub race_backoff: Duration,
+    /// A setting that is present, and that Patroni 4.1 ignores. It is assumed to apply.
+    pub later_setting: Option<&'static str>,
     /// The PostgreSQL settings.
     pub postgresql: PostgresSettings,
     /// The settings for the return of a failed server.
@@ -80,11 +89,25 @@ impl Config {
         );
         let lag_max = integer(config, &["maximum_lag_on_failover"]);
         let standby_cluster = is_standby(config);
+        let backoff_s = integer(config, &[RACE_BACKOFF])
+            .unwrap_or(0)
+            .clamp(0, 86_400);
+        let postgresql = config.object("postgresql").unwrap_or_default();
+        let later = [
+            (RACE_BACKOFF, backoff_s > 0),
+            (
+                PRIMARY_PARAMETERS,
+                postgresql.object(PRIMARY_PARAMETERS).is_some(),
+            ),
+        ];
         Self {
+            race_backoff: Duration::from_secs(backoff_s.unsigned_abs()),
+            later_setting: later.into_iter().find(|it| it.1).map(|it| it.0),
             is_unreadable,
             age,
             paused: is_on(config, "pause"),
             standby_cluster,
+            streams_from_source: truth(config, &["standby_cluster", "host"]) == Some(true),
             failsafe_mode: is_on(config, "failsafe_mode"),
             synchronous_mode: if standby_cluster { SyncMode::Off } else { mode },
             synchronous_mode_strict: is_on(config, "synchronous_mode_strict"),
@@ -122,9 +145,9 @@ impl Config {
         self.refresh_time() + skipped.map_or(Duration::ZERO, |_| self.loop_wait())
     }
 
-    /// Returns the time that a failover may take: `ttl` and two `loop_wait`.
+    /// Returns the time that a failover may take: `ttl`, two `loop_wait` and `primary_race_backoff`.
     pub fn failover_time(&self) -> Duration {
-        self.ttl() + self.loop_wait() * 2
+        self.ttl() + self.loop_wait() * 2 + self.race_backoff
     }
 }
 

@@ -155,7 +155,9 @@ impl<'a> MemberKey<'a> {
     /// release does not report that. `in archive recovery` does not count: a standby with a
     /// `restore_command` reports it whenever it cannot stream.
     pub fn replicates(&self) -> Option<bool> {
-        if self.role() != ReportedRole::Replica || self.state("state")? != State::Running {
+        use ReportedRole::{Replica, StandbyLeader};
+        if !matches!(self.role(), Replica | StandbyLeader) || self.state("state")? != State::Running
+        {
             return None;
         }
         let state = self.state("replication_state");

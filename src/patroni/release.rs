@@ -26,6 +26,8 @@ impl PatroniRelease {
     pub const FAST_FAILOVER: Self = Self([4, 0, 6]);
     /// Honours the tag `sync_priority`.
     pub const SYNC_PRIORITY: Self = Self([4, 1, 0]);
+    /// The first release whose rules pg-witness does not know.
+    pub const UNKNOWN: Self = Self([4, 2, 0]);
 
     /// Parses `4.1.5`. A missing number is zero, and a suffix such as `rc1` is ignored.
     pub fn parse(text: &str) -> Option<Self> {

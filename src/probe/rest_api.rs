@@ -5,6 +5,7 @@
 //! port are used, and no redirect is followed.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::rc::Rc;
 
 use super::transport::Protection;
@@ -55,6 +56,8 @@ pub struct PatroniAnswer {
 pub struct WalSender {
     /// `application_name`, which Patroni sets to the standby's name.
     pub name: String,
+    /// `client_addr`, if the connection uses TCP.
+    pub address: Option<IpAddr>,
     /// Whether `state` is `streaming`.
     pub is_streaming: bool,
     /// Whether `synchronous_standby_names` covers the standby.
@@ -68,6 +71,7 @@ impl WalSender {
         let text = |name| row.get::<String>(&[name]);
         Some(Self {
             name: text("application_name").filter(|it| it.len() <= STANDBY_NAME_BYTES_MAX)?,
+            address: text("client_addr").and_then(|it| it.parse().ok()),
             is_streaming: text("state")? == "streaming",
             is_synchronous: text("sync_state")? != "async",
             is_waited_for: matches!(&*text("sync_state")?, "sync" | "quorum"),
@@ -215,10 +219,11 @@ mod tests {
         };
         let primary = r#"{"state": "running", "role": "master", "replication": [
             {"usename": "replicator", "application_name": "pg2", "state": "streaming",
-             "sync_state": "async"}, 7]}"#;
+             "client_addr": "10.0.0.2", "sync_state": "async"}, 7]}"#;
         let primary = read(200, primary).unwrap();
         let sender = WalSender {
             name: "pg2".into(),
+            address: Some([10, 0, 0, 2].into()),
             is_streaming: true,
             is_synchronous: false,
             is_waited_for: false,

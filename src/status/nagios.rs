@@ -88,7 +88,12 @@ fn line(worst: &Verdict, clusters: &[(&str, &Verdict, &Writes)]) -> String {
             .iter()
             .filter(|it| it.state == CheckState::NotChecked);
         let names: Vec<&str> = unchecked.map(|check| check.name.as_str()).collect();
-        sentence += &format!(" Not checked: {}.", names.join(", "));
+        let names = if names.is_empty() {
+            worst.unchecked.join(", ")
+        } else {
+            names.join(", ")
+        };
+        sentence += &format!(" Not checked: {names}.");
     }
     if let Some((name, _, writes)) = outage {
         let of = if clusters.len() > 1 {

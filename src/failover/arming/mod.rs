@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{FailoverAnswer, Level, Note, Raft, Scope, Server, Topic, Verdict};
+use super::{Check, CheckState, FailoverAnswer, Level, Note, Raft, Scope, Server, Topic, Verdict};
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{Name, SyncMode};
 use crate::reactor::Instant;
@@ -195,6 +195,7 @@ impl Arming {
         let ttl = scope.config.ttl();
         let is_quorum = scope.config.synchronous_mode == SyncMode::Quorum;
         let expected = armed.as_ref().map_or(ttl, |timeout| *timeout)
+            + scope.config.race_backoff
             + PROMOTION_TIME
             + QUORUM_MODE_TIME * u32::from(is_quorum);
         let state = match &armed {
@@ -229,7 +230,8 @@ impl Arming {
         self.restart_if_changed(scope, now);
         let pair = guards::check(raft, scope, is_alone).inspect_err(|_| self.plan = None)?;
         self.confirm(scope, pair.primary, pair.standby, now)?;
-        if verdict.answer != FailoverAnswer::Yes || !verdict.unchecked.is_empty() {
+        let has_passed = |check: &Check| check.state == CheckState::Passed;
+        if verdict.answer != FailoverAnswer::Yes || !verdict.checks.iter().all(has_passed) {
             return Err((
                 ArmingState::Checks,
                 "not every check of a failover has passed".into(),

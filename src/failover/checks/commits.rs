@@ -2,6 +2,7 @@
 //! earlier commits it would lose.
 
 use super::CheckFinding;
+use super::standby::namesake;
 use crate::failover::evaluate::Standbys;
 use crate::failover::{
     CheckName, CheckState, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason,
@@ -121,6 +122,9 @@ pub fn durability(scope: &Scope, member: &Server) -> CheckFinding {
     let primary = scope.primary_member();
     let probe_age_ms = primary.map_or(0, Server::probe_age_ms);
     let waits = scope.settings.synchronous_commit != SynchronousCommit::None;
+    if let Some(fault) = namesake(member).filter(|_| waits && member.is_in_sync()) {
+        return CheckFinding::failed(NAME, name, fault).aged(probe_age_ms);
+    }
     if waits && member.wal.sender.contradicts_sync_key {
         let why = "is named in the sync key, but the primary does not wait for it";
         let advice = format!(

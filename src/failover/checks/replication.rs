@@ -1,7 +1,7 @@
 //! The checks "receive" and "replay". Only observed progress lets them pass. A state that Patroni
 //! reports can make one fail, which finds a broken stream before the next write.
 
-use super::standby::{Silence, not_streaming, older_timeline, silence};
+use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
 use crate::failover::checks::CheckFinding;
 use crate::failover::{CheckName, Diagnosis, Raft, Receiving, Replaying, Scope, Server};
 use crate::util::format::{bytes, lsn, ms, seconds};
@@ -39,7 +39,7 @@ pub fn receive(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
             Silence::Unheard(it) => it,
         };
         CheckFinding::prevented(NAME, SUBJECT, &obstacle)
-    } else if let Some(fault) = older_timeline(scope, member) {
+    } else if let Some(fault) = namesake(member).or_else(|| older_timeline(scope, member)) {
         CheckFinding::failed(NAME, name, fault)
     } else if is_disconnected(scope, member) {
         failed("does not replicate")

@@ -13,6 +13,17 @@ pub fn not_streaming(name: &Name, cause: impl Into<String>) -> Diagnosis {
     Diagnosis::new(cause, advice)
 }
 
+/// PostgreSQL accepts the confirmation of a commit from any standby with the right name.
+pub fn namesake(server: &Server) -> Option<Diagnosis> {
+    let (name, address) = (&server.name, server.wal.sender.namesake?);
+    Some(Diagnosis::new(
+        format!(
+            "shares its name with a server at {address}, which can confirm commits in its place"
+        ),
+        format!("If {address} is a copy of {name}, stop it, or remove its primary_conninfo"),
+    ))
+}
+
 pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let (own, theirs) = server.key.timeline.zip(scope.timeline())?;
     let name = &server.name;

@@ -11,6 +11,7 @@ use crate::failover::{
     VerdictReason,
 };
 use crate::patroni::Name;
+use crate::patroni::release::PatroniRelease;
 use crate::util::format::bytes;
 
 /// Returns the verdict with its checks. `group`: the verdict about the Raft group, if that does not work.
@@ -142,10 +143,25 @@ fn yes(scope: &Scope, standbys: Standbys<'_>, primary: &str, findings: &[CheckFi
     );
     let unchecked = findings.iter();
     let unchecked = unchecked.filter(|it| it.check.state == CheckState::NotChecked);
+    let unchecked = unchecked.map(|it| it.diagnosis.cause().into());
     Verdict {
-        unchecked: unchecked.map(|it| it.diagnosis.cause().into()).collect(),
+        unchecked: unchecked.chain(unknown_rules(scope)).collect(),
         ..Verdict::new(FailoverAnswer::Yes, VerdictReason::Ready, sentence)
     }
+}
+
+/// Returns the part of Patroni's behaviour that the checks were not compared with, if there is one.
+fn unknown_rules(scope: &Scope) -> Option<String> {
+    let newest = scope.members.iter().filter_map(|it| it.key.release).max();
+    if let Some(release) = newest.filter(|it| *it >= PatroniRelease::UNKNOWN) {
+        return Some(format!(
+            "the rules of Patroni {release} (it is newer than this pg-witness)"
+        ));
+    }
+    let setting = scope.config.later_setting?;
+    Some(format!(
+        "the effect of {setting} (it depends on the build of Patroni)"
+    ))
 }
 
 fn described(scope: &Scope, member: &Server) -> String {

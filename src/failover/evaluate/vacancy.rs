@@ -26,7 +26,11 @@ pub(super) fn key_holder(scope: &Scope) -> Result<&Name, Vacancy> {
     let Some((primary, key)) = scope.primary().zip(scope.keys.leader_key) else {
         return Err(Vacancy {
             is_held: false,
-            cause: "There is no primary".into(),
+            cause: if unobserved_primary(scope).is_some() {
+                "No server holds the leader key".into()
+            } else {
+                "There is no primary".into()
+            },
             before: String::new(),
         });
     };
@@ -65,6 +69,12 @@ fn failsafe_primary(scope: &Scope) -> Option<&Server> {
     primary.filter(|_| scope.config.failsafe_mode && !scope.config.paused)
 }
 
+/// Returns the former primary if it may run without the leader key, and this host cannot probe it.
+fn unobserved_primary(scope: &Scope) -> Option<&Server> {
+    let mut former = scope.members.iter().filter(|it| it.key.says_primary());
+    former.find(|it| scope.config.failsafe_mode && !it.is_probed())
+}
+
 impl Vacancy {
     pub(super) fn verdict(self, scope: &Scope, standbys: Standbys<'_>) -> Verdict {
         let Self {
@@ -97,12 +107,22 @@ impl Vacancy {
             }
             return no;
         }
-        let overdue = format!("{cause}, and {names} does not take over.");
-        let advice = format!(
-            "Check Patroni's log on {names}: a watchdog or a pre_promote script may stop it"
-        );
+        let overdue = if let Some(former) = unobserved_primary(scope) {
+            let name = &former.name;
+            let why = format!(
+                "{cause}, and {names} does not take over. failsafe_mode may keep {name} the primary, \
+                 which this host cannot probe."
+            );
+            let advice = format!("Check the status on {names}");
+            Verdict::unknown(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice))
+        } else {
+            let why = format!("{cause}, and {names} does not take over.");
+            let advice = format!(
+                "Check Patroni's log on {names}: a watchdog or a pre_promote script may stop it"
+            );
+            Verdict::no(VerdictReason::NoTakeover, &Diagnosis::new(why, advice))
+        };
         let why = format!("{cause}{before}{then} {names} can take over.");
-        let overdue = Verdict::no(VerdictReason::NoTakeover, &Diagnosis::new(overdue, advice));
         Verdict::not_now(reason, &Diagnosis::without_remedy(why)).if_overdue(overdue)
     }
 }

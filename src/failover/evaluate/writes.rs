@@ -15,11 +15,7 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         return Writes::default();
     }
     if scope.config.standby_cluster {
-        let why = "This is a standby cluster, which is read-only.";
-        return Writes {
-            level: None,
-            ..Writes::no(WritesReason::StandbyCluster, why)
-        };
+        return of_standby_cluster(raft, scope);
     }
     let is_current = !raft.store_outdated && !raft.is_isolated();
     let can_fail_over = standbys
@@ -79,6 +75,28 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     outage(scope, is_current)
 }
 
+/// A standby cluster is read-only by design. Its outage is that it receives no writes from its source.
+fn of_standby_cluster(raft: &Raft, scope: &Scope) -> Writes {
+    let leader = scope.primary_member().filter(|_| !raft.store_outdated);
+    let lost = leader.and_then(|it| Some((&it.name, it.unreplicated_ms?)));
+    match lost.filter(|_| scope.config.streams_from_source) {
+        Some((name, lost_ms)) if lost_ms > ms(scope.config.failover_time()) => {
+            let why = format!(
+                "This is a standby cluster, and its leader {name} does not stream from the source. \
+                 Check PostgreSQL's log on {name}."
+            );
+            Writes::no(WritesReason::SourceLost, &why)
+        }
+        _ => {
+            let why = "This is a standby cluster, which is read-only.";
+            Writes {
+                level: None,
+                ..Writes::no(WritesReason::StandbyCluster, why)
+            }
+        }
+    }
+}
+
 /// Returns whether a server runs as a primary.
 fn is_primary(scope: &Scope, server: &Server, is_current: bool) -> Seen {
     if server.key.is_unreadable {
@@ -108,12 +126,15 @@ fn is_primary(scope: &Scope, server: &Server, is_current: bool) -> Seen {
     // Without the DCS, Patroni demotes a primary before its key expires, unless one of these is set.
     let may_outlive_key = scope.config.failsafe_mode || scope.config.paused;
     let was_primary = server.key.says_primary() || scope.is_primary(server);
-    match server.probe_within(u64::MAX).filter(|it| it.has_result()) {
-        _ if !was_primary => Seen::No,
-        Some(_) if server.accepts_connections() => Seen::Unknown,
-        Some(_) => Seen::No,
-        None if scope.is_primary(server) || may_outlive_key => Seen::Unknown,
-        None => Seen::No,
+    let may_run = if server.is_probed() {
+        server.accepts_connections()
+    } else {
+        scope.is_primary(server) || may_outlive_key
+    };
+    if was_primary && may_run {
+        Seen::Unknown
+    } else {
+        Seen::No
     }
 }
 
@@ -216,6 +237,7 @@ fn commit_wait(scope: &Scope, standbys: Standbys<'_>, primary: &Server) -> Optio
         it.could_be_in_sync() || standbys.candidacy(&it.name).is_some_and(|it| it.unknown)
     };
     if scope.is_strict()
+        && scope.replicas().all(|it| it.wal.sender.namesake.is_none())
         && synchronous().next().is_none()
         && !scope.replicas().filter(is_receiving).any(may_confirm)
     {

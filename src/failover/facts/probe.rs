@@ -26,6 +26,9 @@ pub struct Probe {
     pub duration: Duration,
     /// The time until the first response.
     pub latency_us: Option<u64>,
+    /// Whether no probe has had a response since this process started. A failure is then no evidence
+    /// about the server, because this host may have no route to it.
+    pub has_never_worked: bool,
     /// The number of consecutive probes that failed.
     pub tries: u32,
     /// Whether the TCP connection was accepted and got no response. The kernel does that for a
@@ -64,6 +67,7 @@ impl Probe {
             stale: age.is_none_or(|age| age > fresh),
             duration: report.duration,
             latency_us: report.latency.map(us),
+            has_never_worked: report.latency.is_none(),
             tries: report.tries,
             is_unresponsive: report.is_unresponsive,
             in_recovery: match &report.login {

@@ -178,6 +178,12 @@ impl Server {
             .filter(|probe| probe.health == Health::Unhealthy)
     }
 
+    /// Returns `true` if the last probe is evidence of the server's state.
+    pub fn is_probed(&self) -> bool {
+        self.probe_within(u64::MAX)
+            .is_some_and(|it| it.has_result() && !it.has_never_worked)
+    }
+
     /// Whether its PostgreSQL accepted the last probe.
     pub fn accepts_connections(&self) -> bool {
         self.probe_within(u64::MAX)

@@ -281,6 +281,7 @@ fn probe_against_key(assessed: &ScopeAssessment, member: &Server, notes: &mut Ve
         notes.push(Note::new(Level::Warning, text));
     } else if holds_key
         && !is_reported
+        && !probe.has_never_worked
         && matches!(probe.health, Health::Unhealthy | Health::Suspect)
     {
         let text = format!(

@@ -1,5 +1,7 @@
 //! The measurements of one standby's replication. `observations` takes them.
 
+use std::net::IpAddr;
+
 use crate::failover::AtRisk;
 
 /// The measurements of one standby.
@@ -91,7 +93,9 @@ pub struct SenderView {
     pub is_waited_for: bool,
     /// The standby was still listed as synchronous after the primary had applied the current dynamic configuration.
     pub is_waited_for_by_setting: bool,
-    /// The `sync` key names the standby, and the primary last listed it as asynchronous.
+    /// Another server streams under the standby's name, from this address.
+    pub namesake: Option<IpAddr>,
+    /// The `sync` key names the standby, and the primary last listed it as asynchronous, or a namesake.
     pub contradicts_sync_key: bool,
 }
 

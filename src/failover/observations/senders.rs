@@ -3,12 +3,14 @@
 //! A response may be one probe interval old. It therefore contradicts a key only if it was requested
 //! well after that key was written.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::{SETTLING_TIME, ago};
 use crate::failover::{Scope, SenderView, Server};
 use crate::probe::rest_api::{STANDBY_NAME_BYTES_MAX, WalSender};
 use crate::reactor::Instant;
+use crate::util::format::ms;
 
 /// A standby is absent from the list for a moment whenever it reconnects.
 const RECONNECT_TIME: Duration = Duration::from_secs(5);
@@ -21,6 +23,9 @@ pub(super) struct SenderHistory {
     /// The last response that showed a synchronous standby as asynchronous. It is remembered because
     /// the primary no longer responds when the loss has to be recorded.
     asynchronous_at: Option<Instant>,
+    /// The other server that the last response listed under the standby's name. It is remembered for
+    /// the same reason.
+    namesake: Option<IpAddr>,
 }
 
 impl SenderHistory {
@@ -47,6 +52,9 @@ impl SenderHistory {
         if let Some((sender, (_, at))) = streaming.zip(response) {
             self.asynchronous_at = (!sender.is_synchronous).then_some(at);
         }
+        if let Some((senders, age)) = senders(scope) {
+            self.namesake = namesake(member, senders, age);
+        }
         let settled = |age: Duration| ago(now, age) + SETTLING_TIME;
         let sync = scope.sync_in_force().filter(|_| member.is_in_sync());
         let is_waited_for = streaming.is_some_and(|it| it.is_synchronous);
@@ -55,8 +63,10 @@ impl SenderHistory {
             is_unlisted: span.is_some(),
             has_advanced: span.is_some_and(|(first, _)| advanced > Some(first + RECONNECT_TIME)),
             is_waited_for,
-            contradicts_sync_key: sync
-                .is_some_and(|sync| self.asynchronous_at > Some(settled(sync.age))),
+            namesake: self.namesake,
+            contradicts_sync_key: sync.is_some_and(|sync| {
+                self.namesake.is_some() || self.asynchronous_at > Some(settled(sync.age))
+            }),
             is_waited_for_by_setting: is_waited_for
                 && response.is_some_and(|(_, at)| at > configured),
         }
@@ -69,6 +79,20 @@ fn senders(scope: &Scope) -> Option<(&[WalSender], Duration)> {
     let answer = primary.patroni_within(scope.primary_since_ms.unwrap_or(u64::MAX))?;
     let age = Duration::from_millis(primary.probe_age_ms());
     answer.is_primary.then_some((&answer.senders, age))
+}
+
+/// Returns the address of another server that streams under the name of `member`, such as a restored
+/// copy. `age` is that of the response. The address alone proves nothing, because of NAT.
+fn namesake(member: &Server, senders: &[WalSender], age: Duration) -> Option<IpAddr> {
+    let named = senders
+        .iter()
+        .filter(|it| it.is_streaming && member.name == &*it.name);
+    let addresses: Vec<IpAddr> = named.filter_map(|it| it.address).collect();
+    let is_twice = addresses.iter().any(|it| Some(it) != addresses.first());
+    let is_disconnected = member.unreplicated_ms > Some(ms(age + RECONNECT_TIME)) && !member.stale;
+    let own = member.key.host.as_deref().and_then(|it| it.parse().ok());
+    let other = addresses.into_iter().rfind(|it| Some(*it) != own);
+    other.filter(|_| is_twice || is_disconnected)
 }
 
 /// Returns `false` if the standby may replicate from another standby, or under another name.

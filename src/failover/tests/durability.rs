@@ -233,3 +233,52 @@ fn settings_that_the_login_reads_override_the_dynamic_configuration() {
         assert_eq!(cluster.failover.action(), None);
     }
 }
+
+/// A restored copy of the standby has its name, and may have taken its replication slot.
+#[test]
+fn server_that_streams_under_the_standbys_name_voids_the_sync_key() {
+    let judged = |hosts: &[u8], is_streaming: bool| {
+        let mut case = Case::healthy();
+        let from = |host: &u8| WalSender {
+            address: Some([10, 0, 0, *host].into()),
+            ..sender("b", true).remove(0)
+        };
+        case.rest_api("a", |it| {
+            (it.is_primary, it.senders) = (true, hosts.iter().map(from).collect())
+        });
+        if !is_streaming {
+            case.remembered = |scope| scope.members[1].unreplicated_ms = Some(20_000);
+        }
+        case.judged()
+    };
+    for cluster in [judged(&[2, 7], true), judged(&[7], false)] {
+        let verdict = &cluster.failover;
+        assert_eq!(verdict.reason, VerdictReason::WritesLost);
+        assert!(verdict.sentence.contains("a server at 10.0.0.7"));
+        assert_eq!(cluster.writes.answer, WritesAnswer::Yes);
+    }
+    // A translated address, a reconnection, and a connection that the primary has not closed yet.
+    for cluster in [
+        judged(&[7], true),
+        judged(&[2, 2], true),
+        judged(&[2], false),
+    ] {
+        assert!(cluster.failover.sentence.contains("b (in sync)"));
+    }
+}
+
+#[test]
+fn parameters_of_the_primary_role_override_the_common_ones() {
+    let mut case = Case::healthy();
+    let postgresql = r#"{"parameters_primary": {"synchronous_commit": "local"}}"#;
+    let config = format!(r#"{{"synchronous_mode": true, "postgresql": {postgresql}}}"#);
+    case.set("config", config);
+    let verdict = case.judged().failover;
+    assert!(verdict.sentence.contains("b (asynchronous)"));
+    assert!(
+        verdict
+            .unchecked
+            .iter()
+            .any(|it| it.contains("parameters_primary"))
+    );
+}

@@ -205,3 +205,23 @@ fn standby_must_reach_a_position_reported_after_the_wait() {
         assert_eq!(reason, expected, "at {seconds} s");
     }
 }
+
+#[test]
+fn unknown_patroni_marks_the_yes_and_stays_armed() {
+    let cluster = Timeline::armed(1).assess(31, |case| {
+        let member = replica(r#", "replay_lsn": 67108960"#);
+        case.set("members/b", member.replace("4.1.5", "4.2.0"));
+    });
+    let unchecked = &cluster.failover.unchecked;
+    assert!(unchecked.len() == 1 && unchecked[0].contains("Patroni 4.2.0"));
+    assert!(cluster.postgresql[0].fast_failover.armed);
+}
+
+#[test]
+fn race_backoff_adds_to_the_expected_time() {
+    let cluster = Timeline::armed(1).assess(31, |case| {
+        case.config(&format!(r#"{ENABLED}, "primary_race_backoff": 60"#));
+    });
+    assert_eq!(cluster.postgresql[0].fast_failover.expected_ms, 65_000);
+    assert!(cluster.failover.unchecked[0].contains("primary_race_backoff"));
+}

@@ -67,6 +67,7 @@ pub(crate) fn member(address: &str, this: bool) -> RaftMember {
 pub(crate) fn sender(name: &str, is_synchronous: bool) -> Vec<WalSender> {
     vec![WalSender {
         name: name.into(),
+        address: None,
         is_streaming: true,
         is_synchronous,
         is_waited_for: is_synchronous,

@@ -47,6 +47,32 @@ const TABLE: &[Row3] = &[
         "no/primary-silent under-way/primary-silent",
     ),
     (
+        "failsafe_mode, and a probe that has never worked",
+        |c| {
+            without_keys(c);
+            c.config(r#""synchronous_mode": true, "failsafe_mode": true"#);
+            c.probe("a", "unhealthy", "silent");
+            c.probes[1].1.has_never_worked = true;
+        },
+        "unknown/not-observed under-way/no-primary",
+    ),
+    (
+        "a standby cluster that has lost its source",
+        |c| {
+            c.config(r#""standby_cluster": {"host": "10.9.0.1"}"#);
+            c.remembered = |scope| scope.members[0].unreplicated_ms = Some(60_000);
+        },
+        "no/source-lost yes/ready",
+    ),
+    (
+        "a standby cluster that is fed by an archive",
+        |c| {
+            c.config(r#""standby_cluster": {"restore_command": "cp /archive/%f %p"}"#);
+            c.remembered = |scope| scope.members[0].unreplicated_ms = Some(60_000);
+        },
+        "no/standby-cluster yes/ready",
+    ),
+    (
         "a killed Patroni",
         |c| {
             power_cut(c, 20);

@@ -7,6 +7,7 @@ mod timers;
 pub(crate) mod values;
 
 pub use self::fast_failover::{FastFailoverSetting, StallTimeout};
+pub(super) use self::postgresql::PRIMARY_PARAMETERS;
 pub use self::postgresql::{PostgresSettings, SynchronousCommit};
 pub use self::recovery::RecoverySettings;
 pub use self::timers::Timers;

@@ -18,6 +18,9 @@ const WAL_KEEP_MB: i32 = 128;
 /// The default size of a WAL segment, which Patroni assumes when it converts `wal_keep_segments`.
 const SEGMENT_MB: i32 = 16;
 
+/// The section whose parameters apply to the primary alone, and so to a standby after its promotion.
+pub(in crate::patroni) const PRIMARY_PARAMETERS: &str = "parameters_primary";
+
 const READ_ONLY: &str = "default_transaction_read_only";
 
 /// The settings, with PostgreSQL's defaults for those that are absent.
@@ -73,6 +76,7 @@ impl PostgresSettings {
             ..Self::default()
         };
         let settings = defaults.overridden_by(&section("parameters"));
+        let settings = settings.overridden_by(&section(PRIMARY_PARAMETERS));
         settings.overridden_by(&section("recovery_conf"))
     }
 
