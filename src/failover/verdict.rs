@@ -109,6 +109,8 @@ codes! {
         NoTakeover = "no-takeover",
         /// A server without the leader key may accept writes.
         SecondPrimary = "second-primary",
+        /// The primary has lost WAL, and no standby follows it.
+        PrimaryReverted = "primary-reverted",
         /// The former primary has not rejoined as a standby yet.
         FailedOver = "failed-over",
         /// A required check of the standby could not be made.

@@ -9,6 +9,8 @@ pub struct PatroniRelease([u32; 3]);
 impl PatroniRelease {
     /// Writes `replication_state` into its member key.
     pub const REPLICATION_STATE: Self = Self([3, 0, 4]);
+    /// Reports the flushed WAL position of a primary, instead of the written one.
+    pub const FLUSH_POSITION: Self = Self([3, 1, 1]);
     /// Keeps `synchronous_standby_names` when Patroni alone is restarted. Earlier releases can lose
     /// acknowledged synchronous commits.
     pub const KEEPS_SYNCHRONOUS_COMMITS: Self = Self([3, 1, 2]);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use pysyncobj::Value;
 
+use super::release::PatroniRelease;
 use super::settings::Timers;
 use super::{Key, MemberKey, ReportedRole, scope_of};
 use crate::util::json::Object;
@@ -37,6 +38,8 @@ pub struct PostgresServer {
     pub timeline: Option<u64>,
     /// The WAL position that the server reports, if any.
     pub lsn: Option<u64>,
+    /// Whether `lsn` is the flushed position of a primary.
+    pub reports_flush: bool,
 }
 
 impl PostgresServer {
@@ -66,6 +69,8 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<
             zone: key.zone().map(Into::into),
             timeline: key.timeline(),
             lsn: key.lsn(),
+            reports_flush: key.role() == ReportedRole::Primary
+                && key.release() >= Some(PatroniRelease::FLUSH_POSITION),
         })
     };
     pairs.filter_map(server).collect()

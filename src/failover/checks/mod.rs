@@ -13,6 +13,7 @@ pub(super) mod eligibility;
 pub(super) mod liveness;
 pub(super) mod quorum;
 pub(super) mod replication;
+pub(super) mod reverted;
 pub(super) mod standby;
 pub(super) mod write_check;
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::reverted;
 use crate::failover::{Diagnosis, Raft, RaftMember, Scope, Server};
 use crate::patroni::Name;
 use crate::util::format::seconds;
@@ -27,12 +28,18 @@ pub fn namesake(server: &Server) -> Option<Diagnosis> {
 pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let (own, theirs) = server.key.timeline.zip(scope.timeline())?;
     let name = &server.name;
-    (own < theirs).then(|| {
-        Diagnosis::new(
-            format!("is on timeline {own}, and the primary is on timeline {theirs}"),
-            format!("Check PostgreSQL's log on {name}; if it has diverged, reinitialize it with patronictl reinit"),
+    let advice = if scope.reverted.is_some() || reverted::is_left_behind(scope, server) {
+        format!(
+            "Copy the data directory of {name}, which may have commits that the primary lacks. Then see \
+             pg-witness help restoring"
         )
-    })
+    } else {
+        format!(
+            "Check PostgreSQL's log on {name}; if it has diverged, reinitialize it with patronictl reinit"
+        )
+    };
+    let cause = format!("is on timeline {own}, and the primary is on timeline {theirs}");
+    (own < theirs).then(|| Diagnosis::new(cause, advice))
 }
 
 /// The cause for which a server does not renew its member key.

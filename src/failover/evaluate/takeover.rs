@@ -5,7 +5,7 @@ use super::candidates::Standbys;
 use super::no_standby::{failed_over, no_candidate};
 use super::vacancy::{self, key_holder};
 use crate::failover::checks::standby::{Silence, silence};
-use crate::failover::checks::{CheckFinding, commits, quorum};
+use crate::failover::checks::{CheckFinding, commits, quorum, reverted};
 use crate::failover::{
     Check, CheckName, CheckState, Diagnosis, FailoverAnswer, Raft, Scope, Seen, Server, Verdict,
     VerdictReason,
@@ -38,8 +38,9 @@ pub(super) fn verdict(
     );
     let objection = || {
         if !standbys.any(|it| it.ready) {
-            let no_standby = failed_over(scope, standbys, primary);
-            return no_standby
+            return reverted::diagnosis(scope)
+                .map(|why| Verdict::no(VerdictReason::PrimaryReverted, &why))
+                .or_else(|| failed_over(scope, standbys, primary))
                 .unwrap_or_else(|| no_candidate(scope, standbys, primary, no_quorum.as_ref()));
         }
         // A certain No is worth more than an Unknown.

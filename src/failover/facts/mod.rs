@@ -17,7 +17,7 @@ pub use self::probe::Probe;
 pub use self::raft::{
     Counters, Disk, Etcd3Clients, LogState, Raft, RaftMember, RaftState, RefusalCause,
 };
-pub use self::scope::Scope;
+pub use self::scope::{RevertedWal, Scope};
 pub use self::seen::Seen;
 pub use self::server::{Role, Server};
 pub use self::write_check::{WriteChecks, WriteObservation};

@@ -1,5 +1,7 @@
 //! One PostgreSQL cluster: Patroni's keys, the probes of its servers, and its recent primaries.
 
+use std::time::Duration;
+
 use super::{Role, Seen, Server};
 use crate::failover::arming::KeyVersions;
 use crate::failover::{Failover, Patronictl};
@@ -32,10 +34,21 @@ pub struct Scope {
     pub previous_primary: Option<Name>,
     /// The time for which the primary has held the leader key, if that is known.
     pub primary_since_ms: Option<u64>,
+    /// The WAL that the primary has lost while it held the leader key, and the time since.
+    pub reverted: Option<(RevertedWal, Duration)>,
     /// The number of changes of primary since this process started.
     pub primary_changes: u64,
     /// The last changes of primary, oldest first.
     pub failovers: Vec<Failover>,
+}
+
+/// A decrease of the primary's WAL position.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct RevertedWal {
+    /// The position that it had reported.
+    pub from: u64,
+    /// The position from which it has continued.
+    pub to: u64,
 }
 
 impl From<Cluster> for Scope {

@@ -282,3 +282,27 @@ fn parameters_of_the_primary_role_override_the_common_ones() {
             .any(|it| it.contains("parameters_primary"))
     );
 }
+
+#[test]
+fn reverted_primary_is_an_alarm_and_no_remedy_discards_the_standby() {
+    let reverted = |timeline: &str| {
+        let mut case = Case::healthy();
+        let timeline = format!("\"timeline\": {timeline}");
+        case.set(
+            "members/b",
+            replica("").replace("\"timeline\": 3", &timeline),
+        );
+        case.remembered = |scope| {
+            scope.reverted = Some((RevertedWal { from: 9, to: 6 }, Duration::ZERO));
+        };
+        case.judged()
+    };
+    let cluster = reverted("2");
+    assert_eq!(cluster.failover.answer, FailoverAnswer::No);
+    assert!(cluster.failover.sentence.contains("a has lost commits"));
+    assert!(!format!("{cluster:?}").contains("patronictl reinit"));
+
+    let rejoined = reverted("3");
+    assert_eq!(rejoined.condition.state, ServiceState::Impaired);
+    assert!(rejoined.notes[0].is_about(Topic::PrimaryReverted));
+}

@@ -303,6 +303,7 @@ pub(crate) fn lose_key(scope: &mut Scope, at: usize, age_s: u64) {
         zone: None,
         timeline: None,
         lsn: None,
+        reports_flush: false,
     };
     scope.members[at] = Server {
         probe: server.probe.clone(),

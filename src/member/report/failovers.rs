@@ -269,6 +269,7 @@ fn leader_key<'a>(
         timeline: server.and_then(|server| server.timeline),
         lsn: server.and_then(|server| server.lsn),
         is_promoted: server.is_some_and(|server| server.role.is_promoted()),
+        reports_flush: server.is_some_and(|server| server.reports_flush),
     };
     (!holder.is_empty()).then_some((path, key))
 }

@@ -25,6 +25,7 @@ use crate::util::limits::{
 };
 
 mod primary;
+mod reverted;
 
 /// The current state of a Patroni leader key and of its holder.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -41,6 +42,8 @@ pub struct LeaderKey<'a> {
     pub lsn: Option<u64>,
     /// Whether the holder reports that its promotion has completed.
     pub is_promoted: bool,
+    /// Whether `lsn` is a flushed position, which a power cut does not lower.
+    pub reports_flush: bool,
 }
 
 /// Looks up the facts that determine a failover's cause and data loss: fast failover records,
@@ -176,6 +179,10 @@ impl Primaries {
             let change = known.compare(key, current, moment);
             known.note_trigger(path, records);
             known.note_sync(path, records);
+            if let Some(key) = key {
+                let switchpoint = |timeline| records.switchpoint(path, timeline);
+                known.wal.observe(key, switchpoint, moment.now);
+            }
             let complete = key.and_then(|key| known.complete(path, key, moment.now, records));
             let both = change
                 .into_iter()
@@ -287,6 +294,8 @@ impl Primaries {
         if let Some(seen) = self.scopes.get(scope.path.raw()) {
             scope.previous_primary = seen.before.clone().map(Name::from);
             scope.primary_changes = seen.changes;
+            let reverted = seen.wal.reverted;
+            scope.reverted = reverted.map(|(it, at)| (it, now.saturating_duration_since(at)));
             // If the primary took over before this witness started, use the time in the history.
             let saved = || {
                 let last = scope.failovers.last();

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use super::reverted::WalWatch;
 use super::{LeaderKey, LossRecords, Moment, PrimaryChange};
 use crate::failover::{Failover, FailoverCause, Loss, Trigger};
 use crate::patroni::{Name, ReportedRole, scope_of};
@@ -35,6 +36,8 @@ pub(super) struct Primary {
     pub(super) freed: Option<(Freed, Instant)>,
     /// The last WAL position that the leader key's most recent holder reported.
     lsn: Option<u64>,
+    /// Whether the holder has lost WAL while it held the leader key.
+    pub(super) wal: WalWatch,
     /// The synchronous standbys of the last promoted primary.
     in_sync: Vec<Name>,
     /// The evidence for the trigger of the change of primary that is pending or in progress.
@@ -73,6 +76,7 @@ impl Primary {
             refreshed: None,
             freed: None,
             lsn: None,
+            wal: WalWatch::default(),
             in_sync: Vec::new(),
             trigger: None,
             takeover: None,
@@ -108,6 +112,10 @@ impl Primary {
     ) -> Option<PrimaryChange> {
         let holder = key.map(|key| key.holder);
         let changed = holder != self.holder.as_deref();
+        // A deliberate restore releases the key.
+        if changed {
+            self.wal = WalWatch::default();
+        }
         let Some(key) = key else {
             self.holder = None;
             let how = self.freed.map(|(how, _)| how);

@@ -107,6 +107,7 @@ impl Watch {
             timeline,
             lsn: Some(self.lsn),
             is_promoted: !self.is_replica,
+            reports_flush: true,
         };
         let keys = match holder {
             "" => BTreeMap::new(),
@@ -327,6 +328,7 @@ fn number_of_tracked_patroni_clusters_and_failover_records_is_bounded() {
         timeline: None,
         lsn: None,
         is_promoted: true,
+        reports_flush: true,
     };
     let moment = Moment {
         now: Instant::now(),

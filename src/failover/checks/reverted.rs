@@ -1,0 +1,61 @@
+//! The findings about a primary that has lost WAL. A standby then has the only copy of those commits,
+//! so no remedy may discard its data.
+
+use std::time::Duration;
+
+use crate::failover::{Diagnosis, Level, Note, RevertedWal, Scope, Server, Topic};
+use crate::util::format::{lsn, ms};
+
+/// How long the loss remains an alarm although a standby follows the primary again.
+const ALARM_TIME: Duration = Duration::from_secs(3600);
+
+/// The WAL that a restart can skip. Patroni's crash recovery ends with a switch to the next segment, so
+/// the position of a reverted primary need not decrease.
+const SKIPPED_BYTES_MAX: u64 = 32 << 20;
+
+const ADVICE: &str = "Stop Patroni on the standby, which may have the only copy, and do not \
+    reinitialize it. Then see pg-witness help restoring";
+
+/// Returns the loss, or else the suspicion of one.
+pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {
+    let primary = scope.primary()?;
+    let cause = if let Some(wal) = recent_decrease(scope) {
+        let (from, to) = (lsn(wal.from), lsn(wal.to));
+        format!("{primary} has lost commits: its WAL position went back from {from} to {to}")
+    } else {
+        let is_stuck = |it: &&Server| it.wal.stalled_ms() > ms(scope.config.ttl());
+        let mut stuck = scope.replicas().filter(is_stuck);
+        let standby = &stuck.find(|it| is_left_behind(scope, it))?.name;
+        format!(
+            "{primary} may have lost commits: it has restarted, and {standby} cannot continue with its WAL"
+        )
+    };
+    let cause = format!("{cause}, as after the restore of a snapshot.");
+    Some(Diagnosis::new(cause, ADVICE))
+}
+
+/// Returns the decrease of the primary's position, if it is recent or no standby has rejoined since.
+fn recent_decrease(scope: &Scope) -> Option<RevertedWal> {
+    let (wal, age) = scope.reverted?;
+    let has_rejoined = scope.replicas().any(|it| it.key.replicates == Some(true));
+    (age <= ALARM_TIME || !has_rejoined).then_some(wal)
+}
+
+/// Returns `true` if the standby had all WAL of the primary when that restarted on a new timeline, and
+/// has not followed. Missing WAL cannot explain that, unlike a primary that has lost some.
+pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
+    let is_so = || {
+        let (own, taken_over) = (standby.key.timeline?, scope.failovers.last()?.timeline?);
+        let (_, end) = scope.keys.switchpoints.iter().find(|it| it.0 == own)?;
+        let has_followed = (taken_over..scope.timeline()?).contains(&own);
+        Some(has_followed && standby.key.lsn?.saturating_add(SKIPPED_BYTES_MAX) >= *end)
+    };
+    is_so() == Some(true)
+}
+
+/// Returns the alarm.
+pub fn note(scope: &Scope) -> Option<Note> {
+    let why = diagnosis(scope)?;
+    let note = Note::new(Level::Alarm, why.cause()).about(Topic::PrimaryReverted);
+    Some(note.with_remedy(why.remedy().cloned()))
+}
