@@ -63,6 +63,7 @@ mod tests {
             sqlstate: sqlstate.into(),
             message: message.into(),
             detail: None,
+            routine: None,
         }
     }
 

@@ -198,6 +198,8 @@ pub struct ServerError {
     pub message: Rc<str>,
     /// Field `D`, if there is one.
     pub detail: Option<Rc<str>>,
+    /// Field `R`: the function in PostgreSQL's source that has raised the error.
+    pub routine: Option<Rc<str>>,
 }
 
 /// Result of the login, if a password is configured.

@@ -65,6 +65,7 @@ mod tests {
             sqlstate: sqlstate.into(),
             message: "".into(),
             detail: None,
+            routine: None,
         });
         let outcome = ProbeOutcome::new(host, answer);
         HbaRefusal::of(&outcome, patroni, at)

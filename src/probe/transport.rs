@@ -135,6 +135,7 @@ mod tests {
                 sqlstate: "28000".into(),
                 message: "".into(),
                 detail: None,
+                routine: None,
             })
         })
     }

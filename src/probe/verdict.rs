@@ -12,6 +12,10 @@ use crate::util::text::is_harmful;
 /// `too_many_connections`.
 const TOO_MANY_CONNECTIONS: &str = "53300";
 
+/// The functions that enforce the connection limit of a role and of a database. The probe's own limits
+/// do not affect applications.
+const OWN_LIMITS: [&str; 2] = ["InitializeSessionUserId", "CheckMyDatabase"];
+
 /// `cannot_connect_now`.
 const CANNOT_CONNECT_NOW: &str = "57P03";
 
@@ -61,6 +65,9 @@ const SHUTTING_DOWN: [&str; 12] = [
 pub fn of_error(error: ServerError) -> ProbeAnswer {
     let is_one_of = |texts: &[&str]| texts.contains(&&*error.message);
     match &*error.sqlstate {
+        TOO_MANY_CONNECTIONS if OWN_LIMITS.contains(&error.routine.as_deref().unwrap_or("")) => {
+            ProbeAnswer::Accepting(Acceptance::Error(error))
+        }
         TOO_MANY_CONNECTIONS => ProbeAnswer::TooManyConnections(error),
         ADMIN_SHUTDOWN => ProbeAnswer::ShuttingDown(error),
         CANNOT_CONNECT_NOW if is_one_of(&STARTING_UP) => ProbeAnswer::StartingUp(error),
@@ -84,7 +91,7 @@ fn has_class(sqlstate: &str, classes: &[&str]) -> bool {
 pub fn read(mut fields: ErrorFields<'_>) -> Option<ServerError> {
     use fallible_iterator::FallibleIterator as _;
     let (mut severity, mut localized) = (None, None);
-    let (mut sqlstate, mut message, mut detail) = (None, None, None);
+    let (mut sqlstate, mut message, mut detail, mut routine) = (None, None, None, None);
     while let Some(field) = fields.next().ok()? {
         let kept = match field.type_() {
             b'V' => &mut severity,
@@ -92,6 +99,7 @@ pub fn read(mut fields: ErrorFields<'_>) -> Option<ServerError> {
             b'C' => &mut sqlstate,
             b'M' => &mut message,
             b'D' => &mut detail,
+            b'R' => &mut routine,
             _ => continue,
         };
         *kept = Some(printable(field.value_bytes()));
@@ -101,6 +109,7 @@ pub fn read(mut fields: ErrorFields<'_>) -> Option<ServerError> {
         sqlstate: sqlstate.filter(|code: &Rc<str>| is_sqlstate(code))?,
         message: message?,
         detail,
+        routine,
     })
 }
 
@@ -116,6 +125,7 @@ pub fn read_old(bytes: &[u8]) -> Option<ServerError> {
         message: "error in the format before PostgreSQL 7.4, as sent by a server that cannot fork"
             .into(),
         detail: None,
+        routine: None,
     })
 }
 
@@ -156,6 +166,7 @@ mod tests {
             sqlstate: sqlstate.into(),
             message: message.into(),
             detail: None,
+            routine: None,
         })
         .as_str()
     }

@@ -166,6 +166,7 @@ impl Case {
             sqlstate: "57P03".into(),
             message: "not now".into(),
             detail: None,
+            routine: None,
         };
         let answers = [
             ProbeAnswer::Accepting(Acceptance::Authentication(AuthMethod::Md5)),

@@ -30,6 +30,7 @@ const NOTES: &[Row3] = &[
                     sqlstate: "28P01".into(),
                     message: "password authentication failed".into(),
                     detail: None,
+                    routine: None,
                 })),
                 ..Report::unknown("b:5432".into())
             };

@@ -15,6 +15,7 @@ fn server(name: &str, host: &str, role: Role, state: State) -> Server {
         sqlstate: "28000".into(),
         message: "no pg_hba.conf entry".into(),
         detail: None,
+        routine: None,
     };
     Server {
         name: name.into(),

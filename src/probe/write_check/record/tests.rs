@@ -33,6 +33,7 @@ fn error(severity: &str, sqlstate: &str) -> ServerError {
         sqlstate: sqlstate.into(),
         message: "failed".into(),
         detail: None,
+        routine: None,
     }
 }
 
