@@ -81,22 +81,21 @@ impl Driver {
                     return Some(false);
                 }
                 let own = stays(PortState::Silent, &both, second);
+                let request = UtilityRequest::Reach(member.clone(), ms(second));
                 let (own, other) =
-                    zip(own, self.is_unreachable_from(&witness, &member, second)).await;
+                    zip(own, self.finds_no_response(&witness, request, second)).await;
                 Some(own? && other)
             }
         }
     }
 
-    /// Asks `witness` to try connecting to the Raft port of `member` for `time`. Returns `true` if
-    /// the witness got no response.
-    async fn is_unreachable_from(
+    /// Sends `witness` a request to test a port for `time`. Returns `true` if the witness got no response.
+    pub(super) async fn finds_no_response(
         &self,
         witness: &Address,
-        member: &Address,
+        request: UtilityRequest,
         time: Duration,
     ) -> bool {
-        let request = UtilityRequest::Reach(member.clone(), ms(time));
         let (lost, keys) = (request.outcome(false), self.ask(Member::keys));
         let reply = ask(witness, &keys, request, time + REACH_REPLY_TIME_MAX).await;
         reply.is_some_and(|reply| reply.as_str() == Some(&lost))

@@ -20,6 +20,7 @@
 //! * `self_addr`: checks that the configured address belongs to this witness.
 //! * `probing`, `history`: PostgreSQL probes and the failover history.
 //! * `early_release`, `isolation`: fast failover.
+//! * `write_check`: stall failover.
 //! * `handle`, `client`, `update_lock`: interfaces for status, the etcd API and updates.
 //! * [`offline`], [`recover`], `repair_requests`: `adopt`, `reset` and `recover`, by command or by
 //!   configuration.
@@ -69,6 +70,7 @@ use crate::disk::Worker;
 use crate::member::Member;
 use crate::member::event::MemberEvent;
 use crate::member::state::Wakers;
+use crate::probe::Prober;
 use crate::raft::engine::Engine;
 use crate::raft::local_state::Shared;
 use crate::reactor::Instant;
@@ -96,7 +98,9 @@ pub struct Driver {
     /// Limits concurrent `status` requests to unknown nodes. A hello message can name any address,
     /// and we dial that address to verify it (S16, connection budgets).
     pending_member_queries: Semaphore,
-    /// Held while we probe a member's host on a peer's behalf (a `reach` request), so that only one
+    /// The prober of this cluster's servers, once probing has started.
+    prober: RefCell<Option<Prober>>,
+    /// Held while we probe a host on a peer's behalf (a `reach` or `knock` request), so that only one
     /// such probe runs at a time.
     reach_test: Semaphore,
     /// Whether this host runs the primary and is isolated from the others (S26, early release).

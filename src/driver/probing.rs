@@ -22,6 +22,7 @@ impl Driver {
     /// Keeps the list of PostgreSQL servers to probe up to date, and periodically evaluates whether
     /// a failover would succeed.
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
+        self.prober.replace(Some(prober.clone()));
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
         let (mut primary_watch, mut write_watch) = (None, None);
         let mut period = Timer::some_time_after(VERDICT_PERIOD);

@@ -88,6 +88,7 @@ impl Driver {
             engine_started: Event::new(),
             sockets: RefCell::default(),
             pending_member_queries: Semaphore::new(limits::PENDING_MEMBER_QUERIES_MAX),
+            prober: RefCell::default(),
             reach_test: Semaphore::new(1),
             isolation: super::isolation::IsolationSignal::default(),
             throttles: LogThrottles::default(),

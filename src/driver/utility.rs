@@ -1,7 +1,7 @@
 //! Serves utility (administrative) requests from operators and other nodes (spec 3.8).
 //!
 //! `members`, `status`, `add`, `remove` and `transfer` behave as in PySyncObj. `update`,
-//! `update_receipt`, `remote`, `remote_state` and `reach` are pg-witness extensions.
+//! `update_receipt`, `remote`, `remote_state`, `reach` and `knock` are pg-witness extensions.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -55,6 +55,10 @@ impl Driver {
             UtilityRequest::RemoteState => return text(&published(&request, remote::STATE).await),
             UtilityRequest::Reach(member, time_ms) => match self.reaches(member, *time_ms).await {
                 Some(is_reached) => is_reached,
+                None => return text(&UtilityRequest::Unknown.outcome(false)),
+            },
+            UtilityRequest::Knock(server) => match self.knock(server).await {
+                Some(responds) => responds,
                 None => return text(&UtilityRequest::Unknown.outcome(false)),
             },
             UtilityRequest::Remove(_) | UtilityRequest::Unknown => false,

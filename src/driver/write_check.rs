@@ -5,14 +5,19 @@ use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_lite::future::zip;
+use pysyncobj::utility::UtilityRequest;
 
 use super::Driver;
 use crate::failover::arming::Handover;
 use crate::member::replication::handover::cause;
+use crate::patroni::host_and_port;
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
+use crate::transport::reach::{PortState, stays};
 use crate::util::bugs::{Bug, planted};
-use crate::util::limits::{ETCD3_WRITE_TIME_MAX, STALL_TIMEOUT_MIN, WRITE_SAMPLE_INTERVAL};
+use crate::util::limits::{
+    ETCD3_WRITE_TIME_MAX, SILENCE_CONFIRMATION_TIME, STALL_TIMEOUT_MIN, WRITE_SAMPLE_INTERVAL,
+};
 
 /// The interval between two checks for a stall. It is no divisor of `loop_wait`, so that repeated
 /// attempts do not keep meeting the primary's renewal.
@@ -45,8 +50,10 @@ impl Driver {
     async fn watch_stalls(&self, prober: &Prober) {
         loop {
             Timer::after(STALL_POLL_INTERVAL).await;
-            if let Some(handover) = self.due_handover(prober) {
-                // Boxed to keep this mostly idle task small.
+            // Boxed to keep this mostly idle task small.
+            if let Some(handover) = self.due_handover(prober)
+                && let Some(handover) = Box::pin(self.confirmed(handover, prober)).await
+            {
                 Box::pin(self.hand_over(&handover, prober)).await;
             }
         }
@@ -58,9 +65,47 @@ impl Driver {
         let mut stalls = reports
             .iter()
             .filter_map(|it| it.report.write_check.as_ref()?.stall);
-        stalls.find(|stall| stall.proven >= STALL_TIMEOUT_MIN)?;
+        stalls.find(|stall| stall.proven + SILENCE_CONFIRMATION_TIME >= STALL_TIMEOUT_MIN)?;
         let scopes = self.assess(&reports, prober.fresh()).postgresql;
         scopes.into_iter().find_map(|it| it.stall_failover.due)
+    }
+
+    /// Returns the handover as it is due after the witness's confirmation, if it needs one.
+    async fn confirmed(&self, handover: Handover, prober: &Prober) -> Option<Handover> {
+        let Some(witness) = &handover.witness else {
+            return Some(handover);
+        };
+        let request = UtilityRequest::Knock(handover.primary.raw().into());
+        if self
+            .finds_no_response(&witness.parse().ok()?, request, SILENCE_CONFIRMATION_TIME)
+            .await
+        {
+            return self
+                .due_handover(prober)
+                .filter(|it| it.continues(&handover));
+        }
+        if let Some(times) = self.throttles.count("silence") {
+            let (name, primary) = (&self.name, &handover.primary);
+            log::info!(
+                "{name}: stall failover: the primary is silent, but the witness does not confirm that: {primary}{times}"
+            );
+        }
+        None
+    }
+
+    /// Serves a `knock` request. Returns whether the postmaster of `server` responds, or `None` if that
+    /// is unknown. Only one test runs at a time, and only against a server that the probe reaches.
+    pub(super) async fn knock(&self, server: &str) -> Option<bool> {
+        let reports = self.prober.borrow().as_ref()?.reports(&self.name);
+        let report = &reports.iter().find(|it| *it.member == *server)?.report;
+        let _turn = self
+            .reach_test
+            .try_acquire()
+            .filter(|_| report.has_route())?;
+        let (host, port) = host_and_port(&format!("postgres://{}", report.target));
+        let port = [(&*host?, port?)];
+        let is_mute = Box::pin(stays(PortState::Mute, &port, SILENCE_CONFIRMATION_TIME)).await?;
+        Some(!is_mute)
     }
 
     async fn hand_over(&self, handover: &Handover, prober: &Prober) {
@@ -71,12 +116,17 @@ impl Driver {
             let committed = self.commit(command, ETCD3_WRITE_TIME_MAX).await;
             committed.map(|it| it.changes > 0)
         };
-        let is_fenced =
-            planted(Bug::ReleaseWithoutRewrite) || commit(commands.rewrite).await == Ok(true);
+        let is_fenced = match commands
+            .rewrite
+            .filter(|_| !planted(Bug::ReleaseWithoutRewrite))
+        {
+            Some(rewrite) => commit(rewrite).await == Ok(true),
+            None => true,
+        };
         // The disk may have returned, or the local store may have been stale before our write.
         let is_still_due = || {
             self.due_handover(prober)
-                .is_some_and(|it| it.versions == handover.versions)
+                .is_some_and(|it| it.continues(handover))
         };
         let outcome = if is_fenced && is_still_due() {
             commit(commands.transfer).await

@@ -56,7 +56,7 @@ codes! {
         PrimaryRefuses = "primary-refuses",
         /// The primary has no free connection slot.
         PrimaryFull = "primary-full",
-        /// `default_transaction_read_only` is on.
+        /// `default_transaction_read_only` is on, or the server refuses writes to avoid a wraparound.
         ReadOnly = "read-only",
         /// The disk of pg-witness on the primary's host has failed, and PostgreSQL may share it.
         PrimaryDisk = "primary-disk",
@@ -72,6 +72,8 @@ codes! {
         DiskError = "disk-error",
         /// The write check waits for something other than a disk or a standby.
         CheckWaits = "check-waits",
+        /// A statement of the write check has failed with an unexpected error.
+        CheckFails = "check-fails",
     }
 }
 

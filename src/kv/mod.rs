@@ -28,5 +28,5 @@ pub use call::{Call, call_of};
 pub use poison::Poison;
 pub use recent::{RecentChange, RecentChanges};
 pub use setup::Setup;
-pub use speculative::{ProposalError, SpeculativeStore, UNCHANGED_SINCE};
+pub use speculative::{ProposalError, SpeculativeStore, unchanged_since};
 pub use store::{Applied, Change, ExpiringWrite, KeyLifetime, Store};

@@ -20,7 +20,18 @@ use crate::util::limits::{
 ///
 /// Only the leader evaluates it, before the write enters the log. Every release of pg-witness and
 /// Patroni ignores it when it applies the entry, so their stores remain identical.
-pub const UNCHANGED_SINCE: &str = "pgWitnessUnchangedSince";
+const UNCHANGED_SINCE: &str = "pgWitnessUnchangedSince";
+
+/// Returns the argument with which the leader rejects a write if one of the `keys` has been written after
+/// the entry `read_at`.
+pub fn unchanged_since(read_at: LogIndex, keys: [&str; 2]) -> (&'static str, Value) {
+    let read_at = Value::Int(i64::try_from(read_at.get()).unwrap_or(i64::MAX));
+    let [first, second] = keys.map(Value::str);
+    (
+        UNCHANGED_SINCE,
+        Value::Tuple([read_at, first, second].into()),
+    )
+}
 
 /// Why a proposal must not enter the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

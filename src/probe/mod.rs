@@ -34,6 +34,7 @@ pub mod write_check;
 
 pub use certificates::ServerCertificates;
 pub use prober::Prober;
+pub use verdict::printable_if_any;
 
 /// One PostgreSQL server to probe, from a cluster's store.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -271,6 +272,11 @@ impl ProbeAnswer {
 }
 
 impl Report {
+    /// Returns `true` if recent probes have reached the server, so that no firewall explains its silence.
+    pub fn has_route(&self) -> bool {
+        self.is_unresponsive || self.latency.is_some() && self.health != Health::Unhealthy
+    }
+
     /// Returns why TLS to the REST API failed, if it did.
     fn rest_api_tls_failure(&self) -> Option<&str> {
         match &self.patroni {

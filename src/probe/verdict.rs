@@ -156,6 +156,11 @@ pub fn printable(bytes: &[u8]) -> Rc<str> {
         .into()
 }
 
+/// Returns [`printable`] text, unless it is empty.
+pub fn printable_if_any(text: &str) -> Option<Rc<str>> {
+    (!text.is_empty()).then(|| printable(text.as_bytes()))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

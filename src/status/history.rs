@@ -34,9 +34,12 @@ pub fn text(history: &ClusterHistory, several: bool) -> String {
             (_, FailoverCause::EarlyUnreachable | FailoverCause::EarlyStopped) => {
                 "leader key released early"
             }
-            (_, FailoverCause::StalledDisk | FailoverCause::StalledPostmaster) => {
-                "leader key handed over"
-            }
+            (
+                _,
+                FailoverCause::StalledDisk
+                | FailoverCause::StalledPostmaster
+                | FailoverCause::StalledSilent,
+            ) => "leader key handed over",
             (_, FailoverCause::Unknown) => "not observed by this host",
         };
         text.push_str(&format!("{day} {second} UTC  {failover} ({how})\n"));

@@ -1,9 +1,10 @@
 //! Tests with empty TCP connections whether a host responds. The kernel answers those, so a busy or
-//! stopped process does not look like a failed host, and PostgreSQL 12 and later logs nothing.
+//! stopped process does not look like a failed host, and PostgreSQL 12 and later logs nothing. Only a
+//! running process closes them, which tests that process.
 
 use std::cell::Cell;
 use std::io::ErrorKind;
-use std::net::SocketAddr;
+use std::net::{Shutdown, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -28,6 +29,8 @@ pub enum PortState {
     Silent,
     /// Every connection is refused.
     Refusing,
+    /// No connection is refused or closed. The kernel may accept them for a frozen process.
+    Mute,
 }
 
 /// Returns `true` if all `ports` are in the state `expected` throughout `time`, and `false` soon after
@@ -43,7 +46,7 @@ pub async fn stays(expected: PortState, ports: &[(&str, u16)], time: Duration) -
             let (is_contradicted, pending) = (is_contradicted.clone(), pending.clone());
             pending.update(|count| count + 1);
             attempts.push(reactor::spawn(async move {
-                let is_expected = attempt(address).await == Some(expected);
+                let is_expected = attempt(address, expected).await == Some(expected);
                 is_contradicted.update(|before| before || !is_expected);
                 pending.update(|count| count - 1);
             }));
@@ -75,9 +78,15 @@ async fn resolve(ports: &[(&str, u16)]) -> Option<Vec<SocketAddr>> {
     Some(addresses)
 }
 
-/// Connects once. Returns `None` if the port accepts, or if the error is a local one.
-async fn attempt(address: SocketAddr) -> Option<PortState> {
-    match TcpStream::connect(address).await.err()?.kind() {
+/// Connects once. Returns `None` if the port accepts, or if the error is a local one. If the port is
+/// `expected` to be mute, an accepted connection is awaited until the peer closes it.
+async fn attempt(address: SocketAddr, expected: PortState) -> Option<PortState> {
+    let connected = TcpStream::connect(address).await;
+    if let (Ok(stream), PortState::Mute) = (&connected, expected) {
+        stream.shutdown(Shutdown::Write);
+        stream.read(&mut [0]).await.ok();
+    }
+    match connected.err()?.kind() {
         ErrorKind::ConnectionRefused => Some(PortState::Refusing),
         ErrorKind::HostUnreachable | ErrorKind::NetworkUnreachable | ErrorKind::TimedOut => {
             Some(PortState::Silent)
@@ -108,6 +117,7 @@ mod tests {
             (PortState::Silent, &[closed][..]),
             (PortState::Silent, &[open]),
             (PortState::Refusing, &[closed, open]),
+            (PortState::Mute, &[closed]),
         ] {
             let found = reactor::block_on(stays(expected, ports, Duration::from_secs(5)));
             assert_ne!(found, Some(true), "{expected:?} {ports:?}");

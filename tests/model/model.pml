@@ -187,6 +187,13 @@ end:
         hand_over_leader_key() }
 #endif
 
+#ifdef HANDOVER
+    /* R8. The Raft leader checks the condition, so the read and the write are one step. */
+    :: d_step { holder == NOBODY && sync_standby ->
+        printf("the witness gives the free leader key to the standby\n");
+        write_leader_key(1 - sync_leader) }
+#endif
+
 #ifndef HANDOVER_ONLY
     :: d_step { delete_pending ->
         printf("the witness deletes the leader key\n");

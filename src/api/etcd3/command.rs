@@ -11,7 +11,7 @@ use pysyncobj::value::{Str, Value};
 
 use super::leases::LeaseId;
 use super::request::{KeyRange, WriteCondition};
-use crate::kv::UNCHANGED_SINCE;
+use crate::kv::unchanged_since;
 
 /// When a write is made, by the wall clock: seconds since 1970, as Patroni has them.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -43,9 +43,8 @@ pub fn create(
     now: Stamp,
 ) -> Arc<[u8]> {
     let stored = stored(Value::str(value), Value::Float(now.0), lease, now);
-    let read = [integer(read_at), Value::str(key), Value::str(other_key)];
     let mut arguments = arguments(Some(&WriteCondition::Absent));
-    arguments.push((UNCHANGED_SINCE, Value::Tuple(read.into())));
+    arguments.push(unchanged_since(read_at, [key, other_key]));
     command::set(&key.into(), &Value::dict(stored), &arguments)
 }
 

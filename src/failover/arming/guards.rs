@@ -18,7 +18,7 @@ pub(super) struct ServerPair<'a> {
     pub(super) standby: &'a Server,
     on_primary: &'a RaftMember,
     pub(super) on_standby: &'a RaftMember,
-    witness: &'a RaftMember,
+    pub(super) witness: &'a RaftMember,
 }
 
 fn require(holds: bool, reason: ArmingState, why: &str) -> Result<(), Disarmed> {
@@ -29,6 +29,7 @@ fn require(holds: bool, reason: ArmingState, why: &str) -> Result<(), Disarmed> 
 pub(super) fn check<'a>(
     raft: &'a Raft,
     scope: &'a Scope,
+    primary: Option<&'a Server>,
     is_alone: bool,
 ) -> Result<ServerPair<'a>, Disarmed> {
     let runs = |is_meant: fn(&str) -> bool| {
@@ -72,14 +73,14 @@ pub(super) fn check<'a>(
         ArmingState::Switchover,
         "a switchover is requested",
     )?;
-    let primary = scope
-        .primary_member()
-        .filter(|_| scope.key_versions.is_some());
+    let primary = primary.filter(|_| scope.key_versions.is_some());
     let primary = primary.ok_or((
         ArmingState::NoPrimary,
         "there is no primary with a sync key".into(),
     ))?;
-    let mut replicas = scope.replicas().filter(|it| !it.gone);
+    let mut replicas = scope
+        .replicas()
+        .filter(|it| !it.gone && it.name != primary.name);
     let (Some(standby), None) = (replicas.next(), replicas.next()) else {
         return Err((
             ArmingState::NotTwoServers,
@@ -89,7 +90,7 @@ pub(super) fn check<'a>(
     let oldest = PatroniRelease::FAST_FAILOVER;
     let is_recent = [primary, standby]
         .iter()
-        .all(|it| it.key.release >= Some(oldest));
+        .all(|it| it.gone || it.key.release >= Some(oldest));
     let why = format!("it needs Patroni {oldest} or later on both servers");
     require(is_recent, ArmingState::OldPatroni, &why)?;
     let sync = scope

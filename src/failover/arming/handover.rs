@@ -1,5 +1,8 @@
 //! Decides when the leader key of a stalled primary is handed to its standby: S29 (handover).
 //!
+//! The rule: for `stall_timeout`, the write check has waited and no WAL was flushed, while the standby's
+//! disk worked throughout, and `sync`, confirmed before the stall, did not change.
+//!
 //! Safety needs only the guards and the settling period of fast failover. The other conditions replace
 //! the leader race, which Patroni skips when it finds that it holds the key, and avoid needless failovers.
 
@@ -10,13 +13,16 @@ use serde::Serialize;
 use super::guards::{self, ServerPair};
 use super::{Arming, ArmingState, Disarmed, KeyVersions};
 use crate::failover::evaluate::Standbys;
-use crate::failover::{CheckName, CheckState, Level, Note, Raft, Scope, Topic};
+use crate::failover::{CheckName, CheckState, Level, Note, Raft, Scope, Server, Topic};
 use crate::patroni::Name;
-use crate::patroni::settings::StallTimeout;
-use crate::probe::write_check::{Stall, WriteState};
+use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
+use crate::probe::write_check::{Stall, StallCause, WriteState};
 use crate::reactor::Instant;
 use crate::util::format::{ms, seconds};
-use crate::util::limits::HANDOVER_DISK_WAIT_MAX;
+use crate::util::limits::SILENCE_CONFIRMATION_TIME;
+
+/// A stall that is this short although the check has waited for seconds was restarted by a flush.
+const STALL_RESTARTED: Duration = Duration::from_secs(2);
 
 /// The state of stall failover.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -52,6 +58,17 @@ pub struct Handover {
     pub ttl: Duration,
     /// The evidence.
     pub stall: Stall,
+    /// The Raft address of the witness, if it must first confirm that the primary is silent. That
+    /// takes the rest of `stall_timeout`.
+    pub witness: Option<String>,
+}
+
+impl Handover {
+    /// Returns `true` if this decision rests on the same keys and the same stall as the `earlier` one.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        (self.versions, self.stall.cause) == (earlier.versions, earlier.stall.cause)
+            && self.stall.proven >= earlier.stall.proven
+    }
 }
 
 impl Arming {
@@ -77,18 +94,26 @@ impl Arming {
             };
         };
         self.restart_if_changed(scope, now);
-        let armed = guards::check(raft, scope, is_alone).and_then(|pair| {
+        let primary = scope
+            .primary_member()
+            .or_else(|| self.stalled_without_key(scope));
+        let armed = guards::check(raft, scope, primary, is_alone).and_then(|pair| {
             self.confirm(scope, pair.primary, pair.standby, now)?;
             check_servers(&pair, standbys)?;
             Ok(pair)
         });
-        let (reason, sentence) = match &armed {
-            Ok(_) => {
+        let decision = armed.as_ref().map(|pair| due(raft, scope, pair, timeout));
+        let (reason, sentence) = match &decision {
+            Ok(Ok(_)) => {
                 let time = seconds(ms(timeout));
                 let sentence =
                     format!("Armed: a primary that cannot commit for {time} is replaced.");
                 (ArmingState::Armed, sentence)
             }
+            Ok(Err(why)) => (
+                ArmingState::Armed,
+                format!("Armed, but it does not act now, because {why}."),
+            ),
             Err((reason, why)) => (*reason, format!("Not armed, because {why}.")),
         };
         StallFailover {
@@ -97,23 +122,43 @@ impl Arming {
             reason,
             timeout_ms: Some(ms(timeout)),
             sentence,
-            due: armed.ok().and_then(|pair| due(raft, scope, &pair, timeout)),
+            due: decision.ok().and_then(Result::ok).flatten(),
         }
+    }
+
+    /// Returns the primary whose leader key has expired during a stall, as it does if its member shares
+    /// the hung disk. With `failsafe_mode`, its Patroni then keeps the standby from taking the key.
+    fn stalled_without_key<'a>(&self, scope: &'a Scope) -> Option<&'a Server> {
+        let sync = scope.sync_in_force()?;
+        let server = scope
+            .members
+            .iter()
+            .find(|it| sync.leader.is_like(&it.name))?;
+        let is_stalled = matches!(
+            server.write_checks.state()?,
+            WriteState::DiskStalled | WriteState::Unresponsive
+        );
+        let is_kept = scope.primary().is_none() && scope.config.failsafe_mode;
+        (is_stalled && is_kept && self.is_confirmed).then_some(server)
     }
 }
 
 /// Checks that the standby's member observes both servers, and that Patroni would promote the standby.
 fn check_servers(pair: &ServerPair<'_>, standbys: Standbys<'_>) -> Result<(), Disarmed> {
     let (primary, standby) = (pair.primary, pair.standby);
-    let [of_primary, of_standby] = [primary, standby].map(|server| {
+    let reports = [primary, standby].map(|server| {
         let report = server.write_checks.by(&pair.on_standby.address);
-        report.map_or(WriteState::Untested, |it| it.state)
+        report.filter(|it| it.state != WriteState::Untested)
     });
-    if of_primary == WriteState::Untested || of_standby == WriteState::Untested {
+    let [Some(of_primary), Some(_)] = reports else {
         let why = format!(
             "the write check of {} does not run on both servers",
             standby.name
         );
+        return Err((ArmingState::NoWriteCheck, why));
+    };
+    if let Some(error) = &of_primary.observer_error {
+        let why = format!("the write check cannot see what a commit waits for ({error})");
         return Err((ArmingState::NoWriteCheck, why));
     }
     // `receive` compares the standby with WAL that a stalled primary may never send. R3 replaces it.
@@ -129,30 +174,96 @@ fn check_servers(pair: &ServerPair<'_>, standbys: Standbys<'_>) -> Result<(), Di
         let why = format!("{} is not confirmed as ready to be promoted", standby.name);
         return Err((ArmingState::NotEligible, why));
     }
-    if !primary.is_running() {
+    if !primary.is_running() && !primary.gone {
         let why = format!("PostgreSQL on {} is being stopped or started", primary.name);
         return Err((ArmingState::Checks, why));
     }
     Ok(())
 }
 
-/// Returns the handover if this is the standby's member, the stall has lasted for `timeout`, and the
-/// standby's disks have worked since it began. Both servers may use the same storage.
-fn due(raft: &Raft, scope: &Scope, pair: &ServerPair<'_>, timeout: Duration) -> Option<Handover> {
-    let me = Some(pair.on_standby).filter(|it| it.this)?;
-    let stall = pair.primary.write_checks.by(&me.address)?.stall?;
-    let file_age = pair.standby.write_checks.by(&me.address)?.file_age?;
-    let is_full = pair.primary.write_checks.state() == Some(WriteState::DiskFull);
-    let has_working_disks =
-        file_age <= stall.proven && raft.disk.waiting_ms <= ms(HANDOVER_DISK_WAIT_MAX);
-    (stall.proven >= timeout && has_working_disks && !is_full).then_some(Handover {
+/// Returns the handover if this is the standby's member, and the stall has lasted for `timeout`.
+///
+/// # Errors
+/// The primary has a fault that causes no handover, for this reason.
+fn due(
+    raft: &Raft,
+    scope: &Scope,
+    pair: &ServerPair<'_>,
+    timeout: Duration,
+) -> Result<Option<Handover>, String> {
+    let Some(mut stall) = stall(pair)? else {
+        return Ok(None);
+    };
+    let (primary, standby) = (&pair.primary.name, &pair.standby.name);
+    let of_standby = pair.standby.write_checks.by(&pair.on_standby.address);
+    let mut needed = timeout;
+    if stall.cause == StallCause::Silence {
+        if !matches!(scope.config.fast_failover, FastFailoverSetting::On(_)) {
+            return Err(format!(
+                "{primary} is silent, which is a stall only with fast failover"
+            ));
+        }
+        // A silent primary cannot report a flush, but its standby would receive that WAL.
+        let idle = of_standby.and_then(|it| it.receive_age);
+        stall.proven = stall.proven.min(idle.unwrap_or_default());
+        needed = timeout.saturating_sub(SILENCE_CONFIRMATION_TIME);
+    }
+    // Both servers may use the same storage, which need not return for both at once.
+    let faults = [
+        raft.disk.slow_age,
+        of_standby.and_then(|it| it.file_fault_age),
+    ];
+    if faults.into_iter().flatten().any(|age| age < timeout) {
+        let time = seconds(ms(timeout));
+        return Err(format!(
+            "the disk of {standby} has been slow in the last {time} too"
+        ));
+    }
+    if stall.proven < needed {
+        return Ok(None);
+    }
+    if of_standby
+        .and_then(|it| it.file_age)
+        .is_none_or(|age| age > stall.proven)
+    {
+        return Err(format!(
+            "{standby} has not written a file since the stall began"
+        ));
+    }
+    Ok(scope.key_versions.map(|versions| Handover {
         path: scope.path.clone(),
-        primary: pair.primary.name.clone(),
-        standby: pair.standby.name.clone(),
-        versions: scope.key_versions?,
+        primary: primary.clone(),
+        standby: standby.clone(),
+        versions,
         ttl: scope.config.ttl(),
         stall,
-    })
+        witness: (stall.cause == StallCause::Silence).then(|| pair.witness.address.clone()),
+    }))
+}
+
+/// Returns the primary's stall. Only the standby's member has one.
+///
+/// # Errors
+/// The primary has another fault, with this explanation.
+fn stall(pair: &ServerPair<'_>) -> Result<Option<Stall>, String> {
+    use WriteState::{Commits, DiskFull, DiskStalled, Standby, Unresponsive, Untested, Waiting};
+    let (name, checks) = (&pair.primary.name, &pair.primary.write_checks);
+    let own = checks
+        .by(&pair.on_standby.address)
+        .filter(|_| pair.on_standby.this);
+    match (checks.state(), own.and_then(|it| it.stall)) {
+        // Sessions that still commit restart the stall at each sample.
+        (Some(DiskStalled | Unresponsive), Some(stall)) if stall.proven < STALL_RESTARTED => {
+            Err(format!("{name} still flushes WAL"))
+        }
+        (state, Some(stall)) if state != Some(DiskFull) => Ok(Some(stall)),
+        (None | Some(Commits | Standby | Untested), _) => Ok(None),
+        (Some(DiskStalled | Unresponsive | Waiting), _) if own.is_none() => Ok(None),
+        (Some(state), _) => Err(format!(
+            "the write check of {name} reports {}, and no commit is seen to wait for the disk",
+            state.as_str()
+        )),
+    }
 }
 
 /// Returns the note about an invalid setting.

@@ -75,7 +75,7 @@ codes! {
         Unconfirmed = "unconfirmed",
         /// A check of the failover has not passed.
         Checks = "checks",
-        /// The standby's member does not run the write check, which stall failover needs.
+        /// The standby's member does not run the write check, or cannot see what its commits wait for.
         NoWriteCheck = "no-write-check",
     }
 }
@@ -99,8 +99,8 @@ pub struct FastFailover {
 /// The log entries that last wrote the keys on which a release depends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct KeyVersions {
-    /// The last put of the leader key. A renewal is not a put.
-    pub leader: i64,
+    /// The last put of the leader key, unless the key is absent. A renewal is not a put.
+    pub leader: Option<i64>,
     /// The last write of `sync`.
     pub sync: i64,
     /// The last write of the dynamic configuration.
@@ -228,7 +228,8 @@ impl Arming {
         now: Instant,
     ) -> Result<(), Disarmed> {
         self.restart_if_changed(scope, now);
-        let pair = guards::check(raft, scope, is_alone).inspect_err(|_| self.plan = None)?;
+        let pair = guards::check(raft, scope, scope.primary_member(), is_alone);
+        let pair = pair.inspect_err(|_| self.plan = None)?;
         self.confirm(scope, pair.primary, pair.standby, now)?;
         let has_passed = |check: &Check| check.state == CheckState::Passed;
         if verdict.answer != FailoverAnswer::Yes || !verdict.checks.iter().all(has_passed) {
@@ -250,9 +251,19 @@ impl Arming {
         Ok(())
     }
 
-    /// Discards all observations if a key has changed (R2).
+    /// Discards all observations if a key was written (R2). They outlast the expiry of the leader key,
+    /// because a stall can.
     fn restart_if_changed(&mut self, scope: &Scope, now: Instant) {
-        if self.settling.map(|(versions, _)| versions) != scope.key_versions {
+        let is_unwritten = |(old, new): (KeyVersions, KeyVersions)| {
+            new == old
+                || new
+                    == KeyVersions {
+                        leader: None,
+                        ..old
+                    }
+        };
+        let known = self.settling.map(|(versions, _)| versions);
+        if !known.zip(scope.key_versions).is_some_and(is_unwritten) {
             *self = Self {
                 settling: scope.key_versions.map(|versions| (versions, now)),
                 ..Self::default()

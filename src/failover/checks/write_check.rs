@@ -84,6 +84,19 @@ pub fn outage(primary: &Server, can_fail_over: bool) -> Option<Writes> {
             let why = format!("The write check on {name} is waiting{detail}.");
             return Some(Writes::unknown(WritesReason::CheckWaits, &why));
         }
+        WriteState::Failed => {
+            let why = format!("The write check on {name} fails with an unexpected error{detail}.");
+            return Some(Writes::unknown(WritesReason::CheckFails, &why));
+        }
+        // The standby has the same settings and transaction ids, so a failover would not help.
+        WriteState::RefusesWrites => (
+            WritesReason::ReadOnly,
+            format!("{name} refuses writes{detail}."),
+            format!(
+                "Unless that is intended, reset the setting on {name}; to end a wraparound, run VACUUM \
+                 in the database that the error names"
+            ),
+        ),
         WriteState::DiskStalled | WriteState::DiskError | WriteState::DiskFull => {
             let fault = disk_fault(primary)?;
             // The standby's disk is probably as full.
@@ -136,17 +149,22 @@ pub fn note(assessed: &ScopeAssessment) -> Option<Note> {
         let note = Note::new(Level::Alarm, text).about(Topic::WriteCheckFails);
         return Some(note.with_remedy(remedy.clone()));
     }
-    is_rejected(&assessed.scope, primary).then(|| {
-        let text = format!(
-            "The write check cannot run on {}{}.",
-            primary.name,
-            detail(primary)
-        );
-        let advice =
-            "Check the role, its password and pg_hba.conf; see pg-witness help write-check";
-        let note = Note::new(Level::Warning, text).about(Topic::WriteCheckUnusable);
-        note.with_remedy(Remedy::new(advice, None))
-    })
+    let name = &primary.name;
+    let mut reports = primary.write_checks.0.iter();
+    let (text, advice) = if is_rejected(&assessed.scope, primary) {
+        (
+            format!("The write check cannot run on {name}{}.", detail(primary)),
+            "Check the role, its password and pg_hba.conf; see pg-witness help write-check",
+        )
+    } else {
+        let error = reports.find_map(|it| it.report.observer_error.as_ref())?;
+        (
+            format!("The write check cannot see what a commit on {name} waits for ({error})."),
+            "Let its role execute pg_stat_get_activity; see pg-witness help write-check",
+        )
+    };
+    let note = Note::new(Level::Warning, text).about(Topic::WriteCheckUnusable);
+    Some(note.with_remedy(Remedy::new(advice, None)))
 }
 
 /// Returns `true` if the server runs, and the check cannot use it.

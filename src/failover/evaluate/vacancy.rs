@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::candidates::{Standby, Standbys, nobody};
 use crate::failover::checks::eligibility::{is_listed, may_race};
+use crate::failover::checks::write_check;
 use crate::failover::{CheckName, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason};
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{Name, State};
@@ -133,8 +134,9 @@ fn without_dcs(primary: &Server) -> Verdict {
         "{name} has not written to the DCS for {age}, and failsafe_mode keeps it the primary. Its \
          replication cannot be checked."
     );
-    let advice = format!(
-        "Start pg-witness and Patroni on {name}; if they are running, check the network to its Raft port"
+    let advice = write_check::disk_fault(primary).map_or_else(
+        || format!("Start pg-witness and Patroni on {name}; if they are running, check the network to its Raft port"),
+        |fault| format!("{}. To fail over instead, power off {name}", fault.advice),
     );
     Verdict::unknown(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice))
 }

@@ -1,5 +1,7 @@
 //! The Raft group, as this member observes it.
 
+use std::time::Duration;
+
 use serde::Serialize;
 
 use super::DiskFault;
@@ -161,6 +163,8 @@ pub struct Disk {
     pub waiting_ms: u64,
     /// Whether a write has not ended for 2 s, now or in the last minute.
     pub slow: bool,
+    /// The time since that was last true of a write.
+    pub slow_age: Option<Duration>,
     /// How long all of them took.
     pub sync_times: DurationHistogram,
 }

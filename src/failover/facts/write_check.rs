@@ -7,7 +7,7 @@ use crate::probe::write_check::{WriteReport, WriteState};
 pub struct WriteObservation {
     /// The Raft address of that member.
     pub observer: String,
-    /// The result. That of another member has only `state` and `detail`.
+    /// The result. That of another member has no stall and no times.
     pub report: WriteReport,
 }
 
@@ -29,14 +29,16 @@ impl WriteChecks {
             WriteState::DiskFull => 0,
             WriteState::DiskError => 1,
             WriteState::DiskStalled => 2,
-            WriteState::ConnectionsExhausted => 3,
-            WriteState::WaitsForStandby => 4,
-            WriteState::Commits => 5,
-            WriteState::Standby => 6,
-            WriteState::Crashed => 7,
-            WriteState::Unresponsive => 8,
-            WriteState::Waiting => 9,
-            WriteState::Untested => 10,
+            WriteState::RefusesWrites => 3,
+            WriteState::ConnectionsExhausted => 4,
+            WriteState::WaitsForStandby => 5,
+            WriteState::Failed => 6,
+            WriteState::Commits => 7,
+            WriteState::Standby => 8,
+            WriteState::Crashed => 9,
+            WriteState::Unresponsive => 10,
+            WriteState::Waiting => 11,
+            WriteState::Untested => 12,
         })
     }
 

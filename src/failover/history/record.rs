@@ -172,6 +172,8 @@ pub enum FailoverCause {
     StalledDisk,
     /// Stall failover handed the key over, because the postmaster did not respond.
     StalledPostmaster,
+    /// Stall failover handed the key over, because PostgreSQL did not respond at all.
+    StalledSilent,
     /// This witness did not see it.
     #[default]
     Unknown,
@@ -187,13 +189,17 @@ impl FailoverCause {
             Self::EarlyStopped,
             Self::StalledDisk,
             Self::StalledPostmaster,
+            Self::StalledSilent,
         ];
         known.into_iter().find(|cause| cause.as_str() == name)
     }
 
     /// Returns `true` if stall failover handed the key over.
     pub fn is_handover(self) -> bool {
-        matches!(self, Self::StalledDisk | Self::StalledPostmaster)
+        matches!(
+            self,
+            Self::StalledDisk | Self::StalledPostmaster | Self::StalledSilent
+        )
     }
 
     /// Returns the evidence on which pg-witness released the key or handed it over, if it did.
@@ -204,6 +210,9 @@ impl FailoverCause {
             Self::StalledDisk => Some("its commits were waiting for its disk"),
             Self::StalledPostmaster => {
                 Some("its postmaster did not respond, and no session committed")
+            }
+            Self::StalledSilent => {
+                Some("its PostgreSQL responded neither to the standby nor to the witness")
             }
             Self::Expired | Self::Released | Self::Unknown => None,
         }
@@ -218,6 +227,7 @@ impl FailoverCause {
             Self::EarlyStopped => "early-stopped",
             Self::StalledDisk => "stalled-disk",
             Self::StalledPostmaster => "stalled-postmaster",
+            Self::StalledSilent => "stalled-silent",
             Self::Unknown => "unknown",
         }
     }

@@ -7,7 +7,7 @@ const ENABLED: &str = r#""synchronous_mode": true, "pg_witness": {"fast_failover
 const LSN: u64 = 67_108_960;
 
 pub(super) const VERSIONS: KeyVersions = KeyVersions {
-    leader: 5,
+    leader: Some(5),
     sync: 6,
     config: 7,
 };

@@ -2,7 +2,7 @@
 
 use super::fast_failover::Timeline;
 use super::*;
-use crate::failover::arming::StallFailover;
+use crate::failover::arming::{KeyVersions, StallFailover};
 use crate::probe::write_check::{Stall, StallCause, WriteReport, WriteState};
 
 const ON_PRIMARY: &str = "10.0.0.1:5010";
@@ -30,11 +30,21 @@ impl Case {
     }
 
     fn stall(&mut self, seconds: u64) {
-        self.write_check("a", ON_STANDBY, WriteState::DiskStalled)
-            .stall = Some(Stall {
-            cause: StallCause::Disk,
-            proven: Duration::from_secs(seconds),
-        });
+        self.stall_by(StallCause::Disk, WriteState::DiskStalled, seconds);
+    }
+
+    fn stall_by(&mut self, cause: StallCause, state: WriteState, seconds: u64) {
+        let proven = Duration::from_secs(seconds);
+        self.write_check("a", ON_STANDBY, state).stall = Some(Stall { cause, proven });
+    }
+
+    /// The primary has not responded for 8 s, and the standby has received nothing for `idle_s`.
+    fn silence(&mut self, has_fast_failover: bool, idle_s: u64) {
+        let options = format!(r#"10, "fast_failover": {has_fast_failover}"#);
+        self.stall_config(&options, "");
+        self.stall_by(StallCause::Silence, WriteState::Waiting, 8);
+        self.write_check("b", ON_STANDBY, WriteState::Standby)
+            .receive_age = Some(Duration::from_secs(idle_s));
     }
 
     fn stall_config(&mut self, timeout: &str, more: &str) {
@@ -57,6 +67,7 @@ fn fault_of_the_primary_is_an_alarm_with_a_remedy() {
             "pg_terminate_backend",
         ),
         (WriteState::Unresponsive, "primary-refuses", "SIGCONT"),
+        (WriteState::RefusesWrites, "read-only", "VACUUM"),
     ] {
         let mut case = Case::healthy();
         case.write_check("a", ON_STANDBY, state);
@@ -129,6 +140,7 @@ fn results_of_two_members_are_combined() {
             "commits-wait",
         ),
         ([Waiting, Untested], WritesAnswer::Unknown, "check-waits"),
+        ([Failed, Commits], WritesAnswer::Unknown, "check-fails"),
     ] {
         let mut case = Case::healthy();
         case.write_check("a", ON_PRIMARY, states[0]);
@@ -211,18 +223,12 @@ fn handover_needs_no_response_from_the_primarys_patroni() {
 
 #[test]
 fn each_condition_prevents_a_handover() {
-    let rows: [(&str, Change); 17] = [
+    let rows: [(&str, Change); 15] = [
         ("armed", |it| it.stall(9)),
-        ("armed", |it| {
-            it.write_check("a", ON_STANDBY, WriteState::WaitsForStandby);
-        }),
-        ("armed", |it| {
-            it.write_check("a", ON_PRIMARY, WriteState::DiskFull);
-        }),
-        ("armed", |it| it.raft.disk.waiting_ms = 5_000),
-        ("armed", |it| {
-            it.write_check("b", ON_STANDBY, WriteState::Standby)
-                .file_age = Some(Duration::from_secs(11));
+        ("armed", |it| it.silence(true, 3)),
+        ("no-write-check", |it| {
+            it.write_check("a", ON_STANDBY, WriteState::Commits)
+                .observer_error = Some("permission denied".into());
         }),
         ("not-eligible", |it| {
             it.write_check("b", ON_STANDBY, WriteState::DiskStalled);
@@ -272,6 +278,63 @@ fn each_condition_prevents_a_handover() {
             "row {number}"
         );
     }
+}
+
+#[test]
+fn status_explains_each_fault_that_causes_no_handover() {
+    let rows: [(&str, Change); 7] = [
+        ("reports waits-for-standby", |it| {
+            it.write_check("a", ON_STANDBY, WriteState::WaitsForStandby);
+        }),
+        ("reports disk-full", |it| {
+            it.write_check("a", ON_PRIMARY, WriteState::DiskFull);
+        }),
+        ("a still flushes WAL", |it| it.stall(0)),
+        ("only with fast failover", |it| it.silence(false, 8)),
+        ("the disk of b has been slow", |it| {
+            it.raft.disk.slow_age = Some(Duration::from_secs(9));
+        }),
+        ("the disk of b has been slow", |it| {
+            it.write_check("b", ON_STANDBY, WriteState::Standby)
+                .file_fault_age = Some(Duration::from_secs(2));
+        }),
+        ("b has not written a file", |it| {
+            it.write_check("b", ON_STANDBY, WriteState::Standby)
+                .file_age = Some(Duration::from_secs(11));
+        }),
+    ];
+    for (why, change) in rows {
+        let cluster = stalled(1, change);
+        let state = state(&cluster);
+        assert!(state.sentence.contains(why), "{}", state.sentence);
+        assert_eq!(state.due, None, "{why}");
+    }
+}
+
+#[test]
+fn silent_primary_is_replaced_with_fast_failover_if_the_witness_confirms() {
+    let cluster = stalled(1, |case| case.silence(true, 8));
+    let witness = state(&cluster).due.clone().unwrap().witness;
+    assert_eq!(witness.as_deref(), Some("10.0.0.9:5010"));
+}
+
+#[test]
+fn stall_outlasts_the_leader_key_that_failsafe_mode_keeps_free() {
+    let cluster = stalled(1, |case| {
+        case.stall_config("10", r#", "failsafe_mode": true"#);
+        case.remove("leader");
+        case.remembered = |scope| {
+            let checks = scope.members[0].write_checks.clone();
+            lose_key(scope, 0, 40);
+            scope.members[0].write_checks = checks;
+            scope.key_versions = Some(KeyVersions {
+                leader: None,
+                ..fast_failover::VERSIONS
+            });
+        };
+    });
+    let state = state(&cluster);
+    assert!(state.due.is_some(), "{}", state.sentence);
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub struct SlowDisk {
     last: Option<(Duration, Instant)>,
     /// Last time at which a write of at least [`DISK_LATE_TIME`] was observed.
     late: Option<Instant>,
+    /// When the latest slow write was observed. Unlike `last`, this is never forgotten.
+    slow_at: Option<Instant>,
 }
 
 impl SlowDisk {
@@ -38,7 +40,7 @@ impl SlowDisk {
     /// pending write, and `longest` is the highest write latency since the previous call.
     fn check(&mut self, waiting: Duration, longest: Duration, now: Instant) -> Option<DiskSpeed> {
         if longest >= DISK_SLOW_TIME {
-            self.last = Some((longest, now));
+            (self.last, self.slow_at) = (Some((longest, now)), Some(now));
         }
         if longest >= DISK_LATE_TIME {
             self.late = Some(now);
@@ -62,6 +64,14 @@ impl SlowDisk {
     /// Returns `true` if the current write or a recent one has taken at least [`DISK_LATE_TIME`].
     pub fn may_delay_takeover(&self) -> bool {
         self.late.is_some()
+    }
+
+    /// Returns the time since a write was last slow. `waiting` is the age of the pending write.
+    pub fn slow_age(&self, waiting: Duration, now: Instant) -> Option<Duration> {
+        let at = (waiting >= DISK_SLOW_TIME)
+            .then_some(now)
+            .or(self.slow_at)?;
+        Some(now.saturating_duration_since(at))
     }
 
     /// Returns the duration of the latest slow write, if it is recent enough to report.

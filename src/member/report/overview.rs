@@ -282,6 +282,7 @@ impl Member {
             sync_max_us: us(stats.sync_max),
             waiting_ms: ms(disk.waiting()),
             slow: self.slow_write().is_some(),
+            slow_age: self.disk.slow_age(disk.waiting(), self.now),
             sync_times: stats.sync_times,
         }
     }

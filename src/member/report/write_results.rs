@@ -11,8 +11,8 @@ use pysyncobj::{Value, command};
 
 use crate::failover::{WriteChecks, WriteObservation};
 use crate::member::Member;
-use crate::probe::MemberReport;
 use crate::probe::write_check::{WriteReport, WriteState};
+use crate::probe::{MemberReport, printable_if_any};
 use crate::util::limits::{WRITE_RESULT_REFRESH, WRITE_RESULTS_MAX};
 
 /// The number of refresh intervals after which a result expires.
@@ -33,6 +33,10 @@ fn encode(report: &WriteReport, wall: f64) -> Value {
             "detail",
             Value::str(report.detail.as_deref().unwrap_or_default()),
         ),
+        (
+            "observer_error",
+            Value::str(report.observer_error.as_deref().unwrap_or_default()),
+        ),
         ("created", Value::Float(wall)),
         ("updated", Value::Float(wall)),
         ("expire", Value::Float(expiry)),
@@ -42,8 +46,11 @@ fn encode(report: &WriteReport, wall: f64) -> Value {
 /// Returns `None` for a state of a later release.
 fn decode(stored: &Value) -> Option<WriteReport> {
     let state = WriteState::named(stored.get("value")?.as_str()?)?;
-    let detail = stored.get("detail").and_then(Value::as_str);
-    Some(WriteReport::reported(state, detail.unwrap_or_default()))
+    let text = |name| stored.get(name).and_then(Value::as_str).unwrap_or_default();
+    Some(WriteReport {
+        observer_error: printable_if_any(text("observer_error")),
+        ..WriteReport::reported(state, text("detail"))
+    })
 }
 
 /// Returns `true` if the `stored` result differs from `report`, or must be refreshed.
@@ -52,9 +59,10 @@ fn is_outdated(stored: Option<&Value>, report: &WriteReport, wall: f64) -> bool 
         Some(Value::Float(updated)) => Duration::try_from_secs_f64(wall - updated).ok(),
         _ => None,
     };
+    let summary = |it: &WriteReport| (it.state, it.observer_error.is_some());
     stored
         .and_then(decode)
-        .is_none_or(|it| it.state != report.state)
+        .is_none_or(|it| summary(&it) != summary(report))
         || age.is_none_or(|age| age >= WRITE_RESULT_REFRESH)
 }
 

@@ -1,6 +1,7 @@
-//! A session that stays open after the login, for the write check. Only the TCP connection has a
-//! timeout: a slow server is awaited for as long as its kernel responds.
+//! A session that stays open after the login, for the write check and the sync check. Only the TCP
+//! connection has a timeout: a slow server is awaited for as long as its kernel responds.
 
+use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -27,6 +28,46 @@ pub enum SessionProgress {
     Connected,
     /// The server has sent data, so its postmaster works.
     Responded,
+}
+
+/// Prepares a session, and returns its process id. The keepalives end a backend whose client has lost
+/// power. A timeout would end a wait that a check must measure.
+const SETUP: &str = "SET search_path = pg_catalog; \
+    SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', \
+    'lock_timeout', 'idle_session_timeout', 'transaction_timeout', 'jit'); \
+    SET default_transaction_isolation = 'read committed'; SET client_min_messages = warning; \
+    SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
+    SET work_mem = '64kB'; SET temp_tablespaces = ''; SELECT pg_backend_pid()";
+
+/// A condition on a row `a` of `pg_stat_get_activity`: whether its wait events are visible. Before
+/// PostgreSQL 14, they depend on `track_activities`.
+pub const SHOWS_WAITS: &str = "(a.state <> 'disabled' OR a.state IS NOT NULL \
+    AND current_setting('server_version_num')::int >= 140000)";
+
+/// The explanation if [`SHOWS_WAITS`] is not true.
+pub const WAITS_HIDDEN: &str = "the wait events of its own session are not visible; check track_activities, \
+    and that connect_address does not lead to a connection pool";
+
+/// Why a session could not be opened.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum LoginFailure {
+    /// The server accepts no connection.
+    Unavailable(ProbeAnswer),
+    /// The server runs, but this role cannot log in or use its session.
+    Rejected(Rc<str>),
+}
+
+impl From<ProbeOutcome> for LoginFailure {
+    fn from(outcome: ProbeOutcome) -> Self {
+        match (outcome.answer, outcome.login) {
+            (ProbeAnswer::Accepting(_), Some(Login::Refused(error))) => {
+                Self::Rejected(error.to_string().into())
+            }
+            (ProbeAnswer::Accepting(_), Some(Login::Failed(why)))
+            | (ProbeAnswer::TlsFailed(why), _) => Self::Rejected(why),
+            (answer, _) => Self::Unavailable(answer),
+        }
+    }
 }
 
 /// An authenticated session.
@@ -68,12 +109,28 @@ impl Session {
 }
 
 impl ProbeRunner {
-    /// Logs in, with the second transport of `sslmode` if the first is rejected. Updates
-    /// `options.fallback` for the next login.
+    /// Returns a prepared session, and the process id of its backend. Updates `options.fallback` for
+    /// the next login.
     ///
     /// # Errors
-    /// The outcome of the failed attempt.
+    /// The login or the preparation has failed.
     pub async fn open_session(
+        &self,
+        host: &Host,
+        options: &mut ProbeOptions,
+        on_progress: &dyn Fn(SessionProgress),
+    ) -> Result<(Session, u32), LoginFailure> {
+        let session = self.log_in_by_sslmode(host, options, on_progress).await;
+        let session = session.map_err(|outcome| LoginFailure::from(*outcome))?;
+        let row = session.run(SETUP).await;
+        let row = row.map_err(|error| LoginFailure::Rejected(error.to_string().into()))?;
+        let pid = row.first().and_then(|it| it.as_deref()?.parse().ok());
+        let pid = pid.ok_or_else(|| LoginFailure::Rejected("unexpected query result".into()))?;
+        Ok((session, pid))
+    }
+
+    /// Logs in, with the second transport of `sslmode` if the first is rejected.
+    async fn log_in_by_sslmode(
         &self,
         host: &Host,
         options: &mut ProbeOptions,

@@ -3,7 +3,7 @@
 //! Three loops run for each server, and each has at most one session:
 //!
 //! * The *writer* commits one empty logical message at an interval. That needs no table and no privilege.
-//! * The *observer* reads the writer's wait event, and whether other transactions advance.
+//! * The *observer* reads the writer's wait event, and whether WAL is flushed.
 //! * The *login* opens a new session and writes a temporary file, because a commit succeeds despite a
 //!   frozen postmaster, exhausted connection slots or a full data directory.
 //!
@@ -45,13 +45,17 @@ pub enum WriteState {
     ConnectionsExhausted,
     /// The server does not respond to a new connection.
     Unresponsive,
-    /// The check cannot run: the server is down, or rejects the login or a statement.
+    /// The server refuses the writes of all roles: to avoid a wraparound, or by its settings.
+    RefusesWrites,
+    /// A statement has failed with an error that the check does not know.
+    Failed,
+    /// The check cannot run: the server is down, or rejects the login, or the role lacks a privilege.
     Untested,
 }
 
 impl WriteState {
     /// All states.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Commits,
         Self::Standby,
         Self::DiskStalled,
@@ -62,6 +66,8 @@ impl WriteState {
         Self::Crashed,
         Self::ConnectionsExhausted,
         Self::Unresponsive,
+        Self::RefusesWrites,
+        Self::Failed,
         Self::Untested,
     ];
 
@@ -78,6 +84,8 @@ impl WriteState {
             Self::Crashed => "crashed",
             Self::ConnectionsExhausted => "connections-exhausted",
             Self::Unresponsive => "unresponsive",
+            Self::RefusesWrites => "refuses-writes",
+            Self::Failed => "failed",
             Self::Untested => "untested",
         }
     }
@@ -95,10 +103,16 @@ pub struct WriteReport {
     pub state: WriteState,
     /// The server's error or wait event; untrusted, bounded and printable.
     pub detail: Option<Rc<str>>,
+    /// Why the observer cannot tell what a commit waits for; bounded and printable.
+    pub observer_error: Option<Rc<str>>,
     /// Set while the primary provably makes no progress.
     pub stall: Option<Stall>,
     /// The time since the start of the last successful write of a file.
     pub file_age: Option<Duration>,
+    /// The time since the write of a file was last slow, or failed.
+    pub file_fault_age: Option<Duration>,
+    /// The time since a standby was last seen to have received WAL.
+    pub receive_age: Option<Duration>,
 }
 
 impl WriteReport {
@@ -106,14 +120,17 @@ impl WriteReport {
     pub fn reported(state: WriteState, detail: &str) -> Self {
         Self {
             state,
-            detail: (!detail.is_empty()).then(|| super::verdict::printable(detail.as_bytes())),
+            detail: super::verdict::printable_if_any(detail),
+            observer_error: None,
             stall: None,
             file_age: None,
+            file_fault_age: None,
+            receive_age: None,
         }
     }
 }
 
-/// A period, up to now, in which the observer saw no transaction commit.
+/// A period, up to now, in which the check has waited and no WAL was seen to be flushed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Stall {
     /// The part of the server that does not respond.
@@ -125,8 +142,10 @@ pub struct Stall {
 /// The faults that a failover can end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StallCause {
-    /// The writer's commit waits for the disk, and no WAL is flushed.
+    /// The writer's commit waits for the disk.
     Disk,
     /// The kernel has accepted a connection, and the postmaster does not respond to it.
     Postmaster,
+    /// No session responds. Only another host can tell that from a fault of the network.
+    Silence,
 }

@@ -2,38 +2,56 @@
 
 use std::rc::Rc;
 
+use crate::probe::ask::session::SHOWS_WAITS;
 use crate::probe::conversation::statement::Row;
 
-/// Prepares a session, and returns its process id. The keepalives end a backend whose client has lost
-/// power. A timeout would end a wait that the check must measure.
-pub(super) const SETUP: &str = "SET search_path = pg_catalog; \
-    SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', \
-    'lock_timeout', 'idle_session_timeout', 'transaction_timeout'); \
-    SET default_transaction_isolation = 'read committed'; \
-    SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
-    SET work_mem = '64kB'; SET temp_tablespaces = ''; SELECT pg_backend_pid()";
+/// Exceeds `work_mem`, and so writes a temporary file of about 40 kB in the data directory. Returns
+/// whether new transactions of all roles are read-only, which only a new session can see.
+pub(super) const WRITE_FILE: &str = "SELECT NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_settings \
+    WHERE name = 'default_transaction_read_only' AND setting = 'on' \
+    AND source IN ('global', 'configuration file', 'command line')), \
+    count(*) FROM generate_series(1, 3000)";
 
-/// Exceeds `work_mem`, and so writes a temporary file of about 40 kB in the data directory.
-pub(super) const WRITE_FILE: &str = "SELECT count(*) FROM generate_series(1, 3000)";
-
-/// Commits as an application would, but durably even with `synchronous_commit = off`. Returns false
-/// on a standby. A transaction that has an id but writes no WAL record would not wait for the disk.
+/// Commits as an application would, but durably even with `synchronous_commit = off`. A transaction
+/// that has an id but writes no WAL record would not wait for the disk. See [`Commit`] for the result.
 pub(super) const COMMIT: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN false ELSE \
     set_config('synchronous_commit', replace(current_setting('synchronous_commit'), 'off', 'local'), true) \
-    IS NOT NULL AND pg_logical_emit_message(true, 'pg-witness', ''::text) IS NOT NULL END";
+    IS NOT NULL AND pg_logical_emit_message(true, 'pg-witness', ''::text) IS NOT NULL END, \
+    pg_last_wal_receive_lsn()";
 
 /// Returns the query for a [`Sample`] of the backend `writer`. It returns no row on a standby.
 /// `pg_locks` briefly blocks the lock manager, so it is read only if `reads_locks`.
 pub(super) fn observe(writer: u32, reads_locks: bool) -> String {
     format!(
-        "SELECT a.wait_event_type, a.wait_event, pg_current_wal_flush_lsn() - '0/0', \
-         hashtext(s::text), txid_snapshot_xmax(s), \
-         txid_status(txid_snapshot_xmax(s) - 1) = 'committed', \
+        "SELECT a.wait_event_type, a.wait_event, {SHOWS_WAITS}, pg_current_wal_flush_lsn() - '0/0', \
          {reads_locks} AND EXISTS (SELECT FROM pg_locks WHERE NOT granted \
          AND (locktype = 'object' OR relation < 16384)) \
-         FROM txid_current_snapshot() s LEFT JOIN pg_stat_get_activity({writer}) a ON true \
+         FROM (SELECT) s LEFT JOIN pg_stat_get_activity({writer}) a ON true \
          WHERE NOT pg_is_in_recovery()"
     )
+}
+
+/// Returns `true` if the first column of `row` is true.
+pub(super) fn is_true(row: &Row) -> bool {
+    row.first().and_then(Option::as_deref) == Some("t")
+}
+
+/// The result of [`COMMIT`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Commit {
+    Done,
+    /// The server is a standby, and has received WAL up to this position.
+    Standby(Option<Rc<str>>),
+}
+
+impl Commit {
+    pub(super) fn parse(row: &Row) -> Self {
+        if is_true(row) {
+            Self::Done
+        } else {
+            Self::Standby(row.get(1).cloned().flatten())
+        }
+    }
 }
 
 /// The observer's view of a primary.
@@ -41,14 +59,10 @@ pub(super) fn observe(writer: u32, reads_locks: bool) -> String {
 pub(super) struct Sample {
     /// The writer's wait event.
     pub(super) wait: Wait,
+    /// Whether the writer's wait events are visible.
+    pub(super) shows_waits: bool,
     /// The end of the flushed WAL, in bytes.
     pub(super) flushed: u64,
-    /// A hash that changes whenever a writing transaction ends.
-    pub(super) snapshot: i64,
-    /// The id after that of the newest transaction that has ended.
-    pub(super) xmax: u64,
-    /// Whether the newest transaction that has ended was committed.
-    pub(super) has_newest_committed: bool,
     /// Whether a session waits for a lock on a catalog or a database, which can block logins.
     pub(super) is_catalog_locked: bool,
 }
@@ -82,15 +96,13 @@ impl Wait {
 impl Sample {
     /// Parses the result of [`observe`].
     pub(super) fn parse(row: &Row) -> Option<Self> {
-        let [class, event, flushed, snapshot, xmax, committed, locked] = row.as_slice() else {
+        let [class, event, shows_waits, flushed, locked] = row.as_slice() else {
             return None;
         };
         Some(Self {
             wait: Wait::of(class.as_deref(), event.as_deref()),
             flushed: flushed.as_deref()?.parse().ok()?,
-            snapshot: snapshot.as_deref()?.parse().ok()?,
-            xmax: xmax.as_deref()?.parse().ok()?,
-            has_newest_committed: committed.as_deref() == Some("t"),
+            shows_waits: shows_waits.as_deref() == Some("t"),
             is_catalog_locked: locked.as_deref() != Some("f"),
         })
     }

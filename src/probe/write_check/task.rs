@@ -7,13 +7,12 @@ use std::time::Duration;
 use futures_lite::future::zip;
 
 use super::WriteReport;
-use super::record::{CheckRecord, LoginFailure, LoginStage};
-use super::sql::{self, Sample};
+use super::record::{CheckRecord, LoginStage};
+use super::sql::{self, Commit, Sample};
 use crate::patroni::conn_url::Host;
-use crate::probe::ask::session::{Session, SessionProgress};
-use crate::probe::ask::{ProbeOptions, ProbeOutcome, ProbeRunner};
+use crate::probe::ask::session::{LoginFailure, Session, SessionProgress};
+use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::conversation::statement::{Row, StatementError};
-use crate::probe::{Login, ProbeAnswer};
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::{WRITE_LOGIN_BACKOFF_MAX, WRITE_LOGIN_INTERVAL, WRITE_SAMPLE_INTERVAL};
 
@@ -83,21 +82,6 @@ impl WriteCheck {
     }
 }
 
-fn failure(outcome: ProbeOutcome) -> LoginFailure {
-    match (outcome.answer, outcome.login) {
-        (ProbeAnswer::Accepting(_), Some(Login::Refused(error))) => {
-            LoginFailure::Rejected(error.to_string().into())
-        }
-        (ProbeAnswer::Accepting(_), Some(Login::Failed(why)))
-        | (ProbeAnswer::TlsFailed(why), _) => LoginFailure::Rejected(why),
-        (answer, _) => LoginFailure::Unavailable(answer),
-    }
-}
-
-fn first_value(row: &Row) -> Option<&str> {
-    row.first()?.as_deref()
-}
-
 impl Shared {
     async fn keep_logging_in(&self, runner: &ProbeRunner, host: &Host, mut options: ProbeOptions) {
         let mut pause = WRITE_LOGIN_INTERVAL;
@@ -106,7 +90,9 @@ impl Shared {
             let result = Box::pin(self.test_new_session(runner, host, &mut options)).await;
             // PostgreSQL logs each rejected login.
             let is_rejected = matches!(result, Err(LoginFailure::Rejected(_)));
-            self.record.borrow_mut().on_login_end(result);
+            self.record
+                .borrow_mut()
+                .on_login_end(result, Instant::now());
             if !is_rejected {
                 pause = WRITE_LOGIN_INTERVAL;
             }
@@ -122,7 +108,7 @@ impl Shared {
         runner: &ProbeRunner,
         host: &Host,
         options: &mut ProbeOptions,
-    ) -> Result<Result<(), StatementError>, LoginFailure> {
+    ) -> Result<Result<bool, StatementError>, LoginFailure> {
         for slot in [&self.writer, &self.observer] {
             if slot.is_empty() {
                 let (session, pid) = self.log_in(runner, host, options).await?;
@@ -134,9 +120,9 @@ impl Shared {
         self.record
             .borrow_mut()
             .on_login_stage(LoginStage::WritingFile, Instant::now());
-        let written = session.run(sql::WRITE_FILE).await.map(drop);
+        let written = session.run(sql::WRITE_FILE).await;
         session.close().await;
-        Ok(written)
+        Ok(written.map(|row| sql::is_true(&row)))
     }
 
     /// Returns a prepared session, and the process id of its backend.
@@ -158,13 +144,7 @@ impl Shared {
             });
         };
         enter(LoginStage::Connecting);
-        let session = runner.open_session(host, options, &on_progress).await;
-        let session = session.map_err(|outcome| failure(*outcome))?;
-        let pid = session.run(sql::SETUP).await;
-        let pid = pid.map_err(|error| LoginFailure::Rejected(error.to_string().into()))?;
-        let pid = first_value(&pid).and_then(|it| it.parse().ok());
-        let pid = pid.ok_or_else(|| LoginFailure::Rejected("unexpected query result".into()))?;
-        Ok((session, pid))
+        runner.open_session(host, options, &on_progress).await
     }
 
     async fn keep_committing(&self, interval: Duration) {
@@ -175,8 +155,10 @@ impl Shared {
             }
             self.record.borrow_mut().on_commit_sent(Instant::now());
             let result = self.writer.run(sql::COMMIT).await;
-            let result = result.map(|row| first_value(&row) == Some("t"));
-            self.record.borrow_mut().on_commit_end(result);
+            let result = result.map(|row| Commit::parse(&row));
+            self.record
+                .borrow_mut()
+                .on_commit_end(result, Instant::now());
             Timer::after(interval).await;
         }
     }
@@ -193,14 +175,13 @@ impl Shared {
             }
             due = requested + WRITE_LOGIN_INTERVAL;
             let reads_locks = self.record.borrow().is_postmaster_silent(requested);
-            let row = self
-                .observer
-                .run(&sql::observe(self.writer.pid.get(), reads_locks))
-                .await;
-            let sample = row.ok().as_ref().and_then(Sample::parse);
-            self.record
-                .borrow_mut()
-                .on_sample(sample, requested, Instant::now());
+            self.record.borrow_mut().on_sample_sent(requested);
+            let query = sql::observe(self.writer.pid.get(), reads_locks);
+            let sample = self.observer.run(&query).await;
+            // Without a writer, there is no wait event to see.
+            let is_useful = |it: &Sample| it.shows_waits || !self.writer.is_empty();
+            let sample = sample.map(|row| Sample::parse(&row).filter(is_useful));
+            self.record.borrow_mut().on_sample(sample, Instant::now());
         }
     }
 }

@@ -87,5 +87,5 @@ pub const STALL_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 /// The longest `stall_timeout`.
 pub const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
-/// How long a write of the Raft log may be pending on a host that is to receive the leader key.
-pub const HANDOVER_DISK_WAIT_MAX: Duration = Duration::from_secs(2);
+/// How long the witness must get no response from a primary to confirm its silence.
+pub const SILENCE_CONFIRMATION_TIME: Duration = Duration::from_secs(2);

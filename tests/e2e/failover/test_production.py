@@ -21,10 +21,6 @@ from framework.patroni.scenario import scenario
 PRODUCTION = {**LIGHT, "production": True, "fast_failover": True, "stall_failover": True}
 
 
-class NoHandover(AssertionError):
-    """Stall failover was armed, and has not acted."""
-
-
 def round_trip_ms(s):
     began = clock.now()
     s.outside.do(lambda: socket.create_connection((s.witness.machine.address, RAFT_PORT), 30).close())
@@ -81,13 +77,10 @@ def test_jdbc_query_timeout_loses_no_commit_if_the_disk_hangs(s):
         first_commit(s.proxied, new, clock.now())
 
 
-@pytest.mark.xfail(raises=NoHandover, reason="a commit that needs no WAL flush counts as progress")
 @scenario(**PRODUCTION)
 def test_monitoring_session_does_not_prevent_the_handover(s):
-    s.addon(Production).jdbc.stop()
+    old, new = s.primary(), s.standby()
     stalls.await_reason(s, "armed")
-    with faults.DISK_HANGS(s, s.primary()):
-        limit = clock.now() + 4 * stalls.STALL_TIMEOUT_S
-        await_that(lambda: stalls.handovers(s, s.began) or clock.now() > limit, 120, "the handover")
-        if not stalls.handovers(s, s.began):
-            raise NoHandover(f"the standby reports {stalls.state(s, s.standby())}")
+    with faults.DISK_HANGS(s, old):
+        await_that(lambda: stalls.handovers(s, s.began), 4 * stalls.STALL_TIMEOUT_S, lambda: stalls.state(s, new))
+        first_commit(s.proxied, new, clock.now())

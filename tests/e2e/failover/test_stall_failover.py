@@ -101,6 +101,59 @@ def test_stall_failover_from_a_frozen_postmaster(s):
         _expect_failover(s, new, "stalled-postmaster", failed)
 
 
+@scenario(**STALLS, fast_failover=True, fault=[faults.HOST_FROZEN, faults.POSTGRES_FROZEN], leader=ANY_ROLE)
+def test_stall_failover_from_a_silent_primary(s, fault, leader):
+    old, new = _arm(s, leader)
+    with fault(s, old):
+        _expect_failover(s, new, "stalled-silent", s.steps[-1][0])
+
+
+@scenario(**STALLS, fast_failover=True, parameters={"wal_sender_timeout": "60s"},
+          dynamic={"pg_witness": {"stall_timeout": 5, "fast_failover": True}})
+def test_cut_link_between_the_servers_is_no_silence(s):
+    primary, standby = _arm(s, "witness")
+    with faults.link_cut("standby")(s, primary):
+        await_that(lambda: attempts(s, s.began), 30, "the standby to ask the witness")
+        s.endure(FAULT_S)
+    assert all("the witness does not confirm" in line.text for line in attempts(s, s.began))
+    s.await_unchanged(primary)
+    assert not standby.demotions()
+
+
+@scenario(**STALLS, dynamic={"pg_witness": {"stall_timeout": 90}})
+def test_stall_that_outlasts_the_leader_key_causes_a_handover(s):
+    old, new = _arm(s, "witness")
+    with faults.DISK_HANGS(s, old):
+        failed = s.steps[-1][0]
+        s.observer.await_event("key", failed, 85, subject="leader", value=None)
+        assert "Start pg-witness and Patroni" not in page(s, "status.txt", new)
+        assert _await_handover(s).time - failed >= 90
+        _expect_failover(s, new, "stalled-disk", failed)
+
+
+@scenario(**STALLS)
+def test_shared_storage_that_returns_first_for_the_standby_causes_no_handover(s):
+    primary, standby = _arm(s)
+    with faults.DISK_HANGS(s, primary):
+        with faults.DISK_HANGS(s, standby):
+            s.endure(STALL_TIMEOUT_S + 2)
+        await_that(lambda: "has been slow" in stalls.state(s, standby).get("sentence", ""), 4, lambda: stalls.state(s, standby))
+        s.endure(2)
+    await_whole(s)
+    assert not attempts(s, s.began), attempts(s, s.began)[0].text
+    s.await_unchanged(primary)
+
+
+@scenario(**STALLS)
+def test_stall_failover_is_not_armed_while_wait_events_are_hidden(s):
+    primary, _ = _arm(s)
+    s.query(primary, "REVOKE EXECUTE ON FUNCTION pg_stat_get_activity FROM PUBLIC", "postgres")
+    await_reason(s, "no-write-check")
+    assert "Let its role execute pg_stat_get_activity" in " ".join(page(s, "status.txt").split())
+    s.query(primary, "GRANT EXECUTE ON FUNCTION pg_stat_get_activity TO write_check", "postgres")
+    await_reason(s, "armed")
+
+
 @scenario(**SEPARATE)
 def test_no_handover_without_a_stall(s):
     primary, _ = _arm(s)

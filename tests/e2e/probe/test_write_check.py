@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import signal
 
 import psycopg
@@ -9,6 +10,7 @@ import pytest
 from framework.process import Process, await_that
 
 from e2e.probe.conftest import asks
+from e2e.probe.postgres import USER, as_user
 
 
 class Check:
@@ -60,7 +62,7 @@ def value(session, query):
 
 
 def await_both_sessions(admin):
-    query = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'scrammer' AND query ~ 'emit_message|txid_status'"
+    query = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'scrammer' AND query ~ 'emit_message|flush_lsn'"
     await_that(lambda: value(admin, query) == 2, 30, "the writer and the observer")
 
 
@@ -102,8 +104,9 @@ def test_frozen_postmaster_is_a_stall_only_while_no_session_commits(make, check)
     it = check(server)
     it.await_state("commits")
     await_both_sessions(admin)
+    admin.execute("CREATE TABLE writes (id int)")
     os.kill(server.pid, signal.SIGSTOP)
-    await_that(lambda: value(admin, "SELECT txid_current()") and it.results()[-1]["state"] == "unresponsive", 40, it.results)
+    await_that(lambda: value(admin, "INSERT INTO writes VALUES (1) RETURNING true") and it.results()[-1]["state"] == "unresponsive", 40, it.results)
     assert max(result["stalled_s"] or 0 for result in it.results()) < 3
     it.await_result(lambda result: (result["stalled_s"] or 0) >= 3)
     os.kill(server.pid, signal.SIGCONT)
@@ -142,6 +145,37 @@ def test_exhausted_connections_are_reported_although_the_check_has_its_sessions(
     for session in sessions:
         session.close()
     it.await_state("commits")
+
+
+def test_read_only_default_is_a_refusal_only_if_all_roles_have_it(make, check):
+    server = make()
+    admin = start(server)
+    admin.execute("ALTER ROLE scrammer SET default_transaction_read_only = on")
+    admin.execute("ALTER ROLE ALL SET default_transaction_read_only = on")
+    it = check(server)
+    it.await_state("commits")
+    admin.execute("ALTER ROLE scrammer RESET default_transaction_read_only")
+    assert "default_transaction_read_only" in it.await_state("refuses-writes")["detail"]
+
+
+def test_server_near_a_wraparound_refuses_writes(make, check):
+    server = make()
+    # The slot keeps autovacuum from ending the condition.
+    start(server, wal_level="logical").execute("SELECT pg_create_logical_replication_slot('old', 'pgoutput')")
+    server.stop(signal.SIGINT)
+    segment = server.data / "pg_xact/07FF"
+    segment.write_bytes(bytes(256 << 10))
+    shutil.chown(segment, USER, USER)
+    as_user([server.programs / "pg_resetwal", "-x", 0x7FF << 20, server.data], check=True, cwd="/")
+    server.start()
+    assert "wraparound" in check(server).await_state("refuses-writes")["detail"]
+
+
+def test_connection_limit_of_the_role_is_no_outage(server, check):
+    start(server).execute("ALTER ROLE scrammer CONNECTION LIMIT 2")
+    it = check(server)
+    it.await_result(lambda result: "53300" in (result["detail"] or ""))
+    assert "connections-exhausted" not in {result["state"] for result in it.results()}
 
 
 def test_rejected_login_leaves_writes_untested(make, check, password):

@@ -37,10 +37,10 @@ use crate::util::limits::EARLY_RELEASES_TIME;
 /// members count these keys, and read the cause of the failover from them.
 const RECORD_PREFIX: &str = "/pg-witness/early-release/";
 
-/// The field in which a handover's rewrite of `sync` keeps the index of Patroni's last write. The value is
+/// The field in which a rewrite of `sync` keeps the index of Patroni's last write. The value is
 /// unchanged, so the settling period (R2) need not start again. Unlike `written`, the field does not make
 /// a compare-and-swap with the old index succeed.
-pub(super) const SETTLED: &str = "settled";
+const SETTLED: &str = "settled";
 
 /// How long to wait before checking again while the preconditions of fast failover are not met.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -161,29 +161,41 @@ impl ReleaseCommands {
     /// `sync` key is missing or malformed. `wall` is `now` in seconds since the Unix epoch.
     fn new(store: &Store, suspicion: &Suspicion, now: Instant, wall: f64) -> Option<Self> {
         let plan = &suspicion.plan;
-        let [leader_key, sync_key] = [Key::Leader, Key::Sync].map(|it| it.at(plan.path.raw()));
-        let (leader, sync) = (store.get(&leader_key)?, store.get(&sync_key)?);
-        let unchanged = |stored: &Value| Some([("prevIndex", stored.get("index")?.clone())]);
+        let leader_key = Key::Leader.at(plan.path.raw());
+        let leader = store.get(&leader_key)?;
         let Value::Float(renewed) = leader.get("updated")? else {
             return None;
         };
         let detection = now.saturating_duration_since(suspicion.since);
-        let same = Value::dict([
-            ("value", sync.get("value")?.clone()),
-            ("created", sync.get("created")?.clone()),
-            ("updated", Value::Float(wall)),
-        ]);
-        let delete_if = if planted(Bug::ReleaseIgnoresRenewal) {
-            [("prevValue", leader.get("value")?.clone())]
-        } else {
-            unchanged(leader)?
-        };
         Some(Self {
             record: record_command(*renewed, suspicion.cause(), detection, wall),
-            rewrite: command::set(&sync_key.as_str().into(), &same, &unchanged(sync)?),
-            delete: command::delete(&leader_key.as_str().into(), &delete_if),
+            rewrite: rewrite_sync(store, &plan.path, wall)?,
+            delete: command::delete(&leader_key.as_str().into(), &unless_renewed(leader)?),
         })
     }
+}
+
+/// Returns the command that writes `sync` again with the same value, unless it has changed (R5).
+pub(super) fn rewrite_sync(store: &Store, path: &Name, wall: f64) -> Option<Arc<[u8]>> {
+    let key = Key::Sync.at(path.raw());
+    let sync = store.get(&key)?;
+    let same = Value::dict([
+        ("value", sync.get("value")?.clone()),
+        ("created", sync.get("created")?.clone()),
+        ("updated", Value::Float(wall)),
+        (SETTLED, Value::Int(version(sync)?)),
+    ]);
+    let unchanged = [("prevIndex", sync.get("index")?.clone())];
+    Some(command::set(&key.as_str().into(), &same, &unchanged))
+}
+
+/// Returns the condition that the stored `leader` key was not renewed (R6).
+pub(super) fn unless_renewed(leader: &Value) -> Option<[(&'static str, Value); 1]> {
+    Some(if planted(Bug::ReleaseIgnoresRenewal) {
+        [("prevValue", leader.get("value")?.clone())]
+    } else {
+        [("prevIndex", leader.get("index")?.clone())]
+    })
 }
 
 /// Returns the command that records a release or a handover of the leader key. `stamp` identifies it:
@@ -236,21 +248,20 @@ pub(in crate::member) fn recent_releases(store: &Store) -> usize {
     keys.filter(|key| key.starts_with(RECORD_PREFIX)).count()
 }
 
-/// Returns the versions of the `leader`, `sync` and `config` keys under `path`, if all exist.
+/// Returns the log index of Patroni's last write of a `stored` key. Neither a lease renewal nor a rewrite
+/// is such a write, although both change `index`.
+pub(in crate::member) fn version(stored: &Value) -> Option<i64> {
+    let mut fields = [SETTLED, "written", "index"].into_iter();
+    fields.find_map(|field| stored.get(field))?.as_int()
+}
+
+/// Returns the versions of the `leader`, `sync` and `config` keys under `path`, if the last two exist.
 pub(in crate::member) fn key_versions(store: &Store, path: &Name) -> Option<KeyVersions> {
-    let version = |key: Key<'_>| {
-        let stored = store.get(&key.at(path.raw()))?;
-        // A lease renewal changes `index` but must not count as a new version. Prefer `written`,
-        // the log index of the last real write.
-        [SETTLED, "written", "index"]
-            .into_iter()
-            .find_map(|field| stored.get(field))?
-            .as_int()
-    };
+    let of = |key: Key<'_>| version(store.get(&key.at(path.raw()))?);
     Some(KeyVersions {
-        leader: version(Key::Leader)?,
-        sync: version(Key::Sync)?,
-        config: version(Key::Config)?,
+        leader: of(Key::Leader),
+        sync: of(Key::Sync)?,
+        config: of(Key::Config)?,
     })
 }
 

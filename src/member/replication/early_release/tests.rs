@@ -12,7 +12,7 @@ pub fn plan(is_on_standby: bool) -> ReleasePlan {
         path: "/service/orders".into(),
         primary: "pg1".into(),
         versions: KeyVersions {
-            leader: 1,
+            leader: Some(1),
             sync: 2,
             config: 3,
         },

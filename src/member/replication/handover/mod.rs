@@ -5,27 +5,30 @@
 //! live Patroni would take a deleted key back, and its standby would not race against a running
 //! primary. The commands are ordinary conditional writes, which every release applies alike.
 //!
-//! The key names a server at every moment, so an interruption needs no cleanup. R4 to R7 are in
+//! The key names a server at every moment, so an interruption needs no cleanup. A key that has expired
+//! is created instead, as if the standby had won the leader race. R4 to R8 are in
 //! `tests/model/README.md`.
 
 use std::sync::Arc;
 
+use pysyncobj::ids::LogIndex;
 use pysyncobj::{Value, command};
 
-use super::early_release::{SETTLED, key_versions, record_command};
+use super::early_release::{key_versions, record_command, rewrite_sync, unless_renewed};
 use crate::failover::FailoverCause;
 use crate::failover::arming::Handover;
-use crate::kv::Store;
+use crate::kv::{Store, unchanged_since};
 use crate::member::Member;
+use crate::patroni::Key;
 use crate::probe::write_check::StallCause;
-use crate::util::bugs::{Bug, planted};
 
 /// The Raft commands of one attempt. Their conditions come from one state of the store (R4).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HandoverCommands {
     /// Rewrites `sync` unless it has changed, which defeats the primary's write of it in flight (R5).
-    pub rewrite: Arc<[u8]>,
-    /// Writes the standby's name into the leader key, unless the key was renewed (R6).
+    /// An expired key needs none.
+    pub rewrite: Option<Arc<[u8]>>,
+    /// Writes the standby's name into the leader key, unless the key was renewed (R6) or taken (R8).
     pub transfer: Arc<[u8]>,
     /// Records the handover for the failover history, and for the limit on repetition.
     pub record: Arc<[u8]>,
@@ -36,24 +39,16 @@ pub fn cause(handover: &Handover) -> FailoverCause {
     match handover.stall.cause {
         StallCause::Disk => FailoverCause::StalledDisk,
         StallCause::Postmaster => FailoverCause::StalledPostmaster,
+        StallCause::Silence => FailoverCause::StalledSilent,
     }
 }
 
 impl HandoverCommands {
-    /// Returns `None` if a key has changed since the decision. `wall` is the time in seconds since
-    /// the Unix epoch.
-    fn new(store: &Store, handover: &Handover, wall: f64) -> Option<Self> {
+    /// Returns `None` if a key has changed since the decision. `applied` is the last entry in `store`,
+    /// and `wall` the time in seconds since the Unix epoch.
+    fn new(store: &Store, applied: LogIndex, handover: &Handover, wall: f64) -> Option<Self> {
         key_versions(store, &handover.path).filter(|it| *it == handover.versions)?;
-        let key = |name| format!("{}/{name}", handover.path.raw());
-        let (leader_key, sync_key) = (key("leader"), key("sync"));
-        let (leader, sync) = (store.get(&leader_key)?, store.get(&sync_key)?);
-        let unchanged = |stored: &Value| Some([("prevIndex", stored.get("index")?.clone())]);
-        let same = Value::dict([
-            ("value", sync.get("value")?.clone()),
-            ("created", sync.get("created")?.clone()),
-            ("updated", Value::Float(wall)),
-            (SETTLED, Value::Int(handover.versions.sync)),
-        ]);
+        let [leader_key, sync_key] = [Key::Leader, Key::Sync].map(|it| it.at(handover.path.raw()));
         // R7: the key expires unless the standby's Patroni puts it under its own lease.
         let standby = Value::dict([
             ("value", Value::str(handover.standby.raw())),
@@ -61,14 +56,19 @@ impl HandoverCommands {
             ("updated", Value::Float(wall)),
             ("expire", Value::Float(wall + handover.ttl.as_secs_f64())),
         ]);
-        let transfer_if = if planted(Bug::ReleaseIgnoresRenewal) {
-            [("prevValue", leader.get("value")?.clone())]
+        let (rewrite, conditions) = if let Some(leader) = store.get(&leader_key) {
+            let rewrite = rewrite_sync(store, &handover.path, wall)?;
+            (Some(rewrite), unless_renewed(leader)?.to_vec())
         } else {
-            unchanged(leader)?
+            let absent = ("prevExist", Value::Bool(false));
+            (
+                None,
+                vec![absent, unchanged_since(applied, [&leader_key, &sync_key])],
+            )
         };
         Some(Self {
-            rewrite: command::set(&sync_key.as_str().into(), &same, &unchanged(sync)?),
-            transfer: command::set(&leader_key.as_str().into(), &standby, &transfer_if),
+            rewrite,
+            transfer: command::set(&leader_key.as_str().into(), &standby, &conditions),
             record: record_command(wall, cause(handover), handover.stall.proven, wall),
         })
     }
@@ -81,7 +81,8 @@ impl Member {
         handover: &Handover,
         wall: f64,
     ) -> Option<HandoverCommands> {
-        HandoverCommands::new(&self.local.borrow().store, handover, wall)
+        let local = self.local.borrow();
+        HandoverCommands::new(&local.store, local.applied, handover, wall)
     }
 }
 

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::kv::{SpeculativeStore, call_of};
 use crate::member::replication::early_release::tests::{TestStore, plan};
 use crate::member::replication::early_release::{recent_releases, recorded};
 use crate::probe::write_check::Stall;
@@ -21,11 +22,12 @@ fn handover() -> Handover {
             cause: StallCause::Disk,
             proven: STALLED,
         },
+        witness: None,
     }
 }
 
 fn commands(store: &TestStore) -> Option<HandoverCommands> {
-    HandoverCommands::new(&store.0, &handover(), 90.0)
+    HandoverCommands::new(&store.0, LogIndex::FIRST, &handover(), 90.0)
 }
 
 fn field<'a>(store: &'a TestStore, key: &str, name: &str) -> Option<&'a Value> {
@@ -72,7 +74,9 @@ fn primary_never_drops_its_standby_if_the_handover_succeeds() {
                 member.0 += 1;
                 member.1 = member.1
                     && match (member.0, &built) {
-                        (2, Some(HandoverCommands { rewrite, .. })) => store.apply(rewrite),
+                        (2, Some(HandoverCommands { rewrite, .. })) => {
+                            store.apply(rewrite.as_ref().unwrap())
+                        }
                         (_, Some(HandoverCommands { transfer, .. })) => store.apply(transfer),
                         (_, None) => {
                             built = commands(&store);
@@ -94,15 +98,19 @@ fn primary_never_drops_its_standby_if_the_handover_succeeds() {
 fn defeated_attempt_is_repeated_without_a_new_settling_period() {
     let mut store = TestStore::new();
     let first = commands(&store).unwrap();
-    assert!(store.apply(&first.rewrite) && renew(&mut store) && !store.apply(&first.transfer));
+    assert!(
+        store.apply(first.rewrite.as_ref().unwrap())
+            && renew(&mut store)
+            && !store.apply(&first.transfer)
+    );
     let second = commands(&store).unwrap();
-    assert!(store.apply(&second.rewrite) && store.apply(&second.transfer));
+    assert!(store.apply(second.rewrite.as_ref().unwrap()) && store.apply(&second.transfer));
     assert!(store.apply(&second.record));
     // A new Raft leader may still commit the entries of any attempt.
     for late in [
-        first.rewrite,
+        first.rewrite.unwrap(),
         first.transfer,
-        second.rewrite,
+        second.rewrite.unwrap(),
         second.transfer,
     ] {
         assert!(!store.apply(&late));
@@ -122,7 +130,25 @@ fn defeated_attempt_is_repeated_without_a_new_settling_period() {
 #[test]
 fn write_of_sync_by_patroni_ends_the_settled_state() {
     let mut store = TestStore::new();
-    let rewrite = commands(&store).unwrap().rewrite;
+    let rewrite = commands(&store).unwrap().rewrite.unwrap();
     assert!(store.apply(&rewrite) && store.put("sync", None));
     assert_eq!(commands(&store), None);
+}
+
+#[test]
+fn expired_key_is_created_only_if_no_key_was_written_since_the_decision() {
+    let mut store = TestStore::new();
+    assert!(store.apply(&command::delete(&"/service/orders/leader".into(), &[])));
+    let mut expired = handover();
+    expired.versions.leader = None;
+    let read_at = LogIndex::new(4).unwrap();
+    let commands = HandoverCommands::new(&store.0, read_at, &expired, 90.0).unwrap();
+    assert_eq!(commands.rewrite, None);
+    let call = call_of(&commands.transfer).unwrap().unwrap();
+    let is_outdated = |store: &TestStore, next| {
+        SpeculativeStore::of(&store.0).is_outdated(LogIndex::new(next).unwrap(), &call)
+    };
+    assert!(!is_outdated(&store, 5));
+    assert!(store.put("sync", None));
+    assert!(is_outdated(&store, 6));
 }

@@ -3,17 +3,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::sql::{Sample, Wait};
+use self::findings::{Finding, is_disk_failure, overdue_commit, record_failure};
+use super::sql::{Commit, Sample, Wait};
 use super::{Stall, StallCause, WriteReport, WriteState};
+use crate::probe::ProbeAnswer;
+use crate::probe::ask::session::{LoginFailure, WAITS_HIDDEN};
 use crate::probe::conversation::statement::StatementError;
-use crate::probe::{ProbeAnswer, ServerError};
 use crate::reactor::Instant;
-use crate::util::limits::{WRITE_CHECK_PATIENCE, WRITE_SAMPLE_AGE_MAX, WRITE_SAMPLE_INTERVAL};
+use crate::util::limits::{
+    DISK_SLOW_TIME, WRITE_CHECK_PATIENCE, WRITE_SAMPLE_AGE_MAX, WRITE_SAMPLE_INTERVAL,
+};
 
-/// The WAL that an idle server may flush between two samples, such as a list of running transactions.
-const IDLE_WAL_BYTES_MAX: u64 = 1024;
+mod findings;
 
-type Finding = (WriteState, Option<Rc<str>>);
+/// The WAL that an idle server may flush during a stall: one list of running transactions. A
+/// transaction that changes a row needs more.
+const IDLE_WAL_BYTES_MAX: u64 = 96;
 
 /// The progress of a new session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -25,15 +30,6 @@ pub(super) enum LoginStage {
     WritingFile,
 }
 
-/// Why a new session could not be opened.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum LoginFailure {
-    /// The server accepts no connection.
-    Unavailable(ProbeAnswer),
-    /// The server runs, but this role cannot log in or use its session.
-    Rejected(Rc<str>),
-}
-
 #[derive(Debug, Default)]
 pub(super) struct CheckRecord {
     /// The login in progress, and when it reached its stage.
@@ -43,6 +39,8 @@ pub(super) struct CheckRecord {
     login_failure: Option<Finding>,
     /// When the last successful write of a file began.
     file_written: Option<Instant>,
+    /// When the last write of a file ended that was slow or failed.
+    file_fault: Option<Instant>,
     /// When the commit in progress was sent.
     commit_sent: Option<Instant>,
     /// The results of the last commit and the last file. A disk error remains until a success, because
@@ -53,51 +51,22 @@ pub(super) struct CheckRecord {
     crashed: Option<Instant>,
     /// The last sample, and when it was requested.
     sample: Option<(Sample, Instant)>,
-    /// The cause of the current stall, and when the first sample of it arrived.
-    stall: Option<(StallCause, Instant)>,
+    /// When the observer's query in progress was sent.
+    sample_sent: Option<Instant>,
+    observer_error: Option<Rc<str>>,
+    /// When the writer or the observer last had a response.
+    responded: Option<Instant>,
+    /// The position up to which a standby has received WAL, and when it was first seen.
+    received: Option<(Rc<str>, Instant)>,
+    stall: Option<StallStart>,
 }
 
-/// Returns the state of the disk if `error` concerns it. `writes_file`: the statement needs no
-/// privilege, so 42501 is PostgreSQL's code for a read-only file system.
-fn disk_state(error: &ServerError, writes_file: bool) -> Option<WriteState> {
-    let sqlstate = &*error.sqlstate;
-    let is_io =
-        sqlstate.starts_with("58") || (writes_file && matches!(sqlstate, "42501" | "XX000"));
-    if sqlstate == "53100" {
-        Some(WriteState::DiskFull)
-    } else {
-        (is_io || &*error.severity == "PANIC").then_some(WriteState::DiskError)
-    }
-}
-
-fn is_disk_failure(finding: &Finding) -> bool {
-    matches!(finding.0, WriteState::DiskFull | WriteState::DiskError)
-}
-
-/// Replaces `last` with the failure of a statement, unless that would hide a disk error.
-fn record_failure(last: &mut Option<Finding>, error: &StatementError, writes_file: bool) {
-    let state = error
-        .server_error()
-        .and_then(|it| disk_state(it, writes_file));
-    if state.is_some() || !last.as_ref().is_some_and(is_disk_failure) {
-        let state = state.unwrap_or(WriteState::Untested);
-        *last = Some((state, Some(error.to_string().into())));
-    }
-}
-
-/// Returns `true` if the server has worked between two samples, although `cause` persists.
-fn has_advanced(cause: StallCause, before: &Sample, after: &Sample) -> bool {
-    match cause {
-        // An asynchronous commit needs no flush. A rollback is no progress: clients give up.
-        StallCause::Disk => {
-            after.flushed != before.flushed
-                || (after.xmax != before.xmax && after.has_newest_committed)
-        }
-        StallCause::Postmaster => {
-            after.snapshot != before.snapshot
-                || after.flushed.abs_diff(before.flushed) > IDLE_WAL_BYTES_MAX
-        }
-    }
+/// The first sample of the current stall.
+#[derive(Debug, Clone, Copy)]
+struct StallStart {
+    cause: StallCause,
+    arrived: Instant,
+    flushed: u64,
 }
 
 impl CheckRecord {
@@ -109,11 +78,16 @@ impl CheckRecord {
         }
     }
 
-    /// Records the end of a login, with the result of its file if it got that far.
+    /// Records the end of a login. If it got as far as its file, the inner result is that of the file:
+    /// whether the transactions of all roles are read-only.
     pub(super) fn on_login_end(
         &mut self,
-        result: Result<Result<(), StatementError>, LoginFailure>,
+        result: Result<Result<bool, StatementError>, LoginFailure>,
+        now: Instant,
     ) {
+        if self.is_file_slow(now) || matches!(result, Ok(Err(_))) {
+            self.file_fault = Some(now);
+        }
         let began = self.login.take().map(|(_, since)| since);
         self.end_stall(StallCause::Postmaster);
         self.login_failure = result.as_ref().err().map(|it| self.failed_login(it));
@@ -121,7 +95,11 @@ impl CheckRecord {
             self.crashed = None;
         }
         match result {
-            Ok(Ok(())) => (self.file, self.file_written) = (None, began),
+            Ok(Ok(is_read_only)) => {
+                let detail = || Some("default_transaction_read_only is on for all roles".into());
+                self.file = is_read_only.then(|| (WriteState::RefusesWrites, detail()));
+                self.file_written = began;
+            }
             Ok(Err(error)) => record_failure(&mut self.file, &error, true),
             Err(_) => {}
         }
@@ -131,26 +109,48 @@ impl CheckRecord {
         self.commit_sent = Some(now);
     }
 
-    /// Records the end of a commit. `Ok(false)`: the server is a standby.
-    pub(super) fn on_commit_end(&mut self, result: Result<bool, StatementError>) {
+    pub(super) fn on_commit_end(&mut self, result: Result<Commit, StatementError>, now: Instant) {
         let sent = self.commit_sent.take();
         self.crashed = match &result {
             Err(error) if error.is_crash() => sent,
             Err(_) => self.crashed,
             Ok(_) => None,
         };
-        self.stall = None;
+        (self.stall, self.responded) = (None, Some(now));
         self.has_writer_progressed |= result.is_ok();
         match result {
-            Ok(true) => self.commit = Some((WriteState::Commits, None)),
-            Ok(false) => self.commit = Some((WriteState::Standby, None)),
+            Ok(Commit::Done) => self.commit = Some((WriteState::Commits, None)),
+            Ok(Commit::Standby(position)) => {
+                self.commit = Some((WriteState::Standby, None));
+                let unchanged = self
+                    .received
+                    .take()
+                    .filter(|it| Some(&it.0) == position.as_ref());
+                self.received = unchanged.or(position.map(|it| (it, now)));
+            }
             Err(error) => record_failure(&mut self.commit, &error, false),
         }
     }
 
-    /// Records the observer's result, which is `None` on a standby or after an error.
-    pub(super) fn on_sample(&mut self, sample: Option<Sample>, requested: Instant, now: Instant) {
-        let before = std::mem::replace(&mut self.sample, sample.map(|it| (it, requested)));
+    pub(super) fn on_sample_sent(&mut self, now: Instant) {
+        self.sample_sent = Some(now);
+    }
+
+    /// Records the observer's result, which is `None` on a standby.
+    pub(super) fn on_sample(
+        &mut self,
+        result: Result<Option<Sample>, StatementError>,
+        now: Instant,
+    ) {
+        let requested = self.sample_sent.take().unwrap_or(now);
+        self.responded = Some(now);
+        self.observer_error = match &result {
+            Ok(Some(sample)) if !sample.shows_waits => Some(WAITS_HIDDEN.into()),
+            Ok(_) => None,
+            Err(error) if error.ends_session() => self.observer_error.take(),
+            Err(error) => Some(error.to_string().into()),
+        };
+        self.sample = result.ok().flatten().map(|it| (it, requested));
         let Some((sample, _)) = &self.sample else {
             self.stall = None;
             return;
@@ -162,15 +162,38 @@ impl CheckRecord {
             (None, true) if !sample.is_catalog_locked => Some(StallCause::Postmaster),
             _ => None,
         };
-        self.stall = cause.map(|cause| {
-            let is_still = before.is_some_and(|(before, _)| !has_advanced(cause, &before, sample));
-            let continued = self.stall.filter(|(known, _)| *known == cause && is_still);
-            continued.unwrap_or((cause, now))
+        // Only a flush is progress: a monitoring query can commit without one.
+        let flushed = sample.flushed;
+        let continued = self.stall.filter(|it| {
+            Some(it.cause) == cause && it.flushed.abs_diff(flushed) <= IDLE_WAL_BYTES_MAX
         });
+        self.stall = continued.or(cause.map(|cause| StallStart {
+            cause,
+            arrived: now,
+            flushed,
+        }));
     }
 
     fn end_stall(&mut self, cause: StallCause) {
-        self.stall.take_if(|(known, _)| *known == cause);
+        self.stall.take_if(|it| it.cause == cause);
+    }
+
+    fn is_file_slow(&self, now: Instant) -> bool {
+        self.login.is_some_and(|(stage, since)| {
+            stage == LoginStage::WritingFile && now >= since + DISK_SLOW_TIME
+        })
+    }
+
+    /// Returns the stall of a server that no longer responds to the observer either.
+    fn silence(&self, now: Instant) -> Option<Stall> {
+        let sent = self
+            .sample_sent
+            .filter(|it| now >= *it + WRITE_SAMPLE_INTERVAL * 2)?;
+        let first = self.commit_sent.map_or(sent, |it| it.min(sent));
+        Some(Stall {
+            cause: StallCause::Silence,
+            proven: now.saturating_duration_since(first.max(self.responded?)),
+        })
     }
 
     fn silent_since(&self) -> Option<Instant> {
@@ -203,24 +226,31 @@ impl CheckRecord {
             .commit_sent
             .is_some_and(|sent| age(sent) >= WRITE_CHECK_PATIENCE);
         let crash = self.crashed.filter(|at| age(*at) >= WRITE_CHECK_PATIENCE);
+        let silence = self.silence(now).filter(|_| sample.is_none());
+        let is_silent = silence.is_some_and(|it| it.proven >= WRITE_CHECK_PATIENCE);
+        let no_response = || (WriteState::Waiting, Some("no response".into()));
         let (state, detail) = disk_failure
             .or(crash.map(|_| (WriteState::Crashed, None)))
             .or_else(|| overdue_commit(&sample.filter(|_| is_overdue)?.0.wait).into())
             .or_else(|| self.overdue_login(sample.map(|(it, _)| it), age))
+            .or_else(|| is_silent.then(no_response))
             .or_else(|| self.login_failure.clone())
-            .or_else(|| is_overdue.then(|| (WriteState::Waiting, Some("no response".into()))))
+            .or_else(|| is_overdue.then(no_response))
             .or_else(|| self.file.clone())
             .or_else(|| self.commit.clone())?;
-        let stall = self.stall.zip(sample).filter(|_| !is_full);
-        let stall = stall.map(|((cause, first), (_, last))| Stall {
-            cause,
-            proven: last.saturating_duration_since(first),
+        let stall = self.stall.zip(sample).map(|(start, (_, last))| Stall {
+            cause: start.cause,
+            proven: last.saturating_duration_since(start.arrived),
         });
+        let file_fault = self.is_file_slow(now).then_some(now).or(self.file_fault);
         Some(WriteReport {
             state,
             detail,
-            stall,
+            observer_error: self.observer_error.clone(),
+            stall: stall.or(silence).filter(|_| !is_full),
             file_age: self.file_written.map(age),
+            file_fault_age: file_fault.map(age),
+            receive_age: self.received.as_ref().map(|it| age(it.1)),
         })
     }
 
@@ -236,7 +266,8 @@ impl CheckRecord {
         let (state, detail) = match stage {
             // The attempt is about to time out.
             LoginStage::Connecting => return None,
-            LoginStage::Connected if !is_locked => {
+            // If the check has never worked, a proxy may have accepted the connection.
+            LoginStage::Connected if !is_locked && self.commit.is_some() => {
                 (WriteState::Unresponsive, "no response to a new connection")
             }
             LoginStage::Connected | LoginStage::Authenticating => {
@@ -259,14 +290,6 @@ impl CheckRecord {
             _ => WriteState::Untested,
         };
         (state, Some(answer.to_string().into()))
-    }
-}
-
-fn overdue_commit(wait: &Wait) -> Finding {
-    match wait {
-        Wait::Disk(event) => (WriteState::DiskStalled, Some(event.clone())),
-        Wait::Standby => (WriteState::WaitsForStandby, None),
-        Wait::Other(event) => (WriteState::Waiting, event.clone()),
     }
 }
 

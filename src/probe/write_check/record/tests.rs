@@ -1,6 +1,7 @@
 //! Sequences of events, with the state and the stall that follow.
 
 use super::*;
+use crate::probe::ServerError;
 
 /// A record of a primary that has committed once, and a clock.
 struct Timeline {
@@ -11,10 +12,8 @@ struct Timeline {
 fn sample(wait: Wait) -> Sample {
     Sample {
         wait,
+        shows_waits: true,
         flushed: 1000,
-        snapshot: 7,
-        xmax: 50,
-        has_newest_committed: true,
         is_catalog_locked: false,
     }
 }
@@ -39,12 +38,24 @@ fn error(severity: &str, sqlstate: &str) -> ServerError {
 
 impl Timeline {
     fn new() -> Self {
-        let mut record = CheckRecord::default();
-        assert_eq!(record.report(Instant::now()), None);
-        record.on_login_end(Ok(Ok(())));
-        record.on_commit_end(Ok(true));
-        let now = Instant::now();
-        Self { record, now }
+        let (record, now) = (CheckRecord::default(), Instant::now());
+        assert_eq!(record.report(now), None);
+        let mut it = Self { record, now };
+        it.login(Ok(Ok(false)));
+        it.commit(Ok(Commit::Done));
+        it
+    }
+
+    fn login(&mut self, result: Result<Result<bool, StatementError>, LoginFailure>) {
+        self.record.on_login_end(result, self.now);
+    }
+
+    fn commit(&mut self, result: Result<Commit, StatementError>) {
+        self.record.on_commit_end(result, self.now);
+    }
+
+    fn report(&self) -> WriteReport {
+        self.record.report(self.now).unwrap()
     }
 
     fn committing() -> Self {
@@ -63,14 +74,13 @@ impl Timeline {
     fn observe(&mut self, seconds: u8, sample: impl Fn(u8) -> Sample) -> (WriteState, Option<u64>) {
         for second in 0..seconds {
             self.now += Duration::from_secs(1);
-            self.record
-                .on_sample(Some(sample(second)), self.now, self.now);
+            self.record.on_sample(Ok(Some(sample(second))), self.now);
         }
         self.result()
     }
 
     fn result(&self) -> (WriteState, Option<u64>) {
-        let report = self.record.report(self.now).unwrap();
+        let report = self.report();
         (report.state, report.stall.map(|it| it.proven.as_secs()))
     }
 }
@@ -83,7 +93,7 @@ fn stalled_commit_is_reported_after_the_patience_and_proven_from_its_first_sampl
         it.observe(7, |_| on_disk()),
         (WriteState::DiskStalled, Some(10))
     );
-    it.record.on_commit_end(Ok(true));
+    it.commit(Ok(Commit::Done));
     assert_eq!(it.result(), (WriteState::Commits, None));
 }
 
@@ -100,39 +110,75 @@ fn wait_for_the_standby_or_a_lock_is_no_stall() {
 }
 
 #[test]
-fn flushes_and_other_commits_restart_a_disk_stall_but_rollbacks_do_not() {
+fn flush_restarts_a_disk_stall() {
     let flushing = |n| Sample {
-        flushed: 1000 + u64::from(n),
+        flushed: 1000 + 104 * u64::from(n),
         ..on_disk()
     };
-    let ending = |has_newest_committed| {
-        move |n| Sample {
-            xmax: 50 + u64::from(n),
-            has_newest_committed,
-            ..on_disk()
-        }
-    };
     assert_eq!(Timeline::committing().observe(20, flushing).1, Some(0));
-    assert_eq!(Timeline::committing().observe(20, ending(true)).1, Some(0));
-    assert_eq!(
-        Timeline::committing().observe(20, ending(false)).1,
-        Some(19)
-    );
 }
 
 #[test]
-fn stall_needs_a_responding_observer() {
+fn silence_counts_from_the_last_response_and_outlasts_a_failed_connection() {
     let mut it = Timeline::committing();
     it.observe(12, |_| on_disk());
-    it.now += WRITE_SAMPLE_AGE_MAX * 2;
-    assert_eq!(it.result(), (WriteState::Waiting, None));
+    it.record.on_sample_sent(it.now);
+    it.now += Duration::from_secs(6);
+    let timeout = ProbeAnswer::Silent { connected: false };
+    it.record.on_login_stage(LoginStage::Connecting, it.now);
+    it.login(Err(LoginFailure::Unavailable(timeout)));
+    assert_eq!(it.result(), (WriteState::Waiting, Some(6)));
+    assert_eq!(it.report().stall.unwrap().cause, StallCause::Silence);
+    it.record
+        .on_sample(Err(StatementError::Broken("lost")), it.now);
+    assert_eq!(it.result().1, None);
+}
+
+#[test]
+fn observer_that_cannot_see_the_wait_is_reported() {
+    let mut it = Timeline::new();
+    let denied = StatementError::Failed(error("ERROR", "42501"));
+    it.record.on_sample(Err(denied), it.now);
+    assert!(it.report().observer_error.unwrap().contains("42501"));
+    it.observe(1, |_| idle());
+    assert_eq!(it.report().observer_error, None);
+    it.observe(1, |_| Sample {
+        shows_waits: false,
+        ..idle()
+    });
+    assert_eq!(it.report().observer_error.as_deref(), Some(WAITS_HIDDEN));
+}
+
+#[test]
+fn slow_file_is_a_fault_until_it_ends() {
+    let mut it = Timeline::logging_in(LoginStage::WritingFile);
+    assert_eq!(it.report().file_fault_age, None);
+    it.now += DISK_SLOW_TIME;
+    assert_eq!(it.report().file_fault_age, Some(Duration::ZERO));
+    it.login(Ok(Ok(false)));
+    it.now += Duration::from_secs(3);
+    assert_eq!(it.report().file_fault_age, Some(Duration::from_secs(3)));
+}
+
+#[test]
+fn unexpected_error_is_no_success_and_a_wraparound_is_a_refusal() {
+    for (sqlstate, state) in [
+        ("54000", WriteState::RefusesWrites),
+        ("53200", WriteState::Failed),
+        ("XX001", WriteState::Failed),
+        ("57014", WriteState::Untested),
+    ] {
+        let mut it = Timeline::committing();
+        it.commit(Err(StatementError::Failed(error("ERROR", sqlstate))));
+        assert_eq!(it.result(), (state, None));
+    }
 }
 
 #[test]
 fn full_disk_outranks_a_stall() {
     let mut it = Timeline::committing();
     let full = StatementError::Failed(error("ERROR", "53100"));
-    it.record.on_login_end(Ok(Err(full)));
+    it.login(Ok(Err(full)));
     assert_eq!(it.observe(20, |_| on_disk()), (WriteState::DiskFull, None));
 }
 
@@ -144,7 +190,7 @@ fn silent_postmaster_is_a_stall_unless_sessions_commit_or_a_catalog_is_locked() 
         (WriteState::Unresponsive, Some(10))
     );
     let busy = |n| Sample {
-        snapshot: i64::from(n),
+        flushed: 1000 + 104 * u64::from(n),
         ..idle()
     };
     assert_eq!(
@@ -184,7 +230,7 @@ fn failed_logins_are_no_stall() {
         ),
     ] {
         let mut it = Timeline::new();
-        it.record.on_login_end(Err(failure));
+        it.login(Err(failure));
         assert_eq!(it.observe(20, |_| idle()), (state, None));
     }
 }
@@ -192,23 +238,19 @@ fn failed_logins_are_no_stall() {
 #[test]
 fn disk_error_outlasts_the_crash_that_it_causes() {
     let mut it = Timeline::committing();
-    it.record
-        .on_commit_end(Err(StatementError::Fatal(error("PANIC", "42501"))));
-    it.record
-        .on_login_end(Err(LoginFailure::Unavailable(ProbeAnswer::Refused)));
-    it.record
-        .on_commit_end(Err(StatementError::Broken("the connection was lost")));
+    it.commit(Err(StatementError::Fatal(error("PANIC", "42501"))));
+    it.login(Err(LoginFailure::Unavailable(ProbeAnswer::Refused)));
+    it.commit(Err(StatementError::Broken("the connection was lost")));
     assert_eq!(it.result(), (WriteState::DiskError, None));
-    it.record.on_login_end(Ok(Ok(())));
-    it.record.on_commit_end(Ok(false));
+    it.login(Ok(Ok(false)));
+    it.commit(Ok(Commit::Standby(None)));
     assert_eq!(it.result(), (WriteState::Standby, None));
 }
 
 #[test]
 fn revoked_function_is_no_disk_error() {
     let mut it = Timeline::committing();
-    it.record
-        .on_commit_end(Err(StatementError::Failed(error("ERROR", "42501"))));
+    it.commit(Err(StatementError::Failed(error("ERROR", "42501"))));
     assert_eq!(it.result(), (WriteState::Untested, None));
 }
 
@@ -220,11 +262,10 @@ fn connection_timeout_means_a_frozen_postmaster_only_while_the_writer_works() {
     ] {
         let mut it = Timeline::logging_in(LoginStage::Connecting);
         if has_committed {
-            it.record.on_commit_end(Ok(true));
+            it.commit(Ok(Commit::Done));
         }
         let timeout = ProbeAnswer::Silent { connected: false };
-        it.record
-            .on_login_end(Err(LoginFailure::Unavailable(timeout)));
+        it.login(Err(LoginFailure::Unavailable(timeout)));
         assert_eq!(it.result(), (state, None));
     }
 }
@@ -233,13 +274,13 @@ fn connection_timeout_means_a_frozen_postmaster_only_while_the_writer_works() {
 fn crash_is_reported_if_the_server_does_not_return_within_the_patience() {
     let mut it = Timeline::committing();
     let crash = StatementError::Fatal(error("WARNING", "57P02"));
-    it.record.on_commit_end(Err(crash));
+    it.commit(Err(crash));
     let refused = LoginFailure::Unavailable(ProbeAnswer::Refused);
-    it.record.on_login_end(Err(refused));
+    it.login(Err(refused));
     assert_eq!(it.result(), (WriteState::Untested, None));
     it.now += WRITE_CHECK_PATIENCE;
     assert_eq!(it.result(), (WriteState::Crashed, None));
-    it.record.on_login_end(Ok(Ok(())));
-    it.record.on_commit_end(Ok(true));
+    it.login(Ok(Ok(false)));
+    it.commit(Ok(Commit::Done));
     assert_eq!(it.result(), (WriteState::Commits, None));
 }

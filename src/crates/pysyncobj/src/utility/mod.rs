@@ -43,6 +43,8 @@ pub enum UtilityRequest {
     RemoteState,
     /// Tests for this many milliseconds whether the host of a member responds; for pg-witness alone.
     Reach(Address, u64),
+    /// Tests whether the PostgreSQL server with this name in Patroni responds; for pg-witness alone.
+    Knock(String),
     /// Anything else.
     Unknown,
 }
@@ -149,6 +151,10 @@ impl UtilityRequest {
             Some("remote") => ProgramPart::from_items(items).map_or(Self::Unknown, Self::Remote),
             Some("remote_state") => Self::RemoteState,
             Some("update_receipt") => Self::UpdateReceipt,
+            Some("knock") => match argument.and_then(Value::as_str) {
+                Some(server) => Self::Knock(server.chars().take(300).collect()),
+                None => Self::Unknown,
+            },
             Some("reach") => match (MemberTarget::from_value(argument), count(items.get(2))) {
                 (MemberTarget::Address(member), Some(time_ms)) => Self::Reach(member, time_ms),
                 _ => Self::Unknown,
@@ -174,6 +180,7 @@ impl UtilityRequest {
             Self::RemoteState => write!(text, " REMOTE_STATE "),
             Self::UpdateReceipt => write!(text, " UPDATE_RECEIPT "),
             Self::Reach(member, _) => write!(text, " REACH {member}"),
+            Self::Knock(server) => write!(text, " KNOCK {server}"),
             Self::Unknown => write!(text, " UNKNOWN"),
         };
         text
@@ -212,6 +219,10 @@ impl Encode for UtilityRequest {
                 w.str("reach");
                 w.str(member.as_str());
                 w.uint(*time_ms);
+            }
+            Self::Knock(server) => {
+                w.str("knock");
+                w.str(server);
             }
             // Never constructed for sending: it would crash a Python node (H2). Every
             // node answers `status`.
