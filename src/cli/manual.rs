@@ -44,6 +44,7 @@ const GUIDE: &[ManualPage] = pages![
     "rehearsal",
     "tuning",
     "fast-failover",
+    "sync-check",
     "write-check",
     "stall-failover",
     "upgrading",

@@ -124,6 +124,7 @@ pub const PROBE: &[Setting] = &[
     text("password_file").or("PG_WITNESS_PROBE_PASSWORD_FILE"),
     flag("write_check").or("PG_WITNESS_PROBE_WRITE_CHECK"),
     probe_time("write_interval").or("PG_WITNESS_PROBE_WRITE_INTERVAL"),
+    flag("sync_check").or("PG_WITNESS_PROBE_SYNC_CHECK"),
     text("sslmode").or("PG_WITNESS_PROBE_SSLMODE"),
     text("sslrootcert").or("PG_WITNESS_PROBE_SSLROOTCERT"),
     text("sslcert").or("PG_WITNESS_PROBE_SSLCERT"),

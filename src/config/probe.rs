@@ -47,6 +47,8 @@ pub struct ProbeConfig {
     pub password_file: Option<PathBuf>,
     /// Enables the write check, which needs the password.
     pub write_check: bool,
+    /// Makes the `etcd3` store wait for the sync check, which needs the password too.
+    pub sync_check: bool,
     /// The pause between two commits of the write check.
     pub write_interval: Duration,
     /// To whom it logs in: the data nodes, and what `allow` lists.
@@ -167,6 +169,7 @@ impl Default for ProbeConfig {
             password: None,
             password_file: None,
             write_check: false,
+            sync_check: false,
             write_interval: Duration::from_secs(2),
             login_to: Vec::new(),
             md5: false,
@@ -186,11 +189,15 @@ impl ProbeConfig {
         let database = probe.text("database").map_or(Ok(default.database), name)?;
         let password_file = probe.path("password_file");
         let password = password(&probe, env)?;
-        let write_check = probe.flag("write_check").unwrap_or(default.write_check);
-        if write_check && password.is_none() {
-            let remedy = "write_check needs a login; set user, and name the file with its password";
-            return Err(probe.missing("password_file", remedy));
-        }
+        let check = |key| match probe.flag(key) {
+            Some(true) if password.is_none() => {
+                let remedy =
+                    format!("{key} needs a login; set user, and name the file with its password");
+                Err(probe.missing("password_file", &remedy))
+            }
+            flag => Ok(flag == Some(true)),
+        };
+        let (write_check, sync_check) = (check("write_check")?, check("sync_check")?);
         let (sslmode, postgresql_tls) = postgresql_tls(&probe)?;
         let time = |key, default| probe.seconds(key).map_or(Ok(default), seconds);
         Ok(Self {
@@ -204,6 +211,7 @@ impl ProbeConfig {
             password,
             password_file: password_file.map(|said| said.value),
             write_check,
+            sync_check,
             write_interval: time("write_interval", default.write_interval)?,
             login_to: each(probe.texts("allow"), NETWORKS_MAX, LoginHost::new)?,
             md5: probe.flag("md5").unwrap_or(default.md5),

@@ -21,6 +21,7 @@
 //! * `probing`, `history`: PostgreSQL probes and the failover history.
 //! * `early_release`, `isolation`: fast failover.
 //! * `write_check`: stall failover.
+//! * `sync_check`: the proof that commits wait for a standby.
 //! * `handle`, `client`, `update_lock`: interfaces for status, the etcd API and updates.
 //! * [`offline`], [`recover`], `repair_requests`: `adopt`, `reset` and `recover`, by command or by
 //!   configuration.
@@ -49,6 +50,7 @@ pub(crate) mod repair_requests;
 mod run;
 mod self_addr;
 mod sockets;
+mod sync_check;
 mod timers;
 mod update_lock;
 mod uploads;
@@ -105,6 +107,8 @@ pub struct Driver {
     reach_test: Semaphore,
     /// Whether this host runs the primary and is isolated from the others (S26, early release).
     isolation: isolation::IsolationSignal,
+    /// The running sync checks (S30, proven synchronous standby).
+    sync_checks: sync_check::SyncChecks,
     /// Rate limits for log messages that remote hosts can trigger (S16).
     throttles: LogThrottles,
     cluster_progress: Rc<ClusterProgress>,

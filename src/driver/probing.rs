@@ -24,12 +24,18 @@ impl Driver {
     pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
         self.prober.replace(Some(prober.clone()));
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
-        let (mut primary_watch, mut write_watch) = (None, None);
+        let (mut primary_watch, mut write_watch, mut sync_watch) = (None, None, None);
         let mut period = Timer::some_time_after(VERDICT_PERIOD);
         loop {
             let start = || reactor::spawn(self.clone().watch_writes(prober.clone()));
             write_watch = (prober.checks_writes() && self.config.etcd3.is_some())
                 .then(|| write_watch.take().unwrap_or_else(start));
+            let start = || reactor::spawn(self.clone().watch_sync(prober.clone()));
+            sync_watch = (prober.checks_sync() && self.config.etcd3.is_some())
+                .then(|| sync_watch.take().unwrap_or_else(start));
+            if sync_watch.is_none() {
+                self.stop_sync_checks();
+            }
             let changed = self.wakers.servers_changed.listen();
             let targets = self.ask(Member::probe_targets);
             if probed.as_ref() != Some(&targets) {

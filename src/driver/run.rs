@@ -91,6 +91,7 @@ impl Driver {
             prober: RefCell::default(),
             reach_test: Semaphore::new(1),
             isolation: super::isolation::IsolationSignal::default(),
+            sync_checks: super::sync_check::SyncChecks::default(),
             throttles: LogThrottles::default(),
         });
         if fresh || driver.awaits_initial_members() {

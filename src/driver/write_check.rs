@@ -23,7 +23,7 @@ use crate::util::limits::{
 /// attempts do not keep meeting the primary's renewal.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-fn wall_seconds() -> f64 {
+pub(super) fn wall_seconds() -> f64 {
     let wall = reactor::wall_clock().duration_since(UNIX_EPOCH);
     wall.unwrap_or_default().as_secs_f64()
 }

@@ -62,6 +62,8 @@ codes! {
         PrimaryDisk = "primary-disk",
         /// Commits wait for a standby.
         CommitsWait = "commits-wait",
+        /// Commits wait for a standby that Patroni has removed, until a checkpoint ends.
+        CommitsWaitForCheckpoint = "commits-wait-for-checkpoint",
         /// Commits may wait for a standby that does not report.
         StandbySilent = "standby-silent",
         /// A write of the write check waits for the primary's disk.

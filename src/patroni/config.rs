@@ -75,7 +75,7 @@ pub struct Config {
 
 impl Config {
     /// Reads the key's `value`. `release` is called only for a setting whose meaning depends on it.
-    pub(super) fn read(
+    pub fn read(
         value: Option<&str>,
         age: Duration,
         release: impl Fn() -> Option<PatroniRelease>,

@@ -42,6 +42,12 @@ impl PatroniRelease {
         Some(Self([major, next(), next()]))
     }
 
+    /// Returns `true` if a primary empties `synchronous_standby_names` after the loss of a standby that
+    /// the `sync` key has never named. In other releases, commits would then wait until it returns.
+    pub fn corrects_standby_names(self) -> bool {
+        (Self([3, 3, 7])..Self([4, 0, 0])).contains(&self) || self >= Self([4, 0, 6])
+    }
+
     /// Returns `true` if a standby may renew its `etcd3` lease only in every second loop.
     pub fn may_skip_renewal(self) -> bool {
         self < Self([3, 3, 7]) || (Self([4, 0, 0])..Self([4, 0, 6])).contains(&self)

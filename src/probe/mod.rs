@@ -10,7 +10,7 @@
 //! TLS is used by libpq's rules ([`transport`]). The login is optional and never sends a password in
 //! clear text. Unless the certificate is verified, an impostor could still run guesses against the
 //! SCRAM or MD5 exchange, so the role should have no privileges. The same login serves the optional
-//! [`write_check`].
+//! [`write_check`] and [`sync_check`].
 //!
 //! This file defines the results; a [`Prober`] keeps them. Single-threaded; no borrow
 //! of a cell spans an await.
@@ -28,6 +28,7 @@ mod prober;
 mod refusal;
 pub mod rest_api;
 mod schedule;
+pub mod sync_check;
 pub(crate) mod transport;
 mod verdict;
 pub mod write_check;

@@ -117,6 +117,8 @@ bugs! {
     VerdictIgnoresClockSkew = "verdict-ignores-clock-skew",
     /// A witness that reaches no quorum ignores the leader that a peer reports (S25).
     ReportedLeaderIgnored = "reported-leader-ignored",
+    /// The `sync` key names a standby without proof that commits wait for it (S30).
+    SyncWithoutProof = "sync-without-proof",
     /// However long a witness follows its leader, its vote does not count.
     NeverAVoter = "never-a-voter",
     /// A witness answers its leader, and takes nothing from it.

@@ -123,6 +123,7 @@ const IMPURE: &[&str] = &[
     "src/probe/ask/",
     "src/probe/certificates.rs",
     "src/probe/prober/",
+    "src/probe/sync_check/task.rs",
     "src/probe/write_check/task.rs",
     "src/raft/engine/",
     "src/raft/log_store.rs",

@@ -3,7 +3,7 @@
  * or hands it over to the standby.
  * Property: the primary that holds the leader key has every acknowledged synchronous commit.
  *
- * README.md has the assumptions (A1 to A3), the preconditions (R1 to R6) and the results.
+ * README.md has the assumptions (A1 to A4), the preconditions (R1 to R6) and the results.
  * test_early_release.py selects a variant with the macros that are tested by #ifdef in these files.
  *
  * Each option of a `do` loop is one indivisible step, and no step has to be taken. A stall, a partition,
@@ -27,7 +27,12 @@ end:
         committer = me;
         node[me].has_commit = 1 }
 
-    :: d_step { committer == me && (!is_waiting || node[other].has_commit) ->
+    /* A late reload that ends the wait only delays an acknowledgement, so it needs no step. */
+    :: d_step { is_waiting && !node[me].is_enforced ->
+        printf("the checkpointer of node %d turns the wait on\n", me);
+        node[me].is_enforced = 1 }
+
+    :: d_step { committer == me && (!node[me].is_enforced || node[other].has_commit) ->
         printf("node %d acknowledges the commit\n", me);
         committer = NOBODY;
         is_acknowledged = 1 }
@@ -105,9 +110,9 @@ end:
 #ifdef NO_CONFIRMATION
 #define r3_holds (node[holder].primary && standby_has_caught_up)
 #elif defined(NO_CATCH_UP)
-#define r3_holds (node[holder].primary && node[holder].waits)
+#define r3_holds (node[holder].primary && node[holder].is_enforced)
 #else
-#define r3_holds (node[holder].primary && node[holder].waits && standby_has_caught_up)
+#define r3_holds (node[holder].primary && node[holder].is_enforced && standby_has_caught_up)
 #endif
 #ifdef ONLY_AS_RAFT_LEADER
 #define may_arm (raft_leader == WITNESS)
@@ -209,6 +214,7 @@ init {
     d_step {
         node[0].primary = 1;
         node[0].waits = 1;
+        node[0].is_enforced = 1;
         read_store(node[0].cache);
         read_store(node[1].cache)
     }

@@ -29,6 +29,7 @@ inline next_step() {
 
 inline stop_waiting(n) {
     node[n].waits = 0;
+    node[n].is_enforced = 0;
     node[n].is_ready = 0
 }
 
@@ -107,7 +108,14 @@ inline choose_plan() {
 
 #define creates_key (is_free && (step == RENEW && may_recreate || step == ACQUIRE && may_acquire))
 #define writes_key (step == RENEW && holder == me || creates_key)
-#define writes_sync ((step == DROP || step == NAME) && node[me].view.is_current)
+
+/* The sync check: the store's rule for naming a first standby, in src/member/replication/sync_check. */
+#ifdef NO_SYNC_CHECK
+#define may_name true
+#else
+#define may_name (sync_standby || PROMPT_RELOAD || node[me].is_enforced && has_caught_up)
+#endif
+#define writes_sync ((step == DROP || step == NAME && may_name) && node[me].view.is_current)
 
 inline begin_as_holder() {
     printf("node %d reads that it has the leader key\n", me);
@@ -154,7 +162,8 @@ inline put_sync() {
 inline take_local_step() {
     if
     :: step == RELOAD -> printf("node %d reads the store again\n", me); load_view()
-    :: step == WAIT -> printf("node %d waits for its standby\n", me); node[me].waits = 1
+    :: step == WAIT -> printf("node %d waits for its standby\n", me); node[me].waits = 1;
+        node[me].is_enforced = node[me].is_enforced || PROMPT_RELOAD || PROMPT_PROMOTION && !is_primary
     :: step == STOP_WAITING -> printf("node %d empties synchronous_standby_names\n", me); stop_waiting(me)
     :: step == CONFIRM -> node[me].is_ready = 1
     :: step == PROMOTE -> printf("node %d is promoted\n", me); node[me].primary = 1

@@ -49,6 +49,7 @@ typedef Node {
     bit lease_is_blind;     /* The store that renews our lease has not yet seen the leader key bear it. */
     bit primary;            /* PostgreSQL accepts writes. */
     bit waits;              /* synchronous_standby_names names the other node. */
+    bit is_enforced;        /* The checkpointer has read that setting, so commits wait. */
     bit has_commit          /* The WAL contains the tracked commit. */
 }
 Node node[2];
@@ -85,6 +86,19 @@ bit index_is_current;   /* The leader key still has the index that was read befo
 bit delete_pending;     /* A deletion or a handover of the leader key is in flight, with the current index. */
 
 /* ---- Variants ---- */
+
+/* Other stores have no sync check, so their variants assume that the checkpointer is never busy. */
+#if (defined(RAFT) || defined(NO_GUARD)) && !defined(NO_SYNC_CHECK)
+#define PROMPT_RELOAD 1
+#else
+#define PROMPT_RELOAD 0
+#endif
+/* A4: the checkpointer of a standby is not busy when that is promoted. */
+#ifdef BUSY_PROMOTION
+#define PROMPT_PROMOTION 0
+#else
+#define PROMPT_PROMOTION 1
+#endif
 
 #ifdef UNCONDITIONAL_REWRITE
 bit rewritten_leader;

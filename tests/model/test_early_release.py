@@ -61,6 +61,11 @@ def test_old_primary_takes_the_key_back_without_the_guard(tmp_path, mode):
     assert counterexample(tmp_path, "NO_GUARD NO_RELEASE", mode)[-1].startswith("LOST")
 
 
+@pytest.mark.parametrize("variant, mode", [("NO_SYNC_CHECK", "on"), ("NO_SYNC_CHECK", "quorum"), ("BUSY_PROMOTION", "quorum")])
+def test_busy_checkpointer_loses_a_commit_without_the_sync_check(tmp_path, variant, mode):
+    assert counterexample(tmp_path, f"NO_RELEASE {variant}", mode)[-1].startswith("LOST")
+
+
 def test_release_leads_to_a_failover(tmp_path):
     assert DELETION in counterexample(tmp_path, "RELEASE_ONLY REACH_FAILOVER")
 

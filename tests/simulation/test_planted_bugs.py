@@ -15,6 +15,7 @@ UNIT_TESTS = {
     "unlimited-deferrals": "heartbeats_votes_and_disk_waits_delay_the_election_and_a_leadership_transfer_starts_it",
     "upgrade-hides-term-reset": "log_is_stale_only_if_a_leader_committed_other_entries_after_a_term_reset",
     "unrequested-vote-valid": "vote_is_valid_only_if_requested_on_the_same_connection",
+    "sync-without-proof": "only_a_first_standby_needs_a_proof",
     "verdict-needs-spare-vote": "says_whether_a_failover_would_work",
     "verdict-ignores-early-expiry": "the_answer_holds_beyond_the_store",
     "verdict-ignores-partition": "the_answer_holds_beyond_the_store",

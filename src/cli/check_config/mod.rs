@@ -155,6 +155,12 @@ fn write_probe(probe: &ProbeConfig, text: &mut String) -> std::fmt::Result {
         let interval = probe.write_interval.as_secs_f64();
         writeln!(text, "write check: one commit every {interval} s")?;
     }
+    if probe.sync_check {
+        writeln!(
+            text,
+            "sync check: a standby becomes synchronous only once commits wait for it"
+        )?;
+    }
     let (postgresql, rest_api) = (&probe.postgresql_tls, &probe.rest_api_tls);
     let sslmode = probe.sslmode_name();
     writeln!(

@@ -17,7 +17,7 @@ const USER: &str = "patroni";
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
 const PROBE_ROLE: &str = "pg_witness_probe";
 
-/// The role with which the servers run the write check.
+/// The role with which the servers run the sync check and the write check.
 const WRITE_CHECK_ROLE: &str = "write_check";
 
 /// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
@@ -85,12 +85,13 @@ fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) ->
         Platform::Appliance(Some(network)) if !cluster.is_server(host) => appliance(network),
         _ => String::new(),
     };
-    let probe_login = Zeroizing::new(if cluster.stall_failover && cluster.is_server(host) {
+    let probe_login = Zeroizing::new(if cluster.is_server(host) {
         format!(
             r#""user": "{WRITE_CHECK_ROLE}",
     "password": "{}",
-    "write_check": true"#,
-            *secrets.write_check
+    "sync_check": true{}"#,
+            *secrets.write_check,
+            only_if(cluster.stall_failover, ",\n    \"write_check\": true"),
         )
     } else {
         format!(r#""user": "{PROBE_ROLE}""#)
@@ -168,10 +169,6 @@ ctl:
     let client_tls = "
       sslmode: verify-full
       sslrootcert: /etc/patroni/ca.crt";
-    let create_role = format!(
-        r#" -c "CREATE ROLE {WRITE_CHECK_ROLE} LOGIN PASSWORD '{}'""#,
-        secrets.write_check_verifier
-    );
     format!(
         include_str!("patroni.yml.in"),
         scope = cluster.name,
@@ -182,7 +179,8 @@ ctl:
         user = USER,
         rest_api_password = *secrets.rest_api,
         rest_api_tls = only_if(cluster.tls, rest_api_tls),
-        create_role = only_if(cluster.stall_failover, &create_role),
+        check_role = WRITE_CHECK_ROLE,
+        check_verifier = secrets.write_check_verifier,
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         failover_options = failover_options(cluster),
         hba_servers = hba("all", "all", &servers) + &hba("replication", "replicator", &servers),

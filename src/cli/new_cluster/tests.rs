@@ -78,7 +78,6 @@ fn tls_and_fast_failover_are_off_unless_requested() {
         ("--stall-failover", "pg_witness:"),
         ("--stall-failover", "stall_timeout: 10"),
         ("--stall-failover", "\"write_check\": true"),
-        ("--stall-failover", "CREATE ROLE write_check LOGIN"),
         ("--stall-failover", "authentication_timeout: 20s"),
         ("--stall-failover", "The price"),
     ] {
@@ -87,6 +86,7 @@ fn tls_and_fast_failover_are_off_unless_requested() {
     }
     assert!(!generated("--tls").contains("- host "));
     // Only the two servers get the password.
+    assert_eq!(generated("").matches("\"sync_check\": true").count(), 2);
     assert_eq!(
         generated("--stall-failover")
             .matches("\"write_check\": true")

@@ -1,8 +1,8 @@
 //! The checks "commits" and "durability": whether commits would complete after a failover, and which
 //! earlier commits it would lose.
 
-use super::CheckFinding;
 use super::standby::namesake;
+use super::{CheckFinding, sync_check};
 use crate::failover::evaluate::Standbys;
 use crate::failover::{
     CheckName, CheckState, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason,
@@ -122,7 +122,8 @@ pub fn durability(scope: &Scope, member: &Server) -> CheckFinding {
     let primary = scope.primary_member();
     let probe_age_ms = primary.map_or(0, Server::probe_age_ms);
     let waits = scope.settings.synchronous_commit != SynchronousCommit::None;
-    if let Some(fault) = namesake(member).filter(|_| waits && member.is_in_sync()) {
+    let doubt = namesake(member).or_else(|| sync_check::pending(scope, member));
+    if let Some(fault) = doubt.filter(|_| waits && member.is_in_sync()) {
         return CheckFinding::failed(NAME, name, fault).aged(probe_age_ms);
     }
     if waits && member.wal.sender.contradicts_sync_key {

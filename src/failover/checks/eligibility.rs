@@ -2,10 +2,10 @@
 //! `is_healthiest_node` in Patroni's `ha.py`, for the release that the standby runs.
 //! `tests/integration/patroni_differential.rs` compares them with that code.
 
-use super::CheckFinding;
-use super::standby::{Silence, not_streaming, older_timeline, silence};
+use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
+use super::{CheckFinding, sync_check};
 use crate::failover::evaluate::{Standby, Standbys};
-use crate::failover::{CheckName, Diagnosis, Raft, Scope, Server};
+use crate::failover::{CheckName, Diagnosis, Raft, Scope, Server, SyncState};
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{State, SyncMode};
 use crate::util::format::{bytes, ms, setting_size};
@@ -82,7 +82,9 @@ fn election_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
     let needs_sync = request.map_or(config.synchronous_mode == SyncMode::On, |it| {
         it.from.is_some()
     });
-    if needs_sync && !is_listed(scope, member) {
+    // In quorum mode too, an unlisted standby cannot win without the vote of the failed primary.
+    let is_pending = scope.sync_state() == Some(SyncState::Pending);
+    if (needs_sync || is_pending) && !is_listed(scope, member) {
         return Some(not_in_sync(scope, member));
     }
     if request.is_some_and(|request| request.to.as_ref() == Some(name)) {
@@ -126,7 +128,9 @@ fn election_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
 fn not_in_sync(scope: &Scope, member: &Server) -> Diagnosis {
     let name = &member.name;
     let is_recent = |age_ms: u64| age_ms <= ms(scope.config.failover_time());
-    if !member.key.nosync {
+    if let Some(fault) = namesake(member).or_else(|| sync_check::pending(scope, member)) {
+        fault
+    } else if !member.key.nosync {
         not_streaming(
             name,
             "is not in sync, which synchronous_mode requires for a promotion",

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 pub use self::candidates::Candidacy;
 pub(super) use self::candidates::{Standby, Standbys};
-use super::checks::{quorum, reverted, write_check};
+use super::checks::{quorum, reverted, sync_check, write_check};
 use super::notes::cluster as notes;
 use super::{
     Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Note, Raft, RefusalCause,
@@ -107,6 +107,7 @@ fn all_notes(
         notes.extend(arming::note(&assessed.scope));
         notes.extend(arming::handover::note(&assessed.scope));
         notes.extend(write_check::note(assessed));
+        notes.extend(sync_check::note(&assessed.scope));
         if verdict.reason != VerdictReason::PrimaryReverted {
             notes.extend(reverted::note(&assessed.scope));
         }

@@ -3,7 +3,7 @@
 
 use super::Standbys;
 use super::vacancy::{key_holder, silent_ms};
-use crate::failover::checks::{commits, liveness, replication, write_check};
+use crate::failover::checks::{commits, liveness, replication, sync_check, write_check};
 use crate::failover::{Raft, RaftMember, Replaying, Scope, Seen, Server, Writes, WritesReason};
 use crate::patroni::settings::SynchronousCommit;
 use crate::util::format::{ms, seconds, sentence_case};
@@ -219,6 +219,9 @@ fn failed_disk(raft: &Raft, scope: &Scope, primary: &Server) -> Option<Writes> {
 
 /// Returns the answer if commits on the primary wait for a standby, or may.
 fn commit_wait(scope: &Scope, standbys: Standbys<'_>, primary: &Server) -> Option<Writes> {
+    if let Some(outage) = sync_check::outage(scope, primary) {
+        return Some(outage);
+    }
     let name = &primary.name;
     let waits = |what: &str| {
         Writes::no(

@@ -8,6 +8,7 @@ mod raft;
 mod scope;
 mod seen;
 mod server;
+mod sync_check;
 mod write_check;
 
 pub use self::certificates::{StoreCertificates, StoreClient};
@@ -20,6 +21,7 @@ pub use self::raft::{
 pub use self::scope::{RevertedWal, Scope};
 pub use self::seen::Seen;
 pub use self::server::{Role, Server};
+pub use self::sync_check::{SyncResult, SyncState};
 pub use self::write_check::{WriteChecks, WriteObservation};
 use super::{Note, Remedy};
 

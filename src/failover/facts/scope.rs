@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Role, Seen, Server};
+use super::{Role, Seen, Server, SyncResult, SyncState};
 use crate::failover::arming::KeyVersions;
 use crate::failover::{Failover, Patronictl};
 use crate::patroni::settings::{PostgresSettings, SynchronousCommit};
@@ -22,6 +22,8 @@ pub struct Scope {
     pub members: Vec<Server>,
     /// The settings of the primary, as far as they are known.
     pub settings: PostgresSettings,
+    /// The result of the sync check, if a member runs it.
+    pub sync_check: Option<SyncResult>,
     /// The versions of the keys on which fast failover depends, if it is enabled.
     pub key_versions: Option<KeyVersions>,
     /// The number of recent early releases, if fast failover is enabled.
@@ -157,7 +159,16 @@ impl Scope {
 
     /// Returns `true` if each acknowledged commit has waited for this standby, as far as is known.
     pub fn has_every_commit(&self, standby: &Server) -> bool {
-        standby.is_in_sync() && self.commits_wait() && !standby.wal.sender.contradicts_sync_key
+        standby.is_in_sync()
+            && self.commits_wait()
+            && !standby.wal.sender.contradicts_sync_key
+            && !self.sync_state().is_some_and(SyncState::doubts_standby)
+    }
+
+    /// Returns the conclusion of the sync check, if a member runs it and the `sync` key is in force.
+    pub fn sync_state(&self) -> Option<SyncState> {
+        self.sync_in_force()?;
+        self.sync_check.as_ref().map(|it| it.state)
     }
 
     /// Returns `true` if the settings make commits wait for a standby that the `sync` key names.

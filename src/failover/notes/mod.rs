@@ -66,6 +66,8 @@ codes! {
         WriteCheckFails = "write-check-fails",
         /// The write check cannot log in, or cannot run its statements.
         WriteCheckUnusable = "write-check-unusable",
+        /// The sync check cannot log in, or cannot run its statements.
+        SyncCheckUnusable = "sync-check-unusable",
         /// The primary has lost WAL that it had reported.
         PrimaryReverted = "primary-reverted",
         /// `wal_sender_timeout` is long.

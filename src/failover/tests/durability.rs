@@ -306,3 +306,47 @@ fn reverted_primary_is_an_alarm_and_no_remedy_discards_the_standby() {
     assert_eq!(rejoined.condition.state, ServiceState::Impaired);
     assert!(rejoined.notes[0].is_about(Topic::PrimaryReverted));
 }
+
+#[test]
+fn standby_is_not_in_sync_while_the_sync_check_is_pending() {
+    for (sync, reason, words) in [
+        (
+            r#"{"leader": "a", "sync_standby": "b"}"#,
+            "writes-lost",
+            "latest writes are lost",
+        ),
+        (
+            r#"{"leader": "a"}"#,
+            "no-candidate",
+            "no failover or switchover",
+        ),
+    ] {
+        let mut case = Case::healthy();
+        case.set("sync", sync);
+        case.remembered = |scope| scope.sync_check = Some(SyncState::Pending.into());
+        let verdict = case.judged().failover;
+        assert_eq!(verdict.reason, reason);
+        let sentence = &verdict.sentence;
+        assert!(
+            sentence.contains("busy checkpoint") && sentence.contains(words),
+            "{sentence}"
+        );
+    }
+}
+
+#[test]
+fn commits_that_wait_for_a_removed_standby_are_an_outage() {
+    let mut case = Case::healthy();
+    case.set("sync", r#"{"leader": "a"}"#);
+    case.remembered = |scope| scope.sync_check = Some(SyncState::StillWaits.into());
+    assert_eq!(case.judged().writes.reason, "commits-wait-for-checkpoint");
+}
+
+#[test]
+fn sync_check_that_cannot_run_is_a_warning_and_changes_no_answer() {
+    let mut case = Case::healthy();
+    case.remembered = |scope| scope.sync_check = Some(SyncState::Unusable.into());
+    let cluster = case.judged();
+    assert!(cluster.failover.sentence.contains("b (in sync)"));
+    assert!(cluster.notes[0].is_about(Topic::SyncCheckUnusable));
+}

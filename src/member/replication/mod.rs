@@ -22,6 +22,8 @@
 //! * `expiry`: proposes the removal of expired keys.
 //! * `client`: gives the `etcd3` service read access to the store.
 //! * `early_release`: deletes the leader key of a failed primary before it expires.
+//! * `handover`: hands the leader key of a stalled primary to its standby.
+//! * `sync_check`: records a first synchronous standby only once commits wait for it.
 //! * `isolation`: detects that the primary's own host is partitioned from the others.
 
 pub(super) mod apply_lag;
@@ -40,3 +42,4 @@ pub(crate) mod reassembly;
 mod replies;
 mod sending;
 pub(super) mod snapshot_repair;
+pub(crate) mod sync_check;

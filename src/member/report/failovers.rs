@@ -14,7 +14,7 @@ use crate::failover::{Failover, FailoverCause, History, Reason, Trigger};
 use crate::kv::Store;
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
-use crate::member::replication::early_release;
+use crate::member::replication::{early_release, sync_check};
 use crate::member::state::Servers;
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::timelines::switchpoint;
@@ -242,7 +242,12 @@ impl LossRecords for StoreRecords<'_> {
     }
 
     fn sync(&self, path: &str) -> Option<Sync> {
-        Sync::parse(self.value(path, Key::Sync)?)
+        let check = sync_check::results::conclusion(self.0, path);
+        let mut sync = Sync::parse(self.value(path, Key::Sync)?)?;
+        if check.is_some_and(|it| it.state.doubts_standby()) {
+            sync.standbys.clear();
+        }
+        Some(sync)
     }
 
     fn trusts_sync_key(&self, path: &str, standby: &str) -> bool {

@@ -27,4 +27,4 @@ pub(crate) mod store_certificates;
 pub(crate) mod store_port;
 pub(super) mod store_use;
 pub(super) mod verdict_log;
-mod write_results;
+pub(super) mod write_results;

@@ -12,7 +12,7 @@ use crate::failover::{
 };
 use crate::member::Member;
 use crate::member::membership::placement::Advice;
-use crate::member::replication::early_release;
+use crate::member::replication::{early_release, sync_check};
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{self, Name, StoreRow};
 use crate::probe::MemberReport;
@@ -322,6 +322,7 @@ impl Member {
                 scope.early_releases = early_release::recent_releases(&local.store);
             }
             let (path, ttl) = (scope.path.raw(), scope.config.ttl());
+            scope.sync_check = sync_check::results::conclusion(&local.store, path);
             let too_soon = local.server_expiries.too_soon(path, ttl, now);
             scope.expires_too_soon = too_soon.map(Name::from);
             for member in &mut scope.members {

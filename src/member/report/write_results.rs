@@ -25,22 +25,26 @@ fn key(observer: &Address, server: &MemberReport) -> String {
     format!("/pg-witness/write-check/{observer}/{scope}/{member}.result")
 }
 
-fn encode(report: &WriteReport, wall: f64) -> Value {
+/// Returns the fields that every shared result has.
+pub(in crate::member) fn result_fields(
+    state: &str,
+    detail: Option<&str>,
+    wall: f64,
+) -> [(&'static str, Value); 5] {
     let expiry = wall + (WRITE_RESULT_REFRESH * LIFETIME).as_secs_f64();
-    Value::dict([
-        ("value", Value::str(report.state.as_str())),
-        (
-            "detail",
-            Value::str(report.detail.as_deref().unwrap_or_default()),
-        ),
-        (
-            "observer_error",
-            Value::str(report.observer_error.as_deref().unwrap_or_default()),
-        ),
+    [
+        ("value", Value::str(state)),
+        ("detail", Value::str(detail.unwrap_or_default())),
         ("created", Value::Float(wall)),
         ("updated", Value::Float(wall)),
         ("expire", Value::Float(expiry)),
-    ])
+    ]
+}
+
+fn encode(report: &WriteReport, wall: f64) -> Value {
+    let fields = result_fields(report.state.as_str(), report.detail.as_deref(), wall);
+    let error = Value::str(report.observer_error.as_deref().unwrap_or_default());
+    Value::dict(fields.into_iter().chain([("observer_error", error)]))
 }
 
 /// Returns `None` for a state of a later release.
@@ -53,17 +57,20 @@ fn decode(stored: &Value) -> Option<WriteReport> {
     })
 }
 
-/// Returns `true` if the `stored` result differs from `report`, or must be refreshed.
-fn is_outdated(stored: Option<&Value>, report: &WriteReport, wall: f64) -> bool {
+/// Returns `true` if the `stored` result is missing, or must be written again before it expires.
+pub(in crate::member) fn is_refresh_due(stored: Option<&Value>, wall: f64) -> bool {
     let age = match stored.and_then(|it| it.get("updated")) {
         Some(Value::Float(updated)) => Duration::try_from_secs_f64(wall - updated).ok(),
         _ => None,
     };
+    age.is_none_or(|age| age >= WRITE_RESULT_REFRESH)
+}
+
+/// Returns `true` if the `stored` result differs from `report`, or must be refreshed.
+fn is_outdated(stored: Option<&Value>, report: &WriteReport, wall: f64) -> bool {
     let summary = |it: &WriteReport| (it.state, it.observer_error.is_some());
-    stored
-        .and_then(decode)
-        .is_none_or(|it| summary(&it) != summary(report))
-        || age.is_none_or(|age| age >= WRITE_RESULT_REFRESH)
+    let known = stored.and_then(decode);
+    known.is_none_or(|it| summary(&it) != summary(report)) || is_refresh_due(stored, wall)
 }
 
 impl Member {

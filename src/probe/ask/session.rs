@@ -79,12 +79,27 @@ impl Session {
     /// # Errors
     /// The query failed, or the session has ended.
     pub async fn run(&self, query: &str) -> Result<Row, StatementError> {
+        self.exchange(query, &mut Response::default()).await
+    }
+
+    /// Runs a simple query, and returns `true` if the server has sent a warning. That is the only sign
+    /// that a cancel request has ended a commit's wait for the standby.
+    ///
+    /// # Errors
+    /// The query failed, or the session has ended.
+    pub async fn warns(&self, query: &str) -> Result<bool, StatementError> {
+        let mut response = Response::default();
+        self.exchange(query, &mut response).await?;
+        Ok(response.has_notice)
+    }
+
+    async fn exchange(&self, query: &str, response: &mut Response) -> Result<Row, StatementError> {
         let mut request = BytesMut::new();
         // Only fails on zero bytes, which no query has.
         let _ = frontend::query(query, &mut request);
         // After a failed write, read on: the server may have sent an error before it closed.
         let _ = self.0.write_all(&request).await;
-        let (mut response, mut buffer) = (Response::default(), [0; READ_BYTES]);
+        let mut buffer = [0; READ_BYTES];
         loop {
             let count = self.0.read(&mut buffer).await.unwrap_or(0);
             let Some(bytes @ [_, ..]) = buffer.get(..count) else {

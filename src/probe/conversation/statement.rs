@@ -67,6 +67,8 @@ pub struct Response {
     total: usize,
     row: Row,
     error: Option<ServerError>,
+    /// Whether the server has sent a notice or a warning.
+    pub has_notice: bool,
 }
 
 impl Response {
@@ -98,6 +100,7 @@ impl Response {
                     self.error = Some(error);
                 }
                 Ok(Some(Message::NoticeResponse(body))) => {
+                    self.has_notice = true;
                     let notice = verdict::read(body.fields());
                     let crash = notice.filter(|it| &*it.sqlstate == CRASH_SHUTDOWN);
                     self.error = self.error.take().or(crash);
@@ -112,9 +115,9 @@ impl Response {
     }
 
     /// Returns the result after the connection has ended.
-    pub fn on_end(self) -> StatementError {
+    pub fn on_end(&mut self) -> StatementError {
         let lost = StatementError::Broken("the connection was lost");
-        self.error.map_or(lost, StatementError::Fatal)
+        self.error.take().map_or(lost, StatementError::Fatal)
     }
 }
 

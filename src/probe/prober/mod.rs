@@ -13,9 +13,10 @@ use litemap::LiteMap;
 use self::server::{Server, ServerAddresses};
 use super::ask::{ProbeOptions, ProbeRunner};
 use super::schedule::Schedule;
+use super::sync_check::SyncCheck;
 use super::{Health, MemberReport, ProbeAnswer, Report, Target};
 use crate::config::{ProbeConfig, shown};
-use crate::patroni::conn_url::{self, UrlError};
+use crate::patroni::conn_url::{self, Host, UrlError};
 use crate::util::limits;
 
 mod server;
@@ -33,7 +34,7 @@ struct Inner {
     /// Servers by their addresses. Servers that no cluster lists any more are removed.
     servers: RefCell<LiteMap<ServerAddresses, Weak<Server>>>,
     runner: ProbeRunner,
-    /// Opens the sessions of the write check, which must not wait for a probe of the same address.
+    /// Opens the sessions of the write check and the sync check, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,
     turns: Semaphore,
     rest_api_retries: Semaphore,
@@ -47,6 +48,8 @@ struct Settings {
     options: ProbeOptions,
     /// The interval of the write check, if that is enabled.
     write_interval: Option<Duration>,
+    /// Whether `probe.sync_check` is on.
+    requires_sync_check: bool,
 }
 
 /// A member and its server.
@@ -67,6 +70,7 @@ impl From<&ProbeConfig> for Settings {
             fresh: config.fresh(),
             options: config.into(),
             write_interval: (config.enabled && config.write_check).then_some(config.write_interval),
+            requires_sync_check: config.enabled && config.sync_check,
         }
     }
 }
@@ -115,6 +119,22 @@ impl Prober {
     /// Returns `true` if the write check is enabled.
     pub fn checks_writes(&self) -> bool {
         self.inner.settings.borrow().write_interval.is_some()
+    }
+
+    /// Returns `true` if the first synchronous standby is recorded only after the sync check.
+    pub fn requires_sync_check(&self) -> bool {
+        self.inner.settings.borrow().requires_sync_check
+    }
+
+    /// Returns `true` if the sync check runs. The write check permits its commits too.
+    pub fn checks_sync(&self) -> bool {
+        self.requires_sync_check() || self.checks_writes()
+    }
+
+    /// Starts the sync check on the server at `host`.
+    pub fn start_sync_check(&self, host: Host) -> SyncCheck {
+        let options = self.inner.settings.borrow().options.clone();
+        SyncCheck::start(self.inner.session_runner.clone(), host, options)
     }
 
     /// Replaces the servers of `cluster`; results of remaining servers are kept.

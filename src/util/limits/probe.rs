@@ -89,3 +89,13 @@ pub const STALL_TIMEOUT_MAX: Duration = Duration::from_secs(600);
 
 /// How long the witness must get no response from a primary to confirm its silence.
 pub const SILENCE_CONFIRMATION_TIME: Duration = Duration::from_secs(2);
+
+/// The interval between two samples of the sync check.
+pub const SYNC_SAMPLE_INTERVAL: Duration = Duration::from_millis(150);
+
+/// The age up to which a proof of the sync check admits a standby. Patroni needs at least this long to
+/// empty `synchronous_standby_names`, set it again and write `sync`.
+pub const SYNC_PROOF_AGE_MAX: Duration = Duration::from_secs(1);
+
+/// How long a standby is refused for lack of that proof.
+pub const SYNC_REFUSAL_TIME_MAX: Duration = Duration::from_secs(30 * 60);

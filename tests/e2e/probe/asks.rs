@@ -5,7 +5,8 @@
 //! interval, retry_pause (seconds), tries, allow (where it may log in; everywhere),
 //! md5 (true), and sslmode, sslrootcert, sslcert and sslkey. With `for=SECONDS` it goes on
 //! probing, and a line is printed for each change of health. `write_interval` enables the write check;
-//! each change of its state, and each second of a stall, then prints a line too.
+//! each change of its state, and each second of a stall, then prints a line too. `sync_check=true` runs
+//! the sync check on the first URL instead, and prints each change of its result.
 
 // A test's tool fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -14,6 +15,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use pg_witness::config::{self, ConfigSource, Env, LoginHost, ProbeConfig};
+use pg_witness::patroni::conn_url;
+use pg_witness::probe::sync_check::CommitBehaviour;
 use pg_witness::probe::{Login, MemberReport, Prober, Target};
 use pg_witness::reactor::{self, Timer};
 use pg_witness::util::secret::Secret;
@@ -49,6 +52,7 @@ fn main() {
             Some(("write_interval", value)) => {
                 (config.write_check, config.write_interval) = (true, seconds(value));
             }
+            Some(("sync_check", value)) => config.sync_check = value.parse().unwrap(),
             Some(("allow", value)) => {
                 config.login_to = vec![LoginHost::Network(value.parse().unwrap())];
             }
@@ -67,6 +71,9 @@ fn main() {
     };
     reactor::block_on(async {
         let prober = Prober::new(&config);
+        if config.sync_check {
+            return watch_sync(&prober, urls.first().unwrap(), lasts.unwrap()).await;
+        }
         prober.set_targets("cluster", urls.iter().enumerate().map(target).collect());
         match lasts {
             None => {
@@ -78,6 +85,22 @@ fn main() {
             Some(lasts) => watch(&prober, lasts).await,
         }
     });
+}
+
+async fn watch_sync(prober: &Prober, url: &str, lasts: Duration) {
+    let check = prober.start_sync_check(conn_url::hosts(url).unwrap().remove(0));
+    let (began, mut known) = (Instant::now(), String::new());
+    while began.elapsed() < lasts {
+        let result = match check.behaviour() {
+            CommitBehaviour::Waits(_) => "Waits".into(),
+            other => format!("{other:?}"),
+        };
+        if result != known {
+            println!("result: {result}");
+        }
+        known = result;
+        Timer::after(Duration::from_millis(20)).await;
+    }
 }
 
 async fn watch(prober: &Prober, lasts: Duration) {

@@ -81,6 +81,18 @@ def _signal_postgres(number: signal.Signals, only_postmaster: bool = True) -> St
     return steps
 
 
+def _freeze_child(title: str) -> Steps:
+    def steps(s: Cluster, node: Node) -> Iterator[None]:
+        pids = [node.postgres.child(title)]
+        s.step(f"{node.postgres.name}: SIGSTOP to the {title}")
+        signal_all(pids, signal.SIGSTOP)
+        yield
+        s.step(f"{node.postgres.name}: SIGCONT to the {title}")
+        signal_all(pids, signal.SIGCONT)
+
+    return steps
+
+
 def _exhaust_connections(s: Cluster, node: Node) -> Iterator[None]:
     """Idle sessions of the application take every free connection slot."""
     def fill(sessions: ExitStack) -> None:
@@ -147,6 +159,9 @@ POSTGRES_STOPPED = Fault("PostgreSQL stopped", _signal_postgres(signal.SIGINT))
 POSTGRES_KILLED = Fault("PostgreSQL killed", _signal_postgres(signal.SIGKILL))
 POSTGRES_FROZEN = Fault("PostgreSQL frozen", _signal_postgres(signal.SIGSTOP, only_postmaster=False))
 POSTMASTER_FROZEN = Fault("postmaster frozen", _signal_postgres(signal.SIGSTOP))
+#: A stopped checkpointer reads no reload, like one that waits for its disk, and for as long as the test wants.
+CHECKPOINTER_BUSY = Fault("checkpointer busy", _freeze_child("checkpointer"))
+RECEIVER_FROZEN = Fault("WAL receiver frozen", _freeze_child("walreceiver"))
 SERVER_KILLED = Fault("Patroni and PostgreSQL killed", _kill_patroni_and_postgres)
 CONNECTIONS_EXHAUSTED = Fault("connections exhausted", _exhaust_connections)
 

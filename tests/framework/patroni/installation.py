@@ -60,6 +60,9 @@ def install_node(s: "Cluster", node: Node) -> None:
 
     if node.store:
         node.host.install(WITNESS_CONFIG, read("pg-witness.json"), node.account)
+        if s.options.patroni_defaults:
+            # Without `post_bootstrap`, the role of the sync check does not exist.
+            s.edit(node, lambda config: config.pop("probe"))
     text = read("patroni.yml")
     s.secrets.update(re.findall(r'password: "(.+)"', text))
     patroni = {**yaml.safe_load(text), "name": node.name}

@@ -34,6 +34,7 @@ use crate::util::text;
 
 mod claiming;
 mod leasing;
+mod sync_key;
 
 /// Keys of a lease that are written at once, and how often a renewal or a transaction may look at
 /// them again. Patroni has two.
@@ -368,6 +369,9 @@ impl Etcd3Service {
             };
             let done = (created.changes > 0).then_some(WriteEffect::Put);
             return Ok((self.header_at(created.index)?, done));
+        }
+        if !self.admits_sync(tried).await? {
+            return Ok((self.header_now()?, None));
         }
         let key = tried.operation.key();
         let meant =

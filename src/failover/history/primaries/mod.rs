@@ -66,7 +66,7 @@ pub trait LossRecords {
     /// key.
     fn diverged_at(&self, path: &str, standby: &str) -> Option<u64>;
 
-    /// Returns the `sync` key.
+    /// Returns the `sync` key, without its standbys while the sync check has not confirmed them.
     fn sync(&self, path: &str) -> Option<Sync>;
 
     /// Returns `true` if the `sync` key could be trusted for `standby` before it took the leader key.

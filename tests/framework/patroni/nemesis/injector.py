@@ -27,6 +27,7 @@ FAULTS = {
     schedule.POSTGRESQL: {STOP: faults.POSTGRES_STOPPED, KILL: faults.POSTGRES_KILLED, PAUSE: faults.POSTGRES_FROZEN},
     schedule.DCS: {STOP: faults.DCS_STOPPED, KILL: faults.DCS_KILLED, PAUSE: faults.DCS_FROZEN},
     schedule.HAPROXY: {STOP: faults.HAPROXY_STOPPED, KILL: faults.HAPROXY_KILLED, PAUSE: faults.HAPROXY_FROZEN},
+    schedule.CHECKPOINTER: {PAUSE: faults.CHECKPOINTER_BUSY},
     schedule.DISK: {HANG: faults.DISK_HANGS},
 }
 
@@ -76,7 +77,7 @@ class Injector:
 
     def _fault(self, fault: Injection) -> Steps:
         yield from self._at(fault.start_s)
-        if fault.part == schedule.POSTGRESQL:
+        if fault.part in (schedule.POSTGRESQL, schedule.CHECKPOINTER):
             yield from _until(self._members[fault.role].postgres.postmaster, max(10, fault.end_s - fault.start_s))
             if not self._members[fault.role].postgres.postmaster():
                 return

@@ -6,7 +6,8 @@ from dataclasses import dataclass
 
 PARTITION, PAUSE, POWER_CUT, STOP, KILL, SWITCHOVER, HANG = KINDS = (
     "partition", "pause", "power cut", "clean stop", "kill", "switchover", "hang")
-HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK = "host", "Patroni", "PostgreSQL", "DCS", "HAProxy", "disk"
+HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK, CHECKPOINTER = (
+    "host", "Patroni", "PostgreSQL", "DCS", "HAProxy", "disk", "checkpointer")
 #: The roles of the hosts when an episode begins.
 PRIMARY, STANDBY, WITNESS, CLIENT = ROLES = ("primary", "standby", "witness", "client")
 
@@ -47,6 +48,8 @@ class Injection:
     def _processes(self) -> set[str]:
         if self.kind in (PARTITION, SWITCHOVER):
             return set()
+        if self.part == CHECKPOINTER:
+            return {PATRONI, POSTGRESQL}
         # A process that waits for a hung disk cannot be killed.
         if self.part in (HOST, DISK):
             return {PATRONI, POSTGRESQL, DCS}
@@ -68,7 +71,7 @@ class Schedule:
 
     seed: int
     faults: int = FAULTS_PER_SEED
-    #: Whether disks hang too. The cluster then has fast failover and stall failover.
+    #: Whether disks hang and checkpoints are busy too. The cluster then has fast failover and stall failover.
     has_stalls: bool = False
 
     def __str__(self) -> str:
@@ -95,7 +98,9 @@ def schedules(first_seed: int, faults: int, has_stalls: bool = False) -> list[Sc
 
 
 def _episode(rng: random.Random, failover_s: float, has_stalls: bool) -> Episode:
-    if has_stalls and rng.random() < 0.5:
+    if has_stalls and rng.random() < 0.25:
+        faults = _rejoin(rng)
+    elif has_stalls and rng.random() < 0.5:
         # The other faults meet the detection, the handover or the new primary. The disk returns at any of those times.
         faults = [Injection(HANG, PRIMARY, DISK, FIRST_FAULT_S, FIRST_FAULT_S + rng.choice((rng.uniform(10, 14), rng.uniform(14, 40))))]
         failover_s = HANDOVER_S
@@ -116,6 +121,16 @@ def _episode(rng: random.Random, failover_s: float, has_stalls: bool) -> Episode
             faults.append(fault)
     batch_s = rng.choice(starts) - FIRST_FAULT_S if rng.random() < 0.5 else None
     return Episode(tuple(sorted(faults, key=lambda fault: fault.start_s)), batch_s)
+
+
+def _rejoin(rng: random.Random) -> list[Injection]:
+    """The standby returns during a busy checkpoint, and the primary is then partitioned for longer than the `ttl`."""
+    busy_s = FIRST_FAULT_S + 10
+    cut_s = busy_s + rng.uniform(10, 20)
+    end_s = cut_s + rng.uniform(26, 32)
+    return [Injection(STOP, STANDBY, PATRONI, FIRST_FAULT_S, busy_s + 1),
+            Injection(PAUSE, PRIMARY, CHECKPOINTER, busy_s, rng.choice((end_s, end_s, rng.uniform(busy_s + 2, end_s)))),
+            Injection(PARTITION, PRIMARY, HOST, cut_s, end_s, (STANDBY, WITNESS), rng.choice(("drop", "reject")))]
 
 
 def _cascade(rng: random.Random, failover_s: float) -> list[Injection]:

@@ -1,0 +1,67 @@
+//! Interprets the sync check: whether commits on the primary wait as the `sync` key says.
+
+use crate::failover::writes::Basis;
+use crate::failover::{
+    Diagnosis, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
+};
+
+/// Returns the fault of a standby for which commits are not yet proven to wait.
+pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
+    scope
+        .sync_state()
+        .filter(|it| it.doubts_standby() && standby.could_be_in_sync())?;
+    let primary = &scope.sync_in_force()?.leader;
+    let meanwhile = if standby.is_in_sync() {
+        ""
+    } else {
+        ", and there is no failover or switchover meanwhile"
+    };
+    Some(Diagnosis::new(
+        format!(
+            "is not yet confirmed as synchronous: commits on {primary} wait for it only after a busy \
+             checkpoint has ended{meanwhile}"
+        ),
+        format!(
+            "Wait for the checkpoint on {primary} to end, and for {} to catch up; see pg-witness help sync-check",
+            standby.name
+        ),
+    ))
+}
+
+/// Returns the answer if commits wait for a standby that Patroni has removed.
+pub fn outage(scope: &Scope, primary: &Server) -> Option<Writes> {
+    scope
+        .sync_state()
+        .filter(|it| *it == SyncState::StillWaits)?;
+    let why = format!(
+        "Commits on {} wait for a checkpoint: until it ends or the standby returns, PostgreSQL ignores \
+         that the standby was removed.",
+        primary.name
+    );
+    Some(Writes {
+        basis: Basis::Observed,
+        ..Writes::no(WritesReason::CommitsWaitForCheckpoint, &why)
+    })
+}
+
+/// Returns the note about a check that cannot run although the primary does.
+pub fn note(scope: &Scope) -> Option<Note> {
+    scope.sync_state().filter(|it| *it == SyncState::Unusable)?;
+    let primary = scope
+        .primary_member()
+        .filter(|it| it.is_running() && !it.stale)?;
+    let why = scope
+        .sync_check
+        .as_ref()?
+        .detail
+        .as_deref()
+        .unwrap_or_default();
+    let text = format!(
+        "The sync check cannot run on {} ({why}), so a standby can become synchronous before commits \
+         wait for it.",
+        primary.name
+    );
+    let advice = "Check the role, its password and pg_hba.conf; see pg-witness help sync-check";
+    let note = Note::new(Level::Warning, text).about(Topic::SyncCheckUnusable);
+    Some(note.with_remedy(Remedy::new(advice, None)))
+}

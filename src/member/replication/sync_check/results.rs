@@ -1,0 +1,113 @@
+//! Shares the results of the sync check through the store, so that every member's status has them.
+//!
+//! Each member that runs the check has one expiring key for each scope, outside Patroni's namespace.
+//! A result holds for one version of the `sync` key.
+
+use std::sync::Arc;
+
+use pysyncobj::address::Address;
+use pysyncobj::{Value, command};
+
+use super::SyncSubject;
+use crate::failover::{SyncResult, SyncState};
+use crate::kv::Store;
+use crate::member::Member;
+use crate::member::replication::early_release::version;
+use crate::member::report::write_results::{is_refresh_due, result_fields};
+use crate::patroni::{Key, Sync};
+use crate::probe::printable_if_any;
+use crate::util::limits::WRITE_RESULTS_MAX;
+
+const PREFIX: &str = "/pg-witness/sync-check";
+
+/// Returns the key for the result of `observer`. The suffix keeps it from forming a key of Patroni's.
+fn key(path: &str, observer: &Address) -> String {
+    format!("{PREFIX}{path}/{observer}.result")
+}
+
+/// Returns a stored result, and the version for which it holds.
+fn decode(stored: &Value) -> Option<(SyncResult, i64)> {
+    let text = |name| stored.get(name).and_then(Value::as_str);
+    let result = SyncResult {
+        state: SyncState::named(text("value")?)?,
+        detail: printable_if_any(text("detail").unwrap_or_default()),
+    };
+    Some((result, stored.get("sync_version")?.as_int()?))
+}
+
+/// Returns the conclusion from the results of all members. It is `None` if none runs the check.
+pub fn conclusion(store: &Store, path: &str) -> Option<SyncResult> {
+    let is_result = |key: &str| {
+        let rest = key
+            .strip_prefix(PREFIX)
+            .and_then(|it| it.strip_prefix(path));
+        rest.and_then(|it| it.strip_prefix('/'))
+            .is_some_and(|it| !it.contains('/'))
+    };
+    let results = store
+        .iter()
+        .filter(|(key, _)| key.as_str().is_some_and(is_result));
+    let results: Vec<_> = results.filter_map(|(_, stored)| decode(stored)).collect();
+    results.first()?;
+    let sync = store.get(&Key::Sync.at(path))?;
+    let has_standby = !Sync::parse(sync.get("value")?.as_str()?)?
+        .standbys
+        .is_empty();
+    let current = results
+        .into_iter()
+        .filter(|(_, of)| Some(*of) == version(sync));
+    // One member's proof suffices. Only the member that Patroni uses knows of a refusal.
+    let best = current
+        .map(|(result, _)| result)
+        .min_by_key(|it| match it.state {
+            SyncState::Confirmed if has_standby => 0,
+            SyncState::StillWaits => 1,
+            SyncState::Pending => 2,
+            SyncState::Confirmed => 3,
+            SyncState::Unusable => 4,
+        });
+    best.or_else(|| has_standby.then(|| SyncState::Pending.into()))
+}
+
+impl Member {
+    /// Returns the subject for each `sync` key in the store.
+    pub(crate) fn sync_subjects(&self) -> Vec<SyncSubject> {
+        let store = &self.local.borrow().store;
+        let keys = store
+            .iter()
+            .filter_map(|(key, _)| Key::parse(key.as_str()?));
+        let paths = keys
+            .filter(|(_, key)| *key == Key::Sync)
+            .take(WRITE_RESULTS_MAX);
+        paths
+            .filter_map(|(path, _)| SyncSubject::of(store, path))
+            .collect()
+    }
+
+    /// Returns the result that this member has stored for `subject`.
+    pub(crate) fn stored_sync_result(&self, subject: &SyncSubject) -> Option<SyncResult> {
+        let store = &self.local.borrow().store;
+        let (result, version) = decode(store.get(&key(&subject.path, &self.me))?)?;
+        (version == subject.version).then_some(result)
+    }
+
+    /// Returns the command that stores this member's `result`, unless the store is up to date. `wall`
+    /// is the time in seconds since the Unix epoch.
+    pub(crate) fn unshared_sync_result(
+        &self,
+        subject: &SyncSubject,
+        result: &SyncResult,
+        wall: f64,
+    ) -> Option<Arc<[u8]>> {
+        let key = key(&subject.path, &self.me);
+        let is_stored = self
+            .stored_sync_result(subject)
+            .is_some_and(|it| it.state == result.state);
+        (!is_stored || is_refresh_due(self.local.borrow().store.get(&key), wall)).then(|| {
+            let fields = result_fields(result.state.as_str(), result.detail.as_deref(), wall);
+            let version = ("sync_version", Value::Int(subject.version));
+            let stored = Value::dict(fields.into_iter().chain([version]));
+            command::set(&key.as_str().into(), &stored, &[])
+        })
+    }
+}

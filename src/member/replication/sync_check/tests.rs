@@ -1,0 +1,137 @@
+//! When the `sync` key may name a first standby, and what the members report. S30 (proven synchronous
+//! standby).
+
+use pysyncobj::{Value, command};
+
+use super::*;
+use crate::member::replication::early_release::rewrite_sync;
+use crate::member::replication::early_release::tests::TestStore;
+
+const PATH: &str = "/service/orders";
+const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
+const PAIR: &str = r#"{"leader": "a", "sync_standby": "b"}"#;
+
+fn set(store: &mut TestStore, key: &str, value: &str, sync_version: i64) {
+    let stored = Value::dict([
+        ("value", Value::str(value)),
+        ("created", Value::Float(1.0)),
+        ("updated", Value::Float(1.0)),
+        ("sync_version", Value::Int(sync_version)),
+    ]);
+    assert!(store.apply(&command::set(&key.into(), &stored, &[])));
+}
+
+fn cluster(sync: &str, release: &str) -> (TestStore, SyncSubject) {
+    let mut store = TestStore::new();
+    let member = format!(r#"{{"conn_url": "postgres://a:5432/postgres", "version": "{release}"}}"#);
+    set(&mut store, &Key::Member("a").at(PATH), &member, 0);
+    set(&mut store, &Key::Sync.at(PATH), sync, 0);
+    let subject = SyncSubject::of(&store.0, PATH).unwrap();
+    (store, subject)
+}
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+#[test]
+fn only_a_first_standby_needs_a_proof() {
+    // In quorum mode, a new primary names the failed one before it removes it.
+    let successor = r#"{"leader": "b", "sync_standby": "a"}"#;
+    for (stored, written, release, expected) in [
+        (ALONE, PAIR, "4.1.5", true),
+        (ALONE, PAIR, "3.3.7", true),
+        (ALONE, ALONE, "4.1.5", false),
+        (PAIR, ALONE, "4.1.5", false),
+        (PAIR, successor, "4.1.5", false),
+        (ALONE, PAIR, "4.0.5", false),
+        (ALONE, PAIR, "3.3.6", false),
+    ] {
+        let found = cluster(stored, release).1.needs_proof_for(written);
+        assert_eq!(found, expected, "{stored} {written} {release}");
+    }
+}
+
+#[test]
+fn standby_is_refused_until_a_fresh_proof_a_failure_or_the_time_limit() {
+    use CommitBehaviour::{Completes, Unknown, Unobservable, Waits};
+    let start = Instant::now();
+    let decide = |behaviour: CommitBehaviour, after: Duration| {
+        let mut progress = SyncProgress::new(None, start);
+        assert_eq!(progress.admit(&Unknown, start), Admission::Refuse);
+        progress.admit(&behaviour, start + after)
+    };
+    assert_eq!(
+        decide(Waits(start + seconds(2)), seconds(2)),
+        Admission::Admit
+    );
+    assert_eq!(
+        decide(Waits(start + seconds(1)), seconds(2)),
+        Admission::Refuse
+    );
+    assert_eq!(decide(Completes, seconds(2)), Admission::Refuse);
+    let failed = decide(Unobservable("wrong password".into()), seconds(2));
+    assert_eq!(failed, Admission::GiveWay("wrong password".into()));
+    assert!(matches!(
+        decide(Unknown, SYNC_REFUSAL_TIME_MAX),
+        Admission::GiveWay(_)
+    ));
+}
+
+#[test]
+fn named_standby_is_pending_until_a_proof_even_if_the_primary_fails() {
+    use CommitBehaviour::{Unknown, Unobservable, Waits};
+    let (subject, start) = (cluster(PAIR, "4.1.5").1, Instant::now() + seconds(1));
+    let mut progress = SyncProgress::new(None, start);
+    for (at, behaviour, expected) in [
+        (0, Waits(start - seconds(1)), None),
+        (1, Unknown, None),
+        (2, Unknown, Some(SyncState::Pending)),
+        (3, Unobservable("refused".into()), Some(SyncState::Pending)),
+        (4, Waits(start + seconds(4)), Some(SyncState::Confirmed)),
+    ] {
+        assert!(progress.needs_check());
+        progress.observe(&subject, &behaviour, start + seconds(at));
+        assert_eq!(progress.state(), expected, "{at}");
+    }
+    assert!(!progress.needs_check());
+}
+
+#[test]
+fn check_ends_when_patroni_gives_up_its_standby_and_commits_complete() {
+    use CommitBehaviour::{Completes, StillWaits, Unknown};
+    let (subject, start) = (cluster(ALONE, "4.1.5").1, Instant::now());
+    let mut progress = SyncProgress::new(Some(SyncState::Confirmed.into()), start);
+    progress.admit(&Unknown, start);
+    for (at, behaviour, expected) in [
+        (2, Unknown, SyncState::Pending),
+        (40, StillWaits, SyncState::StillWaits),
+        (41, Completes, SyncState::Confirmed),
+    ] {
+        assert!(progress.needs_check());
+        progress.observe(&subject, &behaviour, start + seconds(at));
+        assert_eq!(progress.state(), Some(expected), "{at}");
+    }
+    assert!(!progress.needs_check());
+}
+
+#[test]
+fn proof_holds_for_one_version_of_the_key_and_outlasts_its_rewrite() {
+    let state = |store: &TestStore| results::conclusion(&store.0, PATH).map(|it| it.state);
+    let (mut store, subject) = cluster(PAIR, "4.1.5");
+    assert_eq!(state(&store), None);
+    for (member, result, expected) in [
+        ("a", "unusable", SyncState::Unusable),
+        ("b", "pending", SyncState::Pending),
+        ("a", "confirmed", SyncState::Confirmed),
+    ] {
+        let key = format!("/pg-witness/sync-check{PATH}/{member}:2222.result");
+        set(&mut store, &key, result, subject.version);
+        assert_eq!(state(&store), Some(expected));
+    }
+    let rewrite = rewrite_sync(&store.0, &PATH.into(), 2.0).unwrap();
+    assert!(store.apply(&rewrite));
+    assert_eq!(state(&store), Some(SyncState::Confirmed));
+    set(&mut store, &Key::Sync.at(PATH), PAIR, 0);
+    assert_eq!(state(&store), Some(SyncState::Pending));
+}

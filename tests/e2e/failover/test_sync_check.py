@@ -1,0 +1,200 @@
+"""The sync check: Patroni records a standby as synchronous only when commits wait for it."""
+
+import json
+from contextlib import ExitStack, contextmanager
+
+import pytest
+from framework import clock, paths
+from framework.patroni import early_release, faults, judgement
+from framework.patroni.cluster import await_that
+from framework.patroni.failover_time import first_commit
+from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
+from framework.patroni.options import LIGHT, NEWEST, OLDEST, Addon
+from framework.patroni.parts import Program
+from framework.patroni.runbook import Runbook
+from framework.patroni.scenario import rotate, scenario
+from framework.patroni.trouble import cluster, page
+from framework.patroni.witness_log import said
+
+PENDING = "is not yet confirmed as synchronous"
+REFUSED = "Synchronous replication key updated by someone else"
+WITH_QUORUM = rotate(NEWEST, "4.0.6")
+
+
+def await_status(s, words):
+    """Waits until the status of every host has these words."""
+    def pages():
+        return [" ".join(page(s, "status.txt", host).split()) for host in early_release.hosts(s)]
+
+    await_that(lambda: all(words in text for text in pages()), 60, lambda: f"{words!r} in {pages()}", every_s=0.5)
+
+
+def recorded_standby(s):
+    return json.loads(s.witness.host.shell("pg-witness dcs get sync").stdout).get("sync_standby")
+
+
+def refusals(primary):
+    return primary.log.read_text().count(REFUSED)
+
+
+def await_refusals(primary, number):
+    wanted = refusals(primary) + number
+    await_that(lambda: refusals(primary) >= wanted, 60, f"{number} refused writes of sync")
+
+
+def await_no_names(s, primary):
+    await_that(lambda: not s.query(primary, "SHOW synchronous_standby_names"), 60, s.describe)
+    s.application.await_writes(2)
+
+
+@contextmanager
+def rejoining_during_a_checkpoint(s):
+    primary, standby = s.primary(), s.standby()
+    standby.patroni.stop()
+    await_no_names(s, primary)
+    with faults.CHECKPOINTER_BUSY(s, primary):
+        standby.patroni.start()
+        await_that(lambda: s.query(primary, "SHOW synchronous_standby_names"), 60, s.describe)
+        yield
+
+
+@scenario(**LIGHT, mode="on", tier="default")
+@scenario(**LIGHT, mode="on", patroni=rotate("3.3.7", "4.0.6"))
+@scenario(**LIGHT, mode="quorum", patroni=WITH_QUORUM)
+def test_standby_becomes_synchronous_only_when_commits_wait(s, mode):
+    s.configure({"synchronous_mode": mode})
+    primary = s.await_well()
+    with rejoining_during_a_checkpoint(s):
+        await_status(s, PENDING)
+        await_status(s, "no failover or switchover")
+        await_refusals(primary, 1)
+        assert not recorded_standby(s)
+    await_status(s, "(in sync) takes over")
+    s.await_unchanged(primary)
+
+
+@scenario(**LIGHT, mode="on", patroni=[OLDEST, "3.3.7", "4.0.6", NEWEST])
+@scenario(**LIGHT, mode="quorum", patroni=WITH_QUORUM)
+def test_failure_of_an_unconfirmed_standby_blocks_no_commit(s, mode):
+    s.configure({"synchronous_mode": mode})
+    primary, standby = s.await_well(), s.standby()
+    with rejoining_during_a_checkpoint(s):
+        await_status(s, PENDING)
+        assert bool(recorded_standby(s)) == (s.options.patroni == OLDEST)
+        standby.crash()
+    await_no_names(s, primary)
+    standby.start()
+    await_status(s, "(in sync) takes over")
+
+
+@scenario(**LIGHT, parameters={"wal_sender_timeout": "60s"})
+def test_lagging_standby_is_refused_until_it_has_flushed(s):
+    primary, standby = s.primary(), s.standby()
+    with ExitStack() as lag:
+        with rejoining_during_a_checkpoint(s):
+            await_refusals(primary, 1)
+            lag.enter_context(faults.RECEIVER_FROZEN(s, standby))
+            # The standby lacks these commits, although Patroni has seen it catch up.
+            s.application.await_writes(3)
+        await_that(lambda: s.query(primary, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), 30, "commits to wait")
+        await_refusals(primary, 3)
+        assert not recorded_standby(s)
+    await_status(s, "(in sync) takes over")
+
+
+@scenario(**LIGHT, dynamic={"synchronous_mode_strict": True})
+def test_strict_mode_needs_no_reload(s):
+    primary, standby = s.primary(), s.standby()
+    with faults.CHECKPOINTER_BUSY(s, primary):
+        with faults.PATRONI_STOPPED(s, standby):
+            await_that(lambda: s.query(primary, "SHOW synchronous_standby_names") == "*", 60, s.describe)
+        s.await_unchanged(primary)
+
+
+@scenario(**LIGHT, marks=(pytest.mark.timed,))
+def test_check_costs_at_most_two_loops_and_checkpoints_do_not_withhold_redundancy(s, speed_limit):
+    primary, standby = s.primary(), s.standby()
+
+    def rejoin():
+        with faults.PATRONI_STOPPED(s, standby):
+            await_no_names(s, primary)
+            before = refusals(primary)
+        s.await_unchanged(primary)
+        return refusals(primary) - before
+
+    speed_limit("refused loops", rejoin(), 2)
+    script = s.folder / "checkpoints.sql"
+    script.write_text("CHECKPOINT \\watch 0.001")
+    command = [paths.POSTGRES_BIN / "psql", "-Xq", "-h", primary.machine.address, "-U", "postgres", "-f", script]
+    checkpoints = Program("checkpoints", lambda: command, s.folder / "checkpoints.log", s.outside, s.step)
+    checkpoints.start()
+    s.seen = {"refused loops with checkpoints": rejoin()}
+    assert checkpoints.running
+    checkpoints.kill()
+
+
+@scenario(**LIGHT)
+def test_check_gives_way_with_a_warning_if_the_login_fails(s):
+    primary, standby = s.primary(), s.standby()
+    s.query(primary, "ALTER ROLE write_check NOLOGIN")
+    with faults.PATRONI_STOPPED(s, standby):
+        await_no_names(s, primary)
+    s.await_unchanged(primary)
+    assert said(primary.store.log, "becomes synchronous without proof")
+    await_status(s, "The sync check cannot run")
+    s.query(primary, "ALTER ROLE write_check LOGIN")
+    await_that(lambda: "sync check" not in page(s, "status.txt"), 90, lambda: page(s, "status.txt"), every_s=1)
+
+
+@scenario(**LIGHT)
+def test_status_reports_commits_that_wait_for_a_checkpoint(s):
+    primary, standby = s.primary(), s.standby()
+    with faults.CHECKPOINTER_BUSY(s, primary):
+        standby.crash()
+        await_status(s, "wait for a checkpoint")
+        assert cluster(s)["writes"]["reason"] == "commits-wait-for-checkpoint"
+        assert not s.application.first_after(clock.now() - 2)
+    await_status(s, "Writes: Yes")
+    standby.start()
+
+
+class Earlier(Addon):
+    """The data nodes have the section `probe` that release 0.4.0 generated."""
+
+    def customize(self, patroni, node):
+        if not self.cluster.options.stall_failover:
+            del patroni["bootstrap"]["post_bootstrap"]
+
+    def install(self):
+        for node in self.cluster.nodes.values():
+            if self.cluster.options.stall_failover:
+                self.cluster.edit(node, lambda config: config["probe"].pop("sync_check"))
+            else:
+                self.cluster.edit(node, lambda config: config.update(probe={"user": "pg_witness_probe"}))
+
+
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(Earlier,), ends_degraded=True)
+def test_write_check_alone_reports_the_gap_and_does_not_arm(s):
+    old, new = s.primary(), s.standby()
+    with rejoining_during_a_checkpoint(s):
+        s.await_well()
+        await_status(s, "its latest writes are lost")
+        early_release.await_reason(s, "no-synchronous-standby")
+        with old.machine.partitioned([new.machine, s.witness.machine], "drop"):
+            first_commit(new.application, new, clock.now())
+            old.crash()
+    assert judgement.lost_writes(s), "the gap that the status reported has lost no commit"
+    assert early_release.await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
+
+
+@scenario(**LIGHT, addons=(Earlier,))
+def test_runbook_enables_the_check(s):
+    primary = s.primary()
+    Runbook(s, "sync-check.md", "Setup", words={"CHECK_PASSWORD": "0123456789abcdef"}).run()
+    assert json.loads(primary.host.path(WITNESS_CONFIG).read_text())["probe"]["sync_check"]
+    with rejoining_during_a_checkpoint(s):
+        await_status(s, PENDING)
+        await_refusals(primary, 1)
+        switchover = primary.host.shell(f"patronictl -c {PATRONI_CONFIG} switchover {SCOPE} --force --candidate {s.standby()}", check=False)
+        assert "Successfully" not in switchover.stdout and "sync" in switchover.stdout + switchover.stderr
+    s.await_unchanged(primary)
