@@ -12,6 +12,7 @@ POSTGRES_BIN = max((server.parent for server in Path("/usr/lib/postgresql").glob
                    default=Path("/usr/lib/postgresql/15/bin"))
 POSTGRES_MAJOR = int(float(POSTGRES_BIN.parent.name))
 HAPROXY = VENVS.parent / "tools/haproxy/usr/sbin/haproxy"
+NODE_MODULES = VENVS.parent / "tools/node-postgres/node_modules"
 ETCD = Path(os.environ.get("PG_WITNESS_ETCD", VENVS.parent / "tools/etcd3/usr/bin/etcd"))
 #: The loader puts the machine's own library folder in place of `$LIB`.
 FAKETIME = "/usr/$LIB/faketime/libfaketime.so.1"

@@ -1,7 +1,5 @@
 """Seeded random faults that overlap. `--faults`, `--seed` and `--stalls` choose other schedules."""
 
-import pytest
-from framework.patroni.judgement import LostCommits
 from framework.patroni.nemesis import campaign
 from framework.patroni.nemesis.schedule import Schedule, schedules
 from framework.patroni.options import LIGHT, STALLS
@@ -9,8 +7,6 @@ from framework.patroni.scenario import scenario
 
 #: This schedule loses commits with `PG_WITNESS_BUG=old-primary-retakes-key`.
 SHORT = Schedule(seed=127, faults=2)
-#: Whether a schedule meets one of the known defects depends on timing, so this mark is not strict.
-KNOWN_LOSSES = pytest.mark.xfail(raises=LostCommits, strict=False, reason="the losses of test_production.py")
 
 
 def case(schedule, **keywords):
@@ -22,7 +18,7 @@ def cases(config):
     if count := config.getoption("--faults"):
         return [case(it) for it in schedules(seed, count, config.getoption("--stalls"))]
     return [case(SHORT, tier="default"), *map(case, schedules(seed, 30)), case(Schedule(seed + 2, 6, has_stalls=True)),
-            case(Schedule(seed + 3, 6, has_stalls=True), production=True, marks=(KNOWN_LOSSES,))]
+            case(Schedule(seed + 3, 6, has_stalls=True), production=True)]
 
 
 @scenario(**LIGHT, cases=cases)

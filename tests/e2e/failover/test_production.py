@@ -2,18 +2,20 @@
 
 import re
 import socket
+from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 from statistics import median
 
-import pytest
 from framework import clock
-from framework.patroni import early_release, faults, production, stalls
+from framework.patroni import early_release, faults, judgement, production, stalls
+from framework.patroni.application import Application
 from framework.patroni.cluster import await_that
+from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import DATABASE_DISK
-from framework.patroni.judgement import LostCommits
-from framework.patroni.node import RAFT_PORT
+from framework.patroni.installation import PROXY_PORT
+from framework.patroni.node import POSTGRES_PORT, RAFT_PORT
 from framework.patroni.options import LIGHT
 from framework.patroni.production import Production
 from framework.patroni.scenario import scenario
@@ -64,15 +66,38 @@ def test_standby_that_rejoins_during_a_checkpoint_loses_no_commit(s):
         power_cut.enter_context(faults.POWER_CUT(s, old))
 
 
-@pytest.mark.xfail(raises=LostCommits, reason="the driver's cancel request ends the wait for the standby with a success")
-@scenario(**PRODUCTION)
-def test_jdbc_query_timeout_loses_no_commit_if_the_disk_hangs(s):
-    old, new, profile = s.primary(), s.standby(), s.addon(Production)
-    # The monitoring session would prevent the handover.
-    profile.monitoring.kill()
-    stalls.await_reason(s, "armed")
-    with faults.DISK_HANGS(s, old):
+def _start_drivers(s, primary):
+    """Starts each driver with the manual's timeouts, directly and through HAProxy. Returns two with `setQueryTimeout`."""
+    safe, cancelling = [], []
+    for route, host, port in (("direct", primary.machine.address, POSTGRES_PORT), ("proxied", "127.0.0.1", PROXY_PORT)):
+        psycopg = Application(f"psycopg-{route}", s.outside, s.folder, pause_s=0.2)
+        psycopg.conninfo = lambda hosts, port=port: f"{s.conninfo(hosts, port)} {safe_timeouts('psycopg')}"
+        psycopg.patience_s = 600
+        safe += [psycopg, NodeApplication(f"node-{route}", s, port), JdbcApplication(f"jdbc-{route}", s, port)]
+        cancelling.append(JdbcApplication(f"cancelling-{route}", s, port, query_timeout_s=5))
+        for application in (*safe[-3:], cancelling[-1]):
+            application.tell([host])
+            application.start()
+            application.await_writes(1)
+    s.further_applications += [*safe, *cancelling]
+    return cancelling
+
+
+@scenario(**PRODUCTION, fault=faults.DISK_HANGS)
+@scenario(**LIGHT, production=True, fault=faults.PARTITIONED)
+def test_only_a_query_timeout_that_cancels_loses_commits(s, fault):
+    old, new = s.primary(), s.standby()
+    cancelling = _start_drivers(s, old)
+    if s.options.stall_failover:
+        stalls.await_reason(s, "armed")
+    with fault(s, old):
         first_commit(s.proxied, new, clock.now())
+    await_that(lambda: s.well() is new, 150, s.describe)
+    lost = Counter(write.client.rstrip("0123456789") for write in judgement.lost_writes(s))
+    s.seen = dict(lost)
+    assert "cancelling-direct" in lost, "the manual warns of a loss that no longer occurs"
+    for application in cancelling:
+        application.forget()
 
 
 @scenario(**PRODUCTION)

@@ -9,7 +9,7 @@ import java.util.Locale;
 import java.util.concurrent.locks.LockSupport;
 
 /**
- * The writer of application.py with JDBC, HikariCP's default pool, autocommit and a query timeout.
+ * The writer of application.py with JDBC, HikariCP's default pool, and autocommit. A query timeout of 0 is none.
  * Arguments: NAME JOURNAL URL_FILE PAUSE_S QUERY_TIMEOUT_S INSERT.
  */
 record PooledWriter(HikariDataSource pool, PrintStream journal, double pauseS, int timeoutS, String insert) {

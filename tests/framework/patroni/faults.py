@@ -63,6 +63,13 @@ def _pause_machine(s: Cluster, member: Any) -> Iterator[None]:
         yield
 
 
+def _partition(s: Cluster, member: Any) -> Iterator[None]:
+    """The clients still reach the member."""
+    s.step(f"{member}: partitioned from the other members")
+    with member.machine.partitioned([other.machine for other in s.members.values() if other is not member], "drop"):
+        yield
+
+
 def _kill_patroni_and_postgres(s: Cluster, node: Node) -> Iterator[None]:
     with POSTGRES_KILLED(s, node), PATRONI_KILLED(s, node):
         yield
@@ -147,6 +154,7 @@ HOST_FROZEN = Fault("all processes frozen", _between(lambda it: it.pause(), lamb
 HOST_PAUSED = Fault("virtual machine paused", _pause_machine)
 
 UNPLUGGED = Fault("network cable pulled", _between(lambda it: it.isolate("unplug"), lambda it: it.rejoin()))
+PARTITIONED = Fault("partitioned", _partition)
 PACKETS_DROPPED = Fault("packets dropped", _between(lambda it: it.isolate("drop"), lambda it: it.rejoin()))
 PACKETS_REJECTED = Fault("packets rejected", _between(lambda it: it.isolate("reject"), lambda it: it.rejoin()))
 

@@ -1,14 +1,13 @@
 """The production profile: service accounts, block devices, long checkpoints, default drivers, monitoring and a
 distant witness. An empty database on a flat network hides the faults that these reveal."""
 
-from pathlib import Path
 from typing import Any
 
 from framework import paths
 
-from .application import INSERT, Application
-from .cluster import APPLICATION_PASSWORD, await_that
+from .cluster import await_that
 from .device import Device
+from .drivers import JdbcApplication
 from .host import STORE_DIR
 from .node import Node
 from .options import Addon
@@ -17,34 +16,16 @@ from .witness_machine import WitnessMachine
 
 ACCOUNT = "pg-witness"
 ROUND_TRIP_MS, LOSS_PERCENT = 60, 0.5
-QUERY_TIMEOUT_S = 5
 CHECKPOINT_S = 60
 #: A tablespace on a slow device stands for the dirty buffers of a large server.
 SLOW_DISK, SLOW_BYTES_PER_S = "/var/lib/slow", 300_000
 
-_JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("postgresql", "HikariCP", "slf4j-api", "slf4j-nop"))
 _PAGE_BYTES = 8192
 #: A table with one row in each page.
 _PAGES = "CREATE TABLE {name} WITH (fillfactor = 10) {where} AS SELECT repeat('x', 700) AS line FROM generate_series(1, {pages})"
 _MONITORING = """CREATE TEMPORARY TABLE samples (xid bigint, sessions bigint);
 INSERT INTO samples SELECT txid_current(), count(*) FROM pg_stat_activity \\watch 5"""
 _UPDATES = "UPDATE stock SET line = line \\watch 30"
-
-
-class JdbcApplication(Application):
-    """Connects directly to the servers. Apart from the query timeout, the driver and the pool have their defaults."""
-
-    def tell(self, hosts: list[str]) -> None:
-        """A pool reads its URL only once, so a running application is restarted."""
-        super().tell(hosts)
-        if self.process:
-            self.stop()
-            self.start()
-
-    def _command(self) -> list[object]:
-        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", _JARS,
-                Path(__file__).with_name("PooledWriter.java"), self.name, self.journal, self.conninfo_file, self.pause_s,
-                QUERY_TIMEOUT_S, INSERT.format(source="").replace("%s", "?")]
 
 
 class Production(Addon):
@@ -70,9 +51,7 @@ class Production(Addon):
 
     def install(self) -> None:
         s = self.cluster
-        self.jdbc = JdbcApplication("jdbc", s.outside, s.folder, pause_s=1)
-        self.jdbc.conninfo = lambda hosts: (f"jdbc:postgresql://{','.join(hosts)}/{s.database}?targetServerType=primary"
-                                            f"&user={s.role}&password={APPLICATION_PASSWORD}")
+        self.jdbc = JdbcApplication("jdbc", s)
         s.further_applications.append(self.jdbc)
 
     def start_clients(self) -> None:

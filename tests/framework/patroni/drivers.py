@@ -1,0 +1,56 @@
+"""Writers with other drivers than psycopg, and the manual's safe timeouts for each."""
+
+import re
+from pathlib import Path
+
+from framework import paths
+
+from .application import INSERT, Application
+from .cluster import APPLICATION_PASSWORD, Cluster
+from .node import POSTGRES_PORT
+
+_JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("postgresql", "HikariCP", "slf4j-api", "slf4j-nop"))
+_INSERT = INSERT.format(source="")
+
+
+def safe_timeouts(driver: str) -> str:
+    """Returns the settings in the manual's table."""
+    found = re.search(rf"^\| {driver} \| `(.*)` \|$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
+    assert found, f"clients.md has no timeouts for {driver}"
+    return found[1]
+
+
+class JdbcApplication(Application):
+    """Ten threads with HikariCP's defaults. With `query_timeout_s`, they call `setQueryTimeout` instead of using the
+    manual's timeouts."""
+
+    def __init__(self, name: str, s: Cluster, port: int = POSTGRES_PORT, query_timeout_s: int = 0) -> None:
+        super().__init__(name, s.outside, s.folder, pause_s=1)
+        self._query_timeout_s = query_timeout_s
+        timeouts = "" if query_timeout_s else f"&{safe_timeouts('JDBC')}"
+        self.conninfo = lambda hosts: (f"jdbc:postgresql://{','.join(f'{host}:{port}' for host in hosts)}/{s.database}"
+                                       f"?targetServerType=primary&user={s.role}&password={APPLICATION_PASSWORD}{timeouts}")
+
+    def tell(self, hosts: list[str]) -> None:
+        """A pool reads its URL only once, so a running application is restarted."""
+        super().tell(hosts)
+        if self.process:
+            self.stop()
+            self.start()
+
+    def _command(self) -> list[object]:
+        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", _JARS,
+                Path(__file__).with_name("PooledWriter.java"), self.name, self.journal, self.conninfo_file, self.pause_s,
+                self._query_timeout_s, _INSERT.replace("%s", "?")]
+
+
+class NodeApplication(Application):
+    """A pool of node-postgres with the manual's timeouts. That driver connects to only one host."""
+
+    def __init__(self, name: str, s: Cluster, port: int = POSTGRES_PORT) -> None:
+        super().__init__(name, s.outside, s.folder, pause_s=0.2)
+        self.conninfo = lambda hosts: f"postgresql://{s.role}:{APPLICATION_PASSWORD}@{hosts[0]}:{port}/{s.database}"
+
+    def _command(self) -> list[object]:
+        return ["env", f"NODE_PATH={paths.NODE_MODULES}", "node", Path(__file__).with_name("pooled_writer.js"), self.name, self.journal,
+                self.conninfo_file, self.pause_s, safe_timeouts("node-postgres"), _INSERT % ("$1::text", "$2::bigint")]
