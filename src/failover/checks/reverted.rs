@@ -13,8 +13,8 @@ const ALARM_TIME: Duration = Duration::from_secs(3600);
 /// the position of a reverted primary need not decrease.
 const SKIPPED_BYTES_MAX: u64 = 32 << 20;
 
-const ADVICE: &str = "Stop Patroni on the standby, which may have the only copy, and do not \
-    reinitialize it. Then see pg-witness help restoring";
+const ADVICE: &str = "Dump the standby now, because it may have the only copy. Do not restart or \
+    reinitialize it before. Then see pg-witness help restoring";
 
 /// Returns the loss, or else the suspicion of one.
 pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {

@@ -1,0 +1,85 @@
+"""Snapshots of a data node that are restored into a running cluster."""
+
+import subprocess
+
+from framework import paths
+from framework.patroni import faults
+from framework.patroni.cluster import await_that
+from framework.patroni.host import DATA_DIR, SCOPE
+from framework.patroni.options import LIGHT
+from framework.patroni.parts import Program
+from framework.patroni.runbook import Runbook
+from framework.patroni.scenario import scenario
+from framework.patroni.trouble import cluster, page
+
+
+def await_verdict(s, reason):
+    await_that(lambda: cluster(s).get("failover", {}).get("reason") == reason, 60, lambda: page(s, "status.txt"), every_s=0.5)
+
+
+def take_snapshot(s, node):
+    with faults.POSTGRES_FROZEN(s, node):
+        node.host.shell(f"cp -a {DATA_DIR} {DATA_DIR}.snapshot && rm {DATA_DIR}.snapshot/postmaster.pid")
+
+
+@scenario(**LIGHT, segments=[0, 3])
+def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits(s, segments):
+    # The restart skips to the next WAL segment, so only a longer loss lowers the position.
+    primary, standby = s.primary(), s.standby()
+    take_snapshot(s, primary)
+    for _ in range(segments):
+        s.application.await_writes(1)
+        s.query(primary, "SELECT pg_switch_wal()")
+    s.application.await_writes(25)
+    with faults.HOST_KILLED(s, primary):
+        # The runbook discards the commits of the reverted primary.
+        running = [application for application in s.applications() if application.process]
+        for application in running:
+            application.stop()
+        primary.has_application = False
+        primary.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+    await_verdict(s, "primary-reverted")
+    assert s.witness.host.shell("pg-witness status --nagios", check=False).returncode == 2
+    for host in s.members.values():
+        assert "patronictl reinit" not in page(s, "status.txt?verbose", host)
+
+    dump = s.folder / "standby.sql"
+    Runbook(s, "restoring.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
+    rows = {tuple(line.split("\t")[:2]) for line in dump.read_text().splitlines()}
+    assert {(write.client, str(write.id)) for application in running for write in application.acknowledged()} <= rows
+
+    if segments:
+        Runbook(s, "restoring.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
+    else:
+        s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
+        running = [*running, primary.application]
+        for application in set(running):
+            application.forget()
+    for application in running:
+        application.start()
+    assert s.await_well() is (standby if segments else primary)
+
+
+@scenario(**LIGHT)
+def test_copy_that_streams_in_place_of_the_standby_is_reported(s):
+    primary, standby = s.primary(), s.standby()
+    take_snapshot(s, standby)
+    # The witness's host stands for any other.
+    s.configure({"postgresql": {"pg_hba": ["host replication replicator all trust",
+                                           *standby.settings()["bootstrap"]["dcs"]["postgresql"]["pg_hba"]]}})
+    copy = s.witness.host.path("/var/lib/postgresql/copy")
+    subprocess.run(["cp", "-a", standby.host.path(f"{DATA_DIR}.snapshot"), copy], check=True)
+    command = [paths.POSTGRES_BIN / "postgres", "-D", "/var/lib/postgresql/copy", "-c", "listen_addresses=",
+               "-c", "hba_file=/var/lib/postgresql/copy/pg_hba.conf", "-c", "ident_file=/var/lib/postgresql/copy/pg_ident.conf"]
+    server = Program("the copy", lambda: command, s.folder / "copy.log", s.witness.machine, s.step, user="postgres")
+    server.start()
+    # The copy takes the replication slot when the standby's connection is interrupted.
+    with faults.RECEIVER_FROZEN(s, standby):
+        await_that(lambda: s.query(primary, "SELECT host(client_addr) FROM pg_stat_replication WHERE state = 'streaming'")
+                   == s.witness.machine.address, 60, server.log.read_text)
+    await_verdict(s, "writes-lost")
+    assert f"shares its name with a server at {s.witness.machine.address}" in cluster(s)["failover"]["sentence"]
+    assert cluster(s)["writes"]["answer"] == "yes"
+    server.stop()
+    await_verdict(s, "ready")
+    s.await_unchanged(primary)
