@@ -18,7 +18,8 @@ def test_failovers_between_stores(s):
         old.crash()
         s.await_failover(old)
         old.start()
-        s.await_well()
+        # Patroni exits if PySyncObj takes long to reconnect to its store, and systemd restarts it.
+        await_that(lambda old=old: not old.supervise() and s.well(), 120, s.describe)
 
 
 @scenario(raft_leader=rotate("primary", "witness"))
