@@ -51,8 +51,7 @@ impl Observations {
     pub fn trusts_sync_key(&self, path: &str, standby: &str) -> bool {
         let scope = self.scopes.get(&Name::from(path));
         let standby = self.as_standby(path, standby);
-        scope.is_some_and(|it| it.wal.commits_wait)
-            && standby.is_none_or(|it| !it.contradicts_sync_key)
+        scope.is_some_and(|it| it.wal.commits_wait) && standby.is_none_or(|it| !it.may_lack_commits)
     }
 
     /// Returns the position at which the WAL of `standby` had diverged before it took the leader key.

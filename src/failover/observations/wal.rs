@@ -66,8 +66,9 @@ struct ServerHistory {
 /// The state of a server before it took the leader key. Its promotion destroys this evidence.
 #[derive(Debug, Default)]
 pub struct FormerStandby {
-    /// Whether commits were seen not to wait for it although the `sync` key named it.
-    pub contradicts_sync_key: bool,
+    /// Whether commits did not wait for it even if the `sync` key named it, by the old primary's
+    /// settings or reports.
+    pub may_lack_commits: bool,
     /// The position at which its WAL had diverged from the primary's.
     pub diverged_at: Option<u64>,
 }
@@ -189,7 +190,7 @@ impl ServerHistory {
         let advanced = self.received.latest().map(|it| it.at);
         member.wal.sender = self.sender.observe(scope, member, advanced, source.now);
         self.as_standby = FormerStandby {
-            contradicts_sync_key: member.wal.sender.contradicts_sync_key,
+            may_lack_commits: member.wal.sender.contradicts_sync_key || !scope.commits_wait(),
             diverged_at: scope.diverged_at(member),
         };
     }

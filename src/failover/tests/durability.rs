@@ -350,3 +350,14 @@ fn sync_check_that_cannot_run_is_a_warning_and_changes_no_answer() {
     assert!(cluster.failover.sentence.contains("b (in sync)"));
     assert!(cluster.notes[0].is_about(Topic::SyncCheckUnusable));
 }
+
+#[test]
+fn settings_of_the_old_primary_decide_the_loss_although_the_new_one_is_assessed_first() {
+    let (mut history, now) = (History::default(), Instant::now());
+    let mut case = Case::healthy();
+    case.probes[0].1.settings = Some(r#"{"synchronous_commit": "local"}"#.into());
+    case.clone().judged_at(&mut history, now);
+    case.set("leader", "b");
+    case.judged_at(&mut history, now);
+    assert!(!history.observations.trusts_sync_key("/service/orders", "b"));
+}
