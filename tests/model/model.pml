@@ -194,9 +194,9 @@ end:
 
 #ifdef HANDOVER
     /* R8. The Raft leader checks the condition, so the read and the write are one step. */
-    :: d_step { holder == NOBODY && sync_standby ->
+    :: d_step { was_settled ->
         printf("the witness gives the free leader key to the standby\n");
-        write_leader_key(1 - sync_leader) }
+        write_leader_key((1 - sync_leader)) }
 #endif
 
 #ifndef HANDOVER_ONLY

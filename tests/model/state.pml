@@ -81,6 +81,7 @@ bit is_acknowledged;
  * therefore represent any number of attempts, each delayed, repeated or abandoned at any point.
  */
 bit is_settled;         /* R2 and R3 hold. */
+bit was_settled;        /* They held when the leader key was removed, and neither key was written since. */
 bit rewrite_pending;    /* A rewrite of `sync` is under way, with the current version. */
 bit index_is_current;   /* The leader key still has the index that was read before that rewrite. */
 bit delete_pending;     /* A deletion or a handover of the leader key is in flight, with the current index. */
@@ -98,6 +99,11 @@ bit delete_pending;     /* A deletion or a handover of the leader key is in flig
 #define PROMPT_PROMOTION 0
 #else
 #define PROMPT_PROMOTION 1
+#endif
+#ifdef UNSETTLED_CREATION
+#define IGNORES_SETTLING 1
+#else
+#define IGNORES_SETTLING 0
 #endif
 
 #ifdef UNCONDITIONAL_REWRITE
@@ -165,6 +171,7 @@ inline write_leader_key(n) {
     :: holder == NOBODY ->
         holder = n;
         last_holder = n;
+        was_settled = 0;
         /* The Raft leader rejects a creation that was checked before this write. */
         node[1 - n].late_key_write = 0;
         node[0].race_is_current = 0;
@@ -181,6 +188,9 @@ inline write_leader_key(n) {
 }
 
 inline delete_leader_key() {
+#ifdef HANDOVER
+    was_settled = is_settled || IGNORES_SETTLING && sync_standby;
+#endif
     holder = NOBODY;
     unsettle();
     change_index()
@@ -212,6 +222,7 @@ inline outdate(n) {
 
 inline write_sync(new_leader, new_standby) {
     if :: sync_leader != new_leader || sync_standby != new_standby -> unsettle() :: else fi;
+    was_settled = 0;
     sync_leader = new_leader;
     sync_standby = new_standby;
     outdate(0);

@@ -112,6 +112,10 @@ def test_handover_without_a_precondition_loses_a_commit(tmp_path, bug):
     assert HANDOVER in steps and steps[-1].startswith("LOST")
 
 
+def test_creation_of_an_expired_key_loses_a_commit_without_settling(tmp_path):
+    assert counterexample(tmp_path, "HANDOVER UNSETTLED_CREATION")[-1].startswith("LOST")
+
+
 @pytest.mark.parametrize("bug", ["PLACEHOLDER", "KEY_WITHOUT_EXPIRY"])
 def test_other_form_of_handover_leaves_no_leader(tmp_path, bug):
     assert counterexample(tmp_path, f"HANDOVER_ONLY RECOVERY {bug}")[-1].startswith("LEADERLESS")

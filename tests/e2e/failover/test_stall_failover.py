@@ -121,14 +121,27 @@ def test_cut_link_between_the_servers_is_no_silence(s):
 
 
 @scenario(**STALLS, dynamic={"pg_witness": {"stall_timeout": 90}})
+def test_long_stall_of_the_disk_that_pg_witness_shares_causes_a_handover(s):
+    """The primary's member renews the leader key only now and then, so the key may or may not expire."""
+    old, new = _arm(s, "witness")
+    with faults.DISK_HANGS(s, old):
+        failed = s.steps[-1][0]
+        s.endure(80)
+        assert "Start pg-witness and Patroni" not in page(s, "status.txt", new)
+        assert _await_handover(s).time - failed >= 90
+        _expect_failover(s, new, "stalled-disk", failed)
+
+
+@scenario(**STALLS, dynamic={"pg_witness": {"stall_timeout": 40}})
 def test_stall_that_outlasts_the_leader_key_causes_a_handover(s):
     old, new = _arm(s, "witness")
     with faults.DISK_HANGS(s, old):
         failed = s.steps[-1][0]
-        s.observer.await_event("key", failed, 85, subject="leader", value=None)
-        assert "Start pg-witness and Patroni" not in page(s, "status.txt", new)
-        assert _await_handover(s).time - failed >= 90
-        _expect_failover(s, new, "stalled-disk", failed)
+        with faults.DCS_FROZEN(s, old):
+            s.observer.await_event("key", failed, 35, subject="leader", value=None)
+            assert "Start pg-witness and Patroni" not in page(s, "status.txt", new)
+            assert _await_handover(s).time - failed >= 40
+            _expect_failover(s, new, "stalled-disk", failed)
 
 
 @scenario(**STALLS)
