@@ -10,6 +10,7 @@ use pysyncobj::message::{ApplyError, ApplyOutcome};
 
 use super::Driver;
 use crate::failover::Etcd3Clients;
+use crate::member::Member;
 use crate::member::replication::client::StoreView;
 use crate::member::report::store_certificates::ClientConnection;
 use crate::member::report::store_port::WrongProtocol;
@@ -122,7 +123,7 @@ impl Driver {
         let work = async {
             // H20: the client may send its command only once, so wait for a leader to be elected
             // instead of failing.
-            self.led().await;
+            self.until(Member::can_confirm_writes).await;
             let outcome = self
                 .tell(|it| it.submit(command))
                 .ok_or(ExecuteError::Unknown)?;

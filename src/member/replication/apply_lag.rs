@@ -74,6 +74,12 @@ impl Member {
     pub(in crate::member) fn excessive_apply_lag(&self) -> Option<Duration> {
         Some(self.behind()).filter(|behind| *behind >= STORE_BEHIND_TIME)
     }
+
+    /// Returns `true` if a leader is known, and the key-value store is not outdated. Otherwise a
+    /// client's write would time out but take effect, and keep a stalled primary's leader key alive.
+    pub(crate) fn can_confirm_writes(&self) -> bool {
+        self.known_leader().is_some() && self.excessive_apply_lag().is_none()
+    }
 }
 
 #[cfg(test)]

@@ -122,7 +122,7 @@ def test_cut_link_between_the_servers_is_no_silence(s):
 
 @scenario(**STALLS, dynamic={"pg_witness": {"stall_timeout": 90}})
 def test_long_stall_of_the_disk_that_pg_witness_shares_causes_a_handover(s):
-    """The primary's member renews the leader key only now and then, so the key may or may not expire."""
+    """The primary's member can no longer confirm Patroni's writes, and must not keep the leader key alive with them."""
     old, new = _arm(s, "witness")
     with faults.DISK_HANGS(s, old):
         failed = s.steps[-1][0]
