@@ -121,14 +121,21 @@ class Postgres:
         self._step(f"{self.name}: kill -9")
         os.kill(self.postmaster(), signal.SIGKILL)
 
-    def child(self, title):
-        """Returns the process id of the child whose title contains `title`, such as `walreceiver`."""
-        def find():
-            told = subprocess.run(["ps", "-o", "pid=,args=", "--ppid", str(self.postmaster())],
-                                  capture_output=True, text=True)
-            return next((int(line.split()[0]) for line in told.stdout.splitlines() if title in line), None)
+    def find_child(self, title):
+        """Returns the process id of the child whose title contains `title`, such as `walreceiver`, or None."""
+        told = subprocess.run(["ps", "-o", "pid=,args=", "--ppid", str(self.postmaster())], capture_output=True, text=True)
+        return next((int(line.split()[0]) for line in told.stdout.splitlines() if title in line), None)
 
-        return await_that(find, 30, f"the {title} of {self.name}", every_s=0.5)
+    def child(self, title):
+        """Waits until `find_child` finds it."""
+        return await_that(lambda: self.find_child(title), 30, f"the {title} of {self.name}", every_s=0.5)
+
+    def is_shutting_down(self):
+        """Returns whether the postmaster has recorded that state in its lock file."""
+        try:
+            return "stopping" in (self._data / "postmaster.pid").read_text().split()
+        except OSError:
+            return False
 
     def processes(self):
         """Returns the ids of the postmaster and its children, in that order."""

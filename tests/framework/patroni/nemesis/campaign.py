@@ -10,6 +10,7 @@ from framework import clock
 from .. import history, judgement
 from ..cluster import Cluster, await_that
 from ..early_release import releases, state
+from ..production import Production
 from ..stalls import handovers
 from .injector import Injector
 from .schedule import Schedule
@@ -43,7 +44,7 @@ def _await_arming(s: Cluster) -> bool:
 
 
 def _check(s: Cluster) -> list[str]:
-    """Returns the violations. Nobody intervenes after the last repair."""
+    """Returns the violations. After the last repair, the only intervention is to abort a blocked shutdown."""
     violations, repaired = [], clock.now()
     try:
         _await_redundancy(s)
@@ -70,6 +71,9 @@ def _await_redundancy(s: Cluster) -> None:
         awaiting_restart = [node for node in s.nodes.values() if node.supervise()]
         if awaiting_restart:
             return False
+        for profile in (addon for addon in s.addons if isinstance(addon, Production)):
+            profile.abort_blocked_shutdowns()
+            s.seen["aborted_shutdowns"] = profile.aborted_shutdowns
         judgement.alive(s)
         return bool(s.well() and s.leadership() and all(member.votes() for member in s.members.values()))
 
