@@ -54,6 +54,12 @@ def test_single_fault(s: Cluster, role: str, fault: faults.Fault, leader: str, s
         speed_limit("proxied", s.seen["proxied"], published_worst_s(f"{role}: {fault}") + NOISE_S)
 
 
+@scenario(**{**MEASURED, "disks": "separate", "peer": None})
+def test_read_only_disk_that_pg_witness_does_not_share(s: Cluster, leader: str, speed_limit) -> None:
+    measure(s, "primary", faults.DISK_READ_ONLY, leader)
+    speed_limit("proxied", s.seen["proxied"], published_worst_s(f"primary: {faults.POSTGRES_KILLED}") + NOISE_S)
+
+
 def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
     """Injects the fault while the role `leader` leads Raft. `s.seen` receives the seconds."""
     needs_repair = fault not in SELF_HEALING
