@@ -15,6 +15,7 @@ from framework.patroni.failover_time import first_commit
 from framework.patroni.node import POSTGRES_PORT, REST_PORT
 from framework.patroni.options import LIGHT, NEWEST, STALLS, Addon
 from framework.patroni.parts import signal_all
+from framework.patroni.production import Production
 from framework.patroni.scenario import ANY_ROLE, rotate, scenario
 from framework.patroni.stalls import STALL_TIMEOUT_S, attempts, await_reason, handovers
 from framework.patroni.trouble import page
@@ -281,10 +282,10 @@ def test_handover_is_interrupted(s, event):
     assert is_between, s.seen
 
 
-@scenario(**STALLS, **LIGHT, fast_failover=True, tier="benchmark")
+@scenario(**STALLS, **LIGHT, fast_failover=True, production=True, tier="benchmark")
 def test_stall_soak(s, soak_s):
     # It starves the whole host, so no other test may run beside it.
-    # Each round has bulk loads, checkpoints, a freeze of 3 s, and 15 s with four busy processes for each CPU.
+    # Each round has bulk loads, a checkpoint of 30 s, a freeze of 3 s, and 15 s with four busy processes for each CPU.
     primary, _ = _arm(s)
     end = clock.now() + soak_s
     s.seen = {"rounds": 0, "armed": 0}
@@ -292,12 +293,11 @@ def test_stall_soak(s, soak_s):
     while clock.now() < end:
         s.seen["rounds"] += 1
         s.seen["armed"] += stalls.state(s, s.other(primary)).get("armed", False)
-        s.query(primary, "CHECKPOINT")
+        s.addon(Production).begin_busy_checkpoint(primary, seconds=30)
         with faults.DISK_HANGS(s, primary):
             s.endure(3)
         busy = [Process(["timeout", "15", "sh", "-c", "while :; do :; done"], s.folder / "busy.log", primary.machine)
                 for _ in range(4 * os.cpu_count())]
-        s.query(primary, "CHECKPOINT")
         await_that(lambda busy=busy: not any(process.alive() for process in busy), 60, "the busy processes to end")
         # Clusters on one host start their rounds together. Otherwise the starvation would never end, and keep them disarmed.
         s.endure(-clock.now() % 60)
