@@ -5,7 +5,7 @@ use super::output::complain;
 use crate::config::{
     self, ClusterConfig, Config, ConfigSource, DEFAULT_FILE, Env, Source, nearest, shown,
 };
-use crate::disk::{Worker, relocation};
+use crate::disk::{Owner, Worker, relocation};
 use crate::reactor;
 use crate::util::logging;
 
@@ -69,7 +69,15 @@ pub(super) fn with_cluster<T>(
     let worker = Worker::start().map_err(|error| {
         Failure::Failed(format!("cannot start the thread for disk writes: {error}"))
     })?;
-    reactor::block_on(work(cluster, &worker)).map_err(Failure::Failed)
+    let owner = Owner::of(&cluster.data_dir);
+    let result = reactor::block_on(work(cluster, &worker));
+    if let Some(Err(error)) = owner.map(|it| it.restore(&cluster.data_dir)) {
+        complain(&format_args!(
+            "warning: cannot give the files back to the service's account; run chown -R on their directory: {}: {error}",
+            cluster.data_dir.display()
+        ));
+    }
+    result.map_err(Failure::Failed)
 }
 
 /// Returns the cluster `name` of a configuration.
