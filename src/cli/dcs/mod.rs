@@ -12,7 +12,7 @@ use super::arguments::Arguments;
 use super::configured::cluster_named;
 use super::failure::{Failure, UsageError};
 use super::group::Group;
-use super::output::print;
+use super::output::{complain, print};
 use super::password::PasswordSource;
 use super::{options, raft};
 use crate::config::{self, Env, shown};
@@ -141,6 +141,10 @@ async fn carry_out(
     let deletion = command::delete(&key.as_str().into(), &[("prevExist", Value::Bool(true))]);
     let before = group.commit(&leader, deletion).await;
     let before = before.map_err(|why| format!("the deletion is not confirmed: {why}"))?;
+    let value = before.get(&key).and_then(|it| it.get("value")?.as_str());
+    if let Some(consequence) = value.and_then(|it| names::consequence(&key, it)) {
+        complain(&format_args!("warning: {consequence}"));
+    }
     ShownKey::find(&before, &key).map_or_else(missing, |it| Ok(ShownKeys::Deleted(it)))
 }
 

@@ -94,3 +94,18 @@ fn output_has_no_control_characters_and_json_has_the_exact_value() {
         assert_eq!(json["keys"][0]["ttl-s"], 20.0);
     }
 }
+
+#[test]
+fn deleting_a_key_that_protects_the_database_warns() {
+    let recovery = r#"{"member":"pg1","pg_witness_recovery":{}}"#;
+    for (key, value, warns) in [
+        ("initialize", "7311", true),
+        ("config", "{}", true),
+        ("failover", recovery, true),
+        ("failover", r#"{"member":"pg1"}"#, false),
+        ("history", "[]", false),
+    ] {
+        let consequence = names::consequence(&format!("/service/orders/{key}"), value);
+        assert_eq!(consequence.is_some(), warns, "{key} {value}");
+    }
+}
