@@ -69,6 +69,12 @@ pub enum JoinBlocker {
         /// The current leader.
         leader: Address,
     },
+    /// One member of our group now leads a group of its own. Our `add` entry would make its quorum
+    /// depend on us, while we may follow the others, or overwrite its log with ours.
+    SplitOff {
+        /// The only member of that group.
+        leader: Address,
+    },
     /// The group already has a running witness.
     SecondWitness {
         /// The existing witness.
@@ -113,6 +119,13 @@ fn could_commit_removal(group: &GroupStatus) -> bool {
     })
 }
 
+/// Returns a reason not to join if the leader is alone, and our log has further members, the `others`.
+fn split_off(group: &GroupStatus, others: &[Address]) -> Option<JoinBlocker> {
+    let leader = group.leader.clone();
+    let is_split = group.members.len() == 1 && others.iter().any(|it| *it != leader);
+    is_split.then_some(JoinBlocker::SplitOff { leader })
+}
+
 /// Returns a reason not to join if the data nodes already have a witness, because a second one
 /// would only increase the quorum. An operator who wants both can add the second manually.
 fn second_witness(group: &GroupStatus) -> Option<JoinBlocker> {
@@ -150,6 +163,12 @@ impl fmt::Display for JoinBlocker {
             Self::SecondWitness { first, .. } => {
                 write!(f, "the group has a witness already, {first}")
             }
+            Self::SplitOff { leader } => {
+                write!(
+                    f,
+                    "{leader} has left this Raft group, and leads one of its own"
+                )
+            }
             Self::NotCommitting { leader } => {
                 write!(f, "the Raft leader {leader} cannot commit entries")
             }
@@ -185,6 +204,12 @@ impl JoinBlocker {
                     "A cluster needs only one witness, so shut this one down. If it replaces {first}, shut that one down permanently instead; this status then shows how to remove it. Only if both must vote, "
                 ),
                 Some(commands.add_to(leader.as_str())),
+            ),
+            Self::SplitOff { leader } => (
+                format!(
+                    "If {leader} has the right primary, keep Patroni on the other data nodes stopped, and see pg-witness help recovery. To join its group, "
+                ),
+                Some(commands.reset()),
             ),
             Self::NotCommitting { .. } => ("Start the other data nodes".into(), None),
             Self::NeedsUs { .. } => (
@@ -353,7 +378,9 @@ impl Member {
         let acknowledges = !self.is_recovering() || self.eligibility.is_unlisted();
         let is_witness = self.config.etcd3.is_none();
         let second = || second_witness(group).filter(|_| is_witness);
-        let blocker = blocker(group, &self.me, acknowledges).or_else(second);
+        let split = || split_off(group, &self.others()).filter(|_| !self.is_recovering());
+        let blocker = blocker(group, &self.me, acknowledges);
+        let blocker = blocker.or_else(split).or_else(second);
         let asks = blocker.is_none() && self.supervisor.initial_state.is_none();
         self.note_blocker(blocker);
         if asks {

@@ -51,6 +51,16 @@ fn join_is_blocked_unless_all_members_reply_and_the_add_can_commit() {
 }
 
 #[test]
+fn voter_does_not_join_a_sole_member_that_has_left_its_group() {
+    let is_blocked = |members, others: &str| {
+        let others: Vec<_> = others.split(' ').map(address).collect();
+        split_off(&group(members, None, true), &others).is_some()
+    };
+    assert!(is_blocked("A", "A B"));
+    assert!(!is_blocked("A", "A") && !is_blocked("A C", "A B"));
+}
+
+#[test]
 fn removing_an_unresponsive_member_is_suggested_only_if_the_leader_could_commit_the_removal() {
     for (members, partners, offered) in [("A V", "V", true), ("A B V", "B V", false)] {
         let mut group = group(members, Some(("V", None)), true);
