@@ -46,6 +46,8 @@ codes! {
         NotObserved = "not-observed",
         /// No server is a primary.
         NoPrimary = "no-primary",
+        /// This data node has no quorum, and finds no primary. Another host may find one.
+        NoQuorum = "no-quorum",
         /// The primary does not renew the leader key.
         PrimarySilent = "primary-silent",
         /// The holder of the leader key is not promoted yet.

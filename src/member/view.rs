@@ -152,6 +152,12 @@ impl Member {
         leader.cloned()
     }
 
+    /// Returns the time for which we have had no leader.
+    pub(super) fn leaderless_for(&self) -> Duration {
+        let is_led = self.known_leader().is_some() || self.leader_paused_for_disk().is_some();
+        self.since(self.last_led) * u32::from(!is_led)
+    }
+
     /// Returns the leader that peers recently reported during pre-vote but that we cannot reach.
     pub(super) fn unreachable_leader(&self) -> Option<Address> {
         self.pre_vote.leader(self.recent(), self.now).cloned()

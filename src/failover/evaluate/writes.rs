@@ -17,7 +17,8 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     if scope.config.standby_cluster {
         return of_standby_cluster(raft, scope);
     }
-    let is_current = !raft.store_outdated && !raft.is_isolated();
+    let lacks_quorum = raft.is_data_node_without_quorum();
+    let is_current = !raft.store_outdated && !raft.is_isolated() && !lacks_quorum;
     let can_fail_over = standbys
         .iter()
         .any(|it| it.candidacy.ready && scope.has_every_commit(it.server));
@@ -63,6 +64,13 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         };
         return blocked.unwrap_or(yes.since(age_ms));
     }
+    if lacks_quorum && !roles.is_empty() && with(Seen::Unknown).all(is_unreachable) {
+        let why = "From here, no primary is reachable, and this host has no quorum to choose one.";
+        return Writes {
+            since_ms: scope.members.iter().map(|it| it.last_seen_ms).min(),
+            ..Writes::no(WritesReason::NoQuorum, why)
+        };
+    }
     let doubtful = with(Seen::Unknown).next().map(|it| &it.name);
     let unnamed = scope.primary().filter(|_| scope.primary_member().is_none());
     if let Some(name) = doubtful.or(unnamed) {
@@ -73,6 +81,12 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         return Writes::unknown(WritesReason::NotObserved, "No server is known.");
     }
     outage(scope, is_current)
+}
+
+/// Returns `true` if the probes show that no client on this host can have a session on the server.
+fn is_unreachable(server: &Server) -> bool {
+    let probe = server.failed_probe();
+    probe.is_some_and(|it| it.has_result() && !it.is_full())
 }
 
 /// A standby cluster is read-only by design. Its outage is that it receives no writes from its source.

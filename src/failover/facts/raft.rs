@@ -250,6 +250,11 @@ impl Raft {
         self.members.len() > 1 && self.connected_others() == 0
     }
 
+    /// Returns `true` if this member serves a Patroni, and reaches neither a leader nor enough votes.
+    pub fn is_data_node_without_quorum(&self) -> bool {
+        self.etcd3.is_some() && self.leader.is_none() && self.votes_there() < self.needed
+    }
+
     /// Members other than ourselves that we have a link to.
     pub fn connected_others(&self) -> usize {
         let others = self.members.iter().filter(|member| !member.this);

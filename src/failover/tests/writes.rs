@@ -8,6 +8,17 @@ fn without_keys(case: &mut Case) {
     case.remembered = |scope| lose_key(scope, 0, 40);
 }
 
+/// This member runs on the standby b, and both other hosts have lost power.
+pub(super) fn survivor(case: &mut Case) {
+    power_cut(case, 20);
+    case.in_recovery("b", true);
+    case.raft.self_addr = "10.0.0.2:5010".into();
+    (case.raft.members[1].this, case.raft.members[2].this) = (true, false);
+    (case.raft.etcd3, case.raft.leader) = (Some(Etcd3Clients::default()), None);
+    case.unlink("10.0.0.1:5010");
+    case.unlink("10.0.0.9:5010");
+}
+
 /// Each row has `answer/reason` of the writes, and then of the verdict.
 const TABLE: &[Row3] = &[
     ("a healthy cluster", |_| (), "yes/primary yes/ready"),
@@ -155,6 +166,49 @@ const TABLE: &[Row3] = &[
             power_cut(c, 60);
             c.unlink("10.0.0.1:5010");
             c.unlink("10.0.0.2:5010");
+        },
+        "unknown/not-observed unknown/isolated",
+    ),
+    (
+        "a surviving standby",
+        survivor,
+        "no/no-quorum unknown/isolated",
+    ),
+    (
+        "a surviving standby whose keys look new, beside an empty witness",
+        |c| {
+            survivor(c);
+            c.age("leader", 0, 30);
+            c.age("members/a", 0, 30);
+            (c.raft.members[2].connected, c.raft.members[2].no_vote) = (true, true);
+        },
+        "no/no-quorum no/no-quorum",
+    ),
+    (
+        "a survivor that has rebooted, so that no probe has ever worked",
+        |c| {
+            survivor(c);
+            c.probe("b", "unhealthy", "refused");
+            c.probes
+                .iter_mut()
+                .for_each(|it| it.1.has_never_worked = true);
+        },
+        "no/no-quorum unknown/isolated",
+    ),
+    (
+        "a data node that reaches the primary, but no Raft port",
+        |c| {
+            survivor(c);
+            c.probe("a", "healthy", "accepting");
+            c.in_recovery("a", false);
+        },
+        "yes/primary unknown/isolated",
+    ),
+    (
+        "a survivor without probes",
+        |c| {
+            survivor(c);
+            c.probes.clear();
         },
         "unknown/not-observed unknown/isolated",
     ),

@@ -291,6 +291,8 @@ impl Member {
         let (now, wall) = (self.now, reactor::wall_clock());
         let since_epoch = wall.duration_since(UNIX_EPOCH).unwrap_or_default();
         let (outdated, behind) = (self.is_store_outdated(), self.behind());
+        // A leader that steps down reloads its store, which resets the ages of the keys.
+        let unwritten = self.leaderless_for();
         let local = self.local.borrow();
         let lives = local.store.lifetimes(now, since_epoch);
         let rows = lives.filter_map(|life| {
@@ -299,7 +301,7 @@ impl Member {
                 value: life.stored.get("value")?.as_str()?,
                 // Reduce the key's age by the time that our store lags behind the leader's, because
                 // an entry that we have not applied yet may refresh the key.
-                age: life.age.saturating_sub(behind),
+                age: life.age.saturating_sub(behind).max(unwritten),
                 remaining: life.remaining,
                 clock_ahead_ms: life
                     .clock_ahead_ms
