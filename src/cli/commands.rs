@@ -368,19 +368,20 @@ pub const COMMANDS: &[CliCommand] = &[
         forms: &[
             (
                 "CLUSTER",
-                "Show this host's state, the servers and what may be lost.",
+                "Show whether this is the right server, and what may be lost.",
             ),
             (
-                "--accept-loss --primary NAME CLUSTER",
-                "Create a new group from this host's state.",
+                "--accept-loss CLUSTER",
+                "Create a new group, with this server as the primary.",
             ),
         ],
         details: &[
-            "Run the command on one host, and stop pg-witness there before the second form. The new \
-             group keeps Patroni's dynamic configuration and history, and has this host as its only \
-             member until the others join. Hosts with old state must stay off until they are reset.",
-            "The command fails while it reaches a quorum, a member with newer state, or another \
-             primary. See pg-witness help recovery.",
+            "Run the command on the server that is to be the primary, and stop pg-witness there before \
+             the second form. The new group keeps Patroni's dynamic configuration and history from the \
+             newest state that the command reaches, and has this host as its only member until the \
+             others join.",
+            "The command fails while it reaches a quorum or another primary. Without --primary, it \
+             also fails if another server is known to be ahead. See pg-witness help recovery.",
         ],
         options: &[ACCEPT_LOSS, PRIMARY, CONFIG],
         exit_codes: &[],
@@ -404,6 +405,8 @@ pub const COMMANDS: &[CliCommand] = &[
         details: &[
             "Stop the witness first. The command prints the archive directory. The witness then \
              starts empty, and votes after catching up with the data nodes.",
+            "If that ends a quorum, or no other member that replies has a Raft state, a warning shows \
+             how to undo it.",
         ],
         options: &[CONFIG],
         exit_codes: &[],

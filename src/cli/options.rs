@@ -141,8 +141,8 @@ pub const ACCEPT_LOSS: CommandOption = flag(
 /// `--primary`
 pub const PRIMARY: CommandOption = flag(
     "--primary",
-    "Allow only this server, by its name in Patroni, to become the primary. If the DCS serves \
-     several Patroni clusters, list one SCOPE/NAME for each, separated by commas.",
+    "Allow only this server, by its name in Patroni, to become the primary. The default is the server \
+     on this host. If the DCS serves several Patroni clusters, list one SCOPE/NAME for each, separated by commas.",
 )
 .takes(OptionValue::Text("NAME"));
 

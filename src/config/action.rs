@@ -39,7 +39,7 @@ impl ActionKind {
     pub(super) const RECOVER: Self = Self([
         "recover",
         "Too few members are left, with their state and their address, to form a quorum.",
-        "Once you confirm the primary, commits that it lacks and DCS writes that this state lacks are lost.",
+        "This command changes nothing. With --accept-loss, commits that the server lacks are lost, and so are DCS writes that no reachable member has.",
     ]);
     pub(super) const ADD: Self = Self([
         "raft add",

@@ -189,7 +189,7 @@ mod tests {
             directory.path().join("pg-witness.json"),
             Worker::start().unwrap(),
         );
-        // Returns the line that the status would suggest, and the generation of the state.
+        // Returns the line with the current code, and the generation of the state.
         let start = |line: &str| {
             let text = format!(
                 r#"{{"data_dir": "{}", "clusters": [{{{line} "name": "main",
@@ -204,8 +204,9 @@ mod tests {
                 carry_out(&mut config, &worker).await.unwrap();
                 offline::adopt(&config, &worker).await.unwrap();
                 let saved = recover::inspect(&config, &[], &worker).await.unwrap().saved;
-                let line = config.commands.recover().action.unwrap().command;
-                (line + ",", saved.generation().map(|it| it.number()))
+                let reset = config.commands.reset().action.unwrap().command;
+                let line = format!(r#""recover": "{}:NAME","#, reset.split('"').nth(3).unwrap());
+                (line, saved.generation().map(|it| it.number()))
             })
         };
         let (first, _) = start("");

@@ -1,7 +1,8 @@
 //! Serves utility (administrative) requests from operators and other nodes (spec 3.8).
 //!
 //! `members`, `status`, `add`, `remove` and `transfer` behave as in PySyncObj. `update`,
-//! `update_receipt`, `remote`, `remote_state`, `reach` and `knock` are pg-witness extensions.
+//! `update_receipt`, `remote`, `remote_state`, `reach`, `knock` and `saved_state` are pg-witness
+//! extensions.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -11,6 +12,7 @@ use pysyncobj::utility::{MemberTarget, UtilityRequest, set_version_reply};
 use pysyncobj::{Value, command};
 
 use super::Driver;
+use super::recover::transfer;
 use super::uploads::published;
 use crate::appliance::remote;
 use crate::appliance::update::receipt;
@@ -53,6 +55,9 @@ impl Driver {
                 return text(&published(&request, receipt::FILE).await);
             }
             UtilityRequest::RemoteState => return text(&published(&request, remote::STATE).await),
+            UtilityRequest::SavedState(offset) => {
+                return Box::new(transfer::part(&self.local.borrow(), *offset));
+            }
             UtilityRequest::Reach(member, time_ms) => match self.reaches(member, *time_ms).await {
                 Some(is_reached) => is_reached,
                 None => return text(&UtilityRequest::Unknown.outcome(false)),

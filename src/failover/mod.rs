@@ -54,5 +54,6 @@ pub use self::risk::{HostRole, LinkRisk, MachineRisk, Outcome, Risks, WhatIf};
 pub use self::verdict::{FailoverAnswer, Verdict, VerdictReason};
 pub use self::vote::{
     Concern, Evidence, Outlook, Reason, RemedyContext, START_ALL, VoteRefusal, VoteState,
+    restart_to_join,
 };
 pub use self::writes::{Basis, Writes, WritesAnswer, WritesReason};

@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use serde::Serialize;
 
+use super::recovery::confirmed_primary;
 use super::settings::values::integer;
 use super::timelines::{LatestTimeline, switchpoint};
 use super::{Config, Key, Member, MemberKey, Name, Sync};
@@ -61,6 +62,8 @@ pub struct ClusterState {
     pub failsafe_members: Vec<Name>,
     /// The `failover` key.
     pub requested: Option<Requested>,
+    /// The server that `recover` has chosen, until it takes the leader key.
+    pub awaited_primary: Option<Name>,
     /// The number of timelines that have ended.
     pub history: Option<u64>,
     /// The latest timeline that a primary has recorded.
@@ -237,6 +240,8 @@ impl<'a> Rows<'a> {
             sync: self.sync(),
             failsafe_members: failsafe.into_iter().map(Name::from).collect(),
             requested: self.value(Key::Failover).and_then(Requested::parse),
+            awaited_primary: (self.value(Key::Failover).and_then(confirmed_primary))
+                .map(Name::from),
             history: history.and_then(count),
             latest_timeline: LatestTimeline::parse(history.unwrap_or_default()),
             switchpoints: timelines.into_iter().filter_map(ended).collect(),

@@ -16,6 +16,7 @@ mod key;
 mod member;
 mod name;
 pub mod recovery;
+pub mod recovery_record;
 pub mod release;
 pub mod servers;
 pub mod settings;

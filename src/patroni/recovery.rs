@@ -52,6 +52,8 @@ pub struct ServerRecord {
     pub timeline: Option<u64>,
     /// The server's WAL position.
     pub lsn: Option<u64>,
+    /// PostgreSQL's connection URL.
+    pub conn_url: Option<String>,
     /// The URL of Patroni's REST API.
     pub api_url: Option<String>,
 }
@@ -170,6 +172,7 @@ impl ServerRecord {
             role: Some(key.role()),
             timeline: key.timeline(),
             lsn: key.lsn(),
+            conn_url: key.conn_url(),
             api_url: key.api_url(),
         }
     }

@@ -20,7 +20,7 @@ const INDEXES: u64 = 100_000_000_000;
 const TAGS: u64 = 1_000;
 
 /// Identifies a Raft group's history. The default is that of a group that was never recovered.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Generation {
     /// The number of recoveries so far.
     number: u64,
@@ -80,10 +80,16 @@ impl Generation {
         self.number > other.number
     }
 
+    /// Returns the tag for a recovery. Of two independent recoveries, one that keeps the last known
+    /// primary has the greater tag, because that server is likelier to have every commit.
+    pub const fn draw_tag(random: u64, keeps_primary: bool) -> u64 {
+        random % (TAGS / 2) + if keeps_primary { TAGS / 2 } else { 0 }
+    }
+
     /// Returns the first log index of a new generation that replaces this one, or `None` if the
     /// indexes are exhausted.
-    pub fn first_index_of_next(self, random: u64) -> Option<LogIndex> {
-        let range = self.number.checked_add(1)?.checked_mul(TAGS)? + random % TAGS;
+    pub fn first_index_of_next(self, tag: u64) -> Option<LogIndex> {
+        let range = self.number.checked_add(1)?.checked_mul(TAGS)? + tag % TAGS;
         LogIndex::new(range.checked_add(1)?.checked_mul(INDEXES)?)?;
         // A follower's reply may name an index just below the first entry that it retains.
         LogIndex::new(range * INDEXES + 100)

@@ -1,13 +1,19 @@
-//! `pg-witness recover CLUSTER`: rebuilds a Raft group that has lost its quorum from this host's
-//! state (S28, forced recovery).
+//! `pg-witness recover CLUSTER`: rebuilds a Raft group that has lost its quorum, with the server on
+//! this host as the primary (S28, forced recovery).
 //!
+//! * `local`: identifies that server;
 //! * `servers`: asks Patroni's REST API for the current state of each server;
+//! * `standing`: compares the chosen server with the others;
 //! * `report`: the text for the operator.
 
+mod local;
 mod report;
 mod servers;
+mod standing;
 
+use self::local::LocalServer;
 use self::servers::Reports;
+use self::standing::Standing;
 use super::arguments::Arguments;
 use super::configured::with_cluster;
 use super::failure::{Failure, UsageError};
@@ -22,25 +28,19 @@ use crate::driver::recover::{self, Refusal};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RecoverArgs {
     cluster: String,
-    /// The confirmed primaries, separated by commas.
+    /// The primaries, separated by commas, if they are not simply the servers on this host.
     primary: Option<String>,
     accepts_loss: bool,
     pub(super) config: ConfigSource,
 }
 
 pub(super) fn parse(arguments: &mut Arguments) -> Result<RecoverArgs, UsageError> {
-    let args = RecoverArgs {
+    Ok(RecoverArgs {
         cluster: arguments.cluster()?,
         primary: arguments.text(PRIMARY)?,
         accepts_loss: arguments.has(ACCEPT_LOSS),
         config: arguments.config(),
-    };
-    if args.accepts_loss && args.primary.is_none() {
-        return Err(UsageError::new(
-            "name the primary with --primary; without --accept-loss, the command shows the servers",
-        ));
-    }
-    Ok(args)
+    })
 }
 
 pub(super) fn main(config: &Config, args: &RecoverArgs) -> Result<(), Failure> {
@@ -64,21 +64,35 @@ async fn run(
     let reports = Reports::request(&config.probe, cluster, &found.clusters).await;
     print(&report::findings(cluster, &found, &reports));
     found.check(cluster, is_running).map_err(text)?;
-    let names = args.primary.as_deref();
-    let choices = names.map(|names| found.choose(names)).transpose();
-    let choices = choices.map_err(text)?.unwrap_or_default();
+    let local = LocalServer::find(cluster);
+    let names = args.primary.clone();
+    let names = names.or_else(|| local.names(&found.clusters));
+    let choices = names.as_deref().map(|names| found.choose(names));
+    let choices = choices.transpose().map_err(text)?.unwrap_or_default();
     if let Some(conflict) = choices.iter().find_map(|it| reports.conflict(it)) {
         return Err(conflict);
     }
-    print(&report::cost(&found, &choices, &reports));
-    let Some(names) = names.filter(|_| args.accepts_loss) else {
-        print(&report::plan(cluster, names));
+    let standing = |choice| Standing::of(choice, &reports, &local);
+    let standings: Vec<Standing> = choices.iter().map(standing).collect();
+    print(&report::cost(&found, &standings));
+    // Only an explicit name overrides the evidence.
+    let is_wrong = args.primary.is_none() && standings.iter().any(Standing::is_wrong);
+    let Some(names) = names.filter(|_| !is_wrong) else {
+        let advice = report::elsewhere(cluster, &choices);
+        if args.accepts_loss {
+            return Err(advice);
+        }
+        print(&report::unchanged(&advice));
         return Ok(());
     };
+    if !args.accepts_loss {
+        print(&report::plan(cluster, args.primary.as_deref(), &names));
+        return Ok(());
+    }
     if is_running {
         return Err("pg-witness is running on this host; stop it first".into());
     }
-    let recovery = recover::recover(cluster, worker, &found, names).await;
-    print(&report::outcome(cluster, &recovery.map_err(text)?, names));
+    let recovery = recover::recover(cluster, worker, &found, &names).await;
+    print(&report::outcome(cluster, &recovery.map_err(text)?, &names));
     Ok(())
 }

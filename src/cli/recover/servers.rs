@@ -82,7 +82,7 @@ impl Reports {
         };
         let other = shown(choice.cluster.servers.keys().find(is_primary)?);
         Some(format!(
-            "{other} is running as a primary, so promoting {} would cause split brain. Name {other} as the primary, or stop Patroni and PostgreSQL there",
+            "{other} is running as a primary, so promoting {} would cause split brain. Recover on {other}, or stop Patroni and PostgreSQL there",
             shown(&choice.primary)
         ))
     }

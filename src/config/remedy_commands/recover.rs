@@ -4,39 +4,16 @@ use super::{ActionKind, Commands, NAME, RemedyStep};
 use crate::util::text::shell_word;
 
 impl Commands {
-    /// Returns the step that starts a recovery on this host. Its words begin a sentence.
+    /// Returns the step that previews a recovery on this data node.
     pub fn recover(&self) -> RemedyStep {
-        let action = |command| Some(ActionKind::RECOVER.action(&[&self.cluster], command));
-        if !self.are_for_a_board() {
-            return RemedyStep {
-                how: format!("To see what that may lose, {}", self.run()),
-                action: action(self.recover_command("")),
-            };
-        }
-        let Some(code) = &self.code else {
-            return RemedyStep {
-                how:
-                    "Restart this appliance: its status page then shows a line for pg-witness.json"
-                        .into(),
-                action: None,
-            };
-        };
-        let apply = if self.is_remote {
-            format!(
-                "in your copy of pg-witness.json, and send that with {NAME} appliance configure --force"
-            )
-        } else {
-            "in pg-witness.json on its SD card".into()
-        };
+        let command = self.recover_command("");
         RemedyStep {
-            how: format!(
-                "Only the server NAME can then become the primary, and commits that it lacks are lost, so choose the last primary unless another server is ahead; see {NAME} help recovery. Add this line to the cluster {apply}"
-            ),
-            action: action(format!("\"recover\": \"{code}:NAME\"")),
+            how: self.run(),
+            action: Some(ActionKind::RECOVER.action(&[&self.cluster], command)),
         }
     }
 
-    /// Returns the step that starts a recovery on the host of another `member`.
+    /// Returns the step that previews a recovery on the host of another `member`.
     pub fn recover_on(&self, member: &str) -> RemedyStep {
         let command = self.command_elsewhere("recover");
         RemedyStep {
@@ -45,14 +22,20 @@ impl Commands {
         }
     }
 
-    /// Returns the command that recovers the group with `primary` as the confirmed primary.
-    pub fn confirm_recovery(&self, primary: &str) -> String {
-        self.recover_command(&format!(" --accept-loss --primary={}", shell_word(primary)))
+    /// Returns the command that recovers the group. The default `primary` is the server on this host.
+    pub fn confirm_recovery(&self, primary: Option<&str>) -> String {
+        let primary = primary.map(|it| format!(" --primary={}", shell_word(it)));
+        self.recover_command(&format!(" --accept-loss{}", primary.unwrap_or_default()))
     }
 
-    /// Returns the `reset` command for another host, which is assumed to have the package.
-    pub fn reset_elsewhere(&self) -> String {
-        self.command_elsewhere("reset")
+    /// Returns the command that recovers the group on another host, which reports this `version`.
+    /// Returns `None` if that release has no such command.
+    pub fn recover_elsewhere(&self, version: &str) -> Option<String> {
+        let number = version.split(' ').nth(1).unwrap_or_default();
+        let is_too_old = ["0.1.", "0.2.", "0.3."]
+            .iter()
+            .any(|it| number.starts_with(it));
+        (!is_too_old).then(|| self.command_elsewhere("recover --accept-loss --primary NAME"))
     }
 
     fn command_elsewhere(&self, name: &str) -> String {

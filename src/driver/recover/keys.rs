@@ -2,14 +2,15 @@
 //! state. Pure.
 
 use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use pysyncobj::Value;
 use pysyncobj::ids::LogIndex;
 
 use super::Refusal;
 use crate::kv::Store;
-use crate::patroni::leader_path;
 use crate::patroni::recovery::{self, PatroniCluster};
+use crate::patroni::{leader_path, recovery_record};
 use crate::util::bugs::{Bug, planted};
 
 /// The server that the operator has confirmed as the primary of a cluster.
@@ -19,6 +20,13 @@ pub struct Choice<'a> {
     pub cluster: &'a PatroniCluster,
     /// The server's name in Patroni.
     pub primary: String,
+}
+
+impl Choice<'_> {
+    /// Returns `true` if the server was the last primary according to the old state.
+    pub fn is_last_primary(&self) -> bool {
+        self.cluster.last_primary.as_ref() == Some(&self.primary)
+    }
 }
 
 /// Returns the server that `word` names in `cluster`, as `NAME` or `SCOPE/NAME`. Without any
@@ -83,18 +91,24 @@ pub(super) fn choose<'a>(
 }
 
 /// Returns the keys of the recovered state: those of `store` without a lease, with a new `sync` and
-/// `failover` for each choice. The new keys are written by the entry `index` at the time `now`.
+/// `failover` for each choice, and the record of the recovery. The new keys are written by the entry
+/// `index` at the time `now`.
 pub(super) fn recovered(
     store: &Store,
     choices: &[Choice<'_>],
     index: LogIndex,
-    now: f64,
+    now: SystemTime,
 ) -> Vec<(Value, Value)> {
     let keys_of = |choice: &Choice<'_>| choice.cluster.keys_for(&choice.primary);
     let mut written: BTreeMap<String, String> = choices.iter().flat_map(keys_of).collect();
     if planted(Bug::RecoveryKeepsSync) {
         written.clear();
     }
+    let choices = choices.iter().map(|it| (it.cluster, &*it.primary));
+    let record = recovery_record::encode(choices, now);
+    written.extend(record.map(|it| (recovery_record::KEY.into(), it)));
+    let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let now = now.as_secs_f64();
     let is_dropped = |key: &str| written.contains_key(key) || leader_path(key).is_some();
     let kept = store.iter().filter(|(key, stored)| {
         stored.get("expire").is_none() && !key.as_str().is_some_and(is_dropped)
@@ -115,6 +129,7 @@ pub(super) fn recovered(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::patroni::recovery_record::RecoveryRecord;
     use crate::reactor::Instant;
     use crate::util::json::Object;
 
@@ -144,14 +159,14 @@ mod tests {
     fn recover(store: &Store, names: &str) -> Result<Store, String> {
         let clusters = clusters(store, "main");
         let choices = choose(&clusters, names).map_err(|refusal| refusal.to_string())?;
-        let pairs = recovered(store, &choices, LogIndex::FIRST, 1.0);
+        let pairs = recovered(store, &choices, LogIndex::FIRST, UNIX_EPOCH);
         Ok(Store::load(pairs, Instant::now()))
     }
 
     fn values(store: &Store) -> BTreeMap<&str, &str> {
         let pairs = store.iter();
         let texts = pairs.filter_map(|(key, it)| key.as_str().zip(it.get("value")?.as_str()));
-        texts.collect()
+        texts.filter(|it| it.0 != recovery_record::KEY).collect()
     }
 
     #[test]
@@ -168,6 +183,11 @@ mod tests {
             ),
         ];
         assert_eq!(values(&recovered), expected.into());
+        let record = recovered
+            .get(recovery_record::KEY)
+            .and_then(|it| it.get("value")?.as_str());
+        let record = RecoveryRecord::parse(record.unwrap(), "/service/orders").unwrap();
+        assert_eq!((record.from.as_deref(), &*record.to), (Some("pg1"), "pg2"));
         assert!(
             recover(&recovered, "pg1").is_ok(),
             "a mistake can be corrected"

@@ -1,20 +1,21 @@
-//! Rebuilds a Raft group that has lost its quorum from the state of this host: S28 (forced
-//! recovery). The command `recover` and an appliance's configuration use it.
+//! Rebuilds a Raft group that has lost its quorum from the newest state that this host reaches: S28
+//! (forced recovery). The command `recover` and an appliance's configuration use it.
 //!
 //! The new group has this host as its only member, so that it commits at once. The other hosts then
 //! join it as new members.
 //!
 //! * `saved`: the state on disk, with all its entries applied. Pure.
 //! * `keys`: Patroni's keys in that state, and in the new one. Pure.
+//! * `transfer`: copies another member's state to this host.
 //! * `refusal`: the reasons for which the state is left unchanged.
 
 mod keys;
 mod refusal;
 mod saved;
+pub(super) mod transfer;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use pysyncobj::Key;
 use pysyncobj::address::Address;
@@ -28,7 +29,7 @@ use super::run::configured_members;
 use crate::config::ClusterConfig;
 use crate::disk::{self, DiskError, HardState, PeerEvidence, Recovered, VoterStatus, Worker};
 use crate::kv::Setup;
-use crate::member::eligibility::survey::{HostState, obstacle};
+use crate::member::eligibility::survey::{self, HostState, ResetCost};
 use crate::patroni::recovery::PatroniCluster;
 use crate::raft::generation::Generation;
 use crate::raft::local_state;
@@ -38,9 +39,11 @@ use crate::util::limits::STATUS_TIME_MAX;
 
 /// The state of this host, and the replies of the others.
 pub struct Inspection {
-    /// The state on this host's disk.
+    /// The state on this host's disk, which is empty if there is none.
     pub saved: SavedState,
-    /// The Patroni clusters in that state.
+    /// The newest state of another member, if it is newer than that.
+    newer: Option<(Address, SavedState)>,
+    /// The Patroni clusters in the newest state.
     pub clusters: Vec<PatroniCluster>,
     /// The reply at each other address in the log or in the configuration.
     pub peers: Vec<(Address, Result<StatusReply, NoReply>)>,
@@ -57,19 +60,54 @@ pub struct Recovery {
     pub archive: Option<PathBuf>,
 }
 
-/// Reads the local state without changing it, and requests `status` from all known members.
+/// Reads the local state without changing it, and requests the states of all known members.
 ///
 /// # Errors
-/// The state is missing or cannot be read.
+/// No member sends a state, and the local one is missing or cannot be read.
 pub async fn inspect(
     config: &ClusterConfig,
     keys: &[Arc<Key>],
     worker: &Worker,
 ) -> Result<Inspection, Refusal> {
+    let (saved, failure) = match read(config, worker) {
+        Ok(saved) => (saved, None),
+        Err(why) => (SavedState::empty(configured_members(config))?, Some(why)),
+    };
+    let mut inspection = survey(config, keys, saved).await;
+    let mut states = Vec::new();
+    for (address, status) in inspection.replies() {
+        if status.version.starts_with(PG_WITNESS) && Generation::reported_in(status).is_some() {
+            let state = transfer::fetch(address, keys).await;
+            states.extend(state.map(|it| (address.clone(), it)));
+        }
+    }
+    let newest = states.into_iter().max_by_key(|(_, it)| it.recency());
+    inspection.newer = newest.filter(|(_, it)| it.recency() > inspection.saved.recency());
+    inspection.clusters = keys::clusters(&inspection.newest().store, &config.name);
+    let has_other = inspection.newer.is_some() || inspection.unsent().is_some();
+    failure.filter(|_| !has_other).map_or(Ok(inspection), Err)
+}
+
+/// Returns the harm that a `reset` of this host would do, if that is known.
+pub async fn reset_cost(
+    config: &ClusterConfig,
+    keys: &[Arc<Key>],
+    worker: &Worker,
+) -> Option<ResetCost> {
+    let found = survey(config, keys, read(config, worker).ok()?).await;
+    let own = found.saved.host_state(&config.self_addr);
+    survey::reset_cost(&own, &found.hosts()).filter(|_| found.hangs_up(config).is_none())
+}
+
+fn read(config: &ClusterConfig, worker: &Worker) -> Result<SavedState, Refusal> {
     let directory = &config.data_dir;
     let found = disk::read_only(worker, directory)?.map_err(Refusal::Unreadable)?;
     let found = found.ok_or_else(|| Refusal::NoState(directory.clone()))?;
-    let saved = SavedState::of(&found, configured_members(config))?;
+    SavedState::of(&found, configured_members(config))
+}
+
+/// Requests `status` from the members in `saved` and in the configuration.
+async fn survey(config: &ClusterConfig, keys: &[Arc<Key>], saved: SavedState) -> Inspection {
     let mut addresses = configured_members(config);
     addresses.extend(saved.members().iter().cloned());
     let ask = |address: Address| {
@@ -86,21 +124,51 @@ pub async fn inspect(
             reply => peers.push(reply),
         }
     }
-    Ok(Inspection {
-        clusters: keys::clusters(&saved.store, &config.name),
+    Inspection {
         saved,
+        newer: None,
+        clusters: Vec::new(),
         peers,
         own_reply,
-    })
+    }
 }
 
 impl Inspection {
+    /// Returns the state from which the new group starts.
+    pub fn newest(&self) -> &SavedState {
+        self.newer.as_ref().map_or(&self.saved, |(_, state)| state)
+    }
+
+    /// Returns the member that has sent that state, unless it is this host's.
+    pub fn source(&self) -> Option<&Address> {
+        self.newer.as_ref().map(|(member, _)| member)
+    }
+
+    fn hosts(&self) -> Vec<HostState> {
+        let reported = |(address, status)| HostState::reported(address, status);
+        self.replies().map(reported).collect()
+    }
+
+    /// Returns a member that has committed beyond the newest state, and has not sent its own.
+    fn unsent(&self) -> Option<(&Address, &StatusReply)> {
+        let furthest = self.replies().max_by_key(|(_, it)| it.commit_idx);
+        furthest.filter(|(_, it)| it.commit_idx > self.newest().last().index.get())
+    }
+
+    /// Returns a partner that may have another password, and a quorum.
+    fn hangs_up(&self, config: &ClusterConfig) -> Option<&Address> {
+        let found = self.peers.iter().find(|(address, reply)| {
+            config.partner_addrs.contains(address) && matches!(reply, Err(NoReply::Ended(_)))
+        });
+        found.map(|(address, _)| address)
+    }
+
     fn replies(&self) -> impl Iterator<Item = (&Address, &StatusReply)> {
         let peers = self.peers.iter();
         peers.filter_map(|(address, reply)| Some((address, reply.as_ref().ok()?)))
     }
 
-    /// Checks that the group needs a recovery, and that this host has the best state for it.
+    /// Checks that the group needs a recovery, and that no newer state is within reach.
     /// `is_running` is `true` if the local pg-witness has the state open.
     ///
     /// # Errors
@@ -109,7 +177,7 @@ impl Inspection {
         let versions = || self.replies().map(|(_, status)| &status.version);
         let has_store = config.etcd3.is_some() || versions().any(|it| it.ends_with(SERVES_ETCD3));
         if versions().any(|version| !version.starts_with(PG_WITNESS))
-            || (!has_store && self.saved.store.setup() == Some(Setup::Raft))
+            || (!has_store && self.newest().store.setup() == Some(Setup::Raft))
         {
             return Err(Refusal::RaftSetup);
         }
@@ -121,18 +189,17 @@ impl Inspection {
         if is_running && own.is_voter && own.members.iter().eq([me]) {
             return Err(Refusal::Quorum(vec![me.clone()]));
         }
-        let reported = |(address, status)| HostState::reported(address, status);
-        let peers: Vec<HostState> = self.replies().map(reported).collect();
-        if let Some(obstacle) = obstacle(&own, &peers) {
-            return Err(obstacle.into());
+        if let Some(voters) = survey::quorum(&own, &self.hosts()) {
+            return Err(Refusal::Quorum(voters));
         }
-        // A partner with another password may well have a quorum.
-        let hangs_up = self.peers.iter().find(|(address, reply)| {
-            config.partner_addrs.contains(address) && matches!(reply, Err(NoReply::Ended(_)))
-        });
-        hangs_up.map_or(Ok(()), |(address, _)| {
-            Err(Refusal::HangsUp(address.clone()))
-        })
+        if let Some((member, status)) = self.unsent() {
+            return Err(Refusal::NewerState {
+                member: member.clone(),
+                command: config.commands.recover_elsewhere(&status.version),
+            });
+        }
+        let partner = self.hangs_up(config).cloned();
+        partner.map_or(Ok(()), |it| Err(Refusal::HangsUp(it)))
     }
 
     /// Assigns the servers in `names`, which commas separate, to the Patroni clusters.
@@ -165,14 +232,14 @@ pub async fn recover(
     if reread.last() != saved.last() {
         return Err(Refusal::Changed);
     }
-    let start = saved
-        .next_start(reactor::draw())
-        .ok_or(Refusal::Exhausted)?;
+    let keeps_primary = choices.iter().all(Choice::is_last_primary);
+    let tag = Generation::draw_tag(reactor::draw(), keeps_primary);
+    let start = saved.next_start(inspection.newest(), tag);
+    let start = start.ok_or(Refusal::Exhausted)?;
     let archive = archive(config, worker, saved, &found).await?;
 
-    let now = reactor::wall_clock().duration_since(UNIX_EPOCH);
-    let now = now.unwrap_or_default().as_secs_f64();
-    let pairs = keys::recovered(&saved.store, &choices, start.index, now);
+    let (store, now) = (&inspection.newest().store, reactor::wall_clock());
+    let pairs = keys::recovered(store, &choices, start.index, now);
     let checkpoint = saved::first_checkpoint(start, &config.self_addr, pairs);
     let commit = checkpoint.last.1.index;
     // The term comes first, because no entry may have a higher term than the vote. The right to

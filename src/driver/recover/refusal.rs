@@ -7,7 +7,6 @@ use pysyncobj::address::Address;
 
 use crate::disk::DiskError;
 use crate::member::eligibility::recovery::AddressList;
-use crate::member::eligibility::survey::Obstacle;
 use crate::util::format::shown;
 
 /// The reason why the state was not recovered.
@@ -29,8 +28,13 @@ pub enum Refusal {
     AddressTaken(Address),
     /// These members form a quorum.
     Quorum(Vec<Address>),
-    /// This member has a newer state.
-    NewerState(Address),
+    /// A member has a newer state, and has not sent it.
+    NewerState {
+        /// The member's address.
+        member: Address,
+        /// The command that recovers the group there, unless its release has none.
+        command: Option<String>,
+    },
     /// This partner closes the connection without a reply.
     HangsUp(Address),
     /// The name is not that of exactly one known server.
@@ -50,22 +54,13 @@ impl From<DiskError> for Refusal {
     }
 }
 
-impl From<Obstacle> for Refusal {
-    fn from(obstacle: Obstacle) -> Self {
-        match obstacle {
-            Obstacle::Quorum(voters) => Self::Quorum(voters),
-            Obstacle::NewerState(member) => Self::NewerState(member),
-        }
-    }
-}
-
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disk(error) => error.fmt(f),
             Self::Unreadable(why) => write!(
                 f,
-                "the Raft state cannot be read: {why}. If pg-witness is running, stop it and try again; otherwise recover on another host"
+                "the Raft state cannot be read: {why}. If pg-witness is running, stop it and try again; otherwise start pg-witness on a host that has its state"
             ),
             Self::NoState(directory) => write!(
                 f,
@@ -88,10 +83,13 @@ impl fmt::Display for Refusal {
                 "a quorum exists: {}. Run pg-witness on all these hosts, and follow its status. To replace their group nevertheless, stop pg-witness on them first",
                 AddressList(voters)
             ),
-            Self::NewerState(member) => write!(
-                f,
-                "{member} has a newer Raft state. Recover on that host, or stop its pg-witness to give that state up"
-            ),
+            Self::NewerState { member, command } => {
+                write!(f, "{member} has a newer Raft state, but has not sent it, which release 0.4.0 or earlier cannot do. Upgrade pg-witness there, or stop it to give that state up, and try again")?;
+                command.as_ref().map_or(Ok(()), |command| write!(
+                    f,
+                    ". Alternatively, recover on that host, with the server that is to be the primary as NAME, and then follow the status here. On an appliance, add the line from its status page to pg-witness.json on its SD card. Elsewhere, stop pg-witness, run this command, and start it again: {command}"
+                ))
+            }
             Self::HangsUp(partner) => write!(
                 f,
                 "{partner} closes the connection without a reply, and may have a quorum. Use the same Raft password as that host, stop the program on that port, or correct partner_addrs"

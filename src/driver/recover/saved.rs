@@ -3,11 +3,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use pysyncobj::address::Address;
-use pysyncobj::ids::{Entry, EntryId, Term};
+use pysyncobj::ids::{Entry, EntryId, LogIndex, Term};
 use pysyncobj::{Value, command};
 
 use super::Refusal;
-use crate::disk::{Checkpoint, HardState, Recovered, StoredEntry, VoterStatus};
+use crate::disk::{Checkpoint, Condition, HardState, Recovered, StoredEntry, VoterStatus};
 use crate::kv::{Store, call_of};
 use crate::member::eligibility::survey::HostState;
 use crate::raft::epoch::{EpochId, EpochTerm};
@@ -22,7 +22,7 @@ use crate::reactor::Instant;
 /// `TERM_JUMP_MAX`, so a larger value would soon keep it from joining.
 const TERM_JUMP: u64 = 1_000_000;
 
-/// A member's state on disk.
+/// A member's Raft state.
 pub struct SavedState {
     log: Log,
     /// The keys after all entries. An entry that is not known to be committed may have been
@@ -55,6 +55,30 @@ impl SavedState {
         })
     }
 
+    /// Returns the state of a host that has none.
+    pub(super) fn empty(members: Members) -> Result<Self, Refusal> {
+        let nothing = Recovered {
+            hard_state: None,
+            checkpoint: None,
+            entries: Vec::new(),
+            commit: None,
+            condition: Condition::Fresh,
+            set_aside: false,
+        };
+        Self::of(&nothing, members)
+    }
+
+    /// Returns a key by which the newer of two states is the greater: Raft's rule for an election,
+    /// within one generation.
+    pub(super) fn recency(&self) -> (Option<u64>, Term, LogIndex) {
+        let last = self.last();
+        (
+            self.generation().map(Generation::number),
+            last.term,
+            last.index,
+        )
+    }
+
     /// Returns the ID of the last log entry.
     pub fn last(&self) -> EntryId {
         self.log.last().entry_id()
@@ -76,7 +100,7 @@ impl SavedState {
         self.written
     }
 
-    pub(super) fn host_state(&self, me: &Address) -> HostState {
+    pub(in crate::driver) fn host_state(&self, me: &Address) -> HostState {
         let hard = &self.hard_state;
         HostState {
             address: me.clone(),
@@ -87,19 +111,20 @@ impl SavedState {
         }
     }
 
-    /// Returns the ID of the new group's first entry. Its generation replaces ours, and any that we
-    /// have seen replace ours.
-    pub(super) fn next_start(&self, random: u64) -> Option<EpochId> {
-        let (hard, last) = (&self.hard_state, self.log.last().term);
-        let seen = hard.diverged.as_ref().and_then(Generation::replacing);
-        let generation = seen.or(self.generation()).unwrap_or_default();
-        let term = hard.term.max(last.term).get().checked_add(TERM_JUMP)?;
+    /// Returns the ID of the new group's first entry. Its generation replaces ours, that of the
+    /// `newest` state, and any that we have seen replace ours.
+    pub(super) fn next_start(&self, newest: &Self, tag: u64) -> Option<EpochId> {
+        let seen = self.hard_state.diverged.as_ref();
+        let generation = seen.and_then(Generation::replacing);
+        let generation = generation.max(newest.generation()).unwrap_or_default();
+        let terms = [self, newest].map(|it| it.hard_state.term.max(it.last().term));
+        let term = terms.into_iter().max()?.get().checked_add(TERM_JUMP)?;
         Some(EpochId {
             term: EpochTerm {
-                epoch: hard.epoch.max(last.epoch),
+                epoch: self.hard_state.epoch.max(self.log.last().term.epoch),
                 term: Term::new(term)?,
             },
-            index: generation.first_index_of_next(random)?,
+            index: generation.first_index_of_next(tag)?,
         })
     }
 }
@@ -146,7 +171,6 @@ pub(super) fn first_checkpoint(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::Condition;
 
     #[test]
     fn uncommitted_entry_is_applied_but_does_not_reduce_the_age() {

@@ -94,6 +94,9 @@ impl Vacancy {
         if scope.config.paused {
             return paused_without_primary(scope, standbys, &cause);
         }
+        if let Some(verdict) = awaited_primary(scope, &cause) {
+            return verdict;
+        }
         let names = standbys.ready_names();
         let (but, then) = if before.is_empty() {
             (", and", ";")
@@ -126,6 +129,22 @@ impl Vacancy {
         let why = format!("{cause}{before}{then} {names} can take over.");
         Verdict::not_now(reason, &Diagnosis::without_remedy(why)).if_overdue(overdue)
     }
+}
+
+/// Returns the verdict while the DCS keeps the leader key for the server that `recover` has chosen.
+fn awaited_primary(scope: &Scope, cause: &str) -> Option<Verdict> {
+    let name = scope.keys.awaited_primary.as_ref()?;
+    let why = format!("{cause}, and recover allows only {name} to become one.");
+    let advice = format!(
+        "Start Patroni on {name}, and follow the status there. To choose another server, run patronictl failover --candidate NAME"
+    );
+    let no = Verdict::no(VerdictReason::NoPrimary, &Diagnosis::new(&why, advice));
+    let is_present = scope.members.iter().any(|it| it.name == *name && !it.stale);
+    Some(if is_present {
+        Verdict::not_now(VerdictReason::NoPrimary, &Diagnosis::without_remedy(why)).if_overdue(no)
+    } else {
+        no
+    })
 }
 
 fn without_dcs(primary: &Server) -> Verdict {

@@ -43,7 +43,7 @@ pub enum Concern {
     NotDialled,
     /// A member that this witness dials answers its questions, and closes each link.
     NotListed,
-    /// A member of a group that `recover` has replaced is running.
+    /// A member of another group is running, and should be reset.
     OldMember,
     /// A partner's address leads to this witness itself.
     OwnAddress,
@@ -175,7 +175,7 @@ impl Concern {
                 format!("{about} responds to {subject}, but does not list it as a member.")
             }
             Self::OldMember => format!(
-                "{about} runs with the state of an old Raft group, and is ignored. Two old members can form a quorum and cause split brain."
+                "{about} runs with the state of another Raft group, and is ignored. Two groups can cause split brain."
             ),
             Self::OwnAddress => format!(
                 "The partner {about} is {subject} itself: its configuration may be a data node's."
@@ -277,9 +277,7 @@ impl Concern {
             Self::NotListed => {
                 "Write self_addr on this host exactly as it is in the partner_addrs of the other members"
             }
-            Self::OldMember => {
-                "Stop Patroni on that host, and reset its Raft state: see pg-witness help recovery"
-            }
+            Self::OldMember => "Follow the status on that host; see pg-witness help recovery",
             Self::OwnAddress => {
                 "Set self_addr to this host's address, list the data nodes in partner_addrs, and restart"
             }

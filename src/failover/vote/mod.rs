@@ -20,6 +20,11 @@ const NEW_CARD: &str = "While all data nodes are up, replace the SD card: write 
 /// The remedy while members are unreachable for an unknown reason.
 pub const START_ALL: &str = "Bring up all data nodes, and check the network between the members";
 
+/// Returns the remedy for a member that the Raft group has removed.
+pub fn restart_to_join(subject: &str) -> String {
+    format!("Restart {subject}, which then asks to be added")
+}
+
 /// What a remedy needs to know of this witness.
 #[derive(Debug, Clone, Copy)]
 pub struct RemedyContext<'a> {
@@ -221,7 +226,7 @@ impl Reason {
         let commands = context.commands;
         let repair = commands.repair_card();
         let subject = commands.subject();
-        let restart = format!("Restart {subject}, which then asks to be added");
+        let restart = restart_to_join(subject);
         let (advice, step) = match self {
             // The address may be that of the other machine alone: then this one cannot take its place.
             Self::AddressTaken if commands.are_for_a_board() => (
@@ -243,10 +248,11 @@ impl Reason {
                 "Reduce the I/O load, or replace the disk. Voting resumes when the write completes",
                 None,
             ),
-            Self::Replaced => (
-                "PostgreSQL on a data node follows the new group's primary after a reset, and loses any commits that this primary lacks. To join the new group, ",
+            Self::Replaced if commands.are_for_a_data_node() => (
+                "If this server has been a primary, a reset can lose the commits that only it has: first save them, as pg-witness help recovery shows under \"When an old member returns\". To join the other group, ",
                 Some(commands.reset()),
             ),
+            Self::Replaced => ("To join the other group, ", Some(commands.reset())),
             Self::Diverged => (
                 "If the data nodes' DCS contents are correct, ",
                 Some(commands.reset()),

@@ -59,9 +59,7 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         Reason::Replaced,
         "replaced",
         Level::Alarm,
-        "PostgreSQL on a data node follows the new group's primary after a reset, and loses any \
-         commits that this primary lacks. To join the new group, stop this witness and run: \
-         pg-witness reset orders",
+        "To join the other group, stop this witness and run: pg-witness reset orders",
     ),
     (
         Reason::Diverged,

@@ -1,5 +1,5 @@
-//! Decides from the reachable members' states whether a Raft group must be recovered, and from whose
-//! state: S28 (forced recovery). Pure.
+//! Decides from the reachable members' states whether a Raft group must be recovered, and what a
+//! `reset` costs: S28 (forced recovery). Pure.
 //!
 //! `recover` and the advice in the status share this decision, so that the status never suggests a
 //! recovery that the command would refuse.
@@ -74,28 +74,41 @@ impl HostState {
     }
 }
 
-/// A reason not to recover the group from the local state.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Obstacle {
-    /// These members form a quorum.
-    Quorum(Vec<Address>),
-    /// This member has committed entries beyond the end of the local log.
-    NewerState(Address),
-}
-
-/// Returns the reason not to recover from the state `own`, given the `peers` that have replied.
-pub fn obstacle(own: &HostState, peers: &[HostState]) -> Option<Obstacle> {
+/// Returns the voters of a quorum among `own` and the `peers` that have replied. A sole member is no
+/// quorum here, so that it may repeat its recovery.
+pub fn quorum(own: &HostState, peers: &[HostState]) -> Option<Vec<Address>> {
     let hosts: Vec<&HostState> = peers.iter().chain([own]).collect();
     // The members of an empty log are only configured ones, and any other log would replace them.
     let are_all_empty = !hosts.iter().any(|host| host.has_data());
     let views = hosts.iter().filter(|host| are_all_empty || host.has_data());
     let mut quorums = views.filter_map(|host| host.quorum(&hosts));
-    // A sole member may repeat its recovery, for example to name another primary.
-    if let Some(voters) = quorums.find(|voters| voters.iter().any(|it| *it != own.address)) {
-        return Some(Obstacle::Quorum(voters));
+    quorums.find(|voters| voters.iter().any(|it| *it != own.address))
+}
+
+/// The harm that a `reset` does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResetCost {
+    /// The other members have a quorum only with this one.
+    EndsQuorum,
+    /// No peer that has replied has a Raft state.
+    LastCopy,
+}
+
+/// Returns the harm of emptying the state `own`, if there is any.
+pub fn reset_cost(own: &HostState, peers: &[HostState]) -> Option<ResetCost> {
+    let emptied = HostState {
+        index: LogIndex::FIRST.get(),
+        is_voter: false,
+        ..own.clone()
+    };
+    if !own.has_data() {
+        None
+    } else if !peers.iter().any(HostState::has_data) {
+        Some(ResetCost::LastCopy)
+    } else {
+        let ends_quorum = quorum(own, peers).is_some() && quorum(&emptied, peers).is_none();
+        ends_quorum.then_some(ResetCost::EndsQuorum)
     }
-    let newest = peers.iter().max_by_key(|peer| peer.index)?;
-    (newest.index > own.index).then(|| Obstacle::NewerState(newest.address.clone()))
 }
 
 #[cfg(test)]
@@ -115,9 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn recovery_is_refused_only_for_a_quorum_or_a_newer_state() {
-        let quorum = |names: &str| Some(Obstacle::Quorum(names.split(' ').map(address).collect()));
-        let newer = |name| Some(Obstacle::NewerState(address(name)));
+    fn recovery_is_refused_only_for_a_quorum() {
+        let quorum = |names: &str| Some(names.split(' ').map(address).collect::<Vec<_>>());
         let of_all = |name, index| host(name, "A B W", index);
         let recovered = Generation::default().first_index_of_next(0).unwrap().get();
         let led_with = |name| HostState {
@@ -128,13 +140,13 @@ mod tests {
             (of_all("A", 50), vec![], None),
             (of_all("A", 50), vec![of_all("B", 1), of_all("W", 1)], None),
             (of_all("A", 50), vec![of_all("B", 40)], quorum("A B")),
-            (of_all("A", 1), vec![of_all("B", 40)], newer("B")),
+            (of_all("A", 1), vec![of_all("B", 40)], None),
             (of_all("A", 1), vec![led_with("W")], quorum("B W")),
             // A leader that only empty members follow cannot commit.
-            (of_all("A", 1), vec![led_with("A")], newer("B")),
+            (of_all("A", 1), vec![led_with("A")], None),
             // The addresses have changed.
             (of_all("C", 50), vec![host("D", "A B W D", 50)], None),
-            (of_all("C", 50), vec![of_all("B", 51)], newer("B")),
+            (of_all("C", 50), vec![of_all("B", 51)], None),
             (
                 of_all("A", 50),
                 vec![host("B", "B", recovered)],
@@ -143,7 +155,29 @@ mod tests {
             (host("A", "A", recovered), vec![of_all("B", 50)], None),
             (of_all("A", recovered), vec![of_all("B", 50)], None),
         ] {
-            assert_eq!(obstacle(&own, &peers), expected, "{own:?} {peers:?}");
+            assert_eq!(super::quorum(&own, &peers), expected, "{own:?} {peers:?}");
+        }
+    }
+
+    #[test]
+    fn reset_costs_a_quorum_that_needs_this_member_or_the_last_copy() {
+        use ResetCost::{EndsQuorum, LastCopy};
+        let of_all = |name, index| host(name, "A B W", index);
+        let recovered = Generation::default().first_index_of_next(0).unwrap().get();
+        for (index, peers, expected) in [
+            (50, vec![of_all("B", 50), of_all("W", 50)], None),
+            (50, vec![of_all("B", 50)], Some(EndsQuorum)),
+            (50, vec![of_all("B", 50), of_all("W", 1)], Some(EndsQuorum)),
+            (50, vec![of_all("W", 1)], Some(LastCopy)),
+            (50, vec![], Some(LastCopy)),
+            (1, vec![], None),
+            (50, vec![host("B", "B", recovered), of_all("W", 50)], None),
+        ] {
+            assert_eq!(
+                reset_cost(&of_all("A", index), &peers),
+                expected,
+                "{peers:?}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Selects the next step for an `etcd3:` group that has no quorum: S28 (forced recovery).
 //!
 //! A membership change cannot commit then, and a `reset` may erase the last copy of Patroni's `sync`
-//! key. The step is therefore a recovery, on the host that has the newest state.
+//! key. The step is therefore a recovery, on the server that is to be the primary.
 
 use pysyncobj::address::Address;
 use pysyncobj::utility::SERVES_ETCD3;
@@ -12,7 +12,7 @@ use crate::failover::{Reason, Remedy};
 use crate::kv::Setup;
 use crate::member::Member;
 use crate::member::eligibility::recovery::AddressList;
-use crate::member::eligibility::survey::{HostState, Obstacle, obstacle};
+use crate::member::eligibility::survey::{HostState, quorum};
 use crate::member::peers::table::LastStatus;
 
 impl Member {
@@ -32,11 +32,9 @@ impl Member {
         let reports = self.current_reports()?;
         let own = self.host_state();
         let peers: Vec<HostState> = reports.iter().map(|it| it.host.clone()).collect();
-        let newer = match obstacle(&own, &peers) {
-            Some(Obstacle::Quorum(_)) => return None,
-            Some(Obstacle::NewerState(peer)) => Some(peer),
-            None => None,
-        };
+        if quorum(&own, &peers).is_some() {
+            return None;
+        }
         let is_sole_voter = reason.is_none() && own.members.len() == 1;
         if is_sole_voter || self.eligibility.looks_like_first_deployment() || !self.uses_etcd3() {
             return None;
@@ -46,32 +44,24 @@ impl Member {
                 "Wait a few seconds for the other members, and check the status again".into(),
             );
         }
-        // A data node has a shell, so it is preferred to a witness with the same state.
+        let advice = self.first_steps(&peers)
+            + " run pg-witness recover on the server that is to be the primary";
+        let commands = &self.config.commands;
+        if self.config.etcd3.is_some() {
+            let advice = format!("{advice}. To see whether that is this server, ");
+            return Some(Remedy::new(&advice, Some(commands.recover())));
+        }
         let data_nodes = reports
             .iter()
             .filter(|it| it.version.ends_with(SERVES_ETCD3));
-        let best = data_nodes.map(|it| &it.host).max_by_key(|it| it.index);
-        let least = newer
-            .as_ref()
-            .and_then(|newer| peers.iter().find(|it| it.address == *newer));
-        let least = least.map_or(self.commit().get(), |it| it.index);
-        let defers = newer.is_some() || self.config.etcd3.is_none();
-        let data_node = best.filter(|it| defers && it.index >= least);
-        let start = self.first_steps(&peers);
-        let commands = &self.config.commands;
-        Some(match (data_node, newer) {
-            (Some(HostState { address, .. }), _) => Remedy::new(
-                &format!("{start} rebuild the Raft group from the state of {}. To see what that may lose, ", self.named(address.as_str())),
-                Some(commands.recover_on(address.as_str())),
+        let likeliest = data_nodes.map(|it| &it.host);
+        let likeliest = likeliest.max_by_key(|it| (self.may_be_primary(&it.address), it.index));
+        Some(match likeliest.map(|it| it.address.as_str()) {
+            Some(server) => Remedy::new(
+                &format!("{advice}. To see whether that is {}, ", self.named(server)),
+                Some(commands.recover_on(server)),
             ),
-            (None, Some(witness)) => format!(
-                "{start} rebuild the Raft group from the newest state: follow the status of {witness}"
-            )
-            .into(),
-            (None, None) => Remedy::new(
-                &format!("{start} rebuild the Raft group from the state of this host. "),
-                Some(commands.recover()),
-            ),
+            None => format!("{advice}, never on the witness").into(),
         })
     }
 
@@ -96,20 +86,6 @@ impl Member {
         advice + "If that is impossible, and no other host has a quorum,"
     }
 
-    /// Returns `true` if this witness has lost its state, and its vote would give the only surviving
-    /// data node a quorum. No other server is left that could be the primary.
-    pub(super) fn is_adoption_enough(&self) -> bool {
-        let reports = self.current_reports().unwrap_or_default();
-        let peers: Vec<HostState> = reports.iter().map(|it| it.host.clone()).collect();
-        let adopted = HostState {
-            is_voter: true,
-            ..self.host_state()
-        };
-        self.config.etcd3.is_none()
-            && matches!(peers.as_slice(), [survivor] if survivor.has_data())
-            && matches!(obstacle(&adopted, &peers), Some(Obstacle::Quorum(_)))
-    }
-
     /// Returns the last `status` of each member and partner that still replies. Returns `None` while
     /// a connected member has yet to send its first.
     fn current_reports(&self) -> Option<Vec<&LastStatus>> {
@@ -127,7 +103,7 @@ impl Member {
         Some(reports)
     }
 
-    fn members_and_partners(&self) -> Vec<Address> {
+    pub(in crate::member) fn members_and_partners(&self) -> Vec<Address> {
         let mut all = self.others();
         let partners = self.config.partner_addrs.iter();
         all.extend(partners.filter(|it| !self.is_member(it)).cloned());
@@ -146,7 +122,7 @@ impl Member {
 
     /// Returns `true` if anything shows that Patroni uses this group through `etcd3:`, and no member
     /// is a Patroni with `raft:`.
-    fn uses_etcd3(&self) -> bool {
+    pub(in crate::member) fn uses_etcd3(&self) -> bool {
         let peers = self.members_and_partners();
         let serves = |peer| {
             let last = self.peers.last_status(peer);

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use pysyncobj::address::Address;
 
-use crate::failover::{Reason, Remedy, RemedyContext};
+use crate::failover::{Reason, Remedy, RemedyContext, restart_to_join};
 use crate::member::Member;
 use crate::util::format::{ms, seconds};
 
@@ -49,18 +49,17 @@ impl Member {
 
     /// Returns the action with which an operator can resolve `reason`.
     pub(in crate::member) fn remedy(&self, reason: Reason) -> Remedy {
-        let may_adopt = || self.with_remedy_context(None, |context| context.may_adopt);
-        let prefers_adoption =
-            reason == Reason::Recovering && may_adopt() && self.is_adoption_enough();
-        if !prefers_adoption && let Some(remedy) = self.remedy_without_quorum() {
+        if let Some(remedy) = self.remedy_without_quorum() {
             return remedy;
         }
         let of_blocker = || Some(self.joining.blocker()?.remedy(&self.config.commands));
+        let restart = || Remedy::from(restart_to_join(self.config.commands.subject()));
         let specific = match reason {
             Reason::NoMember => self
                 .remedy_while_unlisted()
                 .or_else(of_blocker)
-                .or_else(|| self.remedy_without_leader(reason)),
+                .or_else(|| self.remedy_without_leader(reason))
+                .or_else(|| self.uses_etcd3().then(restart)),
             Reason::OtherGroup => self.remedy_without_leader(reason),
             Reason::Recovering => self
                 .remedy_while_unlisted()
@@ -92,6 +91,7 @@ impl Member {
             member: member.map(Address::as_str),
             are_all_reachable: reachability.are_all_reachable(),
             may_adopt: is_settled
+                && !self.uses_etcd3()
                 && reachability.absent().next().is_some()
                 && self.peers_that_omit_us().is_empty(),
         })

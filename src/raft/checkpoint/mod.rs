@@ -113,7 +113,8 @@ pub fn encode(log: &Log, applied: LogIndex, store: &Store) -> Checkpoint {
     }
 }
 
-fn entry_value(stored: &StoredEntry) -> Value {
+/// Returns the pickled form of a log entry.
+pub fn entry_value(stored: &StoredEntry) -> Value {
     let Entry { id, command } = &stored.entry;
     let items = [
         Value::Bytes(command.clone()),
@@ -167,7 +168,8 @@ fn state_of(value: &Value) -> Option<CheckpointState> {
     })
 }
 
-fn stored_entry(value: &Value) -> Option<StoredEntry> {
+/// Reads the result of [`entry_value`].
+pub fn stored_entry(value: &Value) -> Option<StoredEntry> {
     let [command, index, term, epoch] = value.as_seq()? else {
         return None;
     };

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use pg_witness::driver::recover;
 use pg_witness::util::limits::{KV_BYTES_MAX, MEMBERS_MAX, UNAPPLIED_ENTRIES_MAX};
 use pysyncobj::ids::Entry;
 use pysyncobj::message::Message;
@@ -50,6 +51,27 @@ async fn votes(a: &Fake, t: u64) -> bool {
     a.drain()
         .iter()
         .any(|m| matches!(m, Message::ResponseVote { .. }))
+}
+
+#[test]
+fn recover_receives_a_full_store_with_its_uncommitted_entries() {
+    run(async {
+        let (rig, here) = (Rig::new(), addresses());
+        let (witness, leader, _) = linked(&rig, &here).await;
+        for i in 2..7 {
+            store(&witness, &leader, large(i, 1_000_000)).await;
+        }
+        leader.append(5, id(6, 5), &[large(7, 9)], 6);
+        until("entry 7", async || witness.raft().last_index == 7).await;
+        let [survivor] = addresses();
+        let survivor = rig.config(&survivor, &[&here[0]]);
+        let found = recover::inspect(&survivor, &[], &rig.worker).await.unwrap();
+        assert_eq!(found.source(), Some(&here[0]));
+        assert_eq!(
+            (found.newest().last(), found.newest().store.len()),
+            (id(7, 5), 6)
+        );
+    });
 }
 
 #[test]

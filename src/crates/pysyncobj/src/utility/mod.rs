@@ -45,6 +45,8 @@ pub enum UtilityRequest {
     Reach(Address, u64),
     /// Tests whether the PostgreSQL server with this name in Patroni responds; for pg-witness alone.
     Knock(String),
+    /// Asks for the node's Raft state, from this byte on; for pg-witness alone.
+    SavedState(u64),
     /// Anything else.
     Unknown,
 }
@@ -151,6 +153,7 @@ impl UtilityRequest {
             Some("remote") => ProgramPart::from_items(items).map_or(Self::Unknown, Self::Remote),
             Some("remote_state") => Self::RemoteState,
             Some("update_receipt") => Self::UpdateReceipt,
+            Some("saved_state") => count(argument).map_or(Self::Unknown, Self::SavedState),
             Some("knock") => match argument.and_then(Value::as_str) {
                 Some(server) => Self::Knock(server.chars().take(300).collect()),
                 None => Self::Unknown,
@@ -181,6 +184,7 @@ impl UtilityRequest {
             Self::UpdateReceipt => write!(text, " UPDATE_RECEIPT "),
             Self::Reach(member, _) => write!(text, " REACH {member}"),
             Self::Knock(server) => write!(text, " KNOCK {server}"),
+            Self::SavedState(offset) => write!(text, " SAVED_STATE {offset}"),
             Self::Unknown => write!(text, " UNKNOWN"),
         };
         text
@@ -223,6 +227,10 @@ impl Encode for UtilityRequest {
             Self::Knock(server) => {
                 w.str("knock");
                 w.str(server);
+            }
+            Self::SavedState(offset) => {
+                w.str("saved_state");
+                w.uint(*offset);
             }
             // Never constructed for sending: it would crash a Python node (H2). Every
             // node answers `status`.

@@ -2,7 +2,6 @@
 //! what `status` says. That must lead to a quorum of all hosts that are present.
 
 use pg_witness::config::Bootstrap;
-use pg_witness::driver::offline;
 use pg_witness::reactor::simulated;
 use pg_witness::transport::utility_client::ask;
 use pysyncobj::address::Address;
@@ -51,11 +50,11 @@ impl World {
             ensure(decisions.steps.len() < STEPS_MAX, || {
                 format!("S28: {row}: the advice does not end: {:?}", decisions.steps)
             })?;
-            // Without a data node or any state, only the servers or their backups can help.
-            if present == [2] && fates[2] == Empty {
+            // Without a data node, only the servers or their backups can help.
+            if present == [2] {
                 let remedy = self.status_of(&cluster.hosts[2])["failover"]["remedy"].to_string();
-                let is_explicit =
-                    remedy.contains("Start the member") || remedy.contains("help recovery");
+                let steps = ["Start the member", "help recovery", "never on the witness"];
+                let is_explicit = steps.iter().any(|it| remedy.contains(it));
                 ensure(is_explicit, || format!("S28: {row}: {remedy}"))?;
                 break;
             }
@@ -205,6 +204,9 @@ impl World {
             "recover" => {
                 let host =
                     &cluster.hosts[argument(1).map_or(n, |it| host_at(it.as_str()).unwrap())];
+                ensure(host.config.etcd3.is_some(), || {
+                    format!("S28: a recovery on the witness: {remedy}")
+                })?;
                 self.stop_host(host, false);
                 let result = self.run_recover(host);
                 ensure(result.is_ok(), || {
@@ -214,21 +216,8 @@ impl World {
                 self.start_host(host);
             }
             "reset" => self.run_reset(&cluster.hosts[n]),
-            "adopt" => {
-                let host = &cluster.hosts[n];
-                self.stop_host(host, false);
-                self.offline(host, async |config, worker| {
-                    offline::adopt(config, worker).await.unwrap()
-                });
-                self.start_host(host);
-            }
-            "raft add" | "raft remove" => {
-                let change = if name == "raft add" {
-                    UtilityRequest::Add
-                } else {
-                    UtilityRequest::Remove
-                };
-                let request = change(MemberTarget::Address(argument(1).unwrap()));
+            "raft remove" => {
+                let request = UtilityRequest::Remove(MemberTarget::Address(argument(1).unwrap()));
                 let (member, keys) = (argument(0).unwrap(), self.registry.keys().to_vec());
                 self.complete(&cluster.hosts[n], async move {
                     ask(&member, &keys, request, seconds(20)).await
@@ -240,19 +229,12 @@ impl World {
                 self.start_host(&cluster.hosts[n]);
                 return Ok("bootstrap: join".into());
             }
-            _ => {
-                let other = remedy
-                    .split_once("follow the status of ")
-                    .and_then(|(_, it)| host_at(it));
-                let other = other.filter(|other| *other != n);
-                let other =
-                    other.ok_or_else(|| Violation::always(format!("S28: a dead end: {remedy}")))?;
-                let verdict = self.status_of(&cluster.hosts[other])["failover"].clone();
-                ensure(verdict["action"].is_object(), || {
-                    format!("S28: {remedy}, which is {verdict}")
-                })?;
-                return self.take_step(cluster, other, &verdict, decisions);
+            _ if remedy.starts_with("Restart ") => {
+                self.stop_host(&cluster.hosts[n], false);
+                self.start_host(&cluster.hosts[n]);
+                return Ok("restart".into());
             }
+            _ => return Err(Violation::always(format!("S28: a dead end: {remedy}"))),
         }
         Ok(name.into())
     }
