@@ -18,7 +18,7 @@ use super::failure::{Failure, UsageError};
 use super::options::{
     ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, CONFIRM_WITHIN, FORCE, OPERATOR_KEY, PASSWORD_FILE,
 };
-use super::output::print;
+use super::output::{complain, print};
 use super::raft;
 use super::upload::Port;
 use crate::appliance::remote::request::Operation;
@@ -141,8 +141,29 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
             trial.confirm(&exchange).await
         }
         Action::Adopt => exchange.send(&port, Operation::Adopt(name)).await,
-        _ => exchange.send(&port, Operation::Reset(name)).await,
+        _ => {
+            let receipt = exchange.send(&port, Operation::Reset(name)).await?;
+            if let Some(harm) = harm_of_reset(&status) {
+                complain(&format_args!(
+                    "warning: {harm}. An appliance cannot undo a reset. Start the other members, or run pg-witness recover on the server that is to be the primary; with raft:, see pg-witness help recovery"
+                ));
+            }
+            Ok(receipt)
+        }
     }
+}
+
+/// Returns the harm of resetting the member that has reported `status`, if there is any.
+fn harm_of_reset(status: &StatusReply) -> Option<&'static str> {
+    if is_needed_for_quorum(status) {
+        return Some(
+            "the Raft group has no quorum without this appliance, so Patroni may demote the primary",
+        );
+    }
+    let is_alone = status.partners.iter().all(|it| !it.connected);
+    (status.has_vote && is_alone).then_some(
+        "this may have been the last copy of the Raft state, because the appliance reaches no other member",
+    )
 }
 
 /// Returns `true` if the group has a quorum with this voter, but none without it.

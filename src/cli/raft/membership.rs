@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use pysyncobj::address::Address;
 use pysyncobj::command;
+use pysyncobj::ids::majority_of;
 use pysyncobj::utility::{MemberTarget, MembersReply, UtilityRequest};
 
 use super::transfer::{check_leader, transfer};
 use crate::cli::group::{Group, POLL_INTERVAL, REQUEST_TIME};
+use crate::cli::output::complain;
 use crate::reactor::{Instant, Timer};
 use crate::util::limits;
 
@@ -42,6 +44,38 @@ pub(super) async fn remove(
     }
     let request = UtilityRequest::Remove(MemberTarget::Address(member.clone()));
     change(group, node, request, |reply| !lists(reply, member)).await
+}
+
+/// Warns if the group has a quorum, and would lose it by adding or removing `member`.
+pub(super) async fn warn_of_quorum(
+    group: &Group<'_>,
+    node: &Address,
+    member: &Address,
+    adds: bool,
+) {
+    let Ok(MembersReply(members)) = group.members(node).await else {
+        return;
+    };
+    let is_quorum = |connected: &[bool]| {
+        connected.iter().filter(|it| **it).count() >= majority_of(connected.len())
+    };
+    let before: Vec<bool> = members.iter().map(|it| it.connected).collect();
+    let others = members.iter().filter(|it| it.address != *member);
+    let mut after: Vec<bool> = others.map(|it| it.connected).collect();
+    after.extend(adds.then_some(false));
+    let is_change = before.len() != after.len();
+    if !is_change || !is_quorum(&before) || is_quorum(&after) {
+        return;
+    }
+    if !adds {
+        complain(&format_args!(
+            "warning: without {member}, the members that {node} reaches are no quorum, so this change ends it. To restore the quorum, start a member that is down, and then undo the change with raft add {node} {member}"
+        ));
+    } else if group.status(member).await.is_err() {
+        complain(&format_args!(
+            "warning: {member} does not reply, so this change ends the quorum. To restore it, start that member or another that is down. You can then undo the change with raft remove {node} {member}"
+        ));
+    }
 }
 
 /// Sends `request` to `node` until a committed member list satisfies `is_done`.

@@ -125,6 +125,7 @@ async fn carry_out(order: &Args, node: &Address, group: &Group<'_>) -> Result<Sh
         RaftQuestion::Status => return Ok(ShownReply::Status(Box::new(group.status(node).await?))),
         RaftQuestion::Members => return Ok(ShownReply::Members(group.members(node).await?)),
         RaftQuestion::Add(member) => {
+            membership::warn_of_quorum(group, node, member, true).await;
             let added = membership::add(group, node, member).await;
             (UtilityRequest::Add(target(member)), added)
         }
@@ -133,6 +134,7 @@ async fn carry_out(order: &Args, node: &Address, group: &Group<'_>) -> Result<Sh
         }
         RaftQuestion::Remove(member) => {
             membership::check_listed(member, node, &group.members(node).await?)?;
+            membership::warn_of_quorum(group, node, member, false).await;
             let removed = membership::remove(group, node, member).await;
             (UtilityRequest::Remove(target(member)), removed)
         }
