@@ -86,10 +86,10 @@ fn recent_failover(assessed: &ScopeAssessment) -> Option<String> {
     let last = scope.failovers.last();
     let last =
         last.filter(|it| it.from == Some(previous.to_string()) && it.to == primary.to_string())?;
-    let kind = if last.trigger == Some(Trigger::Switchover) {
-        "switchover"
-    } else {
-        "failover"
+    let kind = match last.trigger {
+        Some(Trigger::Switchover) => "switchover",
+        Some(Trigger::Recovery) => return None,
+        _ => "failover",
     };
     (is_recent || assessed.failover.reason == VerdictReason::FailedOver)
         .then(|| format!(" after a successful {kind} to {primary}"))

@@ -53,6 +53,8 @@ codes! {
         Crash = "crash",
         /// Patroni was stopped, and shut PostgreSQL down.
         Shutdown = "shutdown",
+        /// An operator ran `recover`. The primary may be the same as before.
+        Recovery = "recovery",
     }
 }
 
@@ -64,6 +66,7 @@ impl Trigger {
             Self::ManualFailover,
             Self::Crash,
             Self::Shutdown,
+            Self::Recovery,
         ];
         all.into_iter().find(|trigger| trigger.as_str() == code)
     }
@@ -250,6 +253,9 @@ impl Failover {
                 "This was a switchover, which an operator requested.".into()
             }
             (Some(Trigger::ManualFailover), _) => "An operator requested this failover.".into(),
+            (Some(Trigger::Recovery), _) => {
+                "An operator ran recover after the loss of the quorum.".into()
+            }
             (Some(Trigger::Crash), _) => format!(
                 "Patroni on {from} gave up the leader key without a request, as it does when PostgreSQL crashes."
             ),

@@ -1,7 +1,7 @@
 //! Passes Patroni's member keys and leader keys from the key-value store to `Primaries`, logs each
 //! change of primary, and schedules the saving of completed failovers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
@@ -16,6 +16,7 @@ use crate::member::Member;
 use crate::member::event::BackgroundTask;
 use crate::member::replication::{early_release, sync_check};
 use crate::member::state::Servers;
+use crate::patroni::recovery_record::{self, RecoveryRecord};
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::timelines::switchpoint;
 use crate::patroni::{
@@ -25,6 +26,7 @@ use crate::probe::Target;
 use crate::raft::local_state::Freed;
 use crate::reactor;
 use crate::util::format::shown;
+use crate::util::limits::GONE_SERVER_TIME;
 
 impl Member {
     /// Returns the recent changes of primary, oldest first, including those saved before a restart.
@@ -51,6 +53,29 @@ impl Member {
             && self.servers.known_zones.is_settled()
             && self.servers.primaries.is_settled();
         self.servers.scanned_at_change = is_settled.then_some(held);
+    }
+
+    /// Probes the servers of the old group after a recovery, and while an old member runs. One of them
+    /// may be a second primary.
+    pub(in crate::member) fn recall_old_servers(&mut self) {
+        let servers = self.postgres_servers();
+        let paths: BTreeSet<&str> = servers.iter().map(|it| &*it.path).collect();
+        for path in paths {
+            let recovery = last_recovery(&self.local.borrow().store, path);
+            let is_wanted = |it: &RecoveryRecord| {
+                let age = reactor::wall_clock().duration_since(it.at);
+                age.unwrap_or_default() < GONE_SERVER_TIME || !self.old_members().is_empty()
+            };
+            for server in recovery
+                .filter(is_wanted)
+                .into_iter()
+                .flat_map(|it| it.others)
+            {
+                if self.servers.primaries.remember(server, self.now) {
+                    self.wakers.servers_changed.notify(usize::MAX);
+                }
+            }
+        }
     }
 
     /// Returns `true` if a PostgreSQL primary may run on the host of `member`, that is, if the
@@ -210,6 +235,13 @@ impl Member {
     }
 }
 
+fn last_recovery(store: &Store, path: &str) -> Option<RecoveryRecord> {
+    RecoveryRecord::parse(
+        store.get(recovery_record::KEY)?.get("value")?.as_str()?,
+        path,
+    )
+}
+
 struct StoreRecords<'a>(&'a Store, &'a History);
 
 impl StoreRecords<'_> {
@@ -219,6 +251,10 @@ impl StoreRecords<'_> {
 }
 
 impl LossRecords for StoreRecords<'_> {
+    fn recovery(&self, path: &str) -> Option<RecoveryRecord> {
+        last_recovery(self.0, path)
+    }
+
     fn request(&self, path: &str) -> Option<Trigger> {
         let request = Requested::parse(self.value(path, Key::Failover)?)?;
         Trigger::of_request(&request, reactor::wall_clock())

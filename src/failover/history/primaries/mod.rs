@@ -14,6 +14,7 @@ use litemap::LiteMap;
 use self::primary::{Primary, failover, taken_at};
 use super::{Failover, FailoverCause, Trigger};
 use crate::failover::{Scope, Server};
+use crate::patroni::recovery_record::RecoveryRecord;
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::{Name, ReportedRole, Sync};
 use crate::raft::local_state::Freed;
@@ -68,6 +69,9 @@ pub trait LossRecords {
 
     /// Returns the `sync` key, without its standbys while the sync check has not confirmed them.
     fn sync(&self, path: &str) -> Option<Sync>;
+
+    /// Returns the last recovery of a cluster.
+    fn recovery(&self, path: &str) -> Option<RecoveryRecord>;
 
     /// Returns `true` if the `sync` key could be trusted for `standby` before it took the leader key.
     fn trusts_sync_key(&self, path: &str, standby: &str) -> bool;
@@ -204,6 +208,14 @@ impl Primaries {
             changes.push((path.clone(), PrimaryChange::Found(holder)));
             changes.push((path, PrimaryChange::Complete(first.into())));
         }
+        for (path, key) in keys {
+            if let Some(recovery) = self.new_recovery(path, key, records) {
+                changes.retain(|(it, change)| {
+                    **it != **path || !matches!(change, PrimaryChange::Complete(_))
+                });
+                changes.push(((*path).into(), PrimaryChange::Complete(recovery.into())));
+            }
+        }
         for (_, change) in &mut changes {
             if let PrimaryChange::Complete(failover) = change {
                 failover.number = self
@@ -214,6 +226,60 @@ impl Primaries {
             }
         }
         changes
+    }
+
+    /// Returns the entry for a recovery whose primary now runs, unless the history has reached its time.
+    fn new_recovery(
+        &self,
+        path: &str,
+        key: &LeaderKey<'_>,
+        records: &dyn LossRecords,
+    ) -> Option<Failover> {
+        let recovery = records.recovery(path)?;
+        let from = recovery.from.as_deref().unwrap_or(key.holder);
+        let entry = Failover {
+            timeline: key.timeline,
+            at: recovery.at,
+            trigger: Some(Trigger::Recovery),
+            ..failover(path, Some(from), key.holder)
+        };
+        let mut changes = self.failovers.iter().filter(|it| it.from.is_some());
+        let is_recorded = changes.any(|it| it.path == entry.path && it.at >= entry.at);
+        let is_tracked = self.scopes.contains_key(path);
+        (key.is_promoted && key.holder == recovery.to && is_tracked && !is_recorded)
+            .then_some(entry)
+    }
+
+    /// Returns the key prefix and the holder of each leader key that was seen to be renewed `within`
+    /// this time.
+    pub fn renewing(&self, within: Duration, now: Instant) -> impl Iterator<Item = (&str, &str)> {
+        self.scopes.iter().filter_map(move |(path, primary)| {
+            let age = now.saturating_duration_since(primary.refreshed?);
+            Some((
+                &**path,
+                primary.holder.as_deref().filter(|_| age <= within)?,
+            ))
+        })
+    }
+
+    /// Treats a server as recently removed, unless it or its address is known. Returns `true` if it is new.
+    pub fn remember(&mut self, server: PostgresServer, now: Instant) -> bool {
+        let mut known = self.servers.values().map(|it| &it.latest);
+        let is_known = known.any(|it| {
+            it.path == server.path && (it.name == server.name || it.conn_url == server.conn_url)
+        });
+        let is_new =
+            !is_known && server.conn_url.is_some() && self.servers.len() < STATUS_SERVERS_MAX;
+        if is_new {
+            let key = (server.path.clone(), server.name.clone());
+            let removed = KnownServer {
+                latest: server,
+                gone: Some(now),
+                unreplicated: None,
+            };
+            self.servers.insert(key, removed);
+        }
+        is_new
     }
 
     fn keep(&mut self, failover: Failover) {

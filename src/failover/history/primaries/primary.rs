@@ -31,7 +31,7 @@ pub(super) struct Primary {
     /// The leader key's last known write timestamp. A new value means that the key was refreshed.
     updated: f64,
     /// When the most recent holder was last seen to refresh the leader key.
-    refreshed: Option<Instant>,
+    pub(super) refreshed: Option<Instant>,
     /// Whether the leader key expired or was deleted, and when.
     pub(super) freed: Option<(Freed, Instant)>,
     /// The last WAL position that the leader key's most recent holder reported.

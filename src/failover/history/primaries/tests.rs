@@ -30,10 +30,15 @@ struct FixedRecords {
     /// The creation time of a leader key that was handed over.
     handover: Option<f64>,
     request: Option<Trigger>,
+    recovery: Option<RecoveryRecord>,
     report: Option<(ReportedRole, bool)>,
 }
 
 impl LossRecords for FixedRecords {
+    fn recovery(&self, _: &str) -> Option<RecoveryRecord> {
+        self.recovery.clone()
+    }
+
     fn request(&self, _: &str) -> Option<Trigger> {
         self.request
     }
@@ -422,4 +427,26 @@ fn handover_is_recognized_although_the_last_renewal_was_not_observed() {
     let expected =
         "2 PRIMARY of main: pg1 -> pg2, timeline 2, 10 s without a primary, stalled-disk";
     assert_eq!(watch.history().last().unwrap(), expected);
+}
+
+#[test]
+fn recovery_is_recorded_once_also_if_the_primary_stays_the_same() {
+    for to in ["pg1", "pg2"] {
+        let mut watch = Watch::new();
+        watch.see(0, "pg1", Some(1), None);
+        watch.records.recovery = Some(RecoveryRecord {
+            at: wall(20),
+            from: Some("pg1".into()),
+            to: to.into(),
+            others: Vec::new(),
+        });
+        watch.see(21, "", None, None);
+        watch.see(22, to, Some(2), None);
+        watch.see(23, to, Some(2), None);
+        let entries = watch.primaries.failovers().skip(1);
+        let entries: Vec<_> = entries
+            .map(|it| (&*it.to, it.trigger, it.loss.kind))
+            .collect();
+        assert_eq!(entries, [(to, Some(Trigger::Recovery), LossKind::Unknown)]);
+    }
 }
