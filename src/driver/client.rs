@@ -11,7 +11,7 @@ use pysyncobj::message::{ApplyError, ApplyOutcome};
 use super::Driver;
 use crate::failover::Etcd3Clients;
 use crate::member::Member;
-use crate::member::replication::client::StoreView;
+use crate::member::replication::client::{FencedView, StoreView};
 use crate::member::report::store_certificates::ClientConnection;
 use crate::member::report::store_port::WrongProtocol;
 use crate::net::tls::PeerCertificate;
@@ -45,6 +45,11 @@ impl Driver {
     /// contradicted our committed entries (S2, committed entries are permanent).
     pub fn view_store<T>(&self, read: impl FnOnce(StoreView<'_>) -> T) -> Option<T> {
         self.member.borrow().view_store(read)
+    }
+
+    /// Calls `read` if this member is replaced, and a Patroni must give up its primary (S28).
+    pub fn view_fenced<T>(&self, read: impl FnOnce(FencedView<'_>) -> T) -> Option<T> {
+        self.member.borrow().view_fenced(read)
     }
 
     /// Updates the etcd client counters that the status reports.

@@ -46,6 +46,7 @@ impl Driver {
         match background_task {
             BackgroundTask::Verify(peer) => Box::pin(self.verify(peer)),
             BackgroundTask::Refresh(peer) => Box::pin(self.refresh(peer)),
+            BackgroundTask::CompareGroups(peer) => Box::pin(self.compare_groups(peer)),
             BackgroundTask::QueryPendingMember(node) => Box::pin(async move {
                 self.consider_pending_member(&node).await;
             }),

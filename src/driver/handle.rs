@@ -45,7 +45,7 @@ impl Driver {
     /// Returns `true` if a leader's log conflicts with our committed entries (S2, committed entries
     /// are permanent).
     pub fn has_diverged(&self) -> bool {
-        self.ask(Member::has_diverged)
+        self.ask(|it| it.has_diverged() && !it.is_replaced())
     }
 
     /// Returns the current term if this member is the Raft leader.

@@ -115,6 +115,9 @@ impl Driver {
     pub(super) async fn find_leader(&self, limit: Duration) -> Option<(Address, MembersReply)> {
         let (keys, mut search) = self.ask(|it| (it.keys(), it.leader_search()));
         while let Some(node) = search.ask() {
+            if self.ask(|it| it.is_of_other_generation(&node)) {
+                continue;
+            }
             let reply = ask_members(&node, &keys, limit).await;
             self.tell(|it| it.note_responder(&node, reply.as_ref().err()));
             let Ok(reply) = reply else { continue };

@@ -34,6 +34,7 @@ impl Driver {
         let (keys, asked) = (self.ask(Member::keys), Instant::now());
         let reply = ask_extended_status(peer, &keys, limit).await.map(|status| {
             self.tell(|it| it.note_peer_certificates(peer, status.certificates.as_deref()));
+            self.tell(|it| it.compare_groups(peer, &status));
             status.reply
         });
         self.tell(|it| it.record_request_result(peer, asked, reply.as_ref().err()));
@@ -60,6 +61,9 @@ impl Driver {
         drop(answers);
         let mut told = BTreeMap::new();
         while let Ok((peer, status)) = said.recv().await {
+            if self.ask(|it| it.is_of_other_generation(&peer)) {
+                continue;
+            }
             let ends = is_enough(&peer, &status);
             told.insert(peer, status);
             if ends {
@@ -79,6 +83,15 @@ impl Driver {
         let was_linked = self.ask(|it| it.is_connected(&peer));
         let status = self.ask_peer(&peer, limits::REFRESH_TIME_MAX).await.ok();
         self.tell(|it| it.on_refreshed(&peer, was_linked, status.as_ref()));
+    }
+
+    /// Checks whether a peer belongs to another group. The reply affects nothing else.
+    pub(super) async fn compare_groups(self: Rc<Self>, peer: Address) {
+        let keys = self.ask(Member::keys);
+        if let Ok(status) = ask_extended_status(&peer, &keys, limits::STATUS_TIME_MAX).await {
+            self.tell(|it| it.compare_groups(&peer, &status));
+            self.tell(|it| it.rejects_status(&peer, &status.reply));
+        }
     }
 
     /// Refreshes the cached `status` of connected peers where it is outdated. Waits until the

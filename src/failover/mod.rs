@@ -42,8 +42,8 @@ pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::{Candidacy, evaluate};
 pub use self::facts::{
     Counters, Disk, DiskFault, Etcd3Clients, Facts, LogState, Probe, Raft, RaftMember, RaftState,
-    RefusalCause, RevertedWal, Role, Scope, Seen, Server, StoreCertificates, StoreClient,
-    SyncResult, SyncState, WriteChecks, WriteObservation,
+    RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
+    StoreClient, SyncResult, SyncState, WriteChecks, WriteObservation,
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};

@@ -69,6 +69,8 @@ codes! {
         StorePortUnusable = "store-port-unusable",
         /// This member refuses a request that Patroni needs.
         StoreRefuses = "store-refuses",
+        /// `recover` has left two Raft groups.
+        TwoGroups = "two-groups",
         /// This member reaches no other member.
         Isolated = "isolated",
         /// The vote of this member is needed, and is withheld.

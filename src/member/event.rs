@@ -88,6 +88,8 @@ pub enum BackgroundTask {
     Verify(Address),
     /// Requests a member's `status` for display only.
     Refresh(Address),
+    /// Requests the `status` of a peer without a connection, which may belong to another group.
+    CompareGroups(Address),
     /// Requests an unknown node's `status`, to check whether it belongs to our Raft group.
     QueryPendingMember(Address),
     /// Queries this candidate and our leader, to detect a partition between them (S22, partial

@@ -30,6 +30,12 @@ pub async fn serve(
 ) -> io::Result<()> {
     let _counted = Counted::new(service);
     send(stream, HEAD.into()).await?;
+    if let Some(header) = service.fenced_header(Some(keys)) {
+        // Nothing changes until a reset, and Patroni's copy is valid only while the watch lasts.
+        let created = response::watch_created(header);
+        send(stream, chunk(&format!("{created}\n"))).await?;
+        return left(stream).await;
+    }
     let mut next = from;
     let mut is_new = true;
     let mut opened = None;

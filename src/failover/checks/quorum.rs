@@ -359,7 +359,8 @@ fn remedy(raft: &Raft, lost: usize) -> Remedy {
     let removal = removals.next().filter(|_| helps).cloned();
     let mut disks = raft.members.iter().filter_map(RaftMember::disk_diagnosis);
     let disk = disks.next().and_then(|it| it.remedy().cloned());
-    disk.or(removal).unwrap_or_else(|| advice.into())
+    let rival = raft.rival.as_ref().map(|it| it.remedy.clone());
+    rival.or(disk).or(removal).unwrap_or_else(|| advice.into())
 }
 
 /// Returns the advice for the members that are not connected.

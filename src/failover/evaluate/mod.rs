@@ -9,6 +9,7 @@
 mod candidates;
 mod no_standby;
 mod takeover;
+mod two_groups;
 mod vacancy;
 mod writes;
 
@@ -74,7 +75,8 @@ fn assess(
     let (raft, path, deadline) = (&facts.raft, &scope.path, scope.config.failover_time());
     let candidacies = candidates::consider(raft, &scope);
     let standbys = Standbys::new(&scope, &candidacies);
-    let verdict = takeover::verdict(raft, &scope, standbys, of_group(facts, deadline, now));
+    let group = two_groups::split_brain(raft, &scope).or_else(|| of_group(facts, deadline, now));
+    let verdict = takeover::verdict(raft, &scope, standbys, group);
     let verdict = certificates::apply(verdict, watched, &scope, standbys);
     let failover = history.answers.give(path, verdict, deadline, now);
     let writes = writes::evaluate(raft, &scope, standbys);
@@ -128,6 +130,7 @@ fn all_notes(
 /// Returns the verdict if the DCS does not work, or cannot be observed from here.
 fn of_group(facts: &Facts, deadline: Duration, now: Instant) -> Option<Verdict> {
     port_taken(facts)
+        .or_else(|| two_groups::yielding(&facts.raft))
         .or_else(|| quorum::blind(&facts.raft))
         .or_else(|| refused(&facts.raft, deadline, now))
 }

@@ -5,6 +5,7 @@ use super::Standbys;
 use super::vacancy::{key_holder, silent_ms};
 use crate::failover::checks::{commits, liveness, replication, sync_check, write_check};
 use crate::failover::{Raft, RaftMember, Replaying, Scope, Seen, Server, Writes, WritesReason};
+use crate::patroni::Name;
 use crate::patroni::settings::SynchronousCommit;
 use crate::util::format::{ms, seconds, sentence_case};
 use crate::util::limits::REPLAY_STALL_TIME;
@@ -17,8 +18,7 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     if scope.config.standby_cluster {
         return of_standby_cluster(raft, scope);
     }
-    let lacks_quorum = raft.is_data_node_without_quorum();
-    let is_current = !raft.store_outdated && !raft.is_isolated() && !lacks_quorum;
+    let is_current = is_current(raft);
     let can_fail_over = standbys
         .iter()
         .any(|it| it.candidacy.ready && scope.has_every_commit(it.server));
@@ -64,6 +64,10 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         };
         return blocked.unwrap_or(yes.since(age_ms));
     }
+    if let Some(name) = raft.rival_primary(&scope.path) {
+        return Writes::on(name);
+    }
+    let lacks_quorum = raft.is_data_node_without_quorum();
     if lacks_quorum && !roles.is_empty() && with(Seen::Unknown).all(is_unreachable) {
         let why = "From here, no primary is reachable, and this host has no quorum to choose one.";
         return Writes {
@@ -81,6 +85,19 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         return Writes::unknown(WritesReason::NotObserved, "No server is known.");
     }
     outage(scope, is_current)
+}
+
+/// Returns `true` if the local store receives Patroni's writes.
+fn is_current(raft: &Raft) -> bool {
+    !raft.store_outdated && !raft.is_isolated() && !raft.is_data_node_without_quorum()
+}
+
+/// Returns the servers that are observed as primaries.
+pub(super) fn primaries<'a>(raft: &Raft, scope: &'a Scope) -> impl Iterator<Item = &'a Name> {
+    let is_current = is_current(raft);
+    let servers = scope.members.iter();
+    let servers = servers.filter(move |it| is_primary(scope, it, is_current) == Seen::Yes);
+    servers.map(|it| &it.name)
 }
 
 /// Returns `true` if the probes show that no client on this host can have a session on the server.

@@ -16,7 +16,7 @@ pub use self::disk::DiskFault;
 pub(super) use self::links::Failed;
 pub use self::probe::Probe;
 pub use self::raft::{
-    Counters, Disk, Etcd3Clients, LogState, Raft, RaftMember, RaftState, RefusalCause,
+    Counters, Disk, Etcd3Clients, LogState, Raft, RaftMember, RaftState, RefusalCause, RivalGroup,
 };
 pub use self::scope::{RevertedWal, Scope};
 pub use self::seen::Seen;

@@ -52,6 +52,8 @@ pub struct Raft {
     pub remedy: Option<Remedy>,
     /// The next step if the group has no quorum and `pg-witness recover` applies.
     pub recovery: Option<Remedy>,
+    /// Another Raft group of this cluster, which exists only after a recovery.
+    pub rival: Option<RivalGroup>,
     /// Whether nothing keeps it from ending by itself within seconds.
     pub vote_is_coming: bool,
     /// Whether this witness is connected as a read-only client, because the group does not count it.
@@ -98,6 +100,19 @@ pub struct Raft {
     pub etcd3: Option<Etcd3Clients>,
     /// Whether Patroni is told of another member that serves it.
     pub has_other_store: bool,
+}
+
+/// A Raft group of the same cluster with another generation, as one of its members reports it.
+#[derive(Debug, Clone)]
+pub struct RivalGroup {
+    /// The reporting member, as it is displayed.
+    pub member: String,
+    /// The key prefix and the name of each running primary.
+    pub primaries: Vec<(Name, Name)>,
+    /// Whether this member should join that group.
+    pub yields: bool,
+    /// The step that leaves one group.
+    pub remedy: Remedy,
 }
 
 /// The store as it is served to Patroni's `etcd3:`.
@@ -253,6 +268,12 @@ impl Raft {
     /// Returns `true` if this member serves a Patroni, and reaches neither a leader nor enough votes.
     pub fn is_data_node_without_quorum(&self) -> bool {
         self.etcd3.is_some() && self.leader.is_none() && self.votes_there() < self.needed
+    }
+
+    /// Returns the running primary that another group has for the cluster below `path`.
+    pub fn rival_primary(&self, path: &Name) -> Option<&Name> {
+        let mut primaries = self.rival.as_ref()?.primaries.iter();
+        primaries.find(|it| it.0 == *path).map(|(_, name)| name)
     }
 
     /// Members other than ourselves that we have a link to.

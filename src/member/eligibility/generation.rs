@@ -1,8 +1,8 @@
 //! Keeps the members of different generations apart: S28 (forced recovery).
 //!
 //! A member exchanges no Raft messages with a peer whose log belongs to another [`Generation`]. If
-//! that generation has replaced ours, we also stop voting until an operator resets our state, so
-//! that two old members do not form a quorum of their own.
+//! that group has ended ours, we also stop voting until an operator resets our state, so that two
+//! old members do not form a quorum of their own.
 
 use std::time::Duration;
 
@@ -21,11 +21,11 @@ use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::limits::PARTNERS_MAX;
 
-/// Interval between `status` requests to the configured partners that are not members.
+/// Interval between `status` requests to the peers that may belong to another group.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long a peer counts as a member of another generation after the last evidence.
-const EVIDENCE_TIME: Duration = Duration::from_secs(15);
+pub(super) const EVIDENCE_TIME: Duration = Duration::from_secs(15);
 
 /// The peers that were recently seen with the log of another generation.
 #[derive(Debug, Default)]
@@ -53,7 +53,7 @@ impl OtherGenerations {
 
 impl Member {
     /// Returns the generation of our log, unless the log is empty.
-    fn generation(&self) -> Option<Generation> {
+    pub(super) fn generation(&self) -> Option<Generation> {
         Generation::of(self.last_entry().index)
     }
 
@@ -74,24 +74,32 @@ impl Member {
         self.other_generations.peers(self.now).any(|it| it == peer)
     }
 
-    /// Returns the running peers whose generation is not ours and has not replaced ours.
+    /// Returns the running peers whose generation is not ours, and whose state should be reset.
     pub(in crate::member) fn old_members(&self) -> Vec<Address> {
         let peers = self.other_generations.peers(self.now).cloned();
-        peers.filter(|_| !self.is_replaced()).collect()
+        peers
+            .filter(|it| !self.is_replaced() && !self.yields_to(it))
+            .collect()
     }
 
-    /// Requests `status` from the configured partners that are not members. They may be old members
-    /// that have returned or, if we have no leader, members of the group that has replaced ours.
+    /// Requests `status` from the members and partners without a connection. They may be old members
+    /// that have returned, or belong to a group that `recover` has created.
     pub(in crate::member) fn poll_outsiders(&mut self) {
-        let is_wanted = self.is_of_recovered_group() || self.known_leader().is_none();
         let next_poll = self.other_generations.next_poll;
-        if !is_wanted || next_poll.is_some_and(|due| self.now < due) {
+        if next_poll.is_some_and(|due| self.now < due) {
             return;
         }
         self.other_generations.next_poll = Some(self.now + POLL_INTERVAL);
-        for peer in self.config.clone().partner_addrs.iter() {
-            if !self.is_member(peer) && self.peers.begin_refresh(peer, Duration::ZERO, self.now) {
-                self.start(BackgroundTask::Refresh(peer.clone()));
+        self.recall_old_servers();
+        // The advice without a quorum depends on the partners that are not members.
+        let needs_partners = self.is_of_recovered_group() || self.known_leader().is_none();
+        for peer in self.members_and_partners() {
+            if needs_partners && !self.is_member(&peer) {
+                if self.peers.begin_refresh(&peer, Duration::ZERO, self.now) {
+                    self.start(BackgroundTask::Refresh(peer));
+                }
+            } else if !self.is_accepted_by(&peer) && self.uses_etcd3() {
+                self.start(BackgroundTask::CompareGroups(peer));
             }
         }
     }
@@ -120,7 +128,7 @@ impl Member {
         match (self.generation(), theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => {
                 if is_partner && theirs.replaces(ours) {
-                    self.on_replaced(peer, status);
+                    self.restart_empty(peer);
                 }
                 return self.exclude(peer, ours, theirs);
             }
@@ -152,11 +160,9 @@ impl Member {
         }
     }
 
-    fn on_replaced(&mut self, peer: &Address, status: &StatusReply) {
-        if self.is_recovering() {
-            return self.restart_empty(peer);
-        }
-        let index = LogIndex::new(status.commit_idx);
+    /// Stops voting until a reset. A recovering member archives its log instead.
+    pub(super) fn on_replaced(&mut self, peer: &Address, status: &StatusReply) {
+        let index = LogIndex::new(status.commit_idx).filter(|_| !self.is_recovering());
         let Some(index) = index.filter(|_| !self.is_replaced() && !planted(Bug::OldMemberAdmitted))
         else {
             return;
@@ -183,11 +189,11 @@ impl Member {
         if planted(Bug::OldMemberAdmitted) {
             return false;
         }
-        if !theirs.replaces(ours)
+        if !self.is_replaced()
             && let Some(times) = self.throttles.count_of_member("old member")
         {
             log::error!(
-                "{}: OLD MEMBER: {peer} runs with the state of another Raft group (generation {theirs}; ours is {ours}), and is ignored. Two such members can form a quorum and cause split brain. Stop Patroni on that host, and reset its Raft state: see pg-witness help recovery{times}",
+                "{}: OLD MEMBER: {peer} runs with the state of another Raft group (generation {theirs}; ours is {ours}), and is ignored. Two groups can cause split brain; the status shows which host to reset{times}",
                 self.name
             );
         }

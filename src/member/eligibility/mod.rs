@@ -10,7 +10,9 @@
 //! * `stale_log`: detects a log from a history that the cluster has replaced.
 //! * `quarantine`: enters and leaves the states `diverged` and `orphaned`.
 //! * `generation`: separates a recovered group from the members of the old one.
-//! * `survey`: decides whether a group must be recovered, and from whose state.
+//! * `rivalry`: decides which of two groups continues.
+//! * `other_groups`: passes the peers' reports to `rivalry`, and ends split brain.
+//! * `survey`: decides whether a group must be recovered.
 //! * `identity`: rejects a `self_addr` that belongs to another member.
 //! * `duplicate_address`: detects another host that uses our address.
 //! * `slow_disk`: detects a slow, hanging or failed disk.
@@ -20,8 +22,10 @@ pub(crate) mod duplicate_address;
 mod evidence;
 pub(super) mod generation;
 pub(crate) mod identity;
+pub(super) mod other_groups;
 mod quarantine;
 pub(crate) mod recovery;
+mod rivalry;
 pub(super) mod slow_disk;
 pub(super) mod stale_log;
 pub(crate) mod survey;

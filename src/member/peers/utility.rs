@@ -36,6 +36,7 @@ impl Member {
         ExtendedStatus {
             reply: self.status(),
             certificates: self.own_certificates().and_then(|it| it.encode()),
+            primaries: self.primaries_report(),
         }
     }
 

@@ -1,6 +1,8 @@
 //! Gives the `etcd3` service read access to the key-value store, and lists the other members that
 //! serve etcd clients. Writes go through `driver::client`.
 
+use std::collections::BTreeSet;
+
 use pysyncobj::ids::{LogIndex, Term};
 use pysyncobj::utility::ClientUrl;
 
@@ -27,7 +29,28 @@ pub struct StoreView<'a> {
     pub reopened: u64,
 }
 
+/// The last state of a replaced member, for the clusters that have another primary in the new group.
+#[derive(Clone, Copy)]
+pub struct FencedView<'a> {
+    /// Keys and values.
+    pub store: &'a Store,
+    /// The index of the last log entry applied to the store.
+    pub applied: LogIndex,
+    /// The key prefixes of those clusters.
+    pub clusters: &'a BTreeSet<String>,
+}
+
 impl Member {
+    /// Calls `read` if this member is replaced, and a Patroni must give up its primary (S28).
+    pub(crate) fn view_fenced<T>(&self, read: impl FnOnce(FencedView<'_>) -> T) -> Option<T> {
+        let (clusters, local) = (self.fenced_clusters()?, self.local.borrow());
+        Some(read(FencedView {
+            store: &local.store,
+            applied: local.applied,
+            clusters,
+        }))
+    }
+
     /// Calls `read` with a view of the key-value store. Returns `None` before `follow_changes` is
     /// called, or if a leader's log has contradicted ours: S2 (committed entries are permanent).
     pub(crate) fn view_store<T>(&self, read: impl FnOnce(StoreView<'_>) -> T) -> Option<T> {
@@ -57,12 +80,13 @@ impl Member {
     }
 
     /// Returns the client URLs of the other members that accept the same credentials and protocol,
-    /// including members that are currently down.
+    /// including members that are currently down. A replaced member names none, because Patroni must
+    /// not follow the new group before a reset.
     ///
     /// Returns `None` if this member started while partitioned from its group and knows no other
     /// URL. An empty list would pin the clients to a member that cannot serve them.
     pub(crate) fn other_client_urls(&self) -> Option<Vec<String>> {
-        let Some(own) = self.client_url() else {
+        let Some(own) = self.client_url().filter(|_| !self.is_replaced()) else {
             return Some(Vec::new());
         };
         let others = self.others();

@@ -149,6 +149,7 @@ impl Member {
             store_outdated: self.is_store_outdated(),
             store_behind_ms: self.excessive_apply_lag().map(ms),
             recovery: self.remedy_without_quorum(),
+            rival: self.rival_group(),
             vote_is_coming: reason.is_some_and(|reason| self.passes_soon(reason)),
             reads_only: self.reads_only,
             cut_lines: self.cut_lines(),

@@ -31,6 +31,8 @@ pub enum Etcd3Error {
     Exhausted(&'static str),
     /// Fast failover is armed, and the host of the primary reaches no other (S26).
     Isolated,
+    /// `recover` has replaced this member's group, and the new group has another primary (S28).
+    Replaced,
     /// An unconditional put would replace another member's leader key (S19), or recreate the key
     /// after another member has held it (S27).
     LeaderKeyHeld,
@@ -90,6 +92,12 @@ impl Etcd3Error {
                 "409 Conflict",
                 10,
                 "pg-witness: this host is isolated, and fast failover may have promoted the standby",
+            ),
+            // Patroni does not retry this code, so it stays with this store.
+            Self::Replaced => (
+                "400 Bad Request",
+                9,
+                "pg-witness: recover has replaced this Raft group; see the status on this host",
             ),
             // Patroni 3.0.2 retries this code until `retry_timeout`, and then demotes. It ignores an
             // error that it does not retry, and acts as the leader.

@@ -33,6 +33,7 @@ use crate::util::logging::throttle::LogThrottles;
 use crate::util::text;
 
 mod claiming;
+mod fenced;
 mod leasing;
 mod sync_key;
 
@@ -155,7 +156,8 @@ impl Etcd3Service {
     }
 
     fn header_now(&self) -> Result<Header, Etcd3Error> {
-        self.view(|view| self.header(&view))
+        let header = self.view(|view| self.header(&view));
+        header.or_else(|error| self.fenced_header(None).ok_or(error))
     }
 
     /// The header of the response to a write, which was entry `index`.
@@ -219,6 +221,9 @@ impl Etcd3Service {
     /// # Errors
     /// It was not carried out, or it is not known whether it was.
     pub async fn answer(&self, request: &Etcd3Request) -> Result<String, Etcd3Error> {
+        if let Some(response) = self.answer_fenced(request) {
+            return response;
+        }
         match request {
             Etcd3Request::ListMembers => self.members(None),
             Etcd3Request::Authenticate { name, password } => self.authenticate(name, password),

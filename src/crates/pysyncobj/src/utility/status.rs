@@ -231,13 +231,15 @@ impl StatusReply {
 /// Maximum number of partners and clients in a `status` reply.
 const PARTNERS_MAX: usize = 64;
 
-/// The reply to `status` with the reports that only the status display uses, and no Raft decision.
+/// The reply to `status` with the reports that only pg-witness sends and reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtendedStatus {
     /// The Raft state.
     pub reply: StatusReply,
     /// The certificates at the node's `etcd3` port, as JSON. Only pg-witness reports them.
     pub certificates: Option<String>,
+    /// The PostgreSQL primaries of the node's group, as JSON. It is sent only after a recovery.
+    pub primaries: Option<String>,
 }
 
 impl ExtendedStatus {
@@ -249,6 +251,7 @@ impl ExtendedStatus {
         Ok(Self {
             reply: StatusReply::decode(value)?,
             certificates: text(value.get("etcd3_certificates")).map(Into::into),
+            primaries: text(value.get("primaries")).map(Into::into),
         })
     }
 }
@@ -260,6 +263,10 @@ impl Encode for ExtendedStatus {
         if let Some(certificates) = &self.certificates {
             w.str("etcd3_certificates");
             w.str(certificates);
+        }
+        if let Some(primaries) = &self.primaries {
+            w.str("primaries");
+            w.str(primaries);
         }
         w.end_dict();
     }

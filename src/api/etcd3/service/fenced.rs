@@ -1,0 +1,87 @@
+//! Answers a Patroni whose cluster has another primary in the group that has replaced ours: S28
+//! (forced recovery).
+//!
+//! An error would not stop its primary, because `failsafe_mode` outlasts an outage of the DCS. The
+//! store therefore shows a free leader key, and lets every attempt to take it fail. Patroni then
+//! restarts its server as a standby. It sees no other member, so it rewinds nothing.
+
+use pysyncobj::ids::Term;
+
+use super::Etcd3Service;
+use crate::api::etcd3::leader_key;
+use crate::api::etcd3::leases::LeaseId;
+use crate::api::etcd3::request::{Etcd3Request, KeyRange};
+use crate::api::etcd3::response::{self, Etcd3Error, Header, KeyValue};
+use crate::member::replication::client::FencedView;
+use crate::reactor;
+
+/// Returns `true` if `key` belongs to a fenced cluster.
+fn covers(view: &FencedView<'_>, key: &str) -> bool {
+    let is_below = |path: &String| key.strip_prefix(path).is_some_and(|it| it.starts_with('/'));
+    view.clusters.iter().any(is_below)
+}
+
+fn covers_all(view: &FencedView<'_>, keys: &KeyRange) -> bool {
+    let (KeyRange::One(key) | KeyRange::Prefix(key)) = keys;
+    covers(view, key)
+}
+
+impl Etcd3Service {
+    /// A cluster ID of its own makes Patroni forget the term that it has seen.
+    fn header_of(&self, view: &FencedView<'_>) -> Header {
+        Header {
+            cluster: self.private_id.wrapping_sub(1),
+            revision: view.applied,
+            term: Term::ZERO,
+        }
+    }
+
+    /// Returns the header of a response while a cluster is fenced. With `keys`, it must be theirs.
+    pub(in crate::api::etcd3) fn fenced_header(&self, keys: Option<&KeyRange>) -> Option<Header> {
+        let header = |view: FencedView<'_>| {
+            let is_covered = keys.is_none_or(|it| covers_all(&view, it));
+            is_covered.then(|| self.header_of(&view))
+        };
+        self.member.view_fenced(header).flatten()
+    }
+
+    /// Returns the response to a request that concerns a fenced cluster, or a lease.
+    pub(super) fn answer_fenced(
+        &self,
+        request: &Etcd3Request,
+    ) -> Option<Result<String, Etcd3Error>> {
+        self.member.view_fenced(|view| {
+            let header = self.header_of(&view);
+            Some(match request {
+                // Patroni does not start without a lease. No key can be written under this one.
+                Etcd3Request::GrantLease { ttl } => {
+                    let time = std::time::Duration::from_secs((*ttl).into());
+                    let id = LeaseId::new(self.grantor(), time, reactor::draw());
+                    Ok(response::lease(header, id, *ttl))
+                }
+                Etcd3Request::KeepAlive(id) => Ok(response::renewal(header, *id, None)),
+                Etcd3Request::Range { keys, .. } if covers_all(&view, keys) => {
+                    let lasting = view.store.iter().filter_map(|(key, stored)| {
+                        let key = key.as_str().filter(|it| keys.contains(it))?;
+                        stored
+                            .get("expire")
+                            .is_none()
+                            .then_some(KeyValue { key, stored })
+                    });
+                    Ok(response::range(header, lasting))
+                }
+                Etcd3Request::Transaction(it) if covers(&view, it.operation.key()) => {
+                    Ok(response::transaction(header, None))
+                }
+                Etcd3Request::Put(put) if covers(&view, &put.key) => {
+                    Err(if leader_key::is_claim(put) {
+                        Etcd3Error::LeaderKeyHeld
+                    } else {
+                        Etcd3Error::Replaced
+                    })
+                }
+                _ => return None,
+            })
+        })?
+    }
+}
