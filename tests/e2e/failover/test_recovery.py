@@ -1,24 +1,23 @@
 """The loss of quorum, and the runbooks of the manual's page `recovery`, executed from its own lines."""
 
-import json
 import re
 
 import pytest
+from contract import built
 from framework import clock
+from framework.patroni import advice
+from framework.patroni.advice import status as _status
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATABASE_DISK, SCOPE, STORE_DIR
 from framework.patroni.installation import HAPROXY_CONFIG
-from framework.patroni.options import RELEASES
+from framework.patroni.options import LIGHT, RELEASES
+from framework.patroni.production import Production
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 
 PAGE = "recovery.md"
 #: The time from the first command within which writes must resume.
 WRITES_S = 60
-
-
-def _status(member):
-    return json.loads(member.host.shell("pg-witness status --json", check=False).stdout)["status"]["clusters"][0]
 
 
 def _lose_state(member):
@@ -29,16 +28,6 @@ def _lose_state(member):
 
 def _await_started(s, *members):
     await_that(lambda: all(isinstance(s.ask(member, "status"), dict) for member in members), 30, s.describe)
-
-
-def _await_advice(s, member, survivor):
-    """Waits until the status of `member` suggests a recovery on `survivor`."""
-    def is_suggested():
-        action = _status(member)["failover"]["action"] or {}
-        hosts = [] if member is survivor else [survivor.raft_address]
-        return action.get("name") == "recover" and action["arguments"] == [SCOPE, *hosts]
-
-    await_that(is_suggested, 60, lambda: str(_status(member)["failover"]), every_s=1)
 
 
 def _await_read_only(s, node):
@@ -68,33 +57,98 @@ def _finish(s, book, primary, configuration, speed_limit):
 
 
 @pytest.mark.timed
-@scenario(others=["return", "are rebuilt"])
-def test_sole_survivor(s, others, speed_limit):
-    primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)
-    book, returning = (Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "When an old member returns"))
-    refused = primary.host.shell(f"pg-witness recover {SCOPE}", check=False)
+@scenario(survivor="primary", others="return", production=True, **LIGHT)
+@scenario(survivor="standby", others="are rebuilt", production=True, **LIGHT)
+def test_sole_survivor(s, survivor, others, speed_limit):
+    primary, survivor, configuration = s.primary(), s.in_role(survivor), _change_configuration(s)
+    other, events = s.other(survivor), survivor.host.path("/var/lib/pg-witness/events")
+    notify = {"after": 10, "on_change": ['echo "$NOTIFY_EVENT" >> /var/lib/pg-witness/events']}
+    s.edit(survivor, lambda config: config.update(notify=notify))
+    book = Runbook(s, PAGE, "When an old member returns", {"pg1": survivor, "pg2": other, "witness": s.witness})
+    refused = survivor.host.shell(f"pg-witness recover {SCOPE}", check=False)
     assert refused.returncode == 1 and "a quorum exists" in refused.stderr, refused
-    for member in (standby, s.witness):
+    survivor.store.restart()
+    _await_well_after_restart(s)
+    s.addon(Production).monitoring.stop()
+    for member in (s.witness, other):
         member.crash() if others == "return" else _lose_state(member)
-    _await_read_only(s, primary)
-    _await_advice(s, primary, primary)
-    shown = book.run(through=1)
-    assert f"Last known primary of {SCOPE}: {primary.name}." in shown and "Nothing was changed" in shown, shown
-    assert re.search(rf"{primary.name} +\w+ +1 +[0-9A-F]+/[0-9A-F]+", shown), shown
-    book.run()
-    _await_primary(s, primary)
+    await_that(lambda: events.exists() and "writes-down" in events.read_text(), 90, lambda: _status(survivor)["writes"], every_s=1)
+    nagios = survivor.host.shell("pg-witness status --nagios", check=False)
+    assert nagios.returncode == 2 and "From here" in nagios.stdout, nagios
+    preview = advice.recover(book, survivor)
+    assert f"Last known primary of {SCOPE}: {primary.name}." in preview, preview
+    assert f"Is {survivor.name} the right server? Unknown." in preview and ("WARNING" in preview) == (survivor is not primary), preview
+    _await_primary(s, survivor)
     s.application.await_writes(3)
-    standby.start()
+    other.start()
     s.witness.start()
     if others == "return":
-        def is_reported():
-            notes = [note for note in _status(primary)["notes"] if note["reason"] == "old-member"]
-            return len(notes) == 2 and all(_status(it)["raft"]["reason"] == "replaced" for it in (standby, s.witness))
+        for member in (other, s.witness):
+            advice.await_offer(member, "reset")
+        book.run(through=3)
+    book.skip()
+    _finish(s, book, survivor, configuration, speed_limit)
+    assert "An operator ran recover" in " ".join(survivor.host.shell("pg-witness history").stdout.split())
 
-        await_that(is_reported, 60, s.describe, every_s=1)
-        standby.patroni.stop()
-        returning.run()
+
+def _await_well_after_restart(s):
+    await_that(lambda: all(it.host.shell("pg-witness status", check=False).returncode == 0 for it in s.members.values()), 90,
+               s.describe, every_s=1)
+
+
+@pytest.mark.timed
+@scenario(production=True, **LIGHT)
+def test_newest_state_is_on_the_witness(s, speed_limit):
+    primary, configuration = s.primary(), _change_configuration(s)
+    standby, book = advice.recover_from_the_witness(s)
+    again = primary.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
+    assert again.returncode == 1 and "a quorum exists" in again.stderr, again
+    advice.reset(book, s.witness)
+    standby.start()
     _finish(s, book, primary, configuration, speed_limit)
+
+
+@scenario(**LIGHT)
+def test_witness_of_release_0_4_0_cannot_send_its_state(s):
+    book, primary, standby = Runbook(s, PAGE, "Loss of quorum"), s.primary(), s.standby()
+    s.witness.stop()
+    s.witness.host.shell(f"install {built.program('c664ed1a')} /usr/local/bin/pg-witness")
+    s.witness.start()
+    _await_well_after_restart(s)
+    # A Raft leader would copy its log to the empty member.
+    s.give_raft_to(standby.name)
+    configuration = _change_configuration(s)
+    for node in (standby, primary):
+        _lose_state(node)
+    primary.start()
+    _await_started(s, primary)
+    refused = primary.host.shell(f"pg-witness recover {SCOPE}", check=False)
+    assert refused.returncode == 1 and "has not sent it" in refused.stderr, refused
+    advice.while_stopped(book, s.witness, re.search(r"pg-witness recover --.*", refused.stderr)[0].replace("NAME", primary.name))
+    _await_primary(s, primary)
+    standby.start()
+    book.skip()
+    book.report()
+    assert s.patronictl("show-config") == configuration
+
+
+@scenario(production=True, **LIGHT)
+def test_reset_that_ends_the_quorum_is_undone(s):
+    primary, standby, book = s.primary(), s.standby(), Runbook(s, PAGE, "Loss of quorum")
+    s.addon(Production).monitoring.stop()
+    assert "warning" not in advice.while_stopped(book, s.witness, f"pg-witness reset {SCOPE}")
+    await_that(s.witness.votes, 60, s.describe)
+    standby.crash()
+    s.application.await_writes(3)
+    warning = advice.while_stopped(book, s.witness, f"pg-witness reset {SCOPE}")
+    assert "no quorum without this member" in warning, warning
+    _await_started(s, s.witness)
+    advice.while_stopped(book, s.witness, re.search(r"mv -f .*", warning)[0])
+    await_that(s.witness.votes, 60, s.describe)
+    _await_primary(s, primary)
+    standby.start()
+    book.skip()
+    book.report()
 
 
 @scenario(production=True)
@@ -115,17 +169,11 @@ def test_recovery_after_a_temporary_table_has_blocked_the_demotion(s):
     book.report()
 
 
-CONFLICTING_ADVICE = pytest.mark.xfail(
-    raises=pytest.RaisesExc(AssertionError, match="rebuild the Raft group from the state of this host"),
-    reason="a surviving Raft leader copies its log to the rebuilt hosts, and several then suggest a recovery on themselves")
-
-
 @pytest.mark.timed
-@scenario(survivor=["primary", "standby"], raft_leader="witness")
-@scenario(survivor="standby", raft_leader="standby", marks=(CONFLICTING_ADVICE,))
+@scenario(survivor=["primary", "standby"], raft_leader=rotate("witness", "standby"))
 def test_two_hosts_rebuilt(s, survivor, speed_limit):
     primary, survivor, configuration = s.primary(), s.in_role(survivor), _change_configuration(s)
-    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": survivor}, {"--primary pg1": f"--primary {primary.name}"})
+    book = Runbook(s, PAGE, "Loss of quorum")
     lost = [member for member in s.members.values() if member is not survivor]
     for member in lost:
         _lose_state(member)
@@ -133,9 +181,10 @@ def test_two_hosts_rebuilt(s, survivor, speed_limit):
     for member in lost:
         member.start()
     _await_started(s, *lost)
-    for member in s.members.values():
-        _await_advice(s, member, survivor)
-    book.run()
+    advice.recover(book, primary)
+    if survivor is not primary:
+        advice.reset(book, survivor)
+    book.skip()
     _finish(s, book, primary, configuration, speed_limit)
 
 
@@ -146,7 +195,7 @@ def test_stale_standby_starts_first(s, mode):
     """The standby's host has the only state, whose `sync` key predates the primary's last commits."""
     primary, standby = s.primary(), s.standby()
     s.configure({"synchronous_mode": mode})
-    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": standby}, {"--primary pg1": f"--primary {primary.name}"})
+    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": standby}, {"--accept-loss": f"--accept-loss --primary {primary.name}"})
     await_that(lambda: f"synchronous_mode: {str(mode).lower()}" in standby.host.shell(
         "patronictl -c /etc/patroni/config.yml show-config").stdout, 30, s.describe)
     standby.crash()
@@ -155,7 +204,7 @@ def test_stale_standby_starts_first(s, mode):
     _lose_state(s.witness)
     standby.start()
     _await_started(s, standby)
-    book.run()
+    assert f"Patroni on {primary.name} does not respond" in " ".join(book.run().split())
     started = clock.now()
 
     def has_declined():
@@ -166,6 +215,7 @@ def test_stale_standby_starts_first(s, mode):
 
     before = len(re.findall("not the healthiest node|failing to obtain lock", standby.log.read_text()))
     await_that(has_declined, 90, s.describe, every_s=0.5)
+    assert f"recover allows only {primary.name}" in _status(standby)["failover"]["sentence"]
     primary.start()
     s.witness.start()
     _await_primary(s, primary)
@@ -183,17 +233,42 @@ def test_manual_chooses_the_crashed_primary(s):
         s.application.await_writes(100)
         _lose_state(primary)
         _lose_state(s.witness)
-    for node in (primary, standby):
-        shown = standby.host.shell(f"pg-witness recover --primary {node.name} {SCOPE}").stdout
-        assert ("WARNING" in shown) == (node is standby), shown
+    shown = standby.host.shell(f"pg-witness recover {SCOPE}").stdout
+    assert f"WARNING: {primary.name} was the last known primary" in shown, shown
     printed = re.findall(r"timeline: (\w+), lsn: (\w+)/(\w+)", choosing.run())
     of_primary, of_standby = ([int(number, 16) for number in end] for end in printed)
     assert of_primary > of_standby, printed
-    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": standby}, {"--primary pg1": f"--primary {primary.name}"})
-    book.run()
+    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": primary})
     primary.start()
+    _await_started(s, primary)
+    assert "WARNING" not in book.run()
     s.witness.start()
     _await_primary(s, primary)
+    advice.reset(book, standby)
+    book.report()
+
+
+@scenario(production=True, dynamic={"failsafe_mode": False}, **LIGHT)
+def test_recovery_on_the_stale_standby_is_refused(s):
+    """Both servers run, and only the standby's host has a Raft state."""
+    primary, standby, book = s.primary(), s.standby(), Runbook(s, PAGE, "Loss of quorum")
+    s.addon(Production).monitoring.stop()
+    with standby.machine.partitioned([primary.machine, s.witness.machine], "drop"):
+        await_that(lambda: s.query(primary, "SHOW synchronous_standby_names") == "", 60, s.describe, every_s=1)
+        s.application.await_writes(5)
+        _lose_state(s.witness)
+        advice.while_stopped(book, primary, f"pg-witness reset {SCOPE}")
+        primary.store.stop()
+        advice.await_role(s, primary, "standby")
+    primary.store.start()
+    advice.await_offer(standby, "recover")
+    refused = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
+    assert refused.returncode == 1 and f"No. {primary.name} is ahead" in refused.stdout, refused
+    assert f"Is {primary.name} the right server? Yes." in advice.recover(book, primary)
+    _await_primary(s, primary)
+    s.witness.start()
+    advice.reset(book, standby)
+    book.skip()
     book.report()
 
 
@@ -248,3 +323,27 @@ def test_raft_state_lost(s, speed_limit):
     _await_read_only(s, primary)
     book.run()
     _finish(s, book, primary, configuration, speed_limit)
+
+
+@scenario(dcs="raft", **LIGHT)
+def test_returning_witness_leaves_the_sole_survivor_alone(s):
+    lost, survivor = s.primary(), s.standby()
+    hosts = {"pg1": survivor, "pg2": lost, "witness": s.witness}
+    book, partners = Runbook(s, PAGE, "Loss of quorum with raft", hosts), s.partners(survivor)
+    for member in (s.witness, lost):
+        member.crash()
+    book.run(through=1)
+    survivor.update("raft", partner_addrs=[])
+    book.skip(through=3)
+    book.run(through=5)
+    logged = len(survivor.log.read_text())
+    s.witness.start()
+    advice.await_offer(s.witness, "reset")
+    assert s.member_set(survivor) == {survivor.raft_address}
+    advice.reset(book, s.witness)
+    await_that(s.witness.votes, 60, s.describe)
+    assert "Error communicating with DCS" not in survivor.log.read_text()[logged:]
+    survivor.update("raft", partner_addrs=partners)
+    lost.machine.plug()
+    book.run()
+    book.report()

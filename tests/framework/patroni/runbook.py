@@ -2,7 +2,7 @@
 
 A runbook is a section with numbered steps. The paragraph before each block of commands decides how it runs:
 
-* "on `pg1`" or "on `pg1`, `pg2` and `witness`" names the hosts, in order. Without that, the previous hosts apply.
+* "on `pg1`" or "on `SURVIVOR` and `WITNESS`" names the hosts, in order. Without that, the previous hosts apply.
 * A paragraph that begins with "With `raft:`" or "With `etcd3:`" applies only to that setup.
 * With the word "until", the block is repeated until it succeeds.
 
@@ -27,6 +27,8 @@ from .witness_machine import WitnessMachine
 
 #: The hosts of the manual's examples. `pg1` is the primary.
 EXAMPLE_ADDRESSES = {"pg1": "10.0.1.1", "pg2": "10.0.2.1", "witness": "10.0.3.9"}
+#: The roles by which a runbook may name those hosts instead.
+ROLES = {"PRIMARY": "pg1", "SURVIVOR": "pg1", "STANDBY": "pg2", "OTHER_SERVER": "pg2", "WITNESS": "witness"}
 LIMIT_S = 150
 
 
@@ -99,6 +101,10 @@ class Runbook:
             output += self._run_block(self._pending.pop(0))
         return output
 
+    def skip(self, through: int | None = None) -> None:
+        """Omits the remaining steps, or those up to and including the step `through`."""
+        self._pending = [block for block in self._pending if through is not None and block.step > through]
+
     def follow_link(self, page: str, heading: str) -> str:
         """Runs all steps of another section, to which the current step refers."""
         return "".join(self._run_block(block) for block in self._blocks(page, heading))
@@ -146,7 +152,8 @@ class Runbook:
 
     def _run_block(self, block: Block) -> str:
         lines = [self._replaced(line) for line in block.lines]
-        return "".join(self.execute(self.hosts[name], lines, block.is_repeated) for name in block.hosts)
+        members = (self.hosts[ROLES.get(name, name)] for name in block.hosts)
+        return "".join(self.execute(member, lines, block.is_repeated) for member in members)
 
     def _await(self, condition: Callable[[], object], describe: Callable[[], str]) -> None:
         def supervised() -> object:
@@ -157,7 +164,8 @@ class Runbook:
         await_that(supervised, LIMIT_S, describe, every_s=1)
 
     def _replaced(self, line: str) -> str:
-        words = {**{name: member.name for name, member in self.hosts.items() if name != "witness"}, **self.words}
+        names = {name: member.name for name, member in self.hosts.items() if name != "witness"}
+        words = {**names, **{role: names[name] for role, name in ROLES.items() if name in names}, **self.words}
         pattern = "|".join(map(re.escape, sorted(words, key=len, reverse=True)))
         return re.sub(rf"(?<!\w)(?:{pattern})(?!\w)", lambda found: words[found[0]], line)
 

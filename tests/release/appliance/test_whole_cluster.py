@@ -5,6 +5,7 @@ import re
 import shutil
 
 import pytest
+from framework.patroni import advice
 from framework.patroni.cluster import Cluster
 from framework.patroni.named import (
     NAMED,
@@ -74,11 +75,18 @@ def test_failovers_and_remote_changes(card):
         await_that(s.witness.votes, BOOT_LIMIT_S, s.witness.log.read_text, every_s=1)
         assert s.await_well() is primary and primary.demotions() == demotions
 
-        # The standby is lost, and so is the witness's state.
-        s.other(primary).crash()
-        await_commits(s)
+        standby, _ = advice.recover_from_the_witness(s)
+        await_that(lambda: "appliance reset" in page(s, "status.json"), BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
         assert pg_witness(s, "appliance", "reset", "witness").returncode == 0
-        await_that(lambda: "appliance adopt" in page(s, "status.json"), BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
+        await_that(s.witness.votes, BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
+        standby.start()
+        s.await_well(BOOT_LIMIT_S)
+
+        # A reset ends the quorum while the standby is down.
+        standby.crash()
+        await_commits(s)
+        done = pg_witness(s, "appliance", "reset", "witness")
+        assert done.returncode == 0 and "no quorum without this appliance" in done.stderr, done
         done = pg_witness(s, "appliance", "adopt", "--accept-loss", "witness")
         assert "adopted a log" in done.stdout, done
         await_that(lambda: json.loads(page(s, "status.json"))["status"]["clusters"][0]["raft"]["quorum"], BOOT_LIMIT_S,

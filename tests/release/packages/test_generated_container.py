@@ -6,8 +6,15 @@ from pathlib import Path
 import pytest
 from framework import generated
 from framework.network import Network
+from framework.patroni import advice
 from framework.patroni.cluster import Cluster
-from framework.patroni.named import NAMED, HostNames, survive_power_cuts
+from framework.patroni.host import SCOPE
+from framework.patroni.named import (
+    NAMED,
+    HostNames,
+    await_commits,
+    survive_power_cuts,
+)
 from framework.patroni.witness_machine import WitnessMachine
 from framework.process import await_that
 from kit.artifacts import container
@@ -70,3 +77,13 @@ def test_failovers_of_real_patroni_nodes(built):
                               "sh", "-ec", "\n".join(s.addon(WithContainer).steps_of_witness), capture_output=True)
         s.start(generated.LIMIT_S)
         survive_power_cuts(s)
+
+        standby, _ = advice.recover_from_the_witness(s)
+        image = s.witness.engine("inspect", "--format", "{{.Config.Image}}", "pg-witness").stdout.strip()
+        s.witness.engine("stop", "pg-witness")
+        s.witness.engine("run", "--rm", "--network", "host", "--volumes-from", "pg-witness", image, "reset", SCOPE)
+        s.witness.start()
+        standby.start()
+        await_that(s.witness.votes, generated.LIMIT_S, s.describe, every_s=1)
+        s.await_well(generated.LIMIT_S)
+        await_commits(s)
