@@ -1,0 +1,1 @@
+"""The proxy and the drivers between an application and the servers."""
