@@ -57,7 +57,7 @@ def recover_from_the_witness(cluster: Cluster) -> tuple[Node, Runbook]:
     primary, standby, book = cluster.primary(), cluster.standby(), Runbook(cluster, "recovery.md", "Loss of quorum")
     book.skip()
     # A Raft leader would copy its log to the empty member.
-    cluster.give_raft_to(standby.name)
+    cluster.await_raft(*cluster.nodes, limit_s=120)
     for node in (standby, primary):
         node.crash()
         node.host.shell(f"find {STORE_DIR} -mindepth 1 -delete")
