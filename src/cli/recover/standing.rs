@@ -67,7 +67,7 @@ impl ServerState {
 pub(super) enum Answer {
     /// No other server is ahead of it.
     Yes,
-    /// It is not, for this reason.
+    /// The server is the wrong one, for this reason.
     No(String),
     /// The evidence does not decide it, for this reason.
     Unknown(String),

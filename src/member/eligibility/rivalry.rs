@@ -20,7 +20,7 @@ const LEADERLESS_TIME: Duration = Duration::from_secs(10);
 pub struct RunningPrimary {
     /// The prefix of its cluster's keys.
     pub path: String,
-    /// Its name in Patroni.
+    /// The server's name in Patroni.
     pub name: String,
 }
 
@@ -61,7 +61,7 @@ pub struct Group {
     pub generation: Generation,
     /// The number of its members.
     pub members: usize,
-    /// Its primaries.
+    /// The primaries of the group.
     pub primaries: GroupPrimaries,
 }
 
@@ -85,7 +85,7 @@ impl Group {
         }
     }
 
-    /// Returns `true` if a member of this group must stop voting for good. `is_contested`: whether
+    /// Returns `true` if a member of this group must stop voting until a reset. `is_contested`: whether
     /// `other` has a running primary that is not our last one.
     pub fn is_ended_by(&self, other: &Self, is_contested: bool, leaderless: Duration) -> bool {
         let is_idle = if other.primaries.is_awaited {
