@@ -84,6 +84,8 @@ def test_failovers_and_remote_changes(card):
 
         # A reset ends the quorum while the standby is down.
         standby.crash()
+        await_that(lambda: any(not member["status"] for member in s.ask(s.witness, "members") or []), 30,
+                   "the appliance to close its connection to the standby")
         await_commits(s)
         done = pg_witness(s, "appliance", "reset", "witness")
         assert done.returncode == 0 and "no quorum without this appliance" in done.stderr, done
