@@ -3,6 +3,9 @@
 use crate::failover::{Failover, FailoverCause};
 use crate::util::logging::utc;
 
+const DURATIONS: &str = "A duration runs from the release or last renewal of the leader key until \
+    the new primary reports its promotion. It excludes the shutdown before a release.\n";
+
 /// The changes that one Raft group has seen, oldest first.
 #[derive(Debug, Clone, serde::Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -21,6 +24,9 @@ pub fn text(history: &ClusterHistory, several: bool) -> String {
     };
     if history.failovers.is_empty() {
         text.push_str("No primary has been seen yet.\n");
+    }
+    if history.failovers.iter().any(|it| it.without_ms.is_some()) {
+        text.push_str(DURATIONS);
     }
     for failover in &history.failovers {
         // 2026-12-18T14:03:12.345Z
@@ -84,7 +90,6 @@ mod tests {
             ],
         };
         let expected = "\
-Cluster main
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg2, timeline 2 (first seen)
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2, 18 s without a primary (leader key expired)
     pg1 failed or was cut off, and its leader key expired.
@@ -92,7 +97,10 @@ Cluster main
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2 (not observed by this host)
     data lost: unknown
 ";
-        assert_eq!(text(&history, true), expected);
+        assert_eq!(
+            text(&history, true),
+            format!("Cluster main\n{DURATIONS}{expected}")
+        );
         history.failovers.clear();
         assert_eq!(text(&history, false), "No primary has been seen yet.\n");
     }
