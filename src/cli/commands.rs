@@ -104,8 +104,8 @@ pub const COMMANDS: &[CliCommand] = &[
         summary: "List recent failovers and switchovers.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[
-            "Each entry shows the old and new primary, the timeline, the duration of the outage, \
-             and the cause.",
+            "Each entry shows the old and new primary, the timeline, the time without a primary, \
+             and the cause. That time excludes a shutdown before the release of the leader key.",
             ASKS,
             WORD,
         ],
@@ -360,6 +360,20 @@ pub const COMMANDS: &[CliCommand] = &[
             "The output also recommends failsafe_mode and python3-etcd if they are missing.",
         ],
         options: &[BACK, WRITE, MIGRATE_CONFIG],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "checkpoint",
+        summary: "Write the primary's dirty buffers before Patroni stops.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "Patroni's unit runs this command as ExecStop, so that the shutdown checkpoint does not \
+             prolong the outage. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
+            "The command does nothing unless Patroni responds, holds the leader key, and is not \
+             paused. It runs psql as Patroni's superuser over the Unix socket, and fails after 60 s. \
+             See pg-witness help upgrading.",
+        ],
+        options: &[],
         exit_codes: &[],
     },
     CliCommand {

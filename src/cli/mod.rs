@@ -25,6 +25,7 @@ mod aliases;
 mod appliance;
 mod arguments;
 pub(crate) mod check_config;
+mod checkpoint;
 mod commands;
 mod completions;
 mod configured;
@@ -88,6 +89,8 @@ pub enum Invocation {
     Appliance(appliance::ApplianceArgs),
     /// Move the Patroni of this server to another store.
     Migrate(migrate::args::MigrateArgs),
+    /// Prepare the stop of the Patroni that has this configuration.
+    Checkpoint(PathBuf),
     /// Write the files of a new cluster.
     NewCluster(new_cluster::args::NewCluster),
     /// Print what the running witness knows.
@@ -180,6 +183,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Adopt { cluster, config } => adopt::main(&to_run(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
+        Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
         Invocation::Raft(order) => raft::main(&order, env),
         Invocation::Dcs(args) => dcs::main(&args, env),
@@ -303,6 +307,10 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "update" => Invocation::Update(update::order(arguments)?),
         "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
+        "checkpoint" => {
+            let file = arguments.word();
+            Invocation::Checkpoint(file.map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into))
+        }
         "new-cluster" => Invocation::NewCluster(new_cluster::args::parse(arguments)?),
         "adopt" => {
             let cluster = arguments.cluster()?;

@@ -88,7 +88,7 @@ pub use load::{DEMO, appliance_alone, load, load_unwritten};
 pub use network::Subnet;
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
 pub use patroni_file::PatroniFile;
-pub use patroni_server::PatroniServer;
+pub use patroni_server::{PatroniAccess, PatroniServer};
 pub use placement::{PlacementConfig, VotePolicy, ZonePolicy};
 pub use port_reload::{PortChange, PortFiles, port_change};
 pub use probe::{LoginHost, ProbeConfig, SslMode};

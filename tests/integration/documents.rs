@@ -146,6 +146,7 @@ const PURE: &[&str] = &[
     "image/board/src/dhcp/packet.rs",
     "image/board/src/remote/rules.rs",
     "src/api/http/request/",
+    "src/cli/checkpoint/plan.rs",
     "src/cli/new_cluster/",
     "src/disk/format/",
     "src/disk/write_latency.rs",

@@ -11,6 +11,9 @@ pub(super) const POSTGRESQL_PORT: u16 = 5432;
 pub(super) const REST_API_PORT: u16 = 8008;
 pub(super) const STATUS_PORT: u16 = 8272;
 
+/// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
+pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");
+
 /// The user name for Patroni's REST API.
 const USER: &str = "patroni";
 
@@ -50,10 +53,13 @@ pub(super) fn all(
         }
         if cluster.is_server(host) {
             add("patroni.yml", patroni(cluster, host, secrets));
-            if !cluster.os.has_safe_patroni {
+            if cluster.os.has_safe_patroni {
+                add("patroni-unit.conf", UNIT_SETTINGS.into());
+            } else {
                 let unit = format!(
                     include_str!("patroni.service.in"),
-                    config = DEFAULT_PATRONI_FILE
+                    config = DEFAULT_PATRONI_FILE,
+                    settings = UNIT_SETTINGS,
                 );
                 add("patroni.service", unit);
             }

@@ -8,6 +8,8 @@ use super::platform::Platform;
 use super::witness_steps;
 use crate::config::{Commands, DEFAULT_FILE, DEFAULT_PATRONI_FILE};
 
+const DROP_INS: &str = "/etc/systemd/system/patroni.service.d";
+
 const FAST_FAILOVER_PRICE: &str = "
 Fast failover is on. The price: an interruption of the primary of about 3 s causes a failover,
 commits that do not wait for the standby can be lost, and a partitioned former primary can serve
@@ -135,7 +137,12 @@ fn set_up_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         PackageManager::Apt => install_with_apt(cluster),
         PackageManager::Dnf => install_with_dnf(cluster.postgresql),
     });
-    if !cluster.os.has_safe_patroni {
+    if cluster.os.has_safe_patroni {
+        commands.push(format!(
+            "install -b -D -m 644 {}/patroni-unit.conf {DROP_INS}/pg-witness.conf && systemctl daemon-reload",
+            host.name
+        ));
+    } else {
         commands.extend(install_pinned_patroni(cluster, host));
     }
     commands.extend(configure_pg_witness(cluster, host));
@@ -152,12 +159,11 @@ fn set_up_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
 /// Returns the commands that give Patroni a watchdog device, which its default mode `automatic`
 /// then uses. Ubuntu excludes `softdog` from `modules-load.d`, so the unit loads it.
 fn enable_watchdog() -> [String; 2] {
-    let directory = "/etc/systemd/system/patroni.service.d";
     [
-        format!("mkdir -p {directory}"),
+        format!("mkdir -p {DROP_INS}"),
         format!(
             "printf '%s\\n' '[Service]' 'ExecStartPre=-+/sbin/modprobe softdog' \
-             'ExecStartPre=-+/bin/chown postgres /dev/watchdog' > {directory}/watchdog.conf"
+             'ExecStartPre=-+/bin/chown postgres /dev/watchdog' > {DROP_INS}/watchdog.conf"
         ),
     ]
 }

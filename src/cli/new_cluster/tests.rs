@@ -65,6 +65,25 @@ fn os_and_version_select_packages_and_paths() {
 }
 
 #[test]
+fn every_os_and_the_manual_have_the_same_unit_settings() {
+    for os in crate::cli::options::OS_NAMES {
+        let text = generated(&format!("--os {os}"));
+        assert_eq!(text.matches(files::UNIT_SETTINGS).count(), 2, "{os}");
+    }
+    let manual = crate::cli::manual::find("upgrading").unwrap().text();
+    let lines = files::UNIT_SETTINGS.lines();
+    for setting in lines.filter(|it| it.contains('=')) {
+        assert!(
+            manual.contains(&format!(" {setting} ")) || manual.contains(&format!("'{setting}'")),
+            "{setting}"
+        );
+    }
+    let (_, rest) = files::UNIT_SETTINGS.split_once("TimeoutStopSec=").unwrap();
+    let limit_s: u64 = rest.lines().next().unwrap().parse().unwrap();
+    assert!(limit_s > crate::cli::checkpoint::plan::TIME_MAX.as_secs() + 10);
+}
+
+#[test]
 fn tls_and_fast_failover_are_off_unless_requested() {
     for (option, effect) in [
         ("--tls", "sslmode: verify-full"),

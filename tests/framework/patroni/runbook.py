@@ -198,6 +198,8 @@ def _systemctl(member: Node | WitnessMachine, arguments: list[str], transient: M
     verb, *units = [word for word in arguments if word != "--now"]
     if "--now" in arguments:
         verb = {"enable": "start", "disable": "stop"}[verb]
+    # The tests' units have no ExecStop to bypass.
+    verb = "stop" if verb == "kill" else verb
     assert verb in ("start", "stop", "restart", "reload"), f"systemctl {verb} is not supported"
     programs = ({"pg-witness": member.store, "patroni": member.patroni} if isinstance(member, Node)
                 else {"pg-witness": member.program})
