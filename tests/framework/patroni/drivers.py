@@ -2,15 +2,25 @@
 
 import re
 from pathlib import Path
+from typing import Any, Protocol
 
 from framework import paths
 
 from .application import INSERT, Application
-from .cluster import APPLICATION_PASSWORD, Cluster
+from .cluster import APPLICATION_PASSWORD
 from .node import POSTGRES_PORT
 
 _JARS = ":".join(f"/usr/share/java/{name}.jar" for name in ("postgresql", "HikariCP", "slf4j-api", "slf4j-nop"))
 _INSERT = INSERT.format(source="")
+
+
+class Database(Protocol):
+    """A cluster as its writers see it. They run on the host `outside`."""
+
+    outside: Any
+    folder: Path
+    database: str
+    role: str
 
 
 def safe_timeouts(driver: str) -> str:
@@ -24,7 +34,7 @@ class JdbcApplication(Application):
     """Ten threads with HikariCP's defaults. With `query_timeout_s`, they call `setQueryTimeout` instead of using the
     manual's timeouts."""
 
-    def __init__(self, name: str, s: Cluster, port: int = POSTGRES_PORT, query_timeout_s: int = 0) -> None:
+    def __init__(self, name: str, s: Database, port: int = POSTGRES_PORT, query_timeout_s: int = 0) -> None:
         super().__init__(name, s.outside, s.folder, pause_s=1)
         self._query_timeout_s = query_timeout_s
         timeouts = "" if query_timeout_s else f"&{safe_timeouts('JDBC')}"
@@ -47,7 +57,7 @@ class JdbcApplication(Application):
 class NodeApplication(Application):
     """A pool of node-postgres with the manual's timeouts. That driver connects to only one host."""
 
-    def __init__(self, name: str, s: Cluster, port: int = POSTGRES_PORT) -> None:
+    def __init__(self, name: str, s: Database, port: int = POSTGRES_PORT) -> None:
         super().__init__(name, s.outside, s.folder, pause_s=0.2)
         self.conninfo = lambda hosts: f"postgresql://{s.role}:{APPLICATION_PASSWORD}@{hosts[0]}:{port}/{s.database}"
 

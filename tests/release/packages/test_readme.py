@@ -63,7 +63,26 @@ class Machine(Debian):
         self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), "/root/authorities.crt")
         self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
 
+    @property
+    def enter(self) -> list[str]:
+        """The prefix of a command that runs in this host's network, with this machine's files."""
+        return ["nsenter", "--target", self.pid, "--net"]
+
+    def set_link(self, state: str) -> None:
+        subprocess.run(["ip", "-n", self.network.switch, "link", "set", f"to-{self.name}", state], check=True)
+
+    def cut_power(self) -> None:
+        # A host without power sends no TCP reset.
+        self.set_link("down")
+        self.engine("kill", self.name)
+
+    def power_off(self) -> None:
+        """Shuts the system down as for a reboot, which a container cannot complete by itself."""
+        self("systemctl", "reboot", check=False)
+        self.engine("wait", self.name)
+
     def power_on(self) -> None:
+        subprocess.run(["ip", "-n", self.network.switch, "link", "delete", f"to-{self.name}"], capture_output=True)
         self.engine("start", self.name)
         self.connect(self.network, self.address)
 
@@ -127,7 +146,7 @@ def fail_over(machines: list[Machine]) -> Machine:
 
 def commands(text: str) -> list[list[str]]:
     """The lines of each indented block."""
-    return [textwrap.dedent(block).splitlines() for block in re.findall(r"\n\n((?:    \S.*\n)+)", text)]
+    return [textwrap.dedent(block).splitlines() for block in re.findall(r"\n\n(    \S.*\n(?:    .*\n)*)", text)]
 
 
 def test_from_apt_install_to_a_failover(machines, today):

@@ -1,0 +1,114 @@
+"""The time without commits during planned work, on hosts with systemd, for the clients of `clients.md`."""
+
+import random
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from statistics import median
+
+import pytest
+from framework import clock
+from release.packages.conftest import engine, today  # noqa: F401
+from release.packages.deployment import (
+    DEBIAN_13,
+    PROXIED,
+    VERSION_0_4,
+    Deployment,
+    deployed,
+)
+from release.packages.test_readme import Machine
+
+pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
+
+#: A client that has not committed this long after the work is counted as stranded.
+STRANDED_S = 30
+
+
+@dataclass(frozen=True)
+class Work:
+    """`do` receives the deployment, the primary and the standby."""
+
+    do: Callable[[Deployment, Machine, Machine], object]
+    runs: int
+    #: The limit for each client's median.
+    limit_s: float
+    is_dirty: bool = False
+
+    @property
+    def is_unnoticed(self) -> bool:
+        return self.limit_s <= 1
+
+
+def reboot(host: Machine, successor: Callable[[], object] = lambda: None) -> None:
+    host.power_off()
+    successor()
+    host.power_on()
+
+
+def reboot_primary(d: Deployment, primary: Machine, standby: Machine) -> None:
+    reboot(primary, lambda: d.await_promotion(standby))
+
+
+def restart_pg_witness(d: Deployment, *_: Machine) -> None:
+    for host in d.members:
+        host.type("systemctl restart pg-witness")
+        d.await_redundancy()
+
+
+def reload_and_cut_power(d: Deployment, primary: Machine, standby: Machine) -> None:
+    d.outside.type("systemctl reload haproxy")
+    d.writers["libpq"].await_writes(120)
+    primary.cut_power()
+    d.await_promotion(standby)
+
+
+WORK = {
+    "switchover": Work(lambda _, primary, __: primary.type("patronictl switchover --force"), 20, 2.5),
+    "restart of the primary": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 3, 4),
+    "reboot of the primary": Work(reboot_primary, 3, 4),
+    "restart of the primary, dirty": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True),
+    "reboot of the primary, dirty": Work(reboot_primary, 1, 4, is_dirty=True),
+    "reboot of the standby": Work(lambda _, __, standby: reboot(standby), 3, 1),
+    "reboot of the witness": Work(lambda d, *_: reboot(d.witness), 3, 1),
+    "restart of each pg-witness": Work(restart_pg_witness, 2, 1),
+    "power cut after a reload of HAProxy": Work(reload_and_cut_power, 1, 10),
+}
+
+
+@pytest.fixture(scope="module", params=[None, VERSION_0_4], ids=["current", "files_of_0.4.0"])
+def d(request, engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
+    with deployed(engine, replace(DEBIAN_13, generator=request.param), today, tmp_path_factory.mktemp("planned")) as made:
+        yield made
+
+
+def measure(d: Deployment, work: Work) -> tuple[dict[str, float], dict[str, list[str]]]:
+    """Returns each client's seconds without commits, and its errors."""
+    primary, standby = d.await_redundancy(*["fast failover is armed"] * (work.do is reload_and_cut_power))
+    if work.is_dirty:
+        d.make_dirty(primary)
+    # The work begins at any moment of the loops of Patroni and HAProxy.
+    d.writers["libpq"].await_writes(random.randint(1, 40))
+    began = clock.now()
+    work.do(d, primary, standby)
+    stranded = d.free_stranded(STRANDED_S)
+    if work.do is reload_and_cut_power:
+        primary.power_on()
+    d.await_redundancy()
+    return d.gaps(began) | dict.fromkeys(stranded, float("inf")), d.errors(began)
+
+
+@pytest.mark.parametrize("name", WORK)
+def test_planned_work(d: Deployment, name: str, record_property) -> None:
+    work = WORK[name]
+    runs = [measure(d, work) for _ in range(work.runs)]
+    seconds = {client: [gaps[client] for gaps, _ in runs] for client in d.writers}
+    for client, values in seconds.items():
+        record_property(client, f"{median(values):.2f} / {max(values):.2f}")
+    assert not d.lost_commits()
+    if d.case.generator:
+        return
+    assert all(median(seconds[client]) <= work.limit_s and max(seconds[client]) <= 10 for client in PROXIED), seconds
+    if work.is_unnoticed:
+        assert not any(errors for _, errors in runs), runs
+    if name == "switchover":
+        # HikariCP waits longer after each failed login.
+        assert all(median(seconds[client]) <= median(seconds["libpq"]) + 0.3 for client in PROXIED if client != "jdbc"), seconds

@@ -1,0 +1,137 @@
+"""The stop of Patroni's unit, which runs `pg-witness checkpoint` first."""
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from framework import clock
+from framework.patroni.runbook import blocks
+
+from release.packages.deployment import (
+    DEBIAN_13,
+    DIRTY_S,
+    Deployment,
+    deployed,
+    journal,
+)
+from release.packages.new_cluster import wait
+from release.packages.test_readme import Machine
+
+pytestmark = pytest.mark.timeout(1200)
+
+CHECKPOINT_MAX_S = 60
+
+
+@pytest.fixture(scope="module")
+def deployment(engine, today, tmp_path_factory) -> Iterator[Deployment]:
+    with deployed(engine, DEBIAN_13, today, tmp_path_factory.mktemp("stop")) as made:
+        yield made
+
+
+@pytest.fixture
+def d(deployment: Deployment) -> Iterator[Deployment]:
+    yield deployment
+    deployment.await_redundancy()
+    assert not deployment.lost_commits()
+
+
+def started(server: Machine) -> str:
+    return server.sql("SELECT pg_postmaster_start_time()")
+
+
+def test_reboot_writes_dirty_buffers_while_sessions_commit(d: Deployment) -> None:
+    primary, standby = d.await_redundancy()
+    d.make_dirty(primary)
+    began = clock.now()
+    primary.power_off()
+    assert clock.now() - began > DIRTY_S / 2
+    d.await_promotion(standby)
+    assert max(d.gaps(began).values()) < DIRTY_S / 2
+    primary.power_on()
+    wait([primary], lambda: "Stopping pg-witness" in journal(primary, began))
+    log = journal(primary, began)
+    assert log.index("The checkpoint took") < log.index("Stopped patroni") < log.index("Stopping pg-witness")
+    assert log.index("Stopped patroni") < log.index("Stopped target network-online")
+
+
+def test_crash_of_patroni_causes_no_checkpoint(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    began, before = clock.now(), started(primary)
+    primary.type("kill -9 $(systemctl show --value -p MainPID patroni)")
+    wait([primary], lambda: "the leader with the lock" in journal(primary, began).partition("Started patroni")[2])
+    assert "The checkpoint took" not in journal(primary, began)
+    assert started(primary) == before
+
+
+def test_restart_in_a_pause_causes_no_checkpoint(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    primary.type("patronictl pause --wait")
+    began, before = clock.now(), started(primary)
+    primary.type("systemctl restart patroni")
+    wait([primary], lambda: "the leader with the lock" in journal(primary, began).partition("Started patroni")[2])
+    primary.type("patronictl resume --wait")
+    assert "No checkpoint: the cluster is paused" in journal(primary, began)
+    assert started(primary) == before
+
+
+def test_restart_of_the_standby_causes_no_checkpoint_and_no_error(d: Deployment) -> None:
+    _, standby = d.await_redundancy()
+    began = clock.now()
+    standby.type("systemctl restart patroni")
+    d.await_redundancy()
+    assert "No checkpoint: this server is not the primary" in journal(standby, began)
+    assert not d.errors(began)
+
+
+def test_stop_without_a_dcs_ends_in_time(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    for host in d.members:
+        host.type("systemctl stop pg-witness")
+    began = clock.now()
+    primary.type("systemctl stop patroni")
+    assert clock.now() - began < CHECKPOINT_MAX_S and not started(primary)
+    for host in d.members:
+        host.type("systemctl start pg-witness")
+    primary.type("systemctl start patroni")
+
+
+def test_both_servers_reboot_together(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    d.make_dirty(primary)
+    began = clock.now()
+    with ThreadPoolExecutor() as pool:
+        list(pool.map(Machine.power_off, d.servers))
+    assert clock.now() - began < DIRTY_S + CHECKPOINT_MAX_S
+    for server in d.servers:
+        server.power_on()
+    d.await_redundancy()
+    for server in d.servers:
+        assert "database system was interrupted" not in journal(server, began)
+
+
+def test_checkpoint_that_hangs_delays_the_stop_only_for_its_limit(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    checkpointer = primary.sql("SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'")
+    primary.type(f"kill -STOP {checkpointer}")
+    began = clock.now()
+    primary.type("systemctl restart --no-block patroni")
+    wait([primary], lambda: "received fast shutdown request" in journal(primary, began))
+    waited = clock.now() - began
+    primary.type(f"kill -CONT {checkpointer} || true")
+    assert CHECKPOINT_MAX_S < waited < CHECKPOINT_MAX_S + 10
+    assert f"has not finished within {CHECKPOINT_MAX_S} s" in journal(primary, began)
+    wait([primary], lambda: "Started patroni" in journal(primary, began))
+
+
+def test_remedy_for_split_brain_ends_commits_without_a_checkpoint(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    d.make_dirty(primary)
+    remedy = [line for line in blocks("recovery.md", "When an old member returns")[0].lines if line.startswith("systemctl")]
+    began = clock.now()
+    # The second time, the unit is inactive.
+    for line in remedy * 2:
+        primary.type(line)
+    ended = clock.now()
+    primary.type("systemctl start patroni")
+    commits = [it.end for writer in d.writers.values() for it in writer.acknowledged() if it.server == primary.address and it.end < ended]
+    assert max(commits) < began + 3
