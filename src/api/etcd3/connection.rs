@@ -51,8 +51,10 @@ pub async fn serve(
             // It has left, or was too slow: nothing is owed.
             Ok(None) => return,
             Err(refusal) => {
-                if refusal == HeadRefusal::Tls {
-                    note(WrongProtocol::Tls, client.to_string());
+                match refusal {
+                    HeadRefusal::Tls => note(WrongProtocol::Tls, client.to_string()),
+                    HeadRefusal::Grpc => note(WrongProtocol::Grpc, client.to_string()),
+                    _ => {}
                 }
                 let refused = meter.measure(refuse(connection.stream(), refusal));
                 within(ETCD3_REQUEST_TIME_MAX, refused).await;

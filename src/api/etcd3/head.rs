@@ -40,13 +40,15 @@ pub enum HeadRefusal {
     Browser,
     /// The client starts a TLS handshake.
     Tls,
+    /// The client starts HTTP/2, as gRPC does.
+    Grpc,
 }
 
 impl HeadRefusal {
     /// The status line's code and reason.
     pub const fn status(self) -> &'static str {
         match self {
-            Self::Malformed | Self::Tls => "400 Bad Request",
+            Self::Malformed | Self::Tls | Self::Grpc => "400 Bad Request",
             Self::TooLong => "413 Content Too Large",
             Self::Browser => "403 Forbidden",
         }
@@ -61,6 +63,7 @@ impl HeadRefusal {
             Self::TooLong => "etcdserver: request is too large",
             Self::Browser => "the etcd3 port rejects requests from web browsers",
             Self::Tls => "this port does not use TLS",
+            Self::Grpc => "pg-witness does not serve gRPC",
         })
     }
 }
@@ -84,6 +87,9 @@ impl Head {
         // A TLS record of the type "handshake", with the major version 3.
         if let [0x16] | [0x16, 0x03, ..] = bytes {
             return Err(HeadRefusal::Tls);
+        }
+        if bytes.starts_with(b"PRI * HTTP/2") {
+            return Err(HeadRefusal::Grpc);
         }
         let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS_MAX];
         let mut parsed = httparse::Request::new(&mut headers);

@@ -40,7 +40,11 @@ pub(super) fn check<'a>(
     let stores = runs(|version| version.ends_with(SERVES_ETCD3)).count();
     let witness = runs(is_of_witness).next();
     let witness = witness.filter(|_| stores == 2 && raft.members.len() == 3);
-    let why = "it needs pg-witness with etcd3 on both servers, and one witness";
+    let why = if stores == 3 {
+        "all three members serve etcd3; remove the witness from Patroni's etcd3.hosts, and then its own section etcd3"
+    } else {
+        "it needs pg-witness with etcd3 on both servers, and one witness"
+    };
     let witness = witness.ok_or((ArmingState::NeedsEtcd3, why.into()))?;
     require(
         is_alone,

@@ -51,6 +51,8 @@ pub enum Concern {
     StorePortUnusable,
     /// A Patroni sends requests of etcd's v2 API to that port.
     StoreV2Client,
+    /// A client of etcd other than Patroni uses gRPC on that port.
+    StoreGrpcClient,
     /// A client starts a TLS handshake on that port, which has no certificate.
     StoreTlsClient,
     /// A client's TLS handshake on that port fails.
@@ -81,6 +83,7 @@ impl Concern {
             Self::OwnAddress => "own-address",
             Self::StorePortUnusable => "store-port-unusable",
             Self::StoreV2Client => "store-v2-client",
+            Self::StoreGrpcClient => "store-grpc-client",
             Self::StoreTlsClient => "store-tls-client",
             Self::StoreTlsFailed => "store-tls-failed",
         }
@@ -105,6 +108,7 @@ impl Concern {
             | Self::Unresolved
             | Self::CutLine
             | Self::StoreV2Client
+            | Self::StoreGrpcClient
             | Self::StoreTlsClient
             | Self::StoreTlsFailed
             | Self::DeadMember => Level::Warning,
@@ -137,6 +141,9 @@ impl Concern {
             ),
             Self::StoreV2Client => format!(
                 "Patroni at {about} uses etcd's v2 API, which pg-witness does not serve: its configuration has a section etcd."
+            ),
+            Self::StoreGrpcClient => format!(
+                "A client at {about} uses gRPC, which pg-witness does not serve. If it is vip-manager or confd, it does not follow a failover."
             ),
             Self::StoreTlsClient => format!(
                 "A client at {about} connects to the etcd3 port with TLS, but the port has no certificate."
@@ -227,6 +234,9 @@ impl Concern {
             Self::StoreV2Client => {
                 "Remove the section etcd and any PATRONI_ETCD_ variables from Patroni's configuration, name this store in the section etcd3, and restart Patroni"
             }
+            Self::StoreGrpcClient => {
+                "Replace that client by HAProxy or keepalived, which check Patroni's REST API: see pg-witness help clients"
+            }
             Self::StoreTlsClient => {
                 "Set etcd3.cert_file and key_file, and reload pg-witness; or, in the section etcd3 of Patroni's configuration, remove protocol: https, and restart Patroni"
             }
@@ -272,7 +282,7 @@ impl Concern {
                 return Remedy::new("Start that member. If it is permanently lost, ", step);
             }
             Self::NotDialled => {
-                "Open the Raft port of this host to the other members, and list its self_addr in their partner_addrs"
+                "Open the Raft port of this host to the other members, and list its self_addr in their partner_addrs. Behind NAT, see pg-witness help distant-witness"
             }
             Self::NotListed => {
                 "Write self_addr on this host exactly as it is in the partner_addrs of the other members"

@@ -183,7 +183,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 21] = [
+const CONCERNS: [(Concern, [bool; 2]); 22] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -203,6 +203,7 @@ const CONCERNS: [(Concern, [bool; 2]); 21] = [
     (Concern::OwnAddress, [true, true]),
     (Concern::StorePortUnusable, [false, false]),
     (Concern::StoreV2Client, [false, false]),
+    (Concern::StoreGrpcClient, [false, false]),
     (Concern::StoreTlsClient, [false, false]),
     (Concern::StoreTlsFailed, [false, false]),
 ];

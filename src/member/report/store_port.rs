@@ -10,6 +10,9 @@ use crate::reactor::Instant;
 /// How long a client with the wrong protocol is reported. Patroni retries every 5 s.
 const WRONG_PROTOCOL_TIME: Duration = Duration::from_secs(30);
 
+/// The corresponding time for gRPC, whose clients wait up to 144 s between attempts.
+const GRPC_CLIENT_TIME: Duration = Duration::from_secs(180);
+
 /// A mismatch between a client's protocol and that of the `etcd3` port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WrongProtocol {
@@ -19,13 +22,23 @@ pub enum WrongProtocol {
     Tls,
     /// Plain text or a failed handshake, on a port with a certificate.
     FailedTls,
+    /// gRPC, which etcd's other clients use.
+    Grpc,
 }
 
 impl WrongProtocol {
+    const fn reported_for(self) -> Duration {
+        match self {
+            Self::Grpc => GRPC_CLIENT_TIME,
+            _ => WRONG_PROTOCOL_TIME,
+        }
+    }
+
     const fn concern(self) -> Concern {
         match self {
             Self::V2Api => Concern::StoreV2Client,
             Self::Tls => Concern::StoreTlsClient,
+            Self::Grpc => Concern::StoreGrpcClient,
             Self::FailedTls => Concern::StoreTlsFailed,
         }
     }
@@ -79,7 +92,7 @@ impl Member {
 
     fn wrong_clients(&self) -> impl Iterator<Item = (WrongProtocol, &str)> {
         let clients = self.store_port.wrong_clients.iter();
-        let recent = clients.filter(|(.., at)| self.since(*at) <= WRONG_PROTOCOL_TIME);
+        let recent = clients.filter(|(protocol, _, at)| self.since(*at) <= protocol.reported_for());
         recent.map(|(protocol, client, _)| (*protocol, client.as_str()))
     }
 }

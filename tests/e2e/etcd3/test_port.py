@@ -130,6 +130,22 @@ def test_a_leftover_setting_is_named_in_status_and_log(tmp_path, pysyncobj, sect
         store.process.kill()
 
 
+def test_a_grpc_client_is_named_in_the_status(tmp_path):
+    page = f"127.0.0.1:{free_port()}"
+    store = PgWitness(tmp_path, page)
+
+    def is_reported():
+        subprocess.run(["curl", "-s", "--http2-prior-knowledge", f"http://127.0.0.1:{store.port}/etcdserverpb.KV/Range"], check=False)
+        return "store-grpc-client" in notes(page)
+
+    try:
+        await_that(is_reported, LIMIT_S, store.process.log.read_text)
+        status = " ".join(run("status", tmp_path / "pg-witness.json").stdout.split())
+        assert "A client at 127.0.0.1 uses gRPC" in status and "keepalived" in status
+    finally:
+        store.process.kill()
+
+
 @pytest.mark.parametrize("has_raft", [True, False])
 def test_check_config_names_leftovers_in_the_file_of_patroni(tmp_path, has_raft):
     file = tmp_path / "patroni.yml"
