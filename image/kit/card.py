@@ -12,6 +12,8 @@ from . import disk, loaders, system
 from .common import IMAGE, Fault, cache, versions
 from .pins import Pinned
 
+#: `REPORT_BYTES` of `image/board/src/limits.rs`.
+REPORT_BYTES = 16 << 10
 TOOLS = {"sfdisk": "fdisk", "mkfs.vfat": "dosfstools", "mcopy": "mtools",
          "mke2fs": "e2fsprogs", "depmod": "kmod", "dpkg-deb": "dpkg", "zstd": "zstd", "grub-mkimage": "grub-common",
          "dtc": "device-tree-compiler"}
@@ -53,6 +55,7 @@ def build(card: Card, program: Path, out: Path, drivers: str = "") -> system.Sys
         files, front = card.files(pinned, made), card.front()
     for file in ("pg-witness.json", "pg-witness.example.txt"):
         files[file] = (IMAGE / "card" / file).read_bytes()
+    files[disk.FIRST_FILE] = (IMAGE / "card" / disk.FIRST_FILE).read_bytes().ljust(REPORT_BYTES)
     disk.image(out, files, card.layout, front)
     return made
 

@@ -38,6 +38,8 @@ DATA_MIB = 64
 
 #: The Pi's partition for a second system: its label, and how much of it an empty file system takes.
 RESERVE = "PGW-RESERVE"
+#: PID 1 looks for this file's sectors at the start of the boot partition.
+FIRST_FILE = "report.txt"
 RESERVE_MIB = 1
 
 #: Where the disk's number and the partition table begin, in the first sector.
@@ -105,7 +107,7 @@ def image(out, files, layout, loader=b""):
             file = Path(folder, name)
             file.parent.mkdir(parents=True, exist_ok=True)
             file.write_bytes(data)
-        for path in sorted(Path(folder).rglob("*")):
+        for path in sorted(Path(folder).rglob("*"), key=lambda it: (it.name != FIRST_FILE, it)):
             name = path.relative_to(folder)
             os.utime(path, (int(EPOCH), int(EPOCH)))
             if path.is_dir():

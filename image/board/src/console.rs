@@ -7,16 +7,35 @@
 //! pipe and never blocks, and one thread per console writes them. Lines that do not fit
 //! in between are dropped and counted.
 
+use std::collections::VecDeque;
 use std::fs::{File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
-use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 
 use rustix::fs::OFlags;
 
-use crate::limits::{CONSOLE_LINE_BYTES_MAX, CONSOLE_LINES_MAX};
+use crate::limits::{CONSOLE_LINE_BYTES_MAX, CONSOLE_LINES_MAX, REPORT_LINES_MAX};
+
+/// The latest lines, oldest first.
+static RECENT: Mutex<VecDeque<ConsoleLine>> = Mutex::new(VecDeque::new());
+
+/// Returns the latest lines of PID 1 and the witness, oldest first.
+pub fn recent_lines() -> Vec<String> {
+    let recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    let lines = recent.iter().map(|it| String::from_utf8_lossy(it).into());
+    lines.collect()
+}
+
+fn remember(line: ConsoleLine) {
+    let mut recent = RECENT.lock().unwrap_or_else(PoisonError::into_inner);
+    if recent.len() == REPORT_LINES_MAX {
+        recent.pop_front();
+    }
+    recent.push_back(line);
+}
 
 /// Redirects standard output and error to all consoles.
 ///
@@ -102,6 +121,7 @@ fn take_lines(reader: impl io::Read, outlets: &mut [Outlet]) {
         for outlet in &mut *outlets {
             outlet.offer(&line);
         }
+        remember(line);
     }
 }
 

@@ -18,7 +18,7 @@
 //! * [`watchdog`]: the hardware watchdog, fed while the witness makes progress;
 //! * `oops`: an error in the kernel restarts the machine;
 //! * [`last_end`]: why the machine is starting;
-//! * [`notes`], [`events`], [`page`], [`display`]: how all this is reported;
+//! * [`notes`], [`events`], [`page`], [`display`], `report`: how all this is reported;
 //! * `wear`: what the card has taken in the last day;
 //! * [`mdns`]: the machine's name on its own network;
 //! * `limits`: the caps of PID 1 alone.
@@ -69,6 +69,7 @@ pub mod page;
 pub mod ports;
 pub mod power;
 mod remote;
+mod report;
 pub mod services;
 mod setup_lints;
 pub mod sntp;
@@ -91,6 +92,7 @@ use oops::OopsRestart;
 use page::Page;
 use power::{EndRequest, Power};
 use remote::Remote;
+use report::Report;
 use services::Services;
 use system::BootedSystem;
 use update::Updates;
@@ -151,6 +153,7 @@ struct Machine {
     /// The settings of `page`. They are the defaults until a valid configuration is read.
     page_config: HttpConfig,
     display: Display,
+    report: Report,
     power: Power,
     drivers: Drivers,
     buttons: bool,
@@ -195,6 +198,7 @@ impl Machine {
             page: None,
             page_config: config::appliance::page(),
             display: Display::default(),
+            report: Report::default(),
             power,
             drivers: Drivers::default(),
             buttons: false,
@@ -235,6 +239,7 @@ impl Machine {
         self.feed(now);
         let state = BoardState::new(self.witness.state(), &self.notes);
         self.display.show(state);
+        self.report.update(state, now - self.started, &self.notes);
         self.events.renew();
         let pause = match self.stage {
             Stage::Running => TICK.min(self.next_check.saturating_duration_since(now)),

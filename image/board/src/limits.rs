@@ -8,3 +8,9 @@ pub const CONSOLE_LINES_MAX: usize = 256;
 
 /// See [`CONSOLE_LINES_MAX`].
 pub const CONSOLE_LINE_BYTES_MAX: usize = 1024;
+
+/// The latest lines of the console that are kept for the report on the card.
+pub const REPORT_LINES_MAX: usize = 100;
+
+/// The size of that report; `image/kit/card.py` creates the file with it.
+pub const REPORT_BYTES: usize = 16 << 10;

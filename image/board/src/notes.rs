@@ -224,6 +224,11 @@ impl Notes {
         self.lock().contains_key(&topic)
     }
 
+    /// Returns the current notes in the order of their topics.
+    pub fn sentences(&self) -> Vec<String> {
+        in_order(&self.lock())
+    }
+
     fn lock(&self) -> MutexGuard<'_, NotesByTopic> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -29,6 +29,9 @@ pub const STATE: &str = "/run/appliance/remote";
 /// The name of an appliance's configuration file.
 pub const CONFIGURATION: &str = "pg-witness.json";
 
+/// The file on the card in which an appliance explains why it does not vote.
+pub const REPORT_FILE: &str = "report.txt";
+
 /// PID 1's information for senders, written as two lines, either of which may be empty.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RemoteState {

@@ -8,7 +8,7 @@ import time
 from pathlib import Path
 
 import pytest
-from release.appliance.guest import BOARDS, BOOT_LIMIT_S, HOST, PCS, PIS, data_offset, insert, on
+from release.appliance.guest import BOARDS, BOOT_LIMIT_S, HOST, PCS, PIS, data_offset, extract, insert, on
 from framework.process import Process, await_that
 from release.appliance.test_end import press_until_heard
 
@@ -52,6 +52,30 @@ def test_a_card_votes_and_remembers(booted):
     assert {key: entry["value"] for key, entry in lost.dump().items()} == {
         "/before": "1", "/after": "2", "/again": "3"}
     witness.await_line("from now on, a kernel error reboots this appliance")
+
+
+@on("x86", "raspi3b")
+def test_a_card_that_does_not_vote_leaves_a_report(booted):
+    witness = booted.witness
+    witness.configure()
+    empty = extract(witness.image, "report.txt")
+    witness.start()
+    # The first boot also writes the disk's name.
+    witness.await_status()
+    before = witness.image.read_bytes()[:data_offset(witness.image)]
+    witness.await_line("is now in report.txt", BOOT_LIMIT_S + 60)
+    witness.kill()
+
+    report = extract(witness.image, "report.txt")
+    print(report.decode().rstrip())
+    assert b"One minute after its last boot" in report and booted.a.address.encode() in report
+    assert booted.password.encode() not in report
+    assert witness.image.read_bytes()[:len(before)] == before.replace(empty, report), "only the file's sectors may change"
+
+    witness.start()
+    for node in booted.nodes:
+        node.start()
+    await_that(lambda: extract(witness.image, "report.txt") == empty, BOOT_LIMIT_S, witness.output, every_s=1)
 
 
 @on("raspi3b", "raspi3b, lts", "secure", "arm64", "vmware", "added driver", *PCS, *PIS)
