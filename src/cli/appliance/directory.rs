@@ -11,11 +11,11 @@ use pysyncobj::utility::StatusReply;
 use zeroize::Zeroizing;
 
 use super::{Action, ApplianceArgs};
-use crate::appliance::remote::CONFIGURATION;
 use crate::appliance::remote::keys::{
     APPLIANCE_KEY_FILE, ApplianceKey, OPERATOR_KEY_FILE, OperatorKey,
 };
 use crate::appliance::remote::request::{Files, is_file_name};
+use crate::appliance::remote::{CONFIGURATION, REPORT_FILE};
 use crate::cli::failure::Failure;
 use crate::cli::options::PASSWORD_FILE;
 use crate::cli::output::write_private;
@@ -97,7 +97,8 @@ impl Directory {
         for entry in fs::read_dir(&self.path).map_err(failed)? {
             let path = entry.map_err(failed)?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
-            if !is_file_name(&name) {
+            // The appliance changes that file, which would then override all received ones.
+            if !is_file_name(&name) || name.eq_ignore_ascii_case(REPORT_FILE) {
                 continue;
             }
             let refuse = |why: &str| Err(format!("{}: {why}", path.display()));
@@ -166,19 +167,28 @@ pub(in crate::cli) fn new_key() -> Option<OperatorKey> {
     OperatorKey::new(reactor::draw(), reactor::draw())
 }
 
-/// Writes a new pair of keys. Nothing is overwritten.
+/// Writes a new pair of keys. The operator's key is never overwritten. The appliance's is derived
+/// from it, so replacing that one loses nothing.
 pub(super) fn create_keys(args: &ApplianceArgs) -> Result<String, String> {
     let key = new_key().ok_or(NEEDS_TLS)?;
     let (own, card) = (key_file(args), args.directory.join(APPLIANCE_KEY_FILE));
     let failed = |file: &Path, error| format!("cannot create {}: {error}", file.display());
-    write_private(&own, &key.text()).map_err(|error| failed(&own, error))?;
+    write_private(&own, &key.text()).map_err(|error| match error.kind() {
+        io::ErrorKind::AlreadyExists => format!(
+            "{} exists and is never overwritten; to replace the key, delete that file first",
+            own.display()
+        ),
+        _ => failed(&own, error),
+    })?;
+    let _ = fs::remove_file(&card);
     if let Err(error) = write_private(&card, &key.appliance_key().text()) {
         let _ = fs::remove_file(&own);
         return Err(failed(&card, error));
     }
     Ok(format!(
-        "Copy {} to the card's partition PGWITNESS. Keep {} secret, and off the card.",
-        card.display(),
+        "Copy all files of {} to the card's partition PGWITNESS; with only the key, the appliance would discard \
+         the configuration that it has received. Keep {} secret, and off the card.",
+        args.directory.display(),
         own.display()
     ))
 }

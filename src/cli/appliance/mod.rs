@@ -136,7 +136,11 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
                 old: &port,
                 request,
                 time: trial_time,
-                needs_quorum: status.has_quorum && !is_forced,
+                needed_members: if is_forced {
+                    0
+                } else {
+                    trial::connected_members(&status)
+                },
             };
             trial.confirm(&exchange).await
         }

@@ -12,7 +12,7 @@ use crate::appliance::update::build::Fingerprint;
 use crate::appliance::update::events::UpdateStep;
 use crate::cli::output::print;
 use crate::cli::upload::Port;
-use crate::reactor::{Timer, within};
+use crate::reactor::{Instant, Timer, within};
 use crate::transport::utility_client::ask;
 
 /// An uploaded configuration.
@@ -24,8 +24,16 @@ pub(super) struct Trial<'a> {
     pub request: Fingerprint,
     /// How long the appliance waits for the confirmation.
     pub time: Duration,
-    /// Whether the configuration is confirmed only if the appliance is connected to a quorum.
-    pub needs_quorum: bool,
+    /// The number of members to which the appliance must be connected for the confirmation.
+    pub needed_members: usize,
+}
+
+/// How often the operator is told that the command is still waiting.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Counts instead of naming them, because a new configuration can give a member another address.
+pub(super) fn connected_members(status: &StatusReply) -> usize {
+    status.partners.iter().filter(|it| it.connected).count()
 }
 
 /// The sender's observations so far.
@@ -41,7 +49,17 @@ impl Trial<'_> {
     pub async fn confirm(&self, exchange: &Exchange<'_>) -> Result<String, String> {
         let follow = async {
             let mut progress = Progress::default();
+            let mut reminder = Instant::now() + REMINDER_INTERVAL;
             loop {
+                if Instant::now() >= reminder {
+                    reminder = Instant::now() + REMINDER_INTERVAL;
+                    print(match progress.is_reached {
+                        true => {
+                            "The appliance has rebooted. Waiting for it to reach the other members ...\n"
+                        }
+                        false => "Still waiting for the appliance ...\n",
+                    });
+                }
                 if let Some(result) = self.step(exchange, &mut progress).await {
                     return result;
                 }
@@ -95,13 +113,13 @@ impl Trial<'_> {
         let Port { address, keys } = &self.new;
         let reply = ask(address, keys, UtilityRequest::Status, POLL_TIME_MAX).await;
         let status = reply.and_then(|it| StatusReply::decode(&it).ok());
-        status.is_some_and(|it| it.has_quorum || !self.needs_quorum)
+        status.is_some_and(|it| connected_members(&it) >= self.needed_members)
     }
 
     /// Returns a sentence on why the configuration was rolled back.
     fn cause(&self, progress: &Progress) -> String {
         if progress.is_reached && progress.confirmation.is_none() {
-            " With the new configuration, the appliance reached no other member. If that is \
+            " With the new configuration, the appliance reached fewer members than before. If that is \
              expected, add --force."
                 .into()
         } else if progress.is_accepted && !progress.is_reached {

@@ -135,7 +135,6 @@ def test_refusals_are_quick_and_do_not_disturb_the_vote(site, key, tmp_path):
         print(f"{time.monotonic() - began:.1f} s: {why}")
 
     with site.temporarily():
-        (site.files / "appliance.key").unlink()
         assert site.run("appliance", "new-key", "witness", "--key", "other.key").returncode == 0
         for command in (("configure",), ("reset",), ("adopt", "--accept-loss")):
             refuses("not signed with this appliance's operator.key", "appliance", *command, "witness", "--key", "other.key")
@@ -169,10 +168,16 @@ def test_wrong_address_or_password_is_rolled_back(site):
     site.pg2.await_witness_commit()
     assert "the previous one is in effect again" in site.pg2.witness_status()
 
+    with site.temporarily():
+        hosts = site.files / "hosts"
+        hosts.write_text(hosts.read_text().replace("pg1.", "misspelt."))
+        assert_refused(site.configure("--confirm-within", "60"), "reached fewer members")
+    site.pg2.await_witness_commit()
+
     password = site.directory / "password"
     password.touch(mode=0o600)
     site.edit(lambda it: (password.write_text(it["clusters"][0]["password"]), it["clusters"][0].update(password="x" * 32)))
-    assert_refused(site.configure("--confirm-within", "60", "--password-file", "password"), "reached no other member")
+    assert_refused(site.configure("--confirm-within", "60", "--password-file", "password"), "reached fewer members")
     site.pg2.await_witness_commit()
 
 
