@@ -4,12 +4,12 @@
 //! nowhere else.
 
 use super::options::{
-    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CA_FILE, CERT_FILE, CLUSTER, CONFIG,
-    CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, CommandOption, DCS_ADDRESS, DCS_CLUSTER, FAST_FAILOVER,
-    FORCE, FORCE_DELETE, FORMAT, IF_EXISTS, JSON, KEY_FILE, LOG_FORMAT, MIGRATE_CONFIG, NAGIOS,
-    ONLINE, OPERATOR_KEY, OS, OUTPUT, PASSWORD_FILE, POSTGRESQL, PRIMARY, RAFT_CONFIG, SHORT,
-    STALL_FAILOVER, STATIC_ADDRESS, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH, WITNESS, WRITE,
-    ignored,
+    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CA_FILE, CERT_FILE, CLIENTS, CLUSTER, CONFIG,
+    CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, CommandOption, DCS_ADDRESS, DCS_CLUSTER, EXISTING,
+    FAST_FAILOVER, FORCE, FORCE_DELETE, FORMAT, IF_EXISTS, JSON, KEY_FILE, LOG_FORMAT,
+    MIGRATE_CONFIG, NAGIOS, ONLINE, OPERATOR_KEY, OS, OUTPUT, PASSWORD_FILE, POSTGRESQL, PRIMARY,
+    RAFT_CONFIG, SHORT, STALL_FAILOVER, STATIC_ADDRESS, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH,
+    WITNESS, WRITE, ignored,
 };
 
 /// The command was tried and failed.
@@ -323,16 +323,19 @@ pub const COMMANDS: &[CliCommand] = &[
     },
     CliCommand {
         name: "new-cluster",
-        summary: "Write the files of two new servers and their witness.",
+        summary: "Write the files of two servers and their witness.",
         forms: &[("CLUSTER PG1=HOST PG2=HOST WITNESS=HOST", "")],
         details: &[
             "    pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
-            "HOST is an IP address or a host name. The command creates the directory CLUSTER with \
-             the files for pg-witness, Patroni and HAProxy, and prints the commands to run on each \
-             host. The files contain random passwords, which are not printed. Nothing is \
-             overwritten. pg-witness help from-scratch explains the settings.",
+            "HOST is an IP address or a host name; that of the witness can have a Raft port. The \
+             command creates the directory CLUSTER with the files for pg-witness, Patroni and \
+             HAProxy, and an install script for each host. The files contain random passwords, \
+             which are not printed. Nothing is overwritten. pg-witness help from-scratch explains \
+             the settings.",
         ],
         options: &[
+            EXISTING,
+            CLIENTS,
             OS,
             POSTGRESQL,
             WITNESS,

@@ -93,6 +93,8 @@ pub enum Invocation {
     Checkpoint(PathBuf),
     /// Write the files of a new cluster.
     NewCluster(new_cluster::args::NewCluster),
+    /// Write the files of a cluster whose first server is the PostgreSQL on this host.
+    ExistingServer(new_cluster::args::NewCluster),
     /// Print what the running witness knows.
     Look(View, QueryArgs),
     /// Write a bundle for a support case.
@@ -185,6 +187,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
+        Invocation::ExistingServer(cluster) => new_cluster::main_with_existing(cluster),
         Invocation::Raft(order) => raft::main(&order, env),
         Invocation::Dcs(args) => dcs::main(&args, env),
         Invocation::Appliance(args) => appliance::main(&args, env),
@@ -310,6 +313,9 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "checkpoint" => {
             let file = arguments.word();
             Invocation::Checkpoint(file.map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into))
+        }
+        "new-cluster" if arguments.has(options::EXISTING) => {
+            Invocation::ExistingServer(new_cluster::args::parse(arguments)?)
         }
         "new-cluster" => Invocation::NewCluster(new_cluster::args::parse(arguments)?),
         "adopt" => {

@@ -254,6 +254,18 @@ pub(super) const STATIC_ADDRESS: CommandOption = flag(
 )
 .takes(OptionValue::Text("IP/PREFIX,GATEWAY"));
 
+pub(super) const CLIENTS: CommandOption = flag(
+    "--clients",
+    "Let applications in these networks log in with a password.",
+)
+.takes(OptionValue::Text("NETWORK,..."));
+
+pub(super) const EXISTING: CommandOption = flag(
+    "--existing",
+    "Keep the database that runs on this host, which is the first server. The command only reads \
+     it. See pg-witness help existing-server.",
+);
+
 pub(super) const TLS: CommandOption = flag(
     "--tls",
     "Use TLS for PostgreSQL, replication, Patroni's REST API and the status page.",

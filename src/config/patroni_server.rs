@@ -36,7 +36,7 @@ impl PatroniServer {
     }
 }
 
-/// What a command needs to reach Patroni and PostgreSQL on this host.
+/// The addresses, paths and login with which a command reaches Patroni and PostgreSQL on this host.
 pub struct PatroniAccess {
     /// Patroni's REST API, with the certificates that `patronictl` uses.
     pub rest_api: Endpoint,

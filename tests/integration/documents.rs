@@ -102,6 +102,7 @@ const IMPURE: &[&str] = &[
     "src/appliance/update/",
     "src/build.rs",
     "src/cli/",
+    "src/cli/new_cluster/existing/inspect.rs",
     "src/cli/new_cluster/mod.rs",
     "src/config/card.rs",
     "src/config/file.rs",

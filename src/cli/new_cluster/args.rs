@@ -2,14 +2,16 @@
 //! a shell, JSON or quoted YAML.
 
 use super::address::HostAddress;
+use super::existing::ExistingServer;
+use super::files::{POSTGRESQL_PORT, RAFT_PORT};
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
 use super::platform::{Platform, StaticAddress};
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
 use crate::cli::options::{
-    FAST_FAILOVER, OS, POSTGRESQL, STALL_FAILOVER, STATIC_ADDRESS, TLS, WITNESS,
+    CLIENTS, EXISTING, FAST_FAILOVER, OS, POSTGRESQL, STALL_FAILOVER, STATIC_ADDRESS, TLS, WITNESS,
 };
-use crate::config::shown;
+use crate::config::{Subnet, shown};
 
 /// Patroni names a replication slot after each server, and PostgreSQL limits that name.
 const NAME_BYTES_MAX: usize = 63;
@@ -28,6 +30,10 @@ pub struct NewCluster {
     pub(super) tls: bool,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
+    /// The networks of the applications.
+    pub(super) clients: Vec<Subnet>,
+    /// The database that already runs on the first server.
+    pub(super) existing: Option<Box<ExistingServer>>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,6 +41,7 @@ pub(super) struct NewHost {
     /// Patroni's `name`, and the name of the host's subdirectory.
     pub(super) name: String,
     pub(super) address: HostAddress,
+    pub(super) raft_port: u16,
 }
 
 impl NewCluster {
@@ -52,6 +59,16 @@ impl NewCluster {
     pub(super) fn is_server(&self, host: &NewHost) -> bool {
         *host != self.witness
     }
+
+    /// Returns `true` if `host` already runs the database.
+    pub(super) fn has_database(&self, host: &NewHost) -> bool {
+        let [first, _] = &self.servers;
+        self.existing.is_some() && host == first
+    }
+
+    pub(super) fn postgresql_port(&self) -> u16 {
+        self.existing.as_ref().map_or(POSTGRESQL_PORT, |it| it.port)
+    }
 }
 
 /// Parses `new-cluster CLUSTER PG1=HOST PG2=HOST WITNESS=HOST` and its options.
@@ -67,7 +84,12 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
     let os = Distribution::named(arguments.text(OS)?.as_deref());
     let version = arguments.text(POSTGRESQL)?;
     let (name, servers) = (name(cluster)?, [host(first)?, host(second)?]);
-    let witness = host(witness)?;
+    let witness = witness_host(witness)?;
+    if arguments.has(EXISTING) && (arguments.has(OS) || version.is_some()) {
+        return Err(UsageError::new(
+            "--existing reads the operating system and the version from this server; remove --os and --postgresql",
+        ));
+    }
     let cluster = NewCluster {
         name,
         servers,
@@ -80,6 +102,8 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         tls: arguments.has(TLS),
         fast_failover: arguments.has(FAST_FAILOVER),
         stall_failover: arguments.has(STALL_FAILOVER),
+        clients: clients(arguments.text(CLIENTS)?.as_deref())?,
+        existing: None,
     };
     let [first, second, witness] = cluster.hosts();
     for (one, other) in [(first, second), (first, witness), (second, witness)] {
@@ -153,7 +177,32 @@ fn host(word: &str) -> Result<NewHost, UsageError> {
     Ok(NewHost {
         address: address.parse().map_err(|why| refused(word, why))?,
         name: name(called)?,
+        raft_port: RAFT_PORT,
     })
+}
+
+/// Parses `NAME=HOST[:PORT]`. A witness of several clusters needs a port for each.
+fn witness_host(word: &str) -> Result<NewHost, UsageError> {
+    let has_port = |(rest, _): &(&str, &str)| rest.ends_with(']') || !rest.contains(':');
+    let Some((rest, port)) = word.rsplit_once(':').filter(has_port) else {
+        return host(word);
+    };
+    let raft_port = port.parse().ok().filter(|it| *it >= 1024);
+    let raft_port =
+        raft_port.ok_or_else(|| refused(word, "the port must be from 1024 to 65535"))?;
+    Ok(NewHost {
+        raft_port,
+        ..host(&rest.replace(['[', ']'], ""))?
+    })
+}
+
+fn clients(list: Option<&str>) -> Result<Vec<Subnet>, UsageError> {
+    let parse = |word: &str| {
+        let why = |why| format!("this {why}; write networks such as 10.0.4.0/24,10.0.5.7");
+        word.parse().map_err(|it| refused(word, &why(it)))
+    };
+    let words = list.into_iter().flat_map(|it| it.split(','));
+    words.map(parse).collect()
 }
 
 /// Returns the reason why two hosts cannot be in one cluster.

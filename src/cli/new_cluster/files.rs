@@ -4,9 +4,11 @@ use zeroize::Zeroizing;
 
 use super::args::{NewCluster, NewHost};
 use super::platform::{Platform, StaticAddress};
+use super::{patroni, script};
 use crate::config::{DEFAULT_PATRONI_FILE, Etcd3Section};
 
 pub(super) const RAFT_PORT: u16 = 2222;
+pub(super) const ETCD3_PORT: u16 = 2379;
 pub(super) const POSTGRESQL_PORT: u16 = 5432;
 pub(super) const REST_API_PORT: u16 = 8008;
 pub(super) const STATUS_PORT: u16 = 8272;
@@ -14,27 +16,31 @@ pub(super) const STATUS_PORT: u16 = 8272;
 /// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
 pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");
 
-/// The user name for Patroni's REST API.
-const USER: &str = "patroni";
-
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
-const PROBE_ROLE: &str = "pg_witness_probe";
+pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
 
 /// The role with which the servers run the sync check and the write check.
-const WRITE_CHECK_ROLE: &str = "write_check";
+pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
 
 /// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
 /// `status_token`.
+#[derive(Default)]
 pub(super) struct ClusterSecrets {
     pub(super) raft: Zeroizing<String>,
-    pub(super) superuser: Zeroizing<String>,
-    pub(super) replication: Zeroizing<String>,
+    /// The password of `postgres`. An existing server keeps that, and gets a role for `pg_rewind`.
+    pub(super) superuser: RolePassword,
+    pub(super) replication: RolePassword,
     pub(super) rest_api: Zeroizing<String>,
     pub(super) etcd3: Zeroizing<String>,
     pub(super) status_token: Zeroizing<String>,
-    pub(super) write_check: Zeroizing<String>,
-    /// The SCRAM verifier of `write_check`, which keeps the password out of a command line.
-    pub(super) write_check_verifier: String,
+    pub(super) write_check: RolePassword,
+}
+
+#[derive(Default)]
+pub(super) struct RolePassword {
+    pub(super) plain: Zeroizing<String>,
+    /// The SCRAM verifier, which keeps the password out of command lines and logs.
+    pub(super) verifier: String,
 }
 
 /// Returns every file, with its path in the cluster's directory.
@@ -51,8 +57,19 @@ pub(super) fn all(
         if cluster.tls {
             add("token", format!("{}\n", *secrets.status_token));
         }
+        if let Some(script) = script::text(cluster, host) {
+            add(script::NAME, script);
+            add("functions.sh", script::FUNCTIONS.into());
+        }
+        if let Some(server) = cluster
+            .existing
+            .as_ref()
+            .filter(|_| cluster.has_database(host))
+        {
+            add("roles.sql", server.roles_sql(secrets));
+        }
         if cluster.is_server(host) {
-            add("patroni.yml", patroni(cluster, host, secrets));
+            add("patroni.yml", patroni::text(cluster, host, secrets));
             if cluster.os.has_safe_patroni {
                 add("patroni-unit.conf", UNIT_SETTINGS.into());
             } else {
@@ -68,12 +85,12 @@ pub(super) fn all(
     files
 }
 
-fn only_if(condition: bool, text: &str) -> &str {
+pub(super) fn only_if(condition: bool, text: &str) -> &str {
     if condition { text } else { "" }
 }
 
 fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {
-    let address = |host: &NewHost| format!("\"{}:{RAFT_PORT}\"", host.address);
+    let address = |host: &NewHost| format!("\"{}:{}\"", host.address, host.raft_port);
     let partners: Vec<_> = cluster.partners(host).map(address).collect();
     let etcd3 = Zeroizing::new(Etcd3Section::new(&secrets.etcd3).json());
     let etcd3 = Zeroizing::new(format!(",\n      {}", *etcd3));
@@ -96,7 +113,7 @@ fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) ->
             r#""user": "{WRITE_CHECK_ROLE}",
     "password": "{}",
     "sync_check": true{}"#,
-            *secrets.write_check,
+            *secrets.write_check.plain,
             only_if(cluster.stall_failover, ",\n    \"write_check\": true"),
         )
     } else {
@@ -146,86 +163,11 @@ fn appliance(network: &StaticAddress) -> String {
     format!("\n  \"appliance\": {{{}}},", keys.join(", "))
 }
 
-const LOGIN_TIMEOUT: &str = "
-        # After a hang, the old primary's shutdown waits this long for abandoned logins.
-        authentication_timeout: 20s";
-
-fn patroni(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {
-    let [first, second] = cluster.servers.each_ref().map(|it| &it.address);
-    let has_names = first.is_name() || second.is_name();
-    // A server whose own name resolves to the loopback connects to itself from 127.0.0.1.
-    let mut servers = Vec::from_iter(has_names.then(|| "samehost".to_owned()));
-    servers.extend([first.hba_field(), second.hba_field()]);
-    let probers = [servers.as_slice(), &[cluster.witness.address.hba_field()]].concat();
-    let kind = if cluster.tls { "hostssl" } else { "host" };
-    let hba = |database: &str, role: &str, addresses: &[String]| -> String {
-        let record = |from| format!("\n        - {kind} {database} {role} {from} scram-sha-256");
-        addresses.iter().map(record).collect()
-    };
-    let rest_api_tls = "
-  certfile: /etc/patroni/server.crt
-  keyfile: /etc/patroni/server.key
-
-ctl:
-  cacert: /etc/patroni/ca.crt";
-    let server_tls = "
-    ssl: \"on\"
-    ssl_cert_file: /etc/patroni/server.crt
-    ssl_key_file: /etc/patroni/server.key";
-    let client_tls = "
-      sslmode: verify-full
-      sslrootcert: /etc/patroni/ca.crt";
-    format!(
-        include_str!("patroni.yml.in"),
-        scope = cluster.name,
-        name = server.name,
-        etcd3 = Etcd3Section::new(&secrets.etcd3).yaml(),
-        rest_api_listen = server.address.listen(REST_API_PORT),
-        rest_api = server.address.with_port(REST_API_PORT),
-        user = USER,
-        rest_api_password = *secrets.rest_api,
-        rest_api_tls = only_if(cluster.tls, rest_api_tls),
-        check_role = WRITE_CHECK_ROLE,
-        check_verifier = secrets.write_check_verifier,
-        login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
-        failover_options = failover_options(cluster),
-        hba_servers = hba("all", "all", &servers) + &hba("replication", "replicator", &servers),
-        hba_probe = hba("postgres", PROBE_ROLE, &probers),
-        database_listen = server.address.listen(POSTGRESQL_PORT),
-        database = server.address.with_port(POSTGRESQL_PORT),
-        home = cluster.os.postgres_home(),
-        bin_dir = cluster.os.bin_dir(cluster.postgresql),
-        server_tls = only_if(cluster.tls, server_tls),
-        client_tls = only_if(cluster.tls, client_tls),
-        superuser_password = *secrets.superuser,
-        replication_password = *secrets.replication,
-    )
-}
-
-/// Returns the lines of the dynamic configuration for fast failover and stall failover.
-fn failover_options(cluster: &NewCluster) -> String {
-    let section = "
-    pg_witness:";
-    let stall_failover = "
-      # See pg-witness help stall-failover.
-      stall_timeout: 10";
-    let fast_failover = "
-      # See pg-witness help fast-failover.
-      fast_failover: true
-    # After a crash of PostgreSQL, fail over instead of waiting for crash recovery.
-    primary_start_timeout: 0";
-    [
-        only_if(cluster.stall_failover || cluster.fast_failover, section),
-        only_if(cluster.stall_failover, stall_failover),
-        only_if(cluster.fast_failover, fast_failover),
-    ]
-    .concat()
-}
-
 fn haproxy(cluster: &NewCluster) -> String {
-    let server = |NewHost { name, address }: &NewHost| {
+    let server = |NewHost { name, address, .. }: &NewHost| {
         let family = only_if(address.is_name(), "ipv4@");
-        let mut line = format!("\n    server {name} {family}{address}:{POSTGRESQL_PORT} check");
+        let port = cluster.postgresql_port();
+        let mut line = format!("\n    server {name} {family}{address}:{port} check");
         if cluster.tls {
             line += " check-ssl verify required ca-file /etc/haproxy/ca.crt";
             // HAProxy cannot match an IP address in a certificate.

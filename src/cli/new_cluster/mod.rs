@@ -1,5 +1,5 @@
-//! `pg-witness new-cluster`: writes the files of two servers and their witness, and prints the
-//! commands to run on each host. This file does the I/O; its submodules are pure.
+//! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
+//! This file and `existing::inspect` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -7,27 +7,50 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use self::args::NewCluster;
-use self::files::ClusterSecrets;
+use self::existing::{ExistingServer, inspect};
+use self::files::{ClusterSecrets, RolePassword};
+use self::os::Distribution;
 use self::platform::Platform;
 use super::appliance::directory::new_key;
 use super::failure::Failure;
+use super::options::OS_NAMES;
 use super::output::{print, write_private};
 use super::password;
 use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
 
 mod address;
+mod appliance_steps;
 pub mod args;
+mod existing;
 mod files;
 mod instructions;
 mod os;
+mod patroni;
 mod platform;
-mod witness_steps;
+mod script;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(cluster: &NewCluster) -> Result<(), Failure> {
     write(cluster, Path::new(&cluster.name))?;
     print(&instructions::text(cluster));
     Ok(())
+}
+
+/// Does the same with the PostgreSQL server on this host as the first server.
+pub(super) fn main_with_existing(cluster: NewCluster) -> Result<(), Failure> {
+    main(&with_existing(cluster).map_err(Failure::Failed)?)
+}
+
+fn with_existing(cluster: NewCluster) -> Result<NewCluster, String> {
+    let os = Distribution::of_host(&inspect::read("/etc/os-release")?);
+    let os = os.ok_or_else(|| format!("--existing supports only {}", OS_NAMES.join(", ")))?;
+    let server = ExistingServer::new(&inspect::facts()?)?;
+    Ok(NewCluster {
+        os,
+        postgresql: server.version,
+        existing: Some(Box::new(server)),
+        ..cluster
+    })
 }
 
 /// Creates `directory` with all files and fresh passwords, or nothing.
@@ -46,13 +69,11 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         .mode(0o700)
         .create(directory)
         .map_err(failed)?;
-    let write_check = password::generate();
     let secrets = ClusterSecrets {
-        write_check_verifier: postgres_protocol::password::scram_sha_256(write_check.as_bytes()),
-        write_check,
+        write_check: role_password(),
         raft: password::generate(),
-        superuser: password::generate(),
-        replication: password::generate(),
+        superuser: role_password(),
+        replication: role_password(),
         rest_api: password::generate(),
         etcd3: password::generate(),
         status_token: password::generate(),
@@ -63,13 +84,28 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         files.push((on_card, key.appliance_key().text()));
         files.push((OPERATOR_KEY_FILE.into(), key.text()));
     }
-    for (name, text) in files {
-        if let Err(error) = create(&directory.join(name), &text) {
-            let _ = fs::remove_dir_all(directory);
-            return Err(failed(error));
-        }
+    let mut files = files.iter();
+    let written = files.try_for_each(|(name, text)| create(&directory.join(name), text));
+    let written = written.map_err(failed).and_then(|()| {
+        let [_, second] = &cluster.servers;
+        let archive =
+            |server| inspect::archive_configuration(server, &directory.join(&second.name));
+        cluster
+            .existing
+            .as_deref()
+            .map_or(Ok(()), archive)
+            .map_err(Failure::Failed)
+    });
+    if written.is_err() {
+        let _ = fs::remove_dir_all(directory);
     }
-    Ok(())
+    written
+}
+
+fn role_password() -> RolePassword {
+    let plain = password::generate();
+    let verifier = postgres_protocol::password::scram_sha_256(plain.as_bytes());
+    RolePassword { plain, verifier }
 }
 
 /// Creates a file, and its directory, that only this user can read.

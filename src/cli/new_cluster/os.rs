@@ -19,6 +19,8 @@ pub(super) enum PackageManager {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Distribution {
     pub(super) title: &'static str,
+    /// `ID` or a word of `ID_LIKE` in `/etc/os-release`, and the start of `VERSION_ID`.
+    pub(super) release: (&'static str, &'static str),
     pub(super) packages: PackageManager,
     /// The default major version. With apt, it is the only one that needs no PGDG repository.
     pub(super) postgresql: u8,
@@ -30,6 +32,7 @@ pub(super) struct Distribution {
 
 const DEBIAN_12: Distribution = Distribution {
     title: "Debian 12",
+    release: ("debian", "12"),
     packages: PackageManager::Apt,
     postgresql: 15,
     has_safe_patroni: false,
@@ -41,6 +44,7 @@ static DISTRIBUTIONS: [Distribution; OS_NAMES.len()] = [
     DEBIAN_12,
     Distribution {
         title: "Debian 13",
+        release: ("debian", "13"),
         packages: PackageManager::Apt,
         postgresql: 17,
         has_safe_patroni: true,
@@ -48,6 +52,7 @@ static DISTRIBUTIONS: [Distribution; OS_NAMES.len()] = [
     },
     Distribution {
         title: "Ubuntu 24.04",
+        release: ("ubuntu", "24.04"),
         packages: PackageManager::Apt,
         postgresql: 16,
         has_safe_patroni: false,
@@ -55,6 +60,7 @@ static DISTRIBUTIONS: [Distribution; OS_NAMES.len()] = [
     },
     Distribution {
         title: "RHEL 9",
+        release: ("rhel", "9"),
         packages: PackageManager::Dnf,
         postgresql: 17,
         has_safe_patroni: false,
@@ -68,6 +74,19 @@ impl Distribution {
         let mut all = OS_NAMES.into_iter().zip(&DISTRIBUTIONS);
         let found = all.find(|(known, _)| Some(*known) == name);
         found.map_or(&DEBIAN_12, |(_, distribution)| distribution)
+    }
+
+    /// Returns the distribution that this text of `/etc/os-release` describes.
+    pub(super) fn of_host(os_release: &str) -> Option<&'static Self> {
+        let value = |key: &str| {
+            let found = os_release.lines().find_map(|it| it.strip_prefix(key));
+            found.unwrap_or_default().trim_matches(['"', '\''])
+        };
+        let ids = Vec::from_iter(value("ID_LIKE=").split(' ').chain([value("ID=")]));
+        let version = format!("{}.", value("VERSION_ID="));
+        DISTRIBUTIONS.iter().find(|it| {
+            ids.contains(&it.release.0) && version.starts_with(&format!("{}.", it.release.1))
+        })
     }
 
     /// Returns the home directory of the user `postgres`.

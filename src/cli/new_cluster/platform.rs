@@ -1,5 +1,5 @@
 //! The platform of a new cluster's witness, and the static address of an appliance. Pure. The
-//! platform changes the printed steps, and an appliance gets keys. The other files are valid on each.
+//! platform changes the steps, and an appliance gets keys. The other files are valid on each.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

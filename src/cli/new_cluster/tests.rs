@@ -4,15 +4,13 @@ use std::collections::BTreeSet;
 use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::PermissionsExt as _;
 
-use zeroize::Zeroizing;
-
 use super::*;
 use crate::cli::{Invocation, parse};
 use crate::config::{self, Bind, ConfigSource, Env, PatroniFile};
 
 const ORDERS: &str = "orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9";
 
-fn ordered(words: &str) -> Result<NewCluster, String> {
+pub(super) fn ordered(words: &str) -> Result<NewCluster, String> {
     let words = ["new-cluster"].into_iter().chain(words.split_whitespace());
     match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
         Ok(Invocation::NewCluster(cluster)) => Ok(cluster),
@@ -21,23 +19,10 @@ fn ordered(words: &str) -> Result<NewCluster, String> {
     }
 }
 
-fn secrets() -> ClusterSecrets {
-    ClusterSecrets {
-        raft: Zeroizing::default(),
-        superuser: Zeroizing::default(),
-        replication: Zeroizing::default(),
-        rest_api: Zeroizing::default(),
-        etcd3: Zeroizing::default(),
-        status_token: Zeroizing::default(),
-        write_check: Zeroizing::default(),
-        write_check_verifier: String::new(),
-    }
-}
-
 /// Returns the output, followed by all files.
 fn generated(options: &str) -> String {
     let cluster = ordered(&format!("{ORDERS} {options}")).unwrap();
-    let files = files::all(&cluster, &secrets());
+    let files = files::all(&cluster, &ClusterSecrets::default());
     files
         .iter()
         .fold(instructions::text(&cluster), |all, (_, text)| {
@@ -114,23 +99,37 @@ fn tls_and_fast_failover_are_off_unless_requested() {
     );
 }
 
+pub(super) fn assert_valid_shell(text: &str) {
+    let mut shell = std::process::Command::new("sh");
+    assert!(
+        shell.arg("-nc").arg(text).status().unwrap().success(),
+        "{text}"
+    );
+}
+
 #[test]
-fn printed_commands_are_valid_shell_on_every_os() {
+fn printed_commands_and_scripts_are_valid_shell_on_every_os() {
     let platforms = ["package", "appliance", "container"];
     let systems = crate::cli::options::OS_NAMES.into_iter();
     for (os, witness) in systems.flat_map(|os| platforms.map(|it| (os, it))) {
         let words =
             format!("a b=b c=c d=10.0.0.3 --tls --postgresql 18 --os {os} --witness {witness}");
-        let text = instructions::text(&ordered(&words).unwrap());
+        let cluster = ordered(&words).unwrap();
+        let text = instructions::text(&cluster);
         let commands: Vec<_> = text.lines().filter(|it| it.starts_with(' ')).collect();
-        let mut shell = std::process::Command::new("sh");
-        let status = shell.arg("-nc").arg(commands.join("\n")).status();
-        assert!(status.unwrap().success(), "{text}");
+        assert_valid_shell(&commands.join("\n"));
+        for script in cluster
+            .hosts()
+            .into_iter()
+            .filter_map(|it| script::text(&cluster, it))
+        {
+            assert_valid_shell(&script);
+        }
     }
 }
 
 #[test]
-fn platform_changes_the_steps_and_no_file() {
+fn platform_changes_the_steps_and_no_configuration() {
     for options in ["", "--tls", "--tls --fast-failover"] {
         let of = |more| ordered(&format!("{ORDERS} {options} {more}")).unwrap();
         assert_eq!(of("--witness package"), of(""));
@@ -138,9 +137,13 @@ fn platform_changes_the_steps_and_no_file() {
             ("--witness appliance", "cp orders/witness/* "),
             ("--witness appliance", "xz -dkf pg-witness-pi-lts.img.xz "),
             ("--witness appliance", "appliance.update_keys in orders/"),
-            ("--witness container", "docker run "),
+            ("--witness container", "with Docker"),
         ] {
-            let [files, default] = [option, ""].map(|it| files::all(&of(it), &secrets()));
+            let [files, default] = [option, ""].map(|it| {
+                let mut files = files::all(&of(it), &ClusterSecrets::default());
+                files.retain(|(name, _)| !(name.starts_with("witness/") && name.ends_with(".sh")));
+                files
+            });
             assert_eq!(files, default);
             assert!(instructions::text(&of(option)).contains(step), "{step}");
             assert!(!instructions::text(&of("")).contains(step), "{step}");
@@ -226,19 +229,23 @@ fn each_service_has_its_own_password_and_the_witness_has_none_of_them() {
     assert_eq!(found_in(&of_witness), [false; 4]);
 }
 
-/// Runs the first printed command that contains `word`, after `prelude`, and returns its output.
-fn run_printed(words: &str, word: &str, prelude: &str) -> String {
-    let text = instructions::text(&ordered(words).unwrap());
-    let command = text.lines().find(|it| it.contains(word)).unwrap();
+/// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
+/// their output.
+fn run_script(words: &str, word: &str, prelude: &str) -> String {
+    let cluster = ordered(words).unwrap();
+    let text = script::text(&cluster, &cluster.servers[0]).unwrap();
+    let commands = Vec::from_iter(text.lines().filter(|it| it.contains(word))).join("\n");
     let mut shell = std::process::Command::new("sh");
-    let output = shell.arg("-ec").arg(format!("{prelude}\n{command}"));
+    let output = shell
+        .arg("-euc")
+        .arg([script::FUNCTIONS, prelude, &commands].join("\n"));
     let output = output.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
 }
 
 #[test]
-fn printed_command_limits_slots_to_a_quarter_of_the_disk() {
+fn script_limits_slots_to_a_quarter_of_the_disk() {
     let here = tempfile::tempdir().unwrap();
     write(&ordered(ORDERS).unwrap(), &here.path().join("orders")).unwrap();
     let file = here.path().join("orders/pg1/patroni.yml");
@@ -248,33 +255,119 @@ fn printed_command_limits_slots_to_a_quarter_of_the_disk() {
         file.display()
     );
     let before = fs::read_to_string(&file).unwrap();
-    let after = run_printed(ORDERS, "max_slot_wal_keep_size", &prelude);
+    let after = run_script(ORDERS, "quarter_of_disk", &prelude);
     assert_ne!(after, before);
     assert_eq!(after, before.replace("size: 4GB\n", "size: 25000MB\n"));
 }
 
 #[test]
-fn firewall_admits_only_the_other_hosts() {
+fn firewall_admits_only_the_other_hosts_and_the_clients() {
     let bin = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/bin/echo", bin.path().join("firewall-cmd")).unwrap();
     let prelude = format!(
         "PATH={}:$PATH; systemctl() {{ :; }}; getent() {{ echo 10.0.0.2 STREAM; }}",
         bin.path().display()
     );
-    for (hosts, family, sources) in [
-        ("b=10.0.0.1 c=c d=10.0.0.3", 4, ["10.0.0.2", "10.0.0.3"]),
-        ("b=fd00::1 c=fd00::2 d=fd00::3", 6, ["fd00::2", "fd00::3"]),
+    for (hosts, family, [second, witness, clients]) in [
+        (
+            "b=10.0.0.1 c=c d=10.0.0.3",
+            4,
+            ["10.0.0.2", "10.0.0.3", "10.1.0.0/16"],
+        ),
+        (
+            "b=fd00::1 c=fd00::2 d=fd00::3",
+            6,
+            ["fd00::2", "fd00::3", "fd01::/64"],
+        ),
     ] {
-        let rules = sources.map(|source| {
-            [2222, 5432, 8008].map(|port| {
+        let rules = |source, ports: &[u16]| {
+            String::from_iter(ports.iter().map(|port| {
                 format!(
                     "--permanent --add-rich-rule=rule family=ipv{family} source address={source} \
                      port port={port} protocol=tcp accept\n"
                 )
-            })
-        });
-        let calls = run_printed(&format!("a {hosts} --os rhel-9"), "firewalld", &prelude);
-        assert_eq!(calls, rules.as_flattened().concat() + "--reload\n");
+            })) + "--reload\n"
+        };
+        let all = [2222, 5432, 8008];
+        let calls = run_script(
+            &format!("a {hosts} --os rhel-9 --clients {clients}"),
+            "admit ",
+            &prelude,
+        );
+        assert_eq!(
+            calls,
+            rules(second, &all) + &rules(witness, &all) + &rules(clients, &all[1..])
+        );
+    }
+}
+
+#[test]
+fn clients_precede_every_record_that_needs_a_reverse_lookup() {
+    let cluster =
+        ordered("a b=b.example c=c.example d=d.example --clients 10.1.0.0/16,10.2.0.7").unwrap();
+    let text = patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default());
+    let order = [
+        "all all 10.1.0.0/16 ",
+        "all all 10.2.0.7/32 ",
+        "replicator c.example ",
+        " d.example ",
+    ];
+    assert!(order.map(|it| text.find(it).unwrap()).is_sorted(), "{text}");
+}
+
+#[test]
+fn output_says_who_opens_each_raft_connection() {
+    let text = instructions::text(&ordered("a b=10.0.1.1 c=10.0.9.1 d=10.0.10.1:2223").unwrap());
+    // As text, 10.0.1.1 < 10.0.10.1 < 10.0.9.1.
+    assert!(
+        text.contains("d must reach port 2222 of b, and c must reach port 2223 of d."),
+        "{text}"
+    );
+}
+
+#[test]
+fn witness_can_have_its_own_port() {
+    for (hosts, address) in [
+        ("b=10.0.0.1 c=c d=10.0.0.3:2223", "\"10.0.0.3:2223\""),
+        ("b=fd00::1 c=fd00::2 d=[fd00::3]:2223", "\"fd00::3:2223\""),
+        ("b=fd00::1 c=fd00::2 d=fd00::2223", "\"fd00::2223:2222\""),
+    ] {
+        let files = files::all(
+            &ordered(&format!("a {hosts}")).unwrap(),
+            &ClusterSecrets::default(),
+        );
+        assert_eq!(
+            files.iter().filter(|(_, it)| it.contains(address)).count(),
+            3,
+            "{hosts}"
+        );
+    }
+}
+
+#[test]
+fn os_release_identifies_the_system_and_its_rebuilds() {
+    for (text, expected) in [
+        ("ID=debian\nVERSION_ID=\"12\"\n", Some("Debian 12")),
+        (
+            "VERSION_ID=\"13\"\nID=raspbian\nID_LIKE=debian\n",
+            Some("Debian 13"),
+        ),
+        (
+            "VERSION_ID=\"24.04\"\nID=ubuntu\nID_LIKE=debian\n",
+            Some("Ubuntu 24.04"),
+        ),
+        (
+            "ID=\"rocky\"\nID_LIKE=\"rhel centos\"\nVERSION_ID=\"9.4\"\n",
+            Some("RHEL 9"),
+        ),
+        ("ID=debian\nVERSION_ID=\"120\"\n", None),
+        ("ID=debian\n", None),
+    ] {
+        assert_eq!(
+            Distribution::of_host(text).map(|it| it.title),
+            expected,
+            "{text}"
+        );
     }
 }
 
@@ -311,6 +404,13 @@ fn invalid_arguments_are_rejected_with_the_remedy() {
         ("orders", "orders --os debian-11", "must be debian-12, "),
         ("orders", "orders --postgresql 13", "from 14 to 18"),
         ("orders", "orders --postgresql 17.2", "from 14 to 18"),
+        ("10.0.3.9", "10.0.3.9:22", "from 1024 to 65535"),
+        (
+            "orders",
+            "orders --clients 10.0.4.0/33",
+            "too large; write networks",
+        ),
+        ("orders", "orders --existing --os debian-13", "remove --os"),
         ("10.0.1.1", "10.0.1.1:2222", "without a port"),
         ("10.0.1.1", "127.0.0.1", "two other hosts reach"),
         ("10.0.1.1", "::ffff:127.0.0.1", "two other hosts reach"),
@@ -345,9 +445,15 @@ fn the_files_are_private_and_make_one_group() {
         write(&cluster, &directory).unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
         assert_eq!(mode(&directory), 0o700);
-        for (file, _) in files::all(&cluster, &secrets()) {
+        for (file, _) in files::all(&cluster, &ClusterSecrets::default()) {
             assert_eq!(mode(&directory.join(&file)), 0o600, "{file}");
-            assert!(instructions::text(&cluster).contains(&file), "{file}");
+            let (host, name) = file.split_once('/').unwrap_or_default();
+            let script = fs::read_to_string(directory.join(host).join(script::NAME));
+            let is_used = script.is_ok_and(|it| it.contains(name));
+            assert!(
+                is_used || instructions::text(&cluster).contains(&file),
+                "{file}"
+            );
         }
 
         let members = cluster.hosts().map(|host| {

@@ -454,3 +454,20 @@ def test_failsafe_mode_works_after_a_server_is_replaced(s: Cluster) -> None:
     await_that(lambda: s.well() is new, 120, s.describe)
     await_yes(s)
     outlast_dcs_outage(s, new)
+
+
+class Restored(Addon):
+    """Bootstraps from a backup of a generated cluster, which has the role of pg-witness with another password."""
+
+    def customize(self, patroni, node) -> None:
+        script = (f'{paths.POSTGRES_BIN}/initdb -k -E UTF8 "${{2#*=}}" && echo "CREATE ROLE write_check LOGIN PASSWORD \'old\'" | '
+                  f'{paths.POSTGRES_BIN}/postgres --single -D "${{2#*=}}" postgres')
+        node.host.install("/usr/local/bin/restore", f"#!/bin/sh\n{script}\n", mode="755")
+        patroni["bootstrap"] |= {"method": "restore", "restore": {"command": "/usr/local/bin/restore"}}
+
+
+@scenario(addons=(Restored,), stall_failover=True)
+def test_restored_database_keeps_its_role_and_gets_the_new_password(s: Cluster) -> None:
+    primary = s.await_well()
+    await_that(lambda: "The write check commits" in " ".join(primary.host.shell("pg-witness status", check=False).stdout.split()),
+               60, s.describe, every_s=1)

@@ -149,14 +149,15 @@ class Deployment:
 
     def lost_commits(self) -> set[tuple[str, int]]:
         acknowledged = {(it.client, it.id) for writer in self.writers.values() for it in writer.acknowledged()}
-        rows = query(self.outside, PRIMARY, "SELECT client, id FROM writes").splitlines()
+        (primary,) = (server for server in self.servers if server.sql("SELECT pg_is_in_recovery()") == "f")
+        rows = primary.sql("SELECT client, id FROM writes", self.database).splitlines()
         return acknowledged - {(client, int(id_)) for client, id_ in (row.split("|") for row in rows)}
 
     def follow(self, heading: str, hosts: dict[str, Machine], words: dict[str, str] | None = None,
-               steps: Container[int] | None = None) -> None:
-        """Runs a runbook of `upgrading.md`, in the format of `runbook.py`. `hosts` maps its roles to hosts, and `words`
+               steps: Container[int] | None = None, page: str = "upgrading.md") -> None:
+        """Runs a runbook of the manual, in the format of `runbook.py`. `hosts` maps its roles to hosts, and `words`
         its placeholders to values."""
-        for block in blocks("upgrading.md", heading):
+        for block in blocks(page, heading):
             if steps is None or block.step in steps:
                 for role, line in product(block.hosts, block.lines):
                     self._type(hosts[role], reduce(lambda text, word: text.replace(*word), (words or {}).items(), line), block.is_repeated)

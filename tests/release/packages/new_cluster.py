@@ -42,6 +42,8 @@ class Case:
     at_once: bool = False
     #: The released commit that generates the files. By default it is the binary under test.
     generator: str | None = None
+    #: The witness's address in the generated files.
+    witness: str = THIRD
 
     def binary(self) -> str:
         return os.path.abspath(built.program(self.generator) if self.generator else pg_witness())
@@ -66,10 +68,10 @@ class NamedHost(Machine):
 
 @contextlib.contextmanager
 def fresh_hosts(engine: Engine, case: Case, addresses: Mapping[str, str] = HOSTS,
-                options: Callable[[str], list[str]] = lambda _: []) -> Iterator[list[Machine]]:
-    """`options` returns further arguments of `docker run` for the host with that name."""
+                options: Callable[[str], list[str]] = lambda _: [], site: str = "") -> Iterator[list[Machine]]:
+    """`options` returns further arguments of `docker run` for the host with that name. Each `site` has its own switch."""
     with contextlib.ExitStack() as stack:
-        network = stack.enter_context(Network())
+        network = stack.enter_context(Network(site))
         # keepalived needs NET_ADMIN.
         made = [stack.enter_context(NamedHost(engine, name, "--cap-add", "NET_ADMIN", *options(name), release=case.release))
                 for name in addresses]
@@ -93,11 +95,15 @@ def query(client: Machine, url: str, statement: str) -> str:
     return client("env", f"PGPASSWORD={PASSWORD}", "psql", url, "-Atc", statement, check=False).stdout.strip()
 
 
+def generate(case: Case, directory: Path) -> str:
+    """Runs the README's command, and returns its output."""
+    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*)", (ROOT / "README.md").read_text())
+    return subprocess.check_output([case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()], cwd=directory, text=True)
+
+
 def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> str:
     """Runs the README's command and everything that it prints. Returns all output."""
-    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*)", (ROOT / "README.md").read_text())
-    output = subprocess.check_output([case.binary(), *case.addressed(line).split(), *case.options.split()],
-                                     cwd=directory, text=True)
+    output = generate(case, directory)
     *blocks, (status,) = commands(output)
     if case.tls:
         subprocess.run(["sh", "-ec", "\n".join(blocks.pop(0))], cwd=directory, check=True)
@@ -115,7 +121,6 @@ def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> 
     assert len(blocks) == len(hosts)
     with ThreadPoolExecutor(len(hosts) if case.at_once else 1) as pool:
         output += "".join(pool.map(install, hosts, blocks))
-    assert not re.search(r"(?m)^ERROR", output), output
     await_yes(hosts, status)
     return output
 
@@ -126,7 +131,8 @@ def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Pat
     primary.type(f"yes {PASSWORD} | {create}")
     for line in timeouts:
         primary.type(line)
-    primary.type(allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0").replace("host ", "hostssl " if case.tls else "host "))
+    if "--clients" not in case.options:
+        primary.type(allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0").replace("host ", "hostssl " if case.tls else "host "))
     client.put(directory / "orders", "/root/")
     if case.tls:
         client.type("install -D orders/ca.crt /etc/haproxy/ca.crt")

@@ -73,6 +73,8 @@ def test_failovers_of_real_patroni_nodes(built):
           tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
           Engine(Path(docker), s.witness.machine) as s.witness.engine):
         container({"x86_64": built("x86_64")}, s.generated)
+        # The cluster has prepared this host for the package.
+        s.witness.host.shell("rm -f /etc/pg-witness/*")
         s.witness.machine.run("env", "-C", s.generated, f"DOCKER_HOST=unix://{s.witness.engine.socket}",
                               "sh", "-ec", "\n".join(s.addon(WithContainer).steps_of_witness), capture_output=True)
         s.start(generated.LIMIT_S)

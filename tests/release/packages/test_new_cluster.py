@@ -18,6 +18,7 @@ from release.packages.new_cluster import (
     VIRTUAL_IP,
     Case,
     fresh_hosts,
+    generate,
     query,
     recipe,
     set_up,
@@ -33,7 +34,7 @@ CASES = {
     "defaults": Case(12),
     "debian_12_tls": Case(12, "--tls"),
     "debian_13_plain": Case(13, "--os debian-13"),
-    "debian_13_tls_fast_names": Case(13, "--os debian-13 --tls --fast-failover", names=True),
+    "debian_13_tls_fast_names": Case(13, "--os debian-13 --tls --fast-failover --clients 10.0.3.0/24", names=True),
 }
 
 
@@ -66,6 +67,21 @@ def check_hosts(hosts: list[Machine], output: str) -> None:
         assert all(part in unit for part in ("pg-witness checkpoint", "=1min 30s", "=continue")), unit
         assert "modprobe softdog" in server.type("systemctl show -p ExecStartPre patroni")
         assert server.type("patronictl reload --force orders").count("Reload request received") == 2
+
+
+def check_second_runs(case: Case, hosts: list[Machine], directory: Path) -> None:
+    """The same script changes nothing, and that of another cluster is refused."""
+    (directory / "second").mkdir()
+    generate(case, directory / "second")
+    state = "systemctl show -p MainPID pg-witness patroni; cat /etc/pg-witness/* /etc/patroni/* 2>/dev/null || true"
+    for host in hosts:
+        before = host.type(state)
+        host.type(f"sh {host.name}/install.sh")
+        host.put(directory / "second/orders" / host.name, "/root/second")
+        if case.tls:
+            host.type(f"cp {host.name}/*.crt {host.name}/server.key second/")
+        assert "/etc/pg-witness/config exists" in host.fetch("sh second/install.sh", check=False)
+        assert host.type(state) == before
 
 
 def check_tls(case: Case, primary: Machine) -> None:
@@ -105,6 +121,7 @@ def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: li
     output = set_up(case, hosts, today, tmp_path)
     print(f"\n{case}: Yes after {time.monotonic() - began:.0f} s")
     check_hosts(hosts, output)
+    check_second_runs(case, hosts, tmp_path)
     *servers, client = hosts
     primary, standby = sorted(servers, key=lambda server: server.sql("SELECT pg_is_in_recovery()"))
     if case.tls:
@@ -132,3 +149,27 @@ def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: li
     primary.power_on()
     wait(hosts, lambda: query(client, STANDBY, "SELECT sum(DISTINCT id) FROM orders") == "3")
     await_yes(hosts, "pg-witness status")
+
+
+@pytest.mark.parametrize("case", [Case(13, "--os debian-13")], ids=["debian_13"])
+def test_scripts_refuse_an_unsuitable_host_before_any_change(case: Case, hosts: list[Machine], today: Path, tmp_path: Path) -> None:
+    pg1, *_ = hosts
+    for name, options in {"default": "", "right": case.options}.items():
+        (tmp_path / name).mkdir()
+        generate(Case(13, options), tmp_path / name)
+        pg1.put(tmp_path / name / "orders", f"/root/{name}")
+
+    def refusal(script: str) -> str:
+        return pg1.fetch(f"sh {script}/install.sh", check=False)
+
+    assert "for Debian 12; generate them again with the right --os" in refusal("default/pg1")
+    assert "lacks the address 10.0.2.1" in refusal("right/pg2")
+    assert "this host is pg1" in refusal("right/witness")
+    assert "the package is missing" in refusal("right/pg1")
+    pg1.put(today, "/root/right/")
+    pg1.type("systemd-run --unit=other python3 -m http.server 8008")
+    wait([pg1], lambda: ":1F48 " in pg1.type("cat /proc/net/tcp /proc/net/tcp6"))
+    assert "port 8008 is in use" in refusal("right/pg1")
+    pg1.type("install -D /dev/null /var/lib/postgresql/17/main/PG_VERSION")
+    assert "see pg-witness help existing-server" in refusal("right/pg1")
+    assert not pg1.type("ls -d /etc/pg-witness /etc/patroni /etc/needrestart 2>/dev/null || true")

@@ -23,6 +23,7 @@ pytestmark = pytest.mark.timeout(3000)
 
 PG1, PG2, THIRD = "10.0.1.1", "10.0.2.1", "10.0.3.9"
 LIMIT_S = 180
+UPLINK = "192.168.77"
 #: What the README leaves to Patroni's own manual.
 REST_OF_PATRONI = """
 restapi: {listen: "HOST:8008", connect_address: "HOST:8008"}
@@ -46,6 +47,9 @@ postgresql:
 class Machine(Debian):
     """A Debian whose only cable leads to the switch."""
 
+    #: PostgreSQL's port.
+    port = 5432
+
     def __init__(self, engine, name: str, *options: str, release: int = 12) -> None:
         super().__init__(engine, name, "--hostname", name, *options, network="none", release=release)
 
@@ -58,7 +62,7 @@ class Machine(Debian):
             nsenter --target {self.pid} --net ip address add {address}/16 dev eth0
             nsenter --target {self.pid} --net ip link set eth0 up"""], check=True)
         # For `fetch`.
-        self.write("/etc/resolv.conf", Path("/etc/resolv.conf").read_text())
+        self.write("/etc/resolv.conf", f"nameserver {UPLINK}.3\n")
         self.write("/etc/hosts", Path("/etc/hosts").read_text() + f"\n{address} {self.name}\n")
         self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), "/root/authorities.crt")
         self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
@@ -89,24 +93,41 @@ class Machine(Debian):
     def write(self, file: str, text: str) -> None:
         self("sh", "-c", 'printf %s "$1" > "$0"', file, text)
 
-    def fetch(self, line: str) -> str:
-        """Runs a command there, but in this machine's network, where the archives are reached."""
+    @contextlib.contextmanager
+    def _uplink(self) -> Iterator[None]:
+        """Gives the host a default route through this machine, for the package archives."""
+        ready, signal = os.pipe()
+        with subprocess.Popen(["slirp4netns", "--configure", f"--cidr={UPLINK}.0/24", "--mtu=65520", f"--ready-fd={signal}",
+                               "--netns-type=path", f"/proc/{self.pid}/ns/net", "uplink"],
+                              pass_fds=[signal], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as router:
+            os.close(signal)
+            try:
+                assert os.read(ready, 1), "slirp4netns has failed"
+                yield
+            finally:
+                os.close(ready)
+                router.terminate()
+
+    def fetch(self, line: str, check: bool = True) -> str:
+        """Runs a command that needs the package archives. Without `check`, it must fail, and its errors are returned."""
         ways = {name: value for name, value in os.environ.items() if re.fullmatch(r"(?i).*_proxy|PIP_INDEX_URL", name)}
-        done = subprocess.run(
-            ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--pid", "sh", "-c", f"cd /root && {line}"],
-            env={**ways, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",
-                 "PIP_CERT": "/root/authorities.crt"},
-            stdin=subprocess.DEVNULL, capture_output=True, text=True, umask=0o022)
-        assert done.returncode == 0, f"{line}: {done.stdout[-2000:]}{done.stderr}"
-        return done.stdout
+        with self._uplink():
+            done = subprocess.run(
+                ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--pid", "--net", "sh", "-c", f"cd /root && {line}"],
+                env={**ways, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",
+                     "PIP_CERT": "/root/authorities.crt"},
+                stdin=subprocess.DEVNULL, capture_output=True, text=True, umask=0o022)
+        assert (done.returncode == 0) == check, f"{line}: {done.stdout[-2000:]}{done.stderr[-3000:]}"
+        return done.stdout if check else done.stderr
 
     def type(self, line: str) -> str:
         """Runs a line of the instructions."""
-        return self.fetch(line) if re.search(r"^apt |\bpip install ", line) else self("sh", "-c", f"cd /root && {line}").stdout
+        is_download = re.search(r"^apt |\bpip install |/install.sh$", line)
+        return self.fetch(line) if is_download else self("sh", "-c", f"cd /root && {line}").stdout
 
-    def sql(self, statement: str) -> str:
+    def sql(self, statement: str, database: str = "postgres") -> str:
         """The answer; empty after an error."""
-        return self("runuser", "-u", "postgres", "--", "psql", "-Atc", statement, check=False).stdout.strip()
+        return self("runuser", "-u", "postgres", "--", "psql", "-p", self.port, "-Atc", statement, database, check=False).stdout.strip()
 
 
 @pytest.fixture

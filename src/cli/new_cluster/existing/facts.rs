@@ -1,0 +1,59 @@
+//! What `inspect` has read from a running server. Pure.
+
+/// The query for the whole server.
+pub(super) const SERVER_QUERY: &str = include_str!("facts.sql");
+
+/// The query for each database.
+pub(super) const DATABASE_QUERY: &str = "SELECT 'extension', extname, '', '' FROM pg_extension";
+
+/// The rows of the queries, each with its kind and three values, and two files of the host.
+#[derive(Debug, Default)]
+pub(in crate::cli::new_cluster) struct Facts {
+    rows: Vec<[String; 4]>,
+    /// The text of `pg_hba.conf`.
+    pub(in crate::cli::new_cluster) pg_hba: String,
+    /// The text of the postmaster's `/proc/PID/cgroup`.
+    pub(in crate::cli::new_cluster) cgroup: String,
+}
+
+impl Facts {
+    /// Adds the output of psql, in which a NUL ends each value.
+    pub(in crate::cli::new_cluster) fn add(&mut self, output: &str) {
+        let values = Vec::from_iter(output.split('\0'));
+        let (rows, _) = values.as_chunks();
+        self.rows
+            .extend(rows.iter().map(|row| row.map(String::from)));
+    }
+
+    /// Returns the values of each row of this kind.
+    pub(super) fn rows(&self, kind: &str) -> impl Iterator<Item = [&str; 3]> {
+        let rows = self.rows.iter().filter(move |[it, ..]| it == kind);
+        rows.map(|[_, values @ ..]| values.each_ref().map(String::as_str))
+    }
+
+    /// Returns the first value of each row of this kind, unless it is empty.
+    pub(super) fn names(&self, kind: &str) -> impl Iterator<Item = &str> {
+        let names = self.rows(kind).map(|[name, ..]| name);
+        names.filter(|it| !it.is_empty())
+    }
+
+    /// Returns an empty text for a setting that this version lacks.
+    pub(super) fn setting(&self, name: &str) -> &str {
+        let found = self.rows("setting").find(|[it, ..]| *it == name);
+        found.map_or("", |[_, value, _]| value)
+    }
+
+    pub(super) fn number(&self, name: &str) -> i64 {
+        self.setting(name).parse().unwrap_or_default()
+    }
+
+    /// Returns the systemd service that runs the postmaster.
+    pub(super) fn unit(&self) -> Option<&str> {
+        let paths = self
+            .cgroup
+            .lines()
+            .filter(|it| it.contains("/system.slice/"));
+        let mut names = paths.filter_map(|it| it.rsplit('/').next());
+        names.find(|it| it.starts_with("postgres") && it.ends_with(".service"))
+    }
+}

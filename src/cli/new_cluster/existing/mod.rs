@@ -1,0 +1,320 @@
+//! `new-cluster --existing`: what a running server contributes to the cluster's files. Pure, except
+//! for `inspect`. The data and the configuration files stay in place. Patroni gets only what it would
+//! otherwise override or drop.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use self::facts::Facts;
+use super::address::HostAddress;
+use super::files::{ClusterSecrets, WRITE_CHECK_ROLE};
+use super::os::POSTGRESQL_VERSIONS;
+use crate::util::text::{escaped, is_harmful};
+
+pub(super) mod facts;
+pub(super) mod inspect;
+pub(super) mod report;
+
+/// The new roles do not have the usual names, which the server may already use.
+pub(super) const REPLICATION_ROLE: &str = "patroni_replication";
+pub(super) const REWIND_ROLE: &str = "patroni_rewind";
+
+/// The file in the second server's directory with [`ExistingServer::outside_configuration`].
+pub(super) const CONFIGURATION_ARCHIVE: &str = "configuration.tar";
+
+/// The numbers that Patroni sets on the command line: each one's name, the amount that the cluster
+/// itself needs, and Patroni's minimum.
+const NUMBERS: [(&str, i64, i64); 6] = [
+    ("max_connections", 0, 25),
+    ("max_locks_per_transaction", 0, 32),
+    ("max_prepared_transactions", 0, 0),
+    ("max_worker_processes", 0, 2),
+    ("max_replication_slots", 2, 4),
+    ("max_wal_senders", 3, 3),
+];
+
+/// The settings that name a file or directory. A relative one is in the data directory.
+const PATH_SETTINGS: [&str; 6] = [
+    "ssl_cert_file",
+    "ssl_key_file",
+    "ssl_ca_file",
+    "ssl_crl_file",
+    "ssl_dh_params_file",
+    "log_directory",
+];
+
+/// Patroni cannot override these if `ALTER SYSTEM` has set them.
+const MANAGED_SETTINGS: [&str; 4] = [
+    "synchronous_standby_names",
+    "wal_sender_timeout",
+    "wal_keep_size",
+    "primary_conninfo",
+];
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ExistingServer {
+    pub(super) version: u8,
+    pub(super) port: u16,
+    pub(super) system_id: i64,
+    pub(super) data_dir: String,
+    pub(super) config_dir: String,
+    pub(super) bin_dir: String,
+    /// The systemd service that starts PostgreSQL.
+    pub(super) unit: Option<String>,
+    /// The lines of `pg_hba.conf`, without comments.
+    pub(super) pg_hba: Vec<String>,
+    /// The configuration files and directories outside the data directory.
+    pub(super) outside_configuration: BTreeSet<String>,
+    /// What the second server needs besides those.
+    pub(super) required_paths: BTreeSet<String>,
+    pub(super) tablespaces: BTreeSet<String>,
+    pub(super) locales: BTreeSet<String>,
+    /// The name, database and plugin of each slot. A physical slot has only a name.
+    slots: Vec<[String; 3]>,
+    /// The names of the connected replication clients.
+    receivers: BTreeSet<String>,
+    /// The name and value of each setting.
+    settings: Vec<(String, String)>,
+}
+
+impl ExistingServer {
+    /// Returns the reason and the remedy if Patroni cannot take over this server.
+    pub(super) fn new(facts: &Facts) -> Result<Self, String> {
+        let version = u8::try_from(facts.number("server_version_num") / 10_000).unwrap_or_default();
+        let config_file = facts.setting("config_file");
+        let config_dir = config_file
+            .strip_suffix("/postgresql.conf")
+            .unwrap_or_default();
+        if let Some(why) = obstacle(facts, version, config_dir) {
+            return Err(escaped(&why));
+        }
+        let data_dir = facts.setting("data_directory");
+        let is_in = |path: &str, directory: &str| Path::new(path).starts_with(directory);
+        let included = facts.names("file").chain([facts.setting("ident_file")]);
+        let outside = included
+            .filter(|it| !is_in(it, config_dir))
+            .chain([config_dir]);
+        let outside =
+            BTreeSet::from_iter(outside.filter(|it| !is_in(it, data_dir)).map(String::from));
+        let mut required_paths = required_paths(facts);
+        required_paths
+            .retain(|it| it.starts_with('/') && !is_in(it, data_dir) && !is_in(it, config_dir));
+        let names = |kind| BTreeSet::from_iter(facts.names(kind).map(String::from));
+        let mut tablespaces = names("tablespace");
+        tablespaces.retain(|it| required_paths.contains(it));
+        let lines = facts
+            .pg_hba
+            .trim_start_matches('\u{feff}')
+            .lines()
+            .map(str::trim);
+        let records = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+        Ok(Self {
+            version,
+            port: facts.setting("port").parse().unwrap_or_default(),
+            system_id: facts.number("system_identifier"),
+            data_dir: data_dir.into(),
+            config_dir: config_dir.into(),
+            bin_dir: facts.setting("bindir").into(),
+            unit: facts.unit().map(Into::into),
+            pg_hba: records.map(|it| it.replace('\t', " ")).collect(),
+            outside_configuration: outside,
+            required_paths,
+            tablespaces,
+            locales: names("locale"),
+            slots: facts
+                .rows("slot")
+                .map(|row| row.map(String::from))
+                .collect(),
+            receivers: names("receiver"),
+            settings: facts
+                .rows("setting")
+                .map(|[name, value, _]| (name.into(), value.into()))
+                .collect(),
+        })
+    }
+
+    fn setting(&self, name: &str) -> &str {
+        let found = self.settings.iter().find(|(it, _)| it == name);
+        found.map_or("", |(_, value)| value)
+    }
+
+    fn number(&self, name: &str) -> i64 {
+        self.setting(name).parse().unwrap_or_default()
+    }
+
+    /// Returns the first directory of the Unix socket.
+    pub(super) fn socket(&self) -> &str {
+        let mut directories = self.setting("unix_socket_directories").split(',');
+        directories.next().unwrap_or_default().trim()
+    }
+
+    /// Returns the addresses on which a server listens, which include `own`. The first server keeps
+    /// those that it has.
+    pub(super) fn listen_addresses(&self, own: &HostAddress, is_first: bool) -> String {
+        let current = self.setting("listen_addresses").split(',').map(str::trim);
+        let mut addresses = Vec::from_iter(current.filter(|it| !it.is_empty()));
+        let own_text = own.to_string();
+        if own.is_name()
+            || addresses
+                .iter()
+                .any(|it| ["*", "0.0.0.0", "::"].contains(it))
+        {
+            return "*".into();
+        }
+        addresses.retain(|it| is_first || ["localhost", "127.0.0.1", "::1"].contains(it));
+        if !addresses.contains(&own_text.as_str()) {
+            addresses.push(&own_text);
+        }
+        addresses.join(",")
+    }
+
+    /// Returns the server's value of `wal_keep_size` or `max_slot_wal_keep_size`, if it is to stay.
+    pub(super) fn kept_size(&self, name: &str) -> Option<String> {
+        let least_mb = if name == "wal_keep_size" { 1024 } else { 0 };
+        let size_mb = self.number(name);
+        (size_mb >= least_mb).then(|| format!("{size_mb}MB"))
+    }
+
+    /// Returns the values for the settings that Patroni would otherwise reset to its defaults.
+    fn parameters(&self) -> Vec<(&'static str, String)> {
+        let mut parameters = Vec::from_iter(NUMBERS.map(|(name, needed, least)| {
+            (
+                name,
+                self.number(name)
+                    .saturating_add(needed)
+                    .max(least)
+                    .to_string(),
+            )
+        }));
+        let wal_level = self.setting("wal_level").replace("minimal", "replica");
+        let timestamps = self.setting("track_commit_timestamp").into();
+        parameters.extend([
+            ("wal_level", wal_level),
+            ("track_commit_timestamp", timestamps),
+        ]);
+        parameters
+    }
+
+    pub(super) fn parameters_yaml(&self) -> String {
+        let mut text = String::from("\n        # Patroni would override these in postgresql.conf.");
+        for (name, value) in self.parameters() {
+            let is_number = value.bytes().all(|it| it.is_ascii_digit());
+            let value = if is_number { value } else { yaml_text(&value) };
+            text += &format!("\n        {name}: {value}");
+        }
+        text
+    }
+
+    pub(super) fn sockets_yaml(&self) -> String {
+        yaml_text(self.setting("unix_socket_directories"))
+    }
+
+    pub(super) fn slots_yaml(&self) -> String {
+        let mut text = String::from(
+            "\n    # Patroni drops an unknown slot unless it is ignored, and copies only those in slots.\
+             \n    ignore_slots: [type: logical]\n    slots:",
+        );
+        for slot in &self.slots {
+            let [name, database, plugin] = slot.each_ref().map(|it| yaml_text(it));
+            text += &match slot {
+                [.., it] if it.is_empty() => format!("\n      {name}: {{type: physical}}"),
+                _ => format!(
+                    "\n      {name}: {{type: logical, database: {database}, plugin: {plugin}}}"
+                ),
+            };
+        }
+        text + if self.slots.is_empty() { " {}" } else { "" }
+    }
+
+    /// Returns the statements that replace Patroni's bootstrap. They can be run again.
+    pub(super) fn roles_sql(&self, secrets: &ClusterSecrets) -> String {
+        let mut text = String::from("-- Written by pg-witness new-cluster.\n");
+        for (role, options, password) in [
+            (REPLICATION_ROLE, "LOGIN REPLICATION", &secrets.replication),
+            (REWIND_ROLE, "LOGIN", &secrets.superuser),
+            (WRITE_CHECK_ROLE, "LOGIN", &secrets.write_check),
+        ] {
+            text += &format!(
+                "DO 'BEGIN CREATE ROLE {role}; EXCEPTION WHEN duplicate_object THEN END';\n\
+                 ALTER ROLE {role} {options} PASSWORD '{}';\n",
+                password.verifier
+            );
+        }
+        text + &format!(
+            "GRANT CONNECT ON DATABASE postgres TO {REWIND_ROLE}, {WRITE_CHECK_ROLE};\n\
+             GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),\n    \
+             pg_read_binary_file(text), pg_read_binary_file(text, bigint, bigint, boolean) TO {REWIND_ROLE};\n\
+             -- Logical replication keeps its timeout.\n\
+             ALTER ROLE ALL SET wal_sender_timeout = {};\n",
+            self.number("wal_sender_timeout")
+        )
+    }
+}
+
+fn obstacle(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
+    let (oldest, newest) = POSTGRESQL_VERSIONS.into_inner();
+    let is_altered = |[file, name, _]: &[&str; 3]| {
+        file.ends_with("/postgresql.auto.conf") && MANAGED_SETTINGS.contains(name)
+    };
+    let is_taken = |role: &&str| [REPLICATION_ROLE, REWIND_ROLE, WRITE_CHECK_ROLE].contains(role);
+    Some(if !POSTGRESQL_VERSIONS.contains(&version) {
+        format!(
+            "PostgreSQL {version} is not supported; upgrade it to a version from {oldest} to {newest}"
+        )
+    } else if facts.setting("in_recovery") != "false" {
+        "this server is a standby; run the command on the primary".into()
+    } else if facts
+        .names("file")
+        .any(|it| it.ends_with("/postgresql.base.conf"))
+    {
+        "Patroni already manages this server; see pg-witness help existing-cluster".into()
+    } else if config_dir.is_empty()
+        || facts.setting("hba_file") != format!("{config_dir}/pg_hba.conf")
+    {
+        "Patroni needs postgresql.conf and pg_hba.conf under these names in one directory; correct config_file or hba_file".into()
+    } else if !facts.setting("synchronous_standby_names").is_empty() {
+        "synchronous_standby_names is set, but Patroni must control it; remove that setting".into()
+    } else if let Some([_, name, _]) = facts.rows("file").find(is_altered) {
+        format!(
+            "ALTER SYSTEM has set {name}, which Patroni must control; run ALTER SYSTEM RESET {name}"
+        )
+    } else {
+        let role = facts.names("role").find(is_taken)?;
+        format!("the role {role} exists, and the cluster needs that name; drop or rename the role")
+    })
+}
+
+fn required_paths(facts: &Facts) -> BTreeSet<String> {
+    let (shared, libraries) = (facts.setting("sharedir"), facts.setting("pkglibdir"));
+    let mut paths = BTreeSet::from([format!("{}/postgres", facts.setting("bindir"))]);
+    paths.extend(
+        facts
+            .names("extension")
+            .map(|it| format!("{shared}/extension/{it}.control")),
+    );
+    paths.extend(facts.names("library").map(|name| {
+        let name = name.trim_start_matches("$libdir/").trim_end_matches(".so");
+        format!("{}.so", Path::new(libraries).join(name).display())
+    }));
+    paths.extend(facts.names("tablespace").map(String::from));
+    paths.extend(PATH_SETTINGS.map(|it| facts.setting(it).to_owned()));
+    let sockets = facts.setting("unix_socket_directories").split(',');
+    paths.extend(sockets.map(|it| it.trim().to_owned()));
+    paths
+}
+
+/// Returns `text` as a double-quoted YAML scalar.
+pub(super) fn yaml_text(text: &str) -> String {
+    let mut quoted = String::from('"');
+    for c in text.chars() {
+        match c {
+            '"' | '\\' => quoted.extend(['\\', c]),
+            c if is_harmful(c) || c.is_control() => quoted += &format!("\\U{:08x}", u32::from(c)),
+            c => quoted.push(c),
+        }
+    }
+    quoted + "\""
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,101 @@
+//! Tells the operator what the scripts will change on an existing server, and what they cannot carry
+//! over. Pure.
+
+use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
+use crate::cli::new_cluster::args::NewCluster;
+use crate::cli::new_cluster::files::WRITE_CHECK_ROLE;
+use crate::util::text::escaped;
+
+/// The options of `pg_hba.conf` that contain a secret.
+const HBA_SECRETS: [&str; 2] = ["ldapbindpasswd", "radiussecrets"];
+
+pub(in crate::cli::new_cluster) fn text(cluster: &NewCluster, server: &ExistingServer) -> String {
+    let [first, second] = cluster.servers.each_ref().map(|it| &it.name);
+    let list = |lines: Vec<String>| {
+        String::from_iter(lines.iter().map(|it| format!("* {}\n", escaped(it))))
+    };
+    format!(
+        "\nThe database in {} is unchanged. The script for {first} changes it as follows:\n{}\
+         \nThese are not carried over to {second}:\n{}",
+        escaped(&server.data_dir),
+        list(changes(cluster, server)),
+        list(omissions(server)),
+    )
+}
+
+fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
+    let [first, second] = &cluster.servers;
+    let mut lines = vec![
+        match &server.unit {
+            Some(unit) => format!(
+                "Patroni replaces {unit}. After the restart, PostgreSQL's standard error goes to Patroni's journal."
+            ),
+            None => "Patroni starts and stops PostgreSQL. Disable whatever starts it now.".into(),
+        },
+        format!(
+            "Commits wait for {}, once it has copied the database.",
+            second.name
+        ),
+        format!("The roles {REPLICATION_ROLE}, {REWIND_ROLE} and {WRITE_CHECK_ROLE} are created."),
+        format!(
+            "postgresql.conf becomes postgresql.base.conf. The {} records of pg_hba.conf move into Patroni's configuration.",
+            server.pg_hba.len()
+        ),
+    ];
+    let mut settings = server.parameters();
+    settings.extend([
+        (
+            "listen_addresses",
+            server.listen_addresses(&first.address, true),
+        ),
+        ("cluster_name", cluster.name.clone()),
+        ("wal_log_hints", "on".into()),
+        ("hot_standby", "on".into()),
+    ]);
+    for (name, new) in settings
+        .into_iter()
+        .filter(|(name, new)| server.setting(name) != new)
+    {
+        lines.push(format!(
+            "At the restart, {name} changes from '{}' to '{new}'.",
+            server.setting(name)
+        ));
+    }
+    lines.push("wal_sender_timeout becomes 4s, except for logical replication. Keepalives end a dead session after 20 s.".into());
+    if server.kept_size("wal_keep_size").is_none() {
+        lines.push("wal_keep_size becomes 1GB.".into());
+    }
+    if server.kept_size("max_slot_wal_keep_size").is_none() {
+        lines
+            .push("A slot that retains more WAL than a quarter of the disk is invalidated.".into());
+    }
+    if cluster.tls {
+        lines.push(format!(
+            "PostgreSQL presents {}/server.crt to all clients.",
+            first.name
+        ));
+    }
+    let mut records = server.pg_hba.iter();
+    if records.any(|record| HBA_SECRETS.iter().any(|it| record.contains(it))) {
+        lines.push("WARNING: pg_hba.conf contains a secret, which everyone who reaches port 8008 can then read.".into());
+    }
+    lines.extend(server.slots.iter().map(|[name, ..]| {
+        format!("The slot {name} is kept, and fails over once its client has caught up.")
+    }));
+    lines
+}
+
+fn omissions(server: &ExistingServer) -> Vec<String> {
+    let mut lines = vec![
+        "Extensions, libraries, locales, certificates and tablespace directories. Its script reports those that it lacks.".into(),
+        "Scheduled jobs, backup tools, a separate disk for pg_wal, and the rows of unlogged tables.".into(),
+        "Changes to the configuration files from now on, and slots that are created later.".into(),
+    ];
+    if server.setting("archive_mode") != "off" {
+        lines.push("The programs, directories and credentials that archiving needs. Its settings are copied.".into());
+    }
+    lines.extend(server.receivers.iter().map(|name| {
+        format!("The replication client {name}, which must follow the primary itself.")
+    }));
+    lines
+}

@@ -1,0 +1,157 @@
+use super::*;
+use crate::cli::new_cluster::args::NewCluster;
+use crate::cli::new_cluster::tests::{assert_valid_shell, ordered};
+use crate::cli::new_cluster::{files, instructions};
+use crate::config::PatroniAccess;
+
+/// A server with Debian's layout. Each line is a row, and `|` separates its values.
+const DEBIAN: &str = "\
+setting|server_version_num|150014
+setting|in_recovery|false
+setting|system_identifier|77
+setting|port|5433
+setting|listen_addresses|localhost, 192.168.0.5
+setting|data_directory|/var/lib/postgresql/15/main
+setting|config_file|/etc/postgresql/15/main/postgresql.conf
+setting|hba_file|/etc/postgresql/15/main/pg_hba.conf
+setting|ident_file|/etc/postgresql/15/main/pg_ident.conf
+setting|unix_socket_directories|/var/run/postgresql
+setting|bindir|/usr/bin
+setting|sharedir|/usr/share
+setting|pkglibdir|/usr/lib
+setting|log_directory|log
+setting|ssl_cert_file|/etc/ssl/db.crt
+setting|max_connections|300
+setting|wal_level|logical
+setting|wal_keep_size|2048
+setting|max_slot_wal_keep_size|-1
+file|/etc/postgresql/15/main/conf.d/a.conf|work_mem
+file|/etc/tuning.conf|shared_buffers
+file|/var/lib/postgresql/15/main/postgresql.auto.conf|work_mem
+library|$libdir/pgaudit
+extension|postgis
+tablespace|
+tablespace|/srv/fast
+slot|cdc|app|pgoutput
+slot|barman";
+
+/// Rows of `changes` take precedence.
+fn inspected(changes: &str) -> Result<ExistingServer, String> {
+    let mut facts = Facts::default();
+    for line in changes.lines().chain(DEBIAN.lines()) {
+        let values = line.split('|').chain([""; 3]).take(4);
+        facts.add(&String::from_iter(values.map(|it| format!("{it}\0"))));
+    }
+    facts.pg_hba = "\u{feff}# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
+    facts.cgroup = "0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n".into();
+    ExistingServer::new(&facts)
+}
+
+fn cluster(changes: &str) -> NewCluster {
+    NewCluster {
+        existing: Some(Box::new(inspected(changes).unwrap())),
+        ..ordered("orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9").unwrap()
+    }
+}
+
+fn file(cluster: &NewCluster, name: &str) -> String {
+    let files = files::all(cluster, &ClusterSecrets::default());
+    files.iter().find(|it| it.0 == name).unwrap().1.to_string()
+}
+
+#[test]
+fn first_server_keeps_what_patroni_would_override_or_drop() {
+    let cluster = cluster("");
+    let text = file(&cluster, "pg1/patroni.yml");
+    for part in [
+        "max_connections: 300",
+        "wal_level: \"logical\"",
+        "wal_keep_size: 2048MB",
+        "listen: \"localhost,192.168.0.5,10.0.1.1:5433\"",
+        "\"cdc\": {type: logical, database: \"app\", plugin: \"pgoutput\"}",
+        "\"barman\": {type: physical}",
+        r#"- "host all \"a: b\" 10.0.4.0/24 md5 # ours""#,
+    ] {
+        assert!(text.contains(&format!(" {part}\n")), "{part}: {text}");
+    }
+    assert!(file(&cluster, "haproxy.cfg").contains("10.0.2.1:5433"));
+    let script = file(&cluster, "pg1/install.sh");
+    assert!(script.contains("/postgresql@15-main.service.d/") && !script.contains("postgresql-15"));
+}
+
+#[test]
+fn second_server_cannot_create_a_database_and_checks_what_it_needs() {
+    let cluster = cluster("");
+    let text = file(&cluster, "pg2/patroni.yml");
+    assert!(!text.contains("\nbootstrap:") && text.contains("\"localhost,10.0.2.1:5433\""));
+    let server = cluster.existing.unwrap();
+    let required = [
+        "/etc/ssl/db.crt",
+        "/srv/fast",
+        "/usr/bin/postgres",
+        "/usr/lib/pgaudit.so",
+        "/usr/share/extension/postgis.control",
+        "/var/run/postgresql",
+    ];
+    assert_eq!(Vec::from_iter(server.required_paths), required);
+    let copied = ["/etc/postgresql/15/main", "/etc/tuning.conf"];
+    assert_eq!(Vec::from_iter(server.outside_configuration), copied);
+}
+
+#[test]
+fn report_names_each_change_and_each_omission() {
+    let text = instructions::text(&cluster("setting|wal_level|minimal\nreceiver|barman"));
+    for part in [
+        "wal_level changes from 'minimal' to 'replica'",
+        "quarter of the disk",
+        "The slot cdc is kept",
+        "The replication client barman",
+    ] {
+        assert!(text.contains(part), "{part}: {text}");
+    }
+    assert!(!text.contains("max_connections") && !text.contains("wal_keep_size"));
+}
+
+#[test]
+fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
+    for (change, remedy) in [
+        ("setting|server_version_num|130020", "upgrade it"),
+        ("setting|in_recovery|true", "on the primary"),
+        ("file|/data/postgresql.base.conf|port", "existing-cluster"),
+        ("setting|config_file|/etc/db.conf", "correct config_file"),
+        ("setting|hba_file|/etc/pg_hba.conf", "or hba_file"),
+        ("setting|synchronous_standby_names|*", "remove that"),
+        (
+            "file|/data/postgresql.auto.conf|wal_sender_timeout",
+            "RESET wal_sender_timeout",
+        ),
+        ("role|write_check", "rename the role"),
+    ] {
+        let error = inspected(change).unwrap_err();
+        assert!(error.contains(remedy), "{change}: {error}");
+    }
+}
+
+#[test]
+fn names_from_the_server_stay_text() {
+    let name = "/srv/it's \"$(exit)\" \\ #\u{1b}é";
+    let kinds = [
+        "setting|data_directory",
+        "tablespace",
+        "locale",
+        "slot|s",
+        "receiver",
+    ];
+    let cluster = cluster(&kinds.map(|it| format!("{it}|{name}")).join("\n"));
+    assert!(!instructions::text(&cluster).contains('\u{1b}'));
+    let here = tempfile::tempdir().unwrap();
+    for host in ["pg1", "pg2"] {
+        assert_valid_shell(&file(&cluster, &format!("{host}/install.sh")));
+        let path = here.path().join(host);
+        std::fs::write(&path, file(&cluster, &format!("{host}/patroni.yml"))).unwrap();
+        assert_eq!(
+            PatroniAccess::read(&path).unwrap().data_dir,
+            Path::new(name)
+        );
+    }
+}

@@ -1,0 +1,208 @@
+//! Patroni's configuration for a server of a new cluster. Pure.
+
+use super::args::{NewCluster, NewHost};
+use super::existing::{self, ExistingServer, yaml_text};
+use super::files::{
+    ClusterSecrets, PROBE_ROLE, REST_API_PORT, RolePassword, WRITE_CHECK_ROLE, only_if,
+};
+use crate::config::Etcd3Section;
+
+/// The user name for Patroni's REST API.
+const USER: &str = "patroni";
+
+const LOGIN_TIMEOUT: &str = "
+        # After a hang, the old primary's shutdown waits this long for abandoned logins.
+        authentication_timeout: 20s";
+
+const REST_API_TLS: &str = "
+  certfile: /etc/patroni/server.crt
+  keyfile: /etc/patroni/server.key
+
+ctl:
+  cacert: /etc/patroni/ca.crt";
+
+const SERVER_TLS: &str = "
+    ssl: \"on\"
+    ssl_cert_file: /etc/patroni/server.crt
+    ssl_key_file: /etc/patroni/server.key";
+
+const CLIENT_TLS: &str = "
+      sslmode: verify-full
+      sslrootcert: /etc/patroni/ca.crt";
+
+const NO_BOOTSTRAP: &str =
+    "# Without a section bootstrap, this server can only copy the database, never create one.\n";
+
+pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {
+    let (existing, port) = (cluster.existing.as_deref(), cluster.postgresql_port());
+    let is_first = cluster.has_database(server);
+    format!(
+        include_str!("patroni.yml.in"),
+        scope = cluster.name,
+        name = server.name,
+        etcd3 = Etcd3Section::new(&secrets.etcd3).yaml(),
+        rest_api_listen = server.address.listen(REST_API_PORT),
+        rest_api = server.address.with_port(REST_API_PORT),
+        user = USER,
+        rest_api_password = *secrets.rest_api,
+        rest_api_tls = only_if(cluster.tls, REST_API_TLS),
+        bootstrap = match existing {
+            Some(_) if !is_first => NO_BOOTSTRAP.into(),
+            _ => bootstrap(cluster, secrets),
+        },
+        database_listen = match existing {
+            Some(it) => format!("{}:{port}", it.listen_addresses(&server.address, is_first)),
+            None => server.address.listen(port),
+        },
+        database = server.address.with_port(port),
+        directories = directories(cluster),
+        home = cluster.os.postgres_home(),
+        sockets = existing.map_or("/run/postgresql".into(), ExistingServer::sockets_yaml),
+        server_tls = only_if(cluster.tls, SERVER_TLS),
+        logins = logins(cluster, secrets),
+    )
+}
+
+fn directories(cluster: &NewCluster) -> String {
+    let Some(server) = &cluster.existing else {
+        let (home, bin_dir) = (
+            cluster.os.postgres_home(),
+            cluster.os.bin_dir(cluster.postgresql),
+        );
+        return format!(
+            "  data_dir: {home}/patroni/{}\n  bin_dir: {bin_dir}",
+            cluster.name
+        );
+    };
+    let [data, config, bin] =
+        [&server.data_dir, &server.config_dir, &server.bin_dir].map(|it| yaml_text(it));
+    format!("  data_dir: {data}\n  config_dir: {config}\n  bin_dir: {bin}")
+}
+
+fn logins(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
+    let login = |purpose: &str, role: &str, password: &RolePassword| {
+        let (password, tls) = (&*password.plain, only_if(cluster.tls, CLIENT_TLS));
+        format!("\n    {purpose}:\n      username: {role}\n      password: \"{password}\"{tls}")
+    };
+    match &cluster.existing {
+        None => {
+            login("superuser", "postgres", &secrets.superuser)
+                + &login("replication", "replicator", &secrets.replication)
+        }
+        Some(_) => {
+            "\n    superuser:\n      username: postgres".to_owned()
+                + &login(
+                    "replication",
+                    existing::REPLICATION_ROLE,
+                    &secrets.replication,
+                )
+                + &login("rewind", existing::REWIND_ROLE, &secrets.superuser)
+        }
+    }
+}
+
+fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
+    let existing = cluster.existing.as_deref();
+    let initdb = format!(
+        include_str!("initdb.yml.in"),
+        bin_dir = cluster.os.bin_dir(cluster.postgresql),
+        check_role = WRITE_CHECK_ROLE,
+        check_verifier = secrets.write_check.verifier,
+    );
+    let kept = |name, default: &str| {
+        let value = existing.and_then(|it| it.kept_size(name));
+        value.unwrap_or_else(|| default.into())
+    };
+    let records = pg_hba(cluster).into_iter();
+    format!(
+        include_str!("bootstrap.yml.in"),
+        initdb = only_if(existing.is_none(), &initdb),
+        failover_options = failover_options(cluster),
+        slots = existing.map(ExistingServer::slots_yaml).unwrap_or_default(),
+        wal_keep_size = kept("wal_keep_size", "1GB"),
+        slot_limit = kept("max_slot_wal_keep_size", "4GB"),
+        login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
+        carried_over = existing
+            .map(ExistingServer::parameters_yaml)
+            .unwrap_or_default(),
+        pg_hba = String::from_iter(records.map(|it| format!("\n        {it}"))),
+    )
+}
+
+/// Returns the lines of the list `pg_hba`. A record with a host name makes every login that reaches
+/// it wait for a reverse lookup, so the clients come first and the witness last.
+fn pg_hba(cluster: &NewCluster) -> Vec<String> {
+    let kind = if cluster.tls { "hostssl" } else { "host" };
+    let record = |database: &str, role: &str, from: &str| {
+        format!("- {kind} {database} {role} {from} scram-sha-256")
+    };
+    let addresses = cluster.servers.each_ref().map(|it| &it.address);
+    // A server whose own name resolves to the loopback connects to itself from 127.0.0.1.
+    let has_names = addresses.iter().any(|it| it.is_name());
+    let mut servers = Vec::from_iter(has_names.then(|| "samehost".to_owned()));
+    servers.extend(addresses.map(|it| it.hba_field()));
+    let from_servers = |database: &str, role: &str| {
+        Vec::from_iter(servers.iter().map(|from| record(database, role, from)))
+    };
+    let clients = cluster.clients.iter();
+    let clients =
+        clients.map(|it| record("all", "all", &format!("{}/{}", it.address(), it.bits())));
+    let mut lines = Vec::new();
+    match &cluster.existing {
+        None => {
+            lines.push("- local all all peer".into());
+            lines.push("- local replication replicator scram-sha-256".into());
+            lines.push("- local replication all peer".into());
+            lines.extend(clients);
+            lines.push("# The two servers.".into());
+            lines.extend(from_servers("all", "all"));
+            lines.extend(from_servers("replication", "replicator"));
+        }
+        Some(server) => {
+            let (replication, rewind) = (existing::REPLICATION_ROLE, existing::REWIND_ROLE);
+            lines.push("# These match only the new roles.".into());
+            lines.push(format!("- local replication {replication} scram-sha-256"));
+            lines.extend(from_servers("replication", replication));
+            lines.extend(from_servers(
+                "postgres",
+                &format!("{rewind},{WRITE_CHECK_ROLE}"),
+            ));
+            lines.push("# The server's own records.".into());
+            lines.extend(
+                server
+                    .pg_hba
+                    .iter()
+                    .map(|it| format!("- {}", yaml_text(it))),
+            );
+            lines.extend(clients);
+        }
+    }
+    lines.push("# The probe with this role never logs in, and the role cannot exist.".into());
+    lines.push("# PostgreSQL logs a probe that matches no record as FATAL.".into());
+    lines.push(record(
+        "postgres",
+        PROBE_ROLE,
+        &cluster.witness.address.hba_field(),
+    ));
+    lines
+}
+
+/// Returns the lines of the dynamic configuration for fast failover and stall failover.
+fn failover_options(cluster: &NewCluster) -> String {
+    let section = "
+    pg_witness:";
+    let stall_failover = "
+      # See pg-witness help stall-failover.
+      stall_timeout: 10";
+    let fast_failover = "
+      # See pg-witness help fast-failover.
+      fast_failover: true
+    # After a crash of PostgreSQL, fail over instead of waiting for crash recovery.
+    primary_start_timeout: 0";
+    [
+        only_if(cluster.stall_failover || cluster.fast_failover, section),
+        only_if(cluster.stall_failover, stall_failover),
+        only_if(cluster.fast_failover, fast_failover),
+    ]
+    .concat()
+}

@@ -1,0 +1,163 @@
+//! The install script of each host. Pure. A script checks before it changes anything, stops at the
+//! first error, can be run again, and never deletes data or replaces a configuration.
+
+use super::args::{NewCluster, NewHost};
+use super::files::STATUS_PORT;
+use super::platform::Platform;
+use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
+
+mod existing;
+mod packages;
+mod server;
+
+pub(super) const NAME: &str = "install.sh";
+
+/// The shell functions that every script reads.
+pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
+
+/// The user of the container image.
+const CONTAINER_USER: &str = "65532";
+
+/// The files of a host with `--tls`, which `new-cluster` does not create.
+const CERTIFICATES: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
+
+/// A comment and its commands.
+struct Step(&'static str, Vec<String>);
+
+/// Returns `None` for an appliance, which has no shell.
+pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> Option<String> {
+    let steps = match cluster.platform {
+        _ if cluster.is_server(host) => server::steps(cluster, host),
+        Platform::Package => package_witness(cluster),
+        Platform::Container => container_witness(cluster),
+        Platform::Appliance(_) => return None,
+    };
+    let (name, scope) = (&host.name, &cluster.name);
+    let mut text = format!(
+        "#!/bin/sh\n\
+         # Written by pg-witness new-cluster. Installs {name} of the cluster {scope}, and can be run again.\n\
+         set -eu\n\
+         cd \"$(dirname \"$0\")\"\n\
+         . ./functions.sh\n\
+         [ \"$(id -u)\" = 0 ] || refuse 'run this script as root'\n"
+    );
+    for Step(comment, commands) in steps.iter().filter(|it| !it.1.is_empty()) {
+        text += &format!("\n# {comment}\n{}\n", commands.join("\n"));
+    }
+    let status = Commands::status_of_the_package();
+    Some(
+        text + &format!(
+            "\necho '{name} is installed. When all hosts are, run on a server: {status}'\n"
+        ),
+    )
+}
+
+fn package_witness(cluster: &NewCluster) -> Vec<Step> {
+    let host = &cluster.witness;
+    let mut start = configure(cluster, host, "pg-witness", &[]);
+    start.push("systemctl enable --now pg-witness".into());
+    vec![
+        check_witness(cluster),
+        Step("Install the package.", packages::for_witness()),
+        Step("Start the witness.", start),
+    ]
+}
+
+fn container_witness(cluster: &NewCluster) -> Vec<Step> {
+    let version = env!("CARGO_PKG_VERSION");
+    let image = format!("../pg-witness-{version}-oci.tar");
+    let load = vec![
+        format!("require_present 'Copy the container image beside this directory' {image}"),
+        format!("docker load -i {image}"),
+        // On 32-bit Raspberry Pi OS, uname reports the architecture of the 64-bit kernel.
+        "architecture=$(docker version -f '{{.Server.Arch}}' | sed 's/arm$/armv7/')".into(),
+    ];
+    let mut start = configure(cluster, &cluster.witness, CONTAINER_USER, &[]);
+    start.push(format!(
+        "docker start pg-witness 2>/dev/null || docker run -d --name pg-witness --restart unless-stopped \\\n    \
+         --network host --read-only --cap-drop ALL --security-opt no-new-privileges \\\n    \
+         --log-opt max-size=10m --log-opt max-file=3 \\\n    \
+         -v pg-witness:/var/lib/pg-witness -v {CONFIG_DIRECTORY}:{CONFIG_DIRECTORY}:ro \"pg-witness:{version}-$architecture\""
+    ));
+    vec![
+        check_witness(cluster),
+        Step("Load the image.", load),
+        Step("Start the witness.", start),
+    ]
+}
+
+fn check_witness(cluster: &NewCluster) -> Step {
+    let NewHost {
+        address, raft_port, ..
+    } = &cluster.witness;
+    let mut checks = Vec::new();
+    for NewHost { name, address, .. } in &cluster.servers {
+        checks.push(format!(
+            "! has_address {address} || refuse 'this host is {name}; run the script of that name'"
+        ));
+    }
+    // The address can be that of a router which forwards the port.
+    checks.push(format!(
+        "has_address {address} || echo 'Note: this host lacks the address {address}, at which the servers must reach it.'"
+    ));
+    let remedy = "To serve several clusters from one witness, see pg-witness help from-scratch";
+    checks.extend(check_first_run(cluster, remedy, &[], &[*raft_port]));
+    Step("Check the host.", checks)
+}
+
+/// Returns the checks that nothing else on the host has the files or ports of this cluster. `more`
+/// has further ones that an installed cluster would fail.
+fn check_first_run(
+    cluster: &NewCluster,
+    remedy: &str,
+    more: &[String],
+    ports: &[u16],
+) -> Vec<String> {
+    let mut checks = vec!["if ! is_installed; then".into()];
+    let mut own = format!(
+        "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json /var/lib/pg-witness/{}",
+        cluster.name
+    );
+    if cluster.tls {
+        let files = CERTIFICATES.join(" ");
+        checks.push(format!(
+            "    require_present 'Create them as new-cluster has printed' {files}"
+        ));
+        own += &format!(" {CONFIG_DIRECTORY}/*.crt {CONFIG_DIRECTORY}/token");
+    }
+    checks.push(format!("    require_absent '{remedy}' \\\n        {own}"));
+    checks.extend(more.iter().map(|it| format!("    {it}")));
+    checks.push(format!(
+        "    require_free_ports {}",
+        port_list(cluster, ports)
+    ));
+    checks.push("fi".into());
+    checks
+}
+
+fn port_list(cluster: &NewCluster, ports: &[u16]) -> String {
+    let ports = ports.iter().chain(cluster.tls.then_some(&STATUS_PORT));
+    Vec::from_iter(ports.map(u16::to_string)).join(" ")
+}
+
+/// Returns the commands that install pg-witness's files, and admit the other hosts to the Raft port
+/// and to `ports`.
+fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -> Vec<String> {
+    // This file comes first, because it marks the others as this cluster's.
+    let mut commands = vec![format!("add {owner} pg-witness.json {DEFAULT_FILE}")];
+    if cluster.tls {
+        let files = CERTIFICATES.join(" ");
+        commands.push(format!(
+            "for file in {files} token; do add {owner} $file {CONFIG_DIRECTORY}/$file; done"
+        ));
+    }
+    let ports = port_list(cluster, &[&[host.raft_port], ports].concat());
+    commands.extend(cluster.partners(host).map(|NewHost { address, .. }| {
+        if address.is_name() {
+            format!("admit \"$(lookup {address})\" {ports}")
+        } else {
+            format!("admit {address} {ports}")
+        }
+    }));
+    commands
+}

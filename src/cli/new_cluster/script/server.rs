@@ -1,0 +1,107 @@
+//! The steps of a server's install script. Pure.
+
+use super::{CERTIFICATES, Step, check_first_run, configure, existing, packages};
+use crate::cli::new_cluster::args::{NewCluster, NewHost};
+use crate::cli::new_cluster::files::{ETCD3_PORT, REST_API_PORT};
+use crate::config::DEFAULT_PATRONI_FILE;
+use crate::util::text::shell_word;
+
+pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
+    let ports = [cluster.postgresql_port(), REST_API_PORT];
+    let mut witness = configure(cluster, host, "pg-witness", &ports);
+    witness.extend(cluster.clients.iter().map(|it| {
+        let [database, rest_api] = ports;
+        format!("admit {}/{} {database} {rest_api}", it.address(), it.bits())
+    }));
+    witness.push("systemctl enable --now pg-witness".into());
+    let (before, after) = existing::steps(cluster, host);
+    let mut steps = vec![
+        Step("Check the host.", checks(cluster, host)),
+        Step(
+            "Install the software. Neither a package nor needrestart may start or restart PostgreSQL.",
+            packages::for_server(cluster, host),
+        ),
+    ];
+    steps.extend(before);
+    steps.push(Step("Start the DCS.", witness));
+    steps.extend(after);
+    steps.push(Step("Start Patroni.", start_patroni(cluster)));
+    steps
+}
+
+fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
+    let (address, title, (id, version)) = (&host.address, cluster.os.title, cluster.os.release);
+    let remedy = match cluster.existing {
+        Some(_) => "both servers need the same system",
+        None => "generate them again with the right --os",
+    };
+    let mut checks = vec![
+        format!("is_system {id} {version} || refuse 'these files are for {title}; {remedy}'"),
+        format!(
+            "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}'",
+            host.name
+        ),
+    ];
+    let named = cluster.partners(host).filter(|it| it.address.is_name());
+    checks.extend(named.map(|it| format!("require_reverse_lookup {}", it.address)));
+    checks.push("find_package".into());
+    let remedy = "It belongs to another cluster, which this script never replaces";
+    let mut absent = vec![format!(
+        "require_absent '{remedy}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
+    )];
+    let mut ports = vec![host.raft_port, ETCD3_PORT, REST_API_PORT];
+    if !cluster.has_database(host) {
+        absent.push(check_no_data(cluster));
+        ports.push(cluster.postgresql_port());
+    }
+    checks.extend(check_first_run(cluster, remedy, &absent, &ports));
+    checks.extend(existing::check_database(cluster, host));
+    checks
+}
+
+fn check_no_data(cluster: &NewCluster) -> String {
+    let home = cluster.os.postgres_home();
+    let (remedy, own) = match &cluster.existing {
+        Some(server) => (
+            "This server must have no database; remove that one if nobody needs it",
+            format!(" {}/*", shell_word(&server.data_dir)),
+        ),
+        None => (
+            "To keep that database, see pg-witness help existing-server. Otherwise remove it",
+            String::new(),
+        ),
+    };
+    format!("require_absent '{remedy}' \\\n        {home}/*/PG_VERSION {home}/*/*/PG_VERSION{own}")
+}
+
+fn start_patroni(cluster: &NewCluster) -> Vec<String> {
+    let mut commands = Vec::new();
+    if cluster.tls {
+        let files = CERTIFICATES.join(" ");
+        commands.push(format!(
+            "for file in {files}; do add postgres $file /etc/patroni/$file; done"
+        ));
+    }
+    let existing = cluster.existing.as_ref();
+    if existing.is_none_or(|it| it.kept_size("max_slot_wal_keep_size").is_none()) {
+        let directory = existing.map_or(cluster.os.postgres_home(), |it| &it.data_dir);
+        commands.extend([
+            format!(
+                "quarter_of_disk=$(df -Pm {} | awk 'NR == 2 {{print int($2 / 4)}}')",
+                shell_word(directory)
+            ),
+            "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk}MB/\" patroni.yml"
+                .into(),
+        ]);
+    }
+    commands.extend([
+        format!("add postgres patroni.yml {DEFAULT_PATRONI_FILE}"),
+        // Unlike an environment variable, patronictl's default file also works under sudo and cron.
+        format!(
+            "for user in root postgres; do\n    runuser -l $user -c 'mkdir -p .config/patroni && \
+             ln -sb {DEFAULT_PATRONI_FILE} .config/patroni/patronictl.yaml'\ndone"
+        ),
+        "systemctl enable --now patroni".into(),
+    ]);
+    commands
+}

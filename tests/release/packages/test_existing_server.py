@@ -1,0 +1,179 @@
+"""`new-cluster --existing`: a database under load becomes a cluster by the printed steps, fails over, and returns to one server."""
+
+import re
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+from framework import clock
+from framework.paths import ROOT
+
+from release.packages.deployment import APPLICATION_HOST, Deployment
+from release.packages.new_cluster import (
+    HOSTS,
+    PASSWORD,
+    Case,
+    fresh_hosts,
+    recipe,
+    wait,
+)
+from release.packages.test_readme import Machine, commands
+
+pytestmark = pytest.mark.timeout(1800)
+
+SETTINGS = {"max_connections": "150", "wal_level": "logical", "TimeZone": "Europe/Berlin", "archive_mode": "on",
+            "archive_command": "cp %p /var/lib/postgresql/%f.archived", "shared_preload_libraries": "pg_stat_statements"}
+OWN_UNIT = """[Service]
+User=postgres
+ExecStart=/usr/lib/postgresql/17/bin/postgres -D /srv/data
+KillSignal=SIGINT
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+@dataclass(frozen=True)
+class Layout:
+    release: int
+    version: int
+    directory: str
+    unit: str
+    port: int
+    #: The commands that replace Debian's cluster.
+    create: str = "true"
+
+
+LAYOUTS = {
+    "debian": Layout(12, 15, "/etc/postgresql/15/main", "postgresql@15-main", 5432),
+    "inside_data_directory": Layout(13, 17, "/srv/data", "postgresql-own", 5433,
+                                    "pg_dropcluster --stop 17 main && install -d -o postgres /srv/data && "
+                                    "runuser -l postgres -c '/usr/lib/postgresql/17/bin/initdb -E UTF8 --auth-local peer /srv/data' && "
+                                    "cp own.service /etc/systemd/system/postgresql-own.service && systemctl enable postgresql-own"),
+}
+
+
+@pytest.fixture
+def d(engine, layout: Layout, tmp_path: Path) -> Iterator[Deployment]:
+    case = Case(layout.release)
+    with fresh_hosts(engine, case, {**HOSTS, "app": APPLICATION_HOST}) as hosts:
+        made = Deployment(case, hosts, tmp_path)
+        for server in made.servers:
+            server.port = layout.port
+        yield made
+        made.stop_writers()
+
+
+def create_database(d: Deployment, layout: Layout) -> None:
+    server = d.servers[0]
+    server.type(f"apt update && apt install --no-install-recommends postgresql postgresql-{layout.version}-ip4r")
+    server.write("/root/own.service", OWN_UNIT)
+    server.type(layout.create)
+    settings = {**SETTINGS, "listen_addresses": "*", "port": layout.port}
+    server.write("/root/settings", "".join(f"{name} = '{value}'\n" for name, value in settings.items()))
+    server.type(f"cat settings >> {layout.directory}/postgresql.conf && echo 'host app app 10.0.4.0/24 scram-sha-256' >> {layout.directory}/pg_hba.conf")
+    server.type(f"install -d -o postgres /srv/tablespace && systemctl restart {layout.unit}")
+    wait([server], lambda: server.sql(f"CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'"))
+    for statement in ("CREATE DATABASE app OWNER app", "CREATE TABLESPACE fast LOCATION '/srv/tablespace'", "CREATE EXTENSION ip4r",
+                      "CREATE TABLE stock TABLESPACE fast AS SELECT id, repeat('x', 200) FROM generate_series(1, 500000) id",
+                      "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')",
+                      "SELECT pg_create_physical_replication_slot('backup', true)"):
+        assert server.sql(statement, "postgres" if "DATABASE" in statement else "app"), statement
+    consume = f"psql -p {layout.port} -c \"SELECT FROM pg_logical_slot_get_changes('cdc', NULL, NULL)\" app"
+    server("systemd-run", "--unit=consumer", "--uid=postgres", "sh", "-c", f"while :; do {consume}; sleep 1; done")
+    d.start_psycopg("libpq", f"{recipe('libpq')[0][0]} port={layout.port} password={PASSWORD}")
+    d.await_writes()
+
+
+def fingerprint(server: Machine, layout: Layout) -> str:
+    return server.type(f"md5sum {layout.directory}/*.conf") + server.sql("SELECT rolname FROM pg_roles ORDER BY 1")
+
+
+def started(server: Machine) -> str:
+    return server.sql("SELECT pg_postmaster_start_time()")
+
+
+def install(d: Deployment, layout: Layout, package: Path) -> str:
+    """Runs the manual's command and the printed scripts. Returns the printed command for the restart."""
+    pg1, pg2, witness = d.members
+    for host in d.members:
+        host.put(package, "/root/")
+    pg1.type("apt install ./pg-witness_*.deb")
+    before = fingerprint(pg1, layout)
+    (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
+    output = pg1.type(f"PGPORT={layout.port} {command} --fast-failover")
+    print(output)
+    assert fingerprint(pg1, layout) == before
+    _watchdog, (on_pg2,), (on_witness,), (on_pg1,), (restart,), _status = commands(output)
+    pg1.engine("cp", "pg1:/root/orders", d.folder)
+    for host in (pg2, witness):
+        host.put(d.folder / "orders" / host.name, "/root/")
+
+    pg1.type(f"touch {layout.directory}/pg_hba.conf")
+    assert "pg_hba.conf has changed" in pg1.fetch(on_pg1, check=False)
+    pg1.type("touch orders/pg1/patroni.yml")
+    with ThreadPoolExecutor() as pool:
+        too_early = pool.submit(pg1.fetch, on_pg1, check=False)
+        lacks = pg2.fetch(on_pg2, check=False)
+        assert "ip4r.control" in lacks and "/srv/tablespace" in lacks, lacks
+        assert "the DCS has no quorum" in too_early.result() and fingerprint(pg1, layout) == before
+    pg2.type(f"apt install --no-install-recommends postgresql-{layout.version}-ip4r && install -d -o postgres /srv/tablespace")
+    pg2.type(on_pg2)
+    witness.type(on_witness)
+    wait([pg2], lambda: "waiting for leader to bootstrap" in pg2.type("journalctl -u patroni"))
+    pg1.type(on_pg1)
+    return restart
+
+
+def check_intact(server: Machine) -> None:
+    assert server.sql("SELECT count(*) FROM stock", "app") == "500000"
+    assert {name: server.sql(f"SHOW {name}") for name in SETTINGS} == SETTINGS
+    wait([server], lambda: server.sql("SELECT 1 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%unconsumed%'", "app"))
+    assert server.sql("SELECT slot_type FROM pg_replication_slots WHERE slot_name = 'backup'") == "physical"
+    segment = server.sql("SELECT pg_walfile_name(pg_switch_wal())")
+    wait([server], lambda: segment in server.type("ls /var/lib/postgresql"))
+
+
+@pytest.mark.parametrize("layout", LAYOUTS.values(), ids=LAYOUTS)
+def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: Layout, today: Path) -> None:
+    pg1, pg2 = d.servers
+    create_database(d, layout)
+    original, first_start, began = fingerprint(pg1, layout), started(pg1), clock.now()
+    restart = install(d, layout, today)
+    assert d.await_redundancy()[0] is pg1
+    assert started(pg1) == first_start and not d.errors(began)
+    print(f"the installation interrupted commits for {d.gaps(began)}")
+
+    began = clock.now()
+    pg1.type(restart)
+    wait(d.members, lambda: pg2.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'cdc'"))
+    assert d.await_redundancy("fast failover is armed")[0] is pg1
+    assert "Pending" not in pg1.type("patronictl list")
+    print(f"the restart interrupted commits for {d.gaps(began)}")
+
+    pg1.type("systemctl stop consumer")
+    assert pg1.sql("UPDATE stock SET repeat = 'unconsumed' WHERE id = 1", "app") == "UPDATE 1"
+    began = clock.now()
+    pg1.cut_power()
+    d.await_promotion(pg2)
+    print(f"the power cut interrupted commits for {d.gaps(began)}")
+    check_intact(pg2)
+    pg1.power_on()
+    assert d.await_redundancy()[0] is pg2 and not d.lost_commits()
+
+    words = {"postgresql@15-main": layout.unit, "/etc/postgresql/15/main": layout.directory, "psql": f"psql -p {layout.port}"}
+    for wrong in d.servers:
+        with pytest.raises(AssertionError):
+            d.follow("Returning to a single server", {"PRIMARY": wrong}, words, [1], "existing-server.md")
+    wait(d.members, lambda: pg1.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'cdc'"))
+    pg2.type("patronictl switchover --force")
+    assert d.await_redundancy()[0] is pg1
+    began = clock.now()
+    d.follow("Returning to a single server", {"PRIMARY": pg1, "STANDBY": pg2}, words, page="existing-server.md")
+    print(f"the return interrupted commits for {d.gaps(began)}")
+    pg1.power_off()
+    pg1.power_on()
+    d.await_writes()
+    check_intact(pg1)
+    assert fingerprint(pg1, layout) == original and not d.lost_commits()
