@@ -1,12 +1,14 @@
 """The time without commits during planned work, on hosts with systemd, for the clients of `clients.md`."""
 
 import random
+import re
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from statistics import median
 
 import pytest
 from framework import clock
+from framework.paths import ROOT
 from release.packages.conftest import engine, today  # noqa: F401
 from release.packages.deployment import (
     DEBIAN_13,
@@ -21,6 +23,8 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 
 #: A client that has not committed this long after the work is counted as stranded.
 STRANDED_S = 30
+#: A run may exceed the published worst run by one `loop_wait`.
+NOISE_S = 2
 
 
 @dataclass(frozen=True)
@@ -65,8 +69,8 @@ WORK = {
     "switchover": Work(lambda _, primary, __: primary.type("patronictl switchover --force"), 20, 2.5),
     "restart of the primary": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 3, 4),
     "reboot of the primary": Work(reboot_primary, 3, 4),
-    "restart of the primary, dirty": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True),
-    "reboot of the primary, dirty": Work(reboot_primary, 1, 4, is_dirty=True),
+    "restart of the primary with 20 s of dirty buffers": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True),
+    "reboot of the primary with 20 s of dirty buffers": Work(reboot_primary, 1, 4, is_dirty=True),
     "reboot of the standby": Work(lambda _, __, standby: reboot(standby), 3, 1),
     "reboot of the witness": Work(lambda d, *_: reboot(d.witness), 3, 1),
     "restart of each pg-witness": Work(restart_pg_witness, 2, 1),
@@ -78,6 +82,12 @@ WORK = {
 def d(request, engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
     with deployed(engine, replace(DEBIAN_13, generator=request.param), today, tmp_path_factory.mktemp("planned")) as made:
         yield made
+
+
+def published_worst_s(name: str) -> dict[str, float]:
+    """Returns each client's worst run in the README's row with this name, if there is one."""
+    row = re.search(rf"^\| {name} \|.*", (ROOT / "README.md").read_text(), re.MULTILINE)
+    return dict(zip(PROXIED, map(float, re.findall(r"/ ([\d.]+)", row[0])), strict=True)) if row else {}
 
 
 def measure(d: Deployment, work: Work) -> tuple[dict[str, float], dict[str, list[str]]]:
@@ -107,6 +117,7 @@ def test_planned_work(d: Deployment, name: str, record_property) -> None:
     if d.case.generator:
         return
     assert all(median(seconds[client]) <= work.limit_s and max(seconds[client]) <= 10 for client in PROXIED), seconds
+    assert all(max(seconds[client]) <= worst_s + NOISE_S for client, worst_s in published_worst_s(name).items()), seconds
     if work.is_unnoticed:
         assert not any(errors for _, errors in runs), runs
     if name == "switchover":
