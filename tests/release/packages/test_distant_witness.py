@@ -54,8 +54,8 @@ class Router:
 def add_router(internet: Network, number: int, inner: str, hosts: list[Machine]) -> Router:
     machine = internet.machine(f"router{number}", number)
     switch = hosts[0].network.switch
-    subprocess.run(["sh", "-ec", f"ip -n {switch} link add to-router type veth peer name inner netns {machine.namespace}\n"
-                                 f"ip -n {switch} link set to-router master switch up"], check=True)
+    subprocess.run(["sh", "-ec", f"""ip -n {switch} link add to-router type veth peer name inner netns {machine.namespace}
+                                     ip -n {switch} link set to-router master switch up"""], check=True)
     router = Router(machine.enter, machine.address)
     router.run(f"""ip address add {inner}/16 dev inner; ip link set inner up; echo 1 > /proc/sys/net/ipv4/ip_forward
         nft 'table ip nat {{ chain inward {{ type nat hook prerouting priority -100; }};

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from itertools import chain
 from pathlib import Path
 
 import pytest
@@ -41,13 +42,15 @@ class Layout:
     directory: str
     unit: str
     port: int
+    #: Further options of `new-cluster`.
+    options: str = ""
     #: The commands that replace Debian's cluster.
     create: str = "true"
 
 
 LAYOUTS = {
     "debian": Layout(12, 15, "/etc/postgresql/15/main", "postgresql@15-main", 5432),
-    "inside_data_directory": Layout(13, 17, "/srv/data", "postgresql-own", 5433,
+    "inside_data_directory": Layout(13, 17, "/srv/data", "postgresql-own", 5433, "--tls --stall-failover",
                                     "pg_dropcluster --stop 17 main && install -d -o postgres /srv/data && "
                                     "runuser -l postgres -c '/usr/lib/postgresql/17/bin/initdb -E UTF8 --auth-local peer /srv/data' && "
                                     "cp own.service /etc/systemd/system/postgresql-own.service && systemctl enable postgresql-own"),
@@ -102,10 +105,12 @@ def install(d: Deployment, layout: Layout, package: Path) -> str:
     pg1.type("apt install ./pg-witness_*.deb")
     before = fingerprint(pg1, layout)
     (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
-    output = pg1.type(f"PGPORT={layout.port} {command} --fast-failover")
+    output = pg1.type(f"PGPORT={layout.port} {command} --fast-failover {layout.options}")
     print(output)
     assert fingerprint(pg1, layout) == before
-    _watchdog, (on_pg2,), (on_witness,), (on_pg1,), (restart,), _status = commands(output)
+    *certificates, _watchdog, (on_pg2,), (on_witness,), (on_pg1,), (restart,), _status = commands(output)
+    for line in chain(*certificates):
+        pg1.type(line)
     pg1.engine("cp", "pg1:/root/orders", d.folder)
     for host in (pg2, witness):
         host.put(d.folder / "orders" / host.name, "/root/")
