@@ -1,4 +1,4 @@
-# The checks and the four static programs, for each push. release.yml calls it for a tag.
+# The checks, and everything that a user installs, for each push. release.yml calls it for a tag.
 name: CI
 
 on:
@@ -47,10 +47,35 @@ jobs:
           persist-credentials: false
       - run: .github/scripts/prepare
       - run: image/build --to dist
+      - run: image/packages --to dist
+      - run: image/container --to dist
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: programs
           path: dist
+          if-no-files-found: error
+          retention-days: 30
+
+  raspberry-pi:
+    runs-on: ubuntu-24.04
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --privileged --cgroupns host --volume /tmp --init
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .github/scripts/prepare
+      - run: image/cards pi-lts --release --to /tmp/cards/published
+      # The test boots a copy of that image.
+      - run: tests/run --images -- -k 'finds_its_disk and lts'
+        env:
+          PG_WITNESS_CARDS: /tmp/cards
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: raspberry-pi
+          path: /tmp/cards/published/pg-witness-pi-lts.img.xz
           if-no-files-found: error
           retention-days: 30
 
