@@ -30,7 +30,7 @@ const SECTOR_BYTES: usize = 512;
 /// The file is the first on the partition, so it starts within this distance.
 const SEARCH_BYTES: u64 = 8 << 20;
 
-/// What this boot has left in the file. Each step is taken at most once, which limits the wear.
+/// The content that this boot has written to the file. Each step is taken at most once, which limits the wear.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Report {
     /// Nothing so far.
@@ -38,7 +38,7 @@ pub enum Report {
     Undecided,
     /// The reason why the witness does not vote.
     Written,
-    /// That there is nothing to report.
+    /// The text of a new image.
     Cleared,
 }
 

@@ -54,7 +54,7 @@ def test_a_card_votes_and_remembers(booted):
     witness.await_line("from now on, a kernel error reboots this appliance")
 
 
-@on("x86", "raspi3b")
+@on("x86", "raspi3b, lts")
 def test_a_card_that_does_not_vote_leaves_a_report(booted):
     witness = booted.witness
     witness.configure()

@@ -1,4 +1,4 @@
-//! What `inspect` has read from a running server. Pure.
+//! The facts that `inspect` has read from a running server. Pure.
 
 /// The query for the whole server.
 pub(super) const SERVER_QUERY: &str = include_str!("facts.sql");
@@ -25,13 +25,13 @@ impl Facts {
             .extend(rows.iter().map(|row| row.map(String::from)));
     }
 
-    /// Returns the values of each row of this kind.
+    /// Returns the values of each row with this `kind`.
     pub(super) fn rows(&self, kind: &str) -> impl Iterator<Item = [&str; 3]> {
         let rows = self.rows.iter().filter(move |[it, ..]| it == kind);
         rows.map(|[_, values @ ..]| values.each_ref().map(String::as_str))
     }
 
-    /// Returns the first value of each row of this kind, unless it is empty.
+    /// Returns the first value of each row with this `kind`, unless it is empty.
     pub(super) fn names(&self, kind: &str) -> impl Iterator<Item = &str> {
         let names = self.rows(kind).map(|[name, ..]| name);
         names.filter(|it| !it.is_empty())

@@ -65,7 +65,7 @@ pub(super) struct ExistingServer {
     pub(super) pg_hba: Vec<String>,
     /// The configuration files and directories outside the data directory.
     pub(super) outside_configuration: BTreeSet<String>,
-    /// What the second server needs besides those.
+    /// The further files and directories that the second server needs.
     pub(super) required_paths: BTreeSet<String>,
     pub(super) tablespaces: BTreeSet<String>,
     pub(super) locales: BTreeSet<String>,
