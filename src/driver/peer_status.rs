@@ -51,8 +51,9 @@ impl Driver {
         let (answers, said) = smol::channel::unbounded();
         for peer in members {
             let (answers, keys) = (answers.clone(), self.ask(Member::keys));
+            let limit = self.ask(|it| it.reply_time_limit(&peer, limits::PRE_VOTE_TIME_MAX));
             reactor::spawn(async move {
-                if let Ok(status) = ask_status(&peer, &keys, limits::PRE_VOTE_TIME_MAX).await {
+                if let Ok(status) = ask_status(&peer, &keys, limit).await {
                     let _ = answers.send((peer, status)).await;
                 }
             })
@@ -81,7 +82,8 @@ impl Driver {
 
     pub(super) async fn refresh(self: Rc<Self>, peer: Address) {
         let was_linked = self.ask(|it| it.is_connected(&peer));
-        let status = self.ask_peer(&peer, limits::REFRESH_TIME_MAX).await.ok();
+        let limit = self.ask(|it| it.refresh_time_limit(&peer));
+        let status = self.ask_peer(&peer, limit).await.ok();
         self.tell(|it| it.on_refreshed(&peer, was_linked, status.as_ref()));
     }
 

@@ -33,6 +33,21 @@ fn a_lost_leader_of_stores_is_replaced_within_one_timeout() {
     play(Script::StoreLeaderDies, [0], |_| {});
 }
 
+/// S22
+#[test]
+fn an_outage_of_the_uplink_causes_no_election() {
+    play(Script::UplinkFails, [2], |_| {});
+}
+
+/// S22: only a PySyncObj node's vote request, and only a store's keepalive, show that the peer is alive.
+#[test]
+fn a_witness_that_cannot_open_connections_is_elected() {
+    play(Script::WitnessCannotConnect, [0], |_| {});
+    play(Script::WitnessCannotConnect, [3], |plan| {
+        plan.kind = Some(Kind::Stores)
+    });
+}
+
 /// S23
 #[test]
 fn a_slow_disk_delays_no_election() {
@@ -151,6 +166,14 @@ mod long {
         play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
         play(Script::CutLine, [66], |plan| {
             plan.only = Some(Fault::SlowDisk)
+        });
+    }
+
+    /// S22
+    #[test]
+    fn an_outage_of_the_uplink_causes_no_election_among_stores() {
+        play(Script::UplinkFails, [3, 14], |plan| {
+            plan.kind = Some(Kind::Stores)
         });
     }
 

@@ -73,6 +73,7 @@ SIMULATIONS = {
     "read-without-barrier": ["--kind=stores"],
     "votes-behind-a-sync": ["--script=leader-dies"],
     "hands-over-blindly": ["--script=cut-line"],
+    "unanswered-pre-vote-wins": ["--script=uplink-fails"],
     "release-without-rewrite": ["--script=release-race"],
     "release-ignores-renewal": ["--script=release-race"],
     "release-without-settling": ["--script=release-race"],

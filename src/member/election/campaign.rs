@@ -1,6 +1,7 @@
 //! Decides whether to campaign when the election timer expires: the election must be both winnable
 //! and safe. If it is, `pre_vote` polls the peers before the term is incremented.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pysyncobj::address::Address;
@@ -114,6 +115,8 @@ pub struct Attempt {
     /// `true` if pre-vote has cancelled the election, because a peer follows a live leader or has
     /// shown that our log is stale.
     pub(in crate::member) is_led: bool,
+    /// The peers that have replied to the pre-vote, or had sent something shortly before it.
+    pub(in crate::member) responsive: BTreeSet<Address>,
     /// The voters whose pre-vote reply named no live leader that we could follow.
     pub(in crate::member) leaderless: Vec<Address>,
 }
@@ -142,6 +145,7 @@ impl Member {
             before: self.last_heard(),
             is_leader_reported: false,
             is_led: false,
+            responsive: self.peers_heard_without_leader(),
             leaderless: Vec::new(),
         })
     }

@@ -5,10 +5,15 @@
 //! leader, which is slow to notice a lost quorum, would then block its writers for half a minute.
 //! So we request `status` from every connected member before an election.
 //!
+//! Silence is no consent: if our own uplink has failed, a higher term would only depose a healthy
+//! leader when we return. The election therefore needs signs of life from a quorum. Any recent
+//! message on a Raft connection counts, so that a member that cannot open connections stays electable.
+//!
 //! A leader that loses power closes no connections. Its followers report it as leader for another
 //! `max_timeout`, and our request to it has to time out. A group without PySyncObj members avoids
 //! both delays (S22, partial partitions).
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pysyncobj::address::Address;
@@ -20,6 +25,7 @@ use crate::member::Member;
 use crate::member::eligibility::stale_log::OtherLeader;
 use crate::patroni::servers::expected_commit_interval;
 use crate::reactor::Instant;
+use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
 
 /// Returns the leader reported in a peer's `status` if we could follow it too: it is another
@@ -154,6 +160,7 @@ impl Member {
         peer: &Address,
         status: &StatusReply,
     ) -> bool {
+        attempt.responsive.insert(peer.clone());
         self.seek_pending_member(peer, status);
         self.suspect_duplicate(peer, status);
         self.renew_silent_link(peer, status);
@@ -194,8 +201,22 @@ impl Member {
             && self.is_pg_witness_group()
     }
 
-    /// Completes the pre-vote. Returns `true` if the election may start: no reply has cancelled it,
-    /// and we have neither had contact with a leader nor granted a vote in the meantime.
+    /// Returns the peers that have sent anything recently, and well after our last contact with a
+    /// leader. What arrived within a heartbeat of that contact may predate a failure of our uplink.
+    pub(super) fn peers_heard_without_leader(&self) -> BTreeSet<Address> {
+        let leaderless = self.since(self.leaders.heard_at().unwrap_or(self.started));
+        let margin = self.config.timing.min_timeout / 2;
+        let window = leaderless.saturating_sub(margin).min(self.recent());
+        let is_heard = |peer: &Address| {
+            self.connection(peer)
+                .is_some_and(|it| it.received_nothing_for(self.now) < window)
+        };
+        self.others().into_iter().filter(is_heard).collect()
+    }
+
+    /// Completes the pre-vote. Returns `true` if the election may start: a quorum is responsive, no
+    /// reply has cancelled the election, and we have neither had contact with a leader nor granted a
+    /// vote in the meantime.
     pub(crate) fn end_pre_vote(&mut self, attempt: &Attempt) -> bool {
         if !attempt.is_leader_reported {
             self.pre_vote.end();
@@ -203,7 +224,10 @@ impl Member {
         if attempt.is_led {
             self.signal_partition();
         }
-        !attempt.is_led && self.last_heard() == attempt.before && self.may_campaign()
+        let members = self.others().len().saturating_add(1);
+        let has_quorum = attempt.responsive.len().saturating_add(1) >= majority_of(members)
+            || planted(Bug::UnansweredPreVoteWins);
+        has_quorum && !attempt.is_led && self.last_heard() == attempt.before && self.may_campaign()
     }
 
     /// Records the leader in a peer's `status` as unreachable. Returns `false` if the peer reports

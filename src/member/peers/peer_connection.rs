@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::time::Duration;
 
 use pysyncobj::ids::{EntryId, Term};
 use pysyncobj::message::{Append, NextNodeIdx};
@@ -29,6 +30,8 @@ pub struct PeerConnection {
     pub exchange: Exchange,
     /// Latencies of the peer's `status` replies, for display only.
     pub answer_times: DurationHistogram,
+    /// Latency of the peer's latest `status` reply.
+    pub last_answer_time: Duration,
     /// Number of connections with a successful handshake, for display only.
     pub links_made: u64,
     pub report: Reported,

@@ -2,6 +2,7 @@
 //! member.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use pysyncobj::address::Address;
 use pysyncobj::utility::StatusReply;
@@ -42,6 +43,22 @@ fn last_status(status: &StatusReply, me: &Address, at: Instant) -> LastStatus {
 }
 
 impl Member {
+    /// Returns how long to wait for the `status` of `peer`: `usual`, or longer if the peer is far
+    /// away. A request takes up to three round trips.
+    pub(crate) fn reply_time_limit(&self, peer: &Address, usual: Duration) -> Duration {
+        let last = self.links.get(peer).map(|link| link.last_answer_time);
+        (last.unwrap_or_default() * 3 / 2).clamp(usual, limits::STATUS_TIME_MAX.max(usual))
+    }
+
+    /// Returns how long to wait for the `status` of `peer` in a refresh. Nobody waits for a peer that
+    /// has missed the last one, so it gets the full time to show that its link has become slower.
+    pub(crate) fn refresh_time_limit(&self, peer: &Address) -> Duration {
+        match self.peers.is_silent(peer) {
+            true => limits::STATUS_TIME_MAX,
+            false => self.reply_time_limit(peer, limits::REFRESH_TIME_MAX),
+        }
+    }
+
     /// Records which node replied to a request sent to `peer` at `asked`, and the latency. Applies
     /// to requests for any purpose.
     pub(crate) fn record_request_result(
@@ -66,6 +83,7 @@ impl Member {
             *since = is_unlinked.then(|| since.unwrap_or(asked));
             if has_answered {
                 link.answer_times.add(took);
+                link.last_answer_time = took;
             }
         }
         self.note_responder(peer, error);

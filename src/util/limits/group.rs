@@ -112,7 +112,7 @@ pub const SNAPSHOT_CHUNK_BYTES: usize = 64 << 10;
 /// reports that it takes more.
 pub const SNAPSHOT_WINDOW_BYTES: usize = 256 << 10;
 
-/// How long a member waits, before it starts an election, for what the peers say of a leader.
+/// The time for which a pre-vote waits for a nearby peer's reply.
 pub const PRE_VOTE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How long a leader that only others hear is respected at least while it commits nothing.

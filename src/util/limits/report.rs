@@ -29,8 +29,7 @@ pub const STATUS_FRESH_LEADERLESS: Duration = Duration::from_secs(1);
 /// its power closes no connection.
 pub const REFRESHED_CLUSTERS_MAX: usize = 8;
 
-/// How long whoever looks waits for that; a peer that takes longer is shown as
-/// silent.
+/// The time for which a refresh waits for a nearby peer before it is shown as unreachable.
 pub const REFRESH_TIME_MAX: Duration = Duration::from_millis(1400);
 
 /// First and largest size of the buffer into which one piece of JSON goes, in

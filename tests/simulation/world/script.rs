@@ -4,7 +4,7 @@
 //! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` those about
 //! what it says amid `troubles`, `elections` the one about the time of an election, `releases` and
 //! `races` those about fast failover, `old_primary` the one about its return, `recovery` those about a lost
-//! quorum, and `machines` the others. This file sets the stage.
+//! quorum, `uplink` those about the witness's uplink, and `machines` the others. This file sets the stage.
 
 mod answers;
 mod disks;
@@ -16,6 +16,7 @@ mod races;
 mod recovery;
 mod releases;
 mod troubles;
+mod uplink;
 
 use std::time::Duration;
 
@@ -50,6 +51,10 @@ pub enum Script {
     CutLine,
     /// The line between the data nodes comes and goes.
     FlappingLine,
+    /// The witness loses both its links, again and again.
+    UplinkFails,
+    /// The Raft leader loses its power while the witness cannot open connections.
+    WitnessCannotConnect,
     /// The Raft leader loses its power while the witness's disk is slow, or hangs.
     LeaderDies,
     /// The witness, whose disk is slow, ends and comes back.
@@ -89,9 +94,11 @@ pub enum Script {
 impl Script {
     /// All of them.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::CutLine,
         Self::FlappingLine,
+        Self::UplinkFails,
+        Self::WitnessCannotConnect,
         Self::LeaderDies,
         Self::WitnessReturns,
         Self::UnwritableDisk,
@@ -156,6 +163,8 @@ impl World {
         match script {
             Script::CutLine => self.cut_line(rows),
             Script::FlappingLine => self.flapping_line(rows),
+            Script::UplinkFails => self.uplink_fails(rows),
+            Script::WitnessCannotConnect => self.witness_cannot_connect(rows),
             Script::LeaderDies => self.leader_dies(rows),
             Script::WitnessReturns => self.witness_returns(rows),
             Script::UnwritableDisk => self.unwritable_disk(rows),

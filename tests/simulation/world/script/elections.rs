@@ -68,7 +68,7 @@ impl World {
 
     /// Cuts `line`, from the leader to a follower, for 50 ms at a time until only `receiver` has got an
     /// entry meanwhile. The line then stays cut.
-    fn deliver_entry_only_to(
+    pub(super) fn deliver_entry_only_to(
         &mut self,
         receiver: usize,
         line: [usize; 2],
