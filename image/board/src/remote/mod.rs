@@ -4,6 +4,7 @@
 //! sender reaches the appliance again and confirms it. Otherwise another reboot restores the previous
 //! one. `adopt` and `reset` run once, and are never rolled back.
 //!
+//! * `challenge`: the protection against replayed and withheld requests;
 //! * `rules`: which requests are accepted;
 //! * `store`: the configurations on the data partition;
 //! * `unpack`: a configuration as a directory in RAM.
@@ -22,12 +23,14 @@ use pg_witness::appliance::update::events::{UpdateEvent, UpdateStep};
 use pg_witness::appliance::update::receipt::UpdateReceipt;
 use pg_witness::config::{Config, Env};
 
+use self::challenge::Challenge;
 use self::store::{Record, Store};
 use self::unpack::Unpacked;
 use crate::notes::{Notes, Topic};
 use crate::witness::WitnessProcess;
 use crate::{files, mounts};
 
+mod challenge;
 mod rules;
 mod store;
 mod unpack;
@@ -59,7 +62,7 @@ pub struct Remote {
     file: PathBuf,
     /// The card's `factory_reset`.
     factory_reset: Option<String>,
-    challenge: u128,
+    challenge: Challenge,
     receipt: Option<UpdateReceipt>,
     /// The configuration in effect, while it is unconfirmed.
     trial: Option<Record>,
@@ -86,7 +89,7 @@ impl Remote {
             config: config.clone(),
             file: card.join(CONFIGURATION),
             factory_reset: (config.appliance.as_ref()).and_then(|it| it.factory_reset.clone()),
-            challenge: rand::random(),
+            challenge: Challenge::new(rand::random(), Instant::now()),
             receipt: None,
             trial: None,
             reboot_at: None,
@@ -148,8 +151,11 @@ impl Remote {
         self.reboot_at.is_some_and(|at| now >= at)
     }
 
-    /// Carries out the request that the witness has received, if there is one.
+    /// Renews the challenge, and carries out the request that the witness has received, if there is one.
     pub fn serve(&mut self, context: &mut Context<'_>) {
+        if self.challenge.renew(rand::random, Instant::now()) {
+            self.publish();
+        }
         let inbox = Inbox::new(&self.store.directory).complete();
         let Some(sealed) = files::read(&inbox) else {
             return;
@@ -177,8 +183,8 @@ impl Remote {
         context: &mut Context<'_>,
     ) -> Result<(UpdateStep, String), String> {
         let request = self.key.open(sealed)?;
-        rules::check_request(&request, self.challenge, &self.config)?;
-        self.challenge = rand::random();
+        rules::check_request(&request, &self.challenge, &self.config)?;
+        self.challenge = Challenge::new(rand::random(), Instant::now());
         match request.operation {
             Operation::Confirm(id) => self.confirm(id, context.notes),
             _ if self.is_changing() => {
@@ -257,7 +263,7 @@ impl Remote {
 
     fn publish(&self) {
         publish(&RemoteState {
-            challenge: Some(self.challenge),
+            challenge: Some(self.challenge.current()),
             receipt: self.receipt.clone(),
         });
     }

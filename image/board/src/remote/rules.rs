@@ -4,18 +4,20 @@
 use pg_witness::appliance::remote::request::Request;
 use pg_witness::config::{Config, RepairRequest, shown};
 
+use super::challenge::Challenge;
+
 /// Accepts a request only once, and only if it is meant for the appliance with this configuration.
 pub(super) fn check_request(
     request: &Request,
-    challenge: u128,
+    challenge: &Challenge,
     current: &Config,
 ) -> Result<(), String> {
     let own = current.clusters.iter().map(|it| it.self_addr.to_string());
     let own: Vec<String> = own.collect();
-    if request.challenge != challenge {
+    if !challenge.accepts(request.challenge) {
         Err(
-            "the request is outdated, because it was replayed or another request came first; \
-             repeat the command"
+            "the request is outdated, because it was delayed or replayed, or another request came \
+             first; repeat the command"
                 .into(),
         )
     } else if !own.iter().any(|it| request.recipients.contains(it)) {

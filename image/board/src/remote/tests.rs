@@ -26,7 +26,11 @@ fn request(challenge: u128, recipient: &str, operation: Operation) -> Request {
 fn request_needs_the_current_challenge_and_this_address() {
     let check = |challenge, recipient| {
         let request = request(challenge, recipient, Operation::Reset("orders".into()));
-        rules::check_request(&request, 7, &config("", CLUSTER))
+        rules::check_request(
+            &request,
+            &Challenge::new(7, Instant::now()),
+            &config("", CLUSTER),
+        )
     };
     assert_eq!(check(7, "10.0.3.9:2222"), Ok(()));
     assert!(check(6, "10.0.3.9:2222").unwrap_err().contains("replay"));
