@@ -39,8 +39,10 @@ jobs:
 
   programs:
     runs-on: ubuntu-24.04
-    container: buildpack-deps:bookworm-scm
-    timeout-minutes: 90
+    container:
+      image: buildpack-deps:bookworm-scm
+      options: --privileged --cgroupns host --volume /tmp --init
+    timeout-minutes: 120
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
@@ -49,6 +51,8 @@ jobs:
       - run: image/build --to dist
       - run: image/packages --to dist
       - run: image/container --to dist
+      # Each binary votes in a Raft group; those for ARM run in qemu.
+      - run: tests/run --images -- -k 'test_programs and votes_in_a_cluster'
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: programs

@@ -23,7 +23,7 @@ KEYRING = "/usr/share/keyrings/debian-archive-keyring.gpg"
 @functools.cache
 def mirror(archive="debian"):
     """The mirror of one of Debian's archives that apt uses here, and its `Signed-By`. None if it has none."""
-    listed = output("apt-get", "indextargets", "--format", "$(SITE)\t$(SOURCESENTRY)",
+    listed = output("apt-get", "indextargets", "--no-release-info", "--format", "$(SITE)\t$(SOURCESENTRY)",
                     "Created-By: Packages", "Component: main").splitlines()
     for line in listed:
         site, _, entry = line.partition("\t")
@@ -60,8 +60,8 @@ class Archive:
     def sources(self):
         """The mirror of each suite. A stable release has its security updates in an archive of their own."""
         if not mirror():
-            raise Fault("apt knows no mirror of Debian's archive (a source whose URI ends in /debian); "
-                        "run `apt-get update`, or use a machine with Debian or with rustup's targets")
+            raise Fault("apt has no source for Debian's archive (one whose URI ends in /debian); "
+                        "add one, or build on Debian, for example in the container buildpack-deps:bookworm-scm")
         if self.suite == "sid" or self.suite.endswith("-backports"):
             return {self.suite: mirror()}
         if not mirror("debian-security"):
