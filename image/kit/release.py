@@ -51,6 +51,7 @@ def release(to, key=None, expires=None):
         ("THIRD-PARTY.txt", "licences", bom.licences()),
         ("LICENSE", "licence", (ROOT / "LICENSE").read_text()),
         ("compose.yml", "compose", (IMAGE / "compose.yml").read_text()),
+        ("compose-new-cluster.yml", "compose", (IMAGE / "compose-new-cluster.yml").read_text()),
         ("pg-witness.container", "quadlet", (IMAGE / "pg-witness.container").read_text()),
         ("pg-witness.service", "unit", (IMAGE / "systemd/pg-witness.service").read_text()),
     ):

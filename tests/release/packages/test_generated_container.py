@@ -1,11 +1,16 @@
 """Runs the commands that `new-cluster --witness container` prints, on a host with Docker."""
 
+import os
+import re
+import shutil
+import subprocess
 import tempfile
 from pathlib import Path
 
 import pytest
 from framework import generated
 from framework.network import Network
+from framework.paths import ROOT
 from framework.patroni import advice
 from framework.patroni.cluster import Cluster
 from framework.patroni.host import SCOPE
@@ -24,8 +29,20 @@ from release.packages.engine import Container, Engine
 pytestmark = pytest.mark.timeout(1500)
 
 
-def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path):
+def test_manuals_command_generates_a_cluster_in_the_container(built, engine, tmp_path):
+    engine.load(container({"x86_64": built("x86_64")}, tmp_path))
+    (line,) = re.findall(r"(?m)^ +(docker run .* new-cluster .*)", (ROOT / "src/manual/containers.md").read_text())
+    subprocess.run(["sh", "-c", line], cwd=tmp_path, env={**os.environ, "DOCKER_HOST": f"unix://{engine.socket}"}, check=True)
+    assert all((tmp_path / "orders" / host / "install.sh").exists() for host in generated.HOSTS)
+
+
+@pytest.mark.parametrize("starter", ["script", "compose"])
+def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path, starter):
     *_, commands, _status = generated.generate(tmp_path, "--witness", "container")
+    if starter == "compose":
+        file = Path(shutil.copy(ROOT / "image/compose-new-cluster.yml", tmp_path / "orders"))
+        # Debian 12 has Compose as a command of its own.
+        commands = re.findall(r"(?m)^# {5}(.*)", file.read_text().replace("docker compose", "docker-compose"))
     container({"x86_64": built("x86_64")}, tmp_path / "orders")
     # A socket's path must be short.
     with Network("gen") as network, tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker:
