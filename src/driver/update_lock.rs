@@ -8,6 +8,7 @@ use pysyncobj::command;
 use pysyncobj::value::Value;
 
 use super::Driver;
+use crate::kv::NewRecord;
 use crate::reactor;
 
 /// The lock's key, outside Patroni's `/service` namespace.
@@ -39,12 +40,7 @@ impl Driver {
     pub async fn acquire_update_lock(&self, time: Duration, limit: Duration) -> bool {
         let now = reactor::wall_clock().duration_since(UNIX_EPOCH);
         let now = now.unwrap_or_default().as_secs_f64();
-        let stored = Value::dict([
-            ("value", Value::str(self.me.as_str())),
-            ("created", Value::Float(now)),
-            ("updated", Value::Float(now)),
-            ("expire", Value::Float(now + time.as_secs_f64())),
-        ]);
+        let stored = NewRecord::new(self.me.as_str()).expiring(now, time).build();
         let condition = if self.holds_update_lock() {
             ("prevValue", Value::str(self.me.as_str()))
         } else {
@@ -55,9 +51,6 @@ impl Driver {
     }
 
     fn holds_update_lock(&self) -> bool {
-        let local = self.local.borrow();
-        let stored = local.store.get(KEY);
-        let owner = stored.and_then(|stored| stored.get("value"));
-        owner.and_then(Value::as_str) == Some(self.me.as_str())
+        self.local.borrow().store.value(KEY) == Some(self.me.as_str())
     }
 }

@@ -6,6 +6,7 @@
 //! * `poison`: the commands that must not enter the log.
 //! * `rules`: the effect of each call, or why Python would raise.
 //! * [`store`]: the applied state and the age of its keys.
+//! * `record`: the typed fields of a stored key, for all other modules.
 //! * [`recent`]: the latest changes, for clients that follow the store.
 //! * `setup`: whether Patroni uses the store through `raft:` or `etcd3:`.
 //! * [`speculative`]: the state as of the log's end, against which a leader validates
@@ -18,6 +19,7 @@ mod age;
 mod call;
 mod poison;
 mod recent;
+mod record;
 mod rules;
 mod setup;
 mod speculative;
@@ -27,6 +29,7 @@ mod table;
 pub use call::{Call, call_of};
 pub use poison::Poison;
 pub use recent::{RecentChange, RecentChanges};
+pub use record::{Field, NewRecord, Record};
 pub use setup::Setup;
 pub use speculative::{ProposalError, SpeculativeStore, unchanged_since};
 pub use store::{Applied, Change, ExpiringWrite, KeyLifetime, Store};

@@ -1,6 +1,6 @@
 //! Recognizes from the stored keys through which interface Patroni uses the store.
 
-use super::Store;
+use super::{Field, Record, Store};
 
 /// The section of Patroni's configuration that names the DCS.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,11 +14,14 @@ pub enum Setup {
 impl Store {
     /// Returns the setup, unless no key expires. Only the `etcd3` API attaches leases to such keys.
     pub fn setup(&self) -> Option<Setup> {
-        let has = |field| self.iter().any(|(_, stored)| stored.get(field).is_some());
-        if has("lease") {
+        let has = |field| {
+            self.iter()
+                .any(|(_, stored)| Record(stored).get(field).is_some())
+        };
+        if has(Field::Lease) {
             Some(Setup::Etcd3)
         } else {
-            has("expire").then_some(Setup::Raft)
+            has(Field::Expire).then_some(Setup::Raft)
         }
     }
 }

@@ -5,8 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pysyncobj::Value;
-
 use super::release::PatroniRelease;
 use super::settings::Timers;
 use super::{Key, MemberKey, ReportedRole, scope_of};
@@ -54,10 +52,10 @@ impl PostgresServer {
 }
 
 /// Returns a server for each member key among the key-value `pairs`, in the same order.
-pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<PostgresServer> {
-    let server = |(key, stored): (&Value, &Value)| {
-        let (path, name) = Key::member(key.as_str()?)?;
-        let key = MemberKey::parse(stored.get("value")?.as_str()?);
+pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<PostgresServer> {
+    let server = |(key, json)| {
+        let (path, name) = Key::member(key)?;
+        let key = MemberKey::parse(json);
         Some(PostgresServer {
             path: path.into(),
             scope: scope_of(path).into(),
@@ -79,14 +77,9 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a Value, &'a Value)>) -> Vec<
 /// Returns the longest expected interval between two Raft commits in a healthy cluster. An idle
 /// Patroni writes once per `loop_wait`. If several scopes share the Raft group, the shortest
 /// `loop_wait` applies.
-pub fn expected_commit_interval<'a>(
-    pairs: impl Iterator<Item = (&'a Value, &'a Value)>,
-) -> Duration {
-    let text = |(key, stored): (&'a Value, &'a Value)| {
-        Some((key.as_str()?, stored.get("value")?.as_str()?))
-    };
+pub fn expected_commit_interval<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Duration {
     let (mut configs, mut members) = (Vec::new(), BTreeMap::new());
-    for (key, json) in pairs.filter_map(text) {
+    for (key, json) in pairs {
         match Key::parse(key) {
             Some((path, Key::Member(_))) => _ = members.entry(path).or_insert(json),
             Some((path, Key::Config)) => configs.push((path, json)),
@@ -108,21 +101,13 @@ mod tests {
     use crate::util::limits::CONN_URL_BYTES_MAX;
 
     fn found(key: &str, json: &str) -> Option<PostgresServer> {
-        let key = Value::str(key);
-        let stored = Value::dict([("value", Value::str(json))]);
-        of_store([(&key, &stored)].into_iter()).pop()
+        of_store([(key, json)].into_iter()).pop()
     }
 
     #[test]
     fn expected_raft_commit_interval_is_the_shortest_loop_wait_of_all_patroni_clusters() {
-        let pause = |configs: &[(&str, &str)]| {
-            let pair = |(key, json): &(&str, &str)| {
-                let stored = Value::dict([("value", Value::str(json))]);
-                (Value::str(key), stored)
-            };
-            let pairs: Vec<_> = configs.iter().map(pair).collect();
-            expected_commit_interval(pairs.iter().map(|(key, stored)| (key, stored))).as_secs()
-        };
+        let pause =
+            |configs: &[(&str, &str)]| expected_commit_interval(configs.iter().copied()).as_secs();
         let slow = ("/service/main/config", r#"{"ttl":90,"loop_wait":30}"#);
         let fast = ("/service/other/config", r#"{"loop_wait":5}"#);
         assert_eq!(pause(&[]), 10);

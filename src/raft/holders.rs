@@ -6,7 +6,7 @@
 use pysyncobj::Value;
 use pysyncobj::ids::LogIndex;
 
-use crate::kv::{Change, Store};
+use crate::kv::{Change, Field, Store};
 use crate::patroni::Key;
 use crate::util::limits::{LAST_HOLDER_BYTES_MAX, LAST_HOLDERS_MAX};
 
@@ -81,12 +81,12 @@ impl LastHolders {
             return;
         };
         // `optime/leader` does not expire.
-        let Some(stored) = store.get(key).filter(|it| it.get("expire").is_some()) else {
+        let Some(stored) = store.record(key).filter(|it| it.expires()) else {
             return;
         };
-        let name = stored.get("value").and_then(Value::as_str);
+        let name = stored.value();
         let name = name.filter(|name| key.len() + name.len() <= LAST_HOLDER_BYTES_MAX);
-        let write = name.zip(stored.get("index").and_then(Value::as_int));
+        let write = name.zip(stored.integer(Field::Index));
         let known = self.records.iter_mut().find(|record| &*record.key == key);
         match (known, write) {
             (Some(record), Some((name, written))) => {

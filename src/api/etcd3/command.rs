@@ -11,7 +11,7 @@ use pysyncobj::value::{Str, Value};
 
 use super::leases::LeaseId;
 use super::request::{KeyRange, WriteCondition};
-use crate::kv::unchanged_since;
+use crate::kv::{Field, NewRecord, Record, unchanged_since};
 
 /// When a write is made, by the wall clock: seconds since 1970, as Patroni has them.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -23,15 +23,15 @@ pub type KeyLease = Option<(LeaseId, Duration)>;
 /// Writes a key. `old` is what is stored there, if anything is.
 pub fn put(
     (key, value): (&str, &str),
-    old: Option<&Value>,
+    old: Option<Record<'_>>,
     lease: KeyLease,
     condition: Option<&WriteCondition>,
     now: Stamp,
 ) -> Arc<[u8]> {
-    let created = old.and_then(|old| old.get("created")).cloned();
+    let created = old.and_then(|old| old.get(Field::Created)).cloned();
     let created = created.unwrap_or(Value::Float(now.0));
     let stored = stored(Value::str(value), created, lease, now);
-    command::set(&key.into(), &Value::dict(stored), &arguments(condition))
+    command::set(&key.into(), &stored.build(), &arguments(condition))
 }
 
 /// Creates a key if it is absent. The Raft leader rejects the command if that key or `other_key` has
@@ -45,24 +45,35 @@ pub fn create(
     let stored = stored(Value::str(value), Value::Float(now.0), lease, now);
     let mut arguments = arguments(Some(&WriteCondition::Absent));
     arguments.push(unchanged_since(read_at, [key, other_key]));
-    command::set(&key.into(), &Value::dict(stored), &arguments)
+    command::set(&key.into(), &stored.build(), &arguments)
 }
 
 /// Writes a key again as it is, so that it lives for the lease's time from now on; only if
 /// nobody has written it since. None if `old` is nothing that a client can have written.
-pub fn renew(key: &Str, old: &Value, lease: (LeaseId, Duration), now: Stamp) -> Option<Arc<[u8]>> {
-    let field = |name| old.get(name).cloned();
-    let mut stored = stored(field("value")?, field("created")?, Some(lease), now);
-    stored.push(("written", field("written").or_else(|| field("index"))?));
-    let unchanged = [("prevIndex", field("index")?)];
-    Some(command::set(key, &Value::dict(stored), &unchanged))
+pub fn renew(
+    key: &Str,
+    old: Record<'_>,
+    lease: (LeaseId, Duration),
+    now: Stamp,
+) -> Option<Arc<[u8]>> {
+    let field = |field| old.get(field).cloned();
+    let written = field(Field::Written).or_else(|| field(Field::Index))?;
+    let stored = stored(
+        field(Field::Value)?,
+        field(Field::Created)?,
+        Some(lease),
+        now,
+    )
+    .with(Field::Written, written);
+    let unchanged = [old.unless_changed()?];
+    Some(command::set(key, &stored.build(), &unchanged))
 }
 
 /// The condition as it is meant for a key that is stored as `old`. In etcd a renewal changes no
 /// revision, and Patroni up to 3.1 gives up its leader key by one that it read before a renewal.
-pub fn past_renewals(condition: &WriteCondition, old: Option<&Value>) -> WriteCondition {
-    let entry = |name| LogIndex::new(old?.get(name)?.as_int()?.try_into().ok()?);
-    match (condition, entry("written"), entry("index")) {
+pub fn past_renewals(condition: &WriteCondition, old: Option<Record<'_>>) -> WriteCondition {
+    let entry = |field| LogIndex::new(old?.integer(field)?.try_into().ok()?);
+    match (condition, entry(Field::Written), entry(Field::Index)) {
         (WriteCondition::WrittenBy(seen), Some(written), Some(renewed))
             if (written..renewed).contains(seen) =>
         {
@@ -96,17 +107,17 @@ pub fn barrier() -> Arc<[u8]> {
     command::delete(&"/pg-witness/barrier".into(), &never)
 }
 
-fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> Vec<(&'static str, Value)> {
-    let mut fields = vec![
-        ("value", value),
-        ("updated", Value::Float(now.0)),
-        ("created", created),
-    ];
-    if let Some((id, ttl)) = lease {
-        fields.push(("expire", Value::Float(now.0 + ttl.as_secs_f64())));
-        fields.push(("lease", Value::str(&id.to_string())));
+fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> NewRecord {
+    let record = NewRecord::default()
+        .with(Field::Value, value)
+        .time(Field::Updated, now.0)
+        .with(Field::Created, created);
+    match lease {
+        Some((id, ttl)) => record
+            .time(Field::Expire, now.0 + ttl.as_secs_f64())
+            .text(Field::Lease, &id.to_string()),
+        None => record,
     }
-    fields
 }
 
 fn arguments(condition: Option<&WriteCondition>) -> Vec<(&'static str, Value)> {
@@ -224,7 +235,7 @@ mod tests {
         applied(&mut store, &[first]);
         let old = store.get("k").unwrap().clone();
         let later = Stamp(NOW.0 + 10.0);
-        let renewal = renew(&"k".into(), &old, LEASE, later).unwrap();
+        let renewal = renew(&"k".into(), Record(&old), LEASE, later).unwrap();
         let renewals = [renewal];
         assert_eq!(applied(&mut store, &renewals), ["set"]);
         let new = store.get("k").unwrap();
@@ -251,13 +262,13 @@ mod tests {
             (14, true, [9, 10, 11, 12, 14, 14, 15]),
         ] {
             let command = match renews {
-                true => renew(&"k".into(), store.get("k").unwrap(), LEASE, NOW).unwrap(),
+                true => renew(&"k".into(), store.record("k").unwrap(), LEASE, NOW).unwrap(),
                 false => write.clone(),
             };
             let call = call_of(&command).unwrap().unwrap();
             store.apply(at(entry), &call, Instant::now());
             for (seen, meant) in (9..).zip(meant) {
-                let found = past_renewals(&WriteCondition::WrittenBy(at(seen)), store.get("k"));
+                let found = past_renewals(&WriteCondition::WrittenBy(at(seen)), store.record("k"));
                 assert_eq!(found, WriteCondition::WrittenBy(at(meant)), "{entry}");
             }
         }

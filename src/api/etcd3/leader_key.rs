@@ -5,9 +5,8 @@
 //! stale, and the write would replace the new primary. The store therefore adds the conditions that
 //! later releases send themselves: the key has the writer's name, or does not exist.
 
-use pysyncobj::Value;
-
 use super::request::Put;
+use crate::kv::Record;
 use crate::patroni::Key;
 
 /// The holder of a leader key, from the point of view of a writer.
@@ -22,10 +21,10 @@ pub enum Holder {
 }
 
 impl Holder {
-    /// Returns the holder of a key whose stored dict is `stored`. A key that Patroni's `raft:` wrote has
+    /// Returns the holder of a key whose record is `stored`. A key that Patroni's `raft:` wrote has
     /// no lease, so only the name is compared.
-    pub fn of(stored: Option<&Value>, put: &Put) -> Self {
-        match stored.map(|stored| stored.get("value").and_then(Value::as_str)) {
+    pub fn of(stored: Option<Record<'_>>, put: &Put) -> Self {
+        match stored.map(Record::value) {
             None => Self::Nobody,
             Some(Some(name)) if name == put.value => Self::Writer,
             Some(_) => Self::Other,

@@ -141,7 +141,7 @@ async fn carry_out(
     let deletion = command::delete(&key.as_str().into(), &[("prevExist", Value::Bool(true))]);
     let before = group.commit(&leader, deletion).await;
     let before = before.map_err(|why| format!("the deletion is not confirmed: {why}"))?;
-    let value = before.get(&key).and_then(|it| it.get("value")?.as_str());
+    let value = before.value(&key);
     if let Some(consequence) = value.and_then(|it| names::consequence(&key, it)) {
         complain(&format_args!("warning: {consequence}"));
     }

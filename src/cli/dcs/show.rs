@@ -1,11 +1,10 @@
 //! Formats keys as text and as JSON.
 
-use pysyncobj::Value;
 use serde::Serialize;
 
 use crate::cli::output::json;
 use crate::config::shown;
-use crate::kv::Store;
+use crate::kv::{Field, Record, Store};
 use crate::util::text::escaped;
 
 #[derive(Debug, Serialize)]
@@ -22,31 +21,24 @@ pub(super) struct ShownKey {
 
 impl ShownKey {
     pub(super) fn find(store: &Store, key: &str) -> Option<Self> {
-        Some(Self::new(key, store.get(key)?))
+        Some(Self::new(key, store.record(key)?))
     }
 
     /// Returns the keys that begin with `prefix`, in alphabetical order.
     pub(super) fn all_below(store: &Store, prefix: &str) -> Vec<Self> {
-        let below = store.iter().filter_map(|(key, stored)| {
-            let key = key.as_str().filter(|key| key.starts_with(prefix))?;
-            Some(Self::new(key, stored))
-        });
-        let mut keys: Vec<Self> = below.collect();
+        let below = store.records().filter(|(key, _)| key.starts_with(prefix));
+        let mut keys: Vec<Self> = below.map(|(key, it)| Self::new(key, it)).collect();
         keys.sort_by(|one, other| one.key.cmp(&other.key));
         keys
     }
 
-    fn new(key: &str, stored: &Value) -> Self {
-        let time = |name| match stored.get(name) {
-            Some(Value::Float(seconds)) => Some(*seconds),
-            _ => None,
-        };
-        let ttl = time("expire").zip(time("updated"));
+    fn new(key: &str, stored: Record<'_>) -> Self {
+        let ttl = stored.time(Field::Expire).zip(stored.time(Field::Updated));
         let ttl = ttl.map(|(expire, updated)| (expire - updated).round());
         Self {
             key: key.into(),
-            value: stored.get("value").and_then(Value::as_str).map(Into::into),
-            index: stored.get("index").and_then(Value::as_int),
+            value: stored.value().map(Into::into),
+            index: stored.integer(Field::Index),
             ttl_s: ttl.filter(|ttl| ttl.is_finite()),
         }
     }

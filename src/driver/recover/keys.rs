@@ -8,7 +8,7 @@ use pysyncobj::Value;
 use pysyncobj::ids::LogIndex;
 
 use super::Refusal;
-use crate::kv::Store;
+use crate::kv::{Field, NewRecord, Record, Store};
 use crate::patroni::recovery::{self, PatroniCluster};
 use crate::patroni::{leader_path, recovery_record};
 use crate::util::bugs::{Bug, planted};
@@ -44,9 +44,7 @@ fn server_named(cluster: &PatroniCluster, word: &str, is_only_cluster: bool) -> 
 /// Returns the Patroni clusters in `store`. If there is none, returns an empty one with the scope
 /// `name`.
 pub(super) fn clusters(store: &Store, name: &str) -> Vec<PatroniCluster> {
-    let pairs = store.iter();
-    let texts = pairs.filter_map(|(key, it)| key.as_str().zip(it.get("value")?.as_str()));
-    let mut clusters = recovery::clusters(texts);
+    let mut clusters = recovery::clusters(store.values());
     if clusters.is_empty() {
         clusters.push(PatroniCluster::empty(name));
     }
@@ -110,17 +108,15 @@ pub(super) fn recovered(
     let now = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = now.as_secs_f64();
     let is_dropped = |key: &str| written.contains_key(key) || leader_path(key).is_some();
-    let kept = store.iter().filter(|(key, stored)| {
-        stored.get("expire").is_none() && !key.as_str().is_some_and(is_dropped)
-    });
+    let kept = store
+        .iter()
+        .filter(|(key, stored)| !Record(stored).expires() && !key.as_str().is_some_and(is_dropped));
     let new = written.iter().map(|(key, value)| {
-        let stored = Value::dict([
-            ("value", Value::str(value)),
-            ("updated", Value::Float(now)),
-            ("created", Value::Float(now)),
-            ("index", Value::Int(index.get().cast_signed())),
-        ]);
-        (Value::str(key), stored)
+        let stored = NewRecord::new(value)
+            .time(Field::Updated, now)
+            .time(Field::Created, now)
+            .with(Field::Index, Value::Int(index.get().cast_signed()));
+        (Value::str(key), stored.build())
     });
     let kept = kept.map(|(key, stored)| (key.clone(), stored.clone()));
     kept.chain(new).collect()

@@ -8,7 +8,7 @@ use pysyncobj::{Value, command};
 
 use super::Refusal;
 use crate::disk::{Checkpoint, Condition, HardState, Recovered, StoredEntry, VoterStatus};
-use crate::kv::{Store, call_of};
+use crate::kv::{Field, Store, call_of};
 use crate::member::eligibility::survey::HostState;
 use crate::raft::epoch::{EpochId, EpochTerm};
 use crate::raft::generation::Generation;
@@ -138,11 +138,11 @@ fn apply(store: &mut Store, entries: Vec<&StoredEntry>, now: Instant) {
 }
 
 fn last_write(store: &Store) -> Option<SystemTime> {
-    let time = |(_, stored): (_, &Value)| match stored.get("updated")? {
-        Value::Float(seconds) => Duration::try_from_secs_f64(*seconds).ok(),
-        _ => None,
-    };
-    UNIX_EPOCH.checked_add(store.iter().filter_map(time).max()?)
+    let seconds = store
+        .records()
+        .filter_map(|(_, it)| it.time(Field::Updated));
+    let times = seconds.filter_map(|it| Duration::try_from_secs_f64(it).ok());
+    UNIX_EPOCH.checked_add(times.max()?)
 }
 
 /// Returns the checkpoint of a group whose only member is `me`, with the keys in `pairs`. It covers

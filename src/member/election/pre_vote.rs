@@ -241,7 +241,8 @@ impl Member {
         let Some(leader) = named.filter(|_| !self.pre_vote.discounts(status)) else {
             return false;
         };
-        let grace_period = grace_period(expected_commit_interval(self.local.borrow().store.iter()));
+        let grace_period =
+            grace_period(expected_commit_interval(self.local.borrow().store.values()));
         if self
             .pre_vote
             .record_report(leader, status.commit_idx, grace_period, now)

@@ -34,17 +34,15 @@ pub struct OtherGroups {
     fenced: BTreeSet<String>,
 }
 
-fn value<'a>(store: &'a Store, path: &str, key: Key<'_>) -> Option<&'a str> {
-    store.get(&key.at(path))?.get("value")?.as_str()
-}
-
 /// Returns `true` if `primary` is the holder of the leader key in `store`, or else the leader in `sync`.
 fn is_last_primary(store: &Store, RunningPrimary { path, name }: &RunningPrimary) -> bool {
     let in_sync = || {
-        let sync = value(store, path, Key::Sync).and_then(Sync::parse);
+        let sync = store.value(&Key::Sync.at(path)).and_then(Sync::parse);
         sync.is_some_and(|it| it.leader.raw() == name)
     };
-    value(store, path, Key::Leader).map_or_else(in_sync, |holder| holder == name)
+    store
+        .value(&Key::Leader.at(path))
+        .map_or_else(in_sync, |holder| holder == name)
 }
 
 impl Member {
@@ -58,20 +56,21 @@ impl Member {
     fn own_group(&self, delay_max: Duration) -> Group {
         let local = self.local.borrow();
         let store = &local.store;
-        let within = expected_commit_interval(store.iter()) * 2 + delay_max;
+        let within = expected_commit_interval(store.values()) * 2 + delay_max;
         let renewing = self.servers.primaries.renewing(within, self.now);
         let running = renewing.filter(|(path, name)| {
-            let key = value(store, path, Key::Member(name)).map(MemberKey::parse);
+            let key = store
+                .value(&Key::Member(name).at(path))
+                .map(MemberKey::parse);
             key.is_some_and(|it| it.is_running() && it.role().is_promoted())
         });
         let running = running.map(|(path, name)| RunningPrimary {
             path: path.into(),
             name: name.into(),
         });
-        let is_awaited = store.iter().any(|(key, stored)| {
-            let key = key.as_str().and_then(Key::parse);
-            let request = stored.get("value").and_then(|it| it.as_str());
-            matches!(key, Some((_, Key::Failover))) && request.and_then(confirmed_primary).is_some()
+        let is_awaited = store.values().any(|(key, request)| {
+            matches!(Key::parse(key), Some((_, Key::Failover)))
+                && confirmed_primary(request).is_some()
         });
         Group {
             generation: self.generation().unwrap_or_default(),

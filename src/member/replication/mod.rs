@@ -23,6 +23,7 @@
 //! * `client`: gives the `etcd3` service read access to the store.
 //! * `early_release`: deletes the leader key of a failed primary before it expires.
 //! * `handover`: hands the leader key of a stalled primary to its standby.
+//! * `fencing`, `release_records`: the writes that those two share.
 //! * `sync_check`: records a first synchronous standby only once commits wait for it.
 //! * `isolation`: detects that the primary's own host is partitioned from the others.
 
@@ -30,6 +31,7 @@ pub(super) mod apply_lag;
 pub(crate) mod client;
 pub(crate) mod early_release;
 pub(super) mod expiry;
+pub(super) mod fencing;
 mod follower;
 pub(crate) mod handover;
 mod heartbeat;
@@ -39,6 +41,7 @@ pub(crate) mod leadership;
 mod propose;
 pub(super) mod quota;
 pub(crate) mod reassembly;
+pub(super) mod release_records;
 mod replies;
 mod sending;
 pub(super) mod snapshot_repair;

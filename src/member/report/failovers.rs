@@ -11,10 +11,10 @@ use pysyncobj::address::Address;
 
 use crate::failover::primaries::{LeaderKey, LossRecords, Moment, Primaries, PrimaryChange};
 use crate::failover::{Failover, FailoverCause, History, Reason, Trigger};
-use crate::kv::Store;
+use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
-use crate::member::replication::{early_release, sync_check};
+use crate::member::replication::{release_records, sync_check};
 use crate::member::state::Servers;
 use crate::patroni::recovery_record::{self, RecoveryRecord};
 use crate::patroni::servers::PostgresServer;
@@ -236,17 +236,14 @@ impl Member {
 }
 
 fn last_recovery(store: &Store, path: &str) -> Option<RecoveryRecord> {
-    RecoveryRecord::parse(
-        store.get(recovery_record::KEY)?.get("value")?.as_str()?,
-        path,
-    )
+    RecoveryRecord::parse(store.value(recovery_record::KEY)?, path)
 }
 
 struct StoreRecords<'a>(&'a Store, &'a History);
 
 impl StoreRecords<'_> {
     fn value(&self, path: &str, key: Key<'_>) -> Option<&str> {
-        self.0.get(&key.at(path))?.get("value")?.as_str()
+        self.0.value(&key.at(path))
     }
 }
 
@@ -266,7 +263,7 @@ impl LossRecords for StoreRecords<'_> {
     }
 
     fn early_release(&self, renewed: f64) -> Option<(FailoverCause, Duration)> {
-        early_release::recorded(self.0, renewed)
+        release_records::find(self.0, renewed)
     }
 
     fn switchpoint(&self, path: &str, timeline: u64) -> Option<u64> {
@@ -299,28 +296,21 @@ fn leader_key<'a>(
     servers: &[PostgresServer],
 ) -> Option<(&'a str, LeaderKey<'a>)> {
     let path = leader_path(key.as_str()?)?;
-    let holder = stored.get("value")?.as_str()?;
+    let record = Record(stored);
+    let holder = record.value()?;
     let server = servers
         .iter()
         .find(|server| *server.path == *path && *server.name == *holder);
     let key = LeaderKey {
         holder,
-        updated: seconds(stored, "updated").unwrap_or_default(),
-        created: seconds(stored, "created").and_then(wall_clock),
+        updated: record.time(Field::Updated).unwrap_or_default(),
+        created: record.time(Field::Created).and_then(wall_clock),
         timeline: server.and_then(|server| server.timeline),
         lsn: server.and_then(|server| server.lsn),
         is_promoted: server.is_some_and(|server| server.role.is_promoted()),
         reports_flush: server.is_some_and(|server| server.reports_flush),
     };
     (!holder.is_empty()).then_some((path, key))
-}
-
-/// Reads the field `name` as a Python timestamp, in seconds since the epoch.
-fn seconds(stored: &Value, name: &str) -> Option<f64> {
-    match stored.get(name)? {
-        Value::Float(seconds) => Some(*seconds),
-        _ => None,
-    }
 }
 
 fn wall_clock(seconds: f64) -> Option<SystemTime> {

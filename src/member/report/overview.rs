@@ -10,9 +10,10 @@ use crate::failover::{
     Assessment, Concern, Counters, Disk, DiskFault, Facts, Level, LogState, Note, Outlook, Probe,
     Raft, RaftMember, RaftState, Reason, Scope, VoteState, evaluate,
 };
+use crate::kv::Record;
 use crate::member::Member;
 use crate::member::membership::placement::Advice;
-use crate::member::replication::{early_release, sync_check};
+use crate::member::replication::{fencing, release_records, sync_check};
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{self, Name, StoreRow};
 use crate::probe::MemberReport;
@@ -299,7 +300,7 @@ impl Member {
         let rows = lives.filter_map(|life| {
             Some(StoreRow {
                 key: life.key.as_str()?,
-                value: life.stored.get("value")?.as_str()?,
+                value: Record(life.stored).value()?,
                 // Reduce the key's age by the time that our store lags behind the leader's, because
                 // an entry that we have not applied yet may refresh the key.
                 age: life.age.saturating_sub(behind).max(unwritten),
@@ -321,8 +322,8 @@ impl Member {
             if scope.config.fast_failover != FastFailoverSetting::Off
                 || scope.config.stall_timeout != StallTimeout::Off
             {
-                scope.key_versions = early_release::key_versions(&local.store, &scope.path);
-                scope.early_releases = early_release::recent_releases(&local.store);
+                scope.key_versions = fencing::key_versions(&local.store, &scope.path);
+                scope.early_releases = release_records::count(&local.store);
             }
             let (path, ttl) = (scope.path.raw(), scope.config.ttl());
             scope.sync_check = sync_check::results::conclusion(&local.store, path);

@@ -33,7 +33,7 @@ impl ServerList {
             return false;
         }
         self.as_of = Some(mark.clone());
-        let found = of_store(store.iter());
+        let found = of_store(store.values());
         let before = self.found.iter().map(PostgresServer::without_position);
         let changed = before.ne(found.iter().map(PostgresServer::without_position));
         self.found = found.into();

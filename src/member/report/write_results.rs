@@ -10,6 +10,7 @@ use pysyncobj::address::Address;
 use pysyncobj::{Value, command};
 
 use crate::failover::{WriteChecks, WriteObservation};
+use crate::kv::{Field, NewRecord, Record};
 use crate::member::Member;
 use crate::probe::write_check::{WriteReport, WriteState};
 use crate::probe::{MemberReport, printable_if_any};
@@ -25,49 +26,39 @@ fn key(observer: &Address, server: &MemberReport) -> String {
     format!("/pg-witness/write-check/{observer}/{scope}/{member}.result")
 }
 
-/// Returns the fields that every shared result has.
-pub(in crate::member) fn result_fields(
-    state: &str,
-    detail: Option<&str>,
-    wall: f64,
-) -> [(&'static str, Value); 5] {
-    let expiry = wall + (WRITE_RESULT_REFRESH * LIFETIME).as_secs_f64();
-    [
-        ("value", Value::str(state)),
-        ("detail", Value::str(detail.unwrap_or_default())),
-        ("created", Value::Float(wall)),
-        ("updated", Value::Float(wall)),
-        ("expire", Value::Float(expiry)),
-    ]
+/// Returns a record with the fields that every shared result has.
+pub(in crate::member) fn result_record(state: &str, detail: Option<&str>, wall: f64) -> NewRecord {
+    NewRecord::new(state)
+        .text(Field::Detail, detail.unwrap_or_default())
+        .expiring(wall, WRITE_RESULT_REFRESH * LIFETIME)
 }
 
 fn encode(report: &WriteReport, wall: f64) -> Value {
-    let fields = result_fields(report.state.as_str(), report.detail.as_deref(), wall);
-    let error = Value::str(report.observer_error.as_deref().unwrap_or_default());
-    Value::dict(fields.into_iter().chain([("observer_error", error)]))
+    let error = report.observer_error.as_deref().unwrap_or_default();
+    result_record(report.state.as_str(), report.detail.as_deref(), wall)
+        .text(Field::ObserverError, error)
+        .build()
 }
 
 /// Returns `None` for a state of a later release.
-fn decode(stored: &Value) -> Option<WriteReport> {
-    let state = WriteState::named(stored.get("value")?.as_str()?)?;
-    let text = |name| stored.get(name).and_then(Value::as_str).unwrap_or_default();
+fn decode(stored: Record<'_>) -> Option<WriteReport> {
+    let state = WriteState::named(stored.value()?)?;
+    let text = |field| stored.text(field).unwrap_or_default();
     Some(WriteReport {
-        observer_error: printable_if_any(text("observer_error")),
-        ..WriteReport::reported(state, text("detail"))
+        observer_error: printable_if_any(text(Field::ObserverError)),
+        ..WriteReport::reported(state, text(Field::Detail))
     })
 }
 
 /// Returns `true` if the `stored` result is missing, or must be written again before it expires.
-pub(in crate::member) fn is_refresh_due(stored: Option<&Value>, wall: f64) -> bool {
-    let age = match stored.and_then(|it| it.get("updated")) {
-        Some(Value::Float(updated)) => Duration::try_from_secs_f64(wall - updated).ok(),
-        _ => None,
-    };
+pub(in crate::member) fn is_refresh_due(stored: Option<Record<'_>>, wall: f64) -> bool {
+    let updated = stored.and_then(|it| it.time(Field::Updated));
+    let age = updated.and_then(|updated| Duration::try_from_secs_f64(wall - updated).ok());
     age.is_none_or(|age| age >= WRITE_RESULT_REFRESH)
 }
 
 /// Returns `true` if the `stored` result differs from `report`, or must be refreshed.
-fn is_outdated(stored: Option<&Value>, report: &WriteReport, wall: f64) -> bool {
+fn is_outdated(stored: Option<Record<'_>>, report: &WriteReport, wall: f64) -> bool {
     let summary = |it: &WriteReport| (it.state, it.observer_error.is_some());
     let known = stored.and_then(decode);
     known.is_none_or(|it| summary(&it) != summary(report)) || is_refresh_due(stored, wall)
@@ -84,7 +75,7 @@ impl Member {
         let store = &self.local.borrow().store;
         let update = |server: &MemberReport| {
             let (report, key) = (server.report.write_check.as_ref()?, key(&self.me, server));
-            is_outdated(store.get(&key), report, wall)
+            is_outdated(store.record(&key), report, wall)
                 .then(|| command::set(&key.as_str().into(), &encode(report, wall), &[]))
         };
         reports
@@ -99,7 +90,7 @@ impl Member {
         let store = &self.local.borrow().store;
         let own = server.report.write_check.clone().map(|it| (&self.me, it));
         let shared = observers.iter();
-        let shared = shared.filter_map(|it| Some((it, decode(store.get(&key(it, server))?)?)));
+        let shared = shared.filter_map(|it| Some((it, decode(store.record(&key(it, server))?)?)));
         let observation = |(observer, report): (&Address, _)| WriteObservation {
             observer: observer.to_string(),
             report,
@@ -116,7 +107,7 @@ mod tests {
     fn result_is_written_when_its_state_changes_or_its_refresh_is_due() {
         let stalled = WriteReport::reported(WriteState::DiskStalled, "wait event IO:WALSync");
         let stored = encode(&stalled, 100.0);
-        assert_eq!(decode(&stored).as_ref(), Some(&stalled));
+        assert_eq!(decode(Record(&stored)).as_ref(), Some(&stalled));
         let other_event = WriteReport::reported(WriteState::DiskStalled, "wait event IO:WALWrite");
         let commits = WriteReport::reported(WriteState::Commits, "");
         for (report, wall, expected) in [
@@ -125,7 +116,11 @@ mod tests {
             (&stalled, 120.0, true),
             (&stalled, 50.0, true),
         ] {
-            assert_eq!(is_outdated(Some(&stored), report, wall), expected, "{wall}");
+            assert_eq!(
+                is_outdated(Some(Record(&stored)), report, wall),
+                expected,
+                "{wall}"
+            );
         }
         assert!(is_outdated(None, &commits, 100.0));
     }

@@ -12,6 +12,7 @@ use pysyncobj::value::Str;
 
 use super::leases::LeaseId;
 use crate::failover::RefusalCause;
+use crate::kv::{Field, Record};
 
 /// The release of etcd whose gateway we resemble, in the answer to `GET /version`.
 pub const VERSION: &str = r#"{"etcdserver":"3.5.0","etcdcluster":"3.5.0"}"#;
@@ -201,18 +202,17 @@ impl fmt::Display for Header {
     }
 }
 
-/// A key with its stored dict, as an etcd key-value pair.
+/// A key with its record, as an etcd key-value pair.
 pub struct KeyValue<'a> {
     /// The key.
     pub key: &'a str,
-    /// The stored dict (spec 6.4).
-    pub stored: &'a Value,
+    /// The key's record.
+    pub stored: Record<'a>,
 }
 
 impl fmt::Display for KeyValue<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let index = self.stored.get("index").and_then(Value::as_int);
-        let index = index.unwrap_or_default();
+        let index = self.stored.integer(Field::Index).unwrap_or_default();
         // A key's first revision and the number of its versions are not known here, and
         // Patroni reads neither.
         write!(
@@ -220,11 +220,10 @@ impl fmt::Display for KeyValue<'_> {
             r#"{{"key":"{}","create_revision":"{index}","mod_revision":"{index}","version":"1""#,
             base64(self.key)
         )?;
-        let value = self.stored.get("value").and_then(Value::as_str);
-        if let Some(value) = value.filter(|value| !value.is_empty()) {
+        if let Some(value) = self.stored.value().filter(|value| !value.is_empty()) {
             write!(f, r#","value":"{}""#, base64(value))?;
         }
-        if let Some(lease) = self.stored.get("lease").and_then(Value::as_str)
+        if let Some(lease) = self.stored.text(Field::Lease)
             && let Ok(lease) = lease.parse::<u64>()
         {
             write!(f, r#","lease":"{lease}""#)?;
@@ -350,7 +349,7 @@ pub fn watch_events<'a>(
     let mut comma = "";
     for (index, key, stored) in changes {
         let key = key.as_str().unwrap_or_default();
-        let _ = match stored {
+        let _ = match stored.map(Record) {
             Some(stored) => write!(text, r#"{comma}{{"kv":{}}}"#, KeyValue { key, stored }),
             None => write!(
                 text,

@@ -93,7 +93,7 @@ fn responses_have_etcds_form() {
 #[test]
 fn keys_and_values_are_in_base64_and_defaults_are_left_out() {
     let (one, other) = (stored("v", Some("7")), stored("", None));
-    let pairs = [("/b", &other), ("/a", &one)];
+    let pairs = [("/b", Record(&other)), ("/a", Record(&one))];
     let pairs = pairs
         .into_iter()
         .map(|(key, stored)| KeyValue { key, stored });

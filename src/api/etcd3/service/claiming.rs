@@ -17,7 +17,7 @@ impl Etcd3Service {
     /// Serves an unconditional put of a leader key, unless another member holds the key (S19). The
     /// local store may be stale, so the log entry carries the condition.
     pub(super) async fn put_leader_key(&self, put: &Put) -> Result<Committed, Etcd3Error> {
-        let holder = || self.view(|view| Holder::of(view.store.get(&put.key), put));
+        let holder = || self.view(|view| Holder::of(view.store.record(&put.key), put));
         if holder()? == Holder::Nobody {
             self.barrier().await.map_err(as_retried)?;
             if holder()? == Holder::Other {

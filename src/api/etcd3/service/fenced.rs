@@ -61,13 +61,9 @@ impl Etcd3Service {
                 }
                 Etcd3Request::KeepAlive(id) => Ok(response::renewal(header, *id, None)),
                 Etcd3Request::Range { keys, .. } if covers_all(&view, keys) => {
-                    let lasting = view.store.iter().filter_map(|(key, stored)| {
-                        let key = key.as_str().filter(|it| keys.contains(it))?;
-                        stored
-                            .get("expire")
-                            .is_none()
-                            .then_some(KeyValue { key, stored })
-                    });
+                    let lasting = (view.store.records())
+                        .filter(|(key, stored)| keys.contains(key) && !stored.expires())
+                        .map(|(key, stored)| KeyValue { key, stored });
                     Ok(response::range(header, lasting))
                 }
                 Etcd3Request::Transaction(it) if covers(&view, it.operation.key()) => {

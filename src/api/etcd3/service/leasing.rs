@@ -10,6 +10,7 @@ use crate::api::etcd3::command;
 use crate::api::etcd3::leases::LeaseId;
 use crate::api::etcd3::response::{self, Etcd3Error};
 use crate::driver::client::ExecuteError;
+use crate::kv::{Field, Record};
 use crate::member::replication::client::StoreView;
 use crate::reactor::{self, Instant, within};
 use crate::util::bugs::{Bug, planted};
@@ -96,12 +97,13 @@ impl Etcd3Service {
     }
 }
 
-/// The keys that bear a lease, with their stored dicts.
-fn bearing<'a>(view: &StoreView<'a>, lease: LeaseId) -> Vec<(Str, &'a Value)> {
+/// The keys that bear a lease, with their records.
+fn bearing<'a>(view: &StoreView<'a>, lease: LeaseId) -> Vec<(Str, Record<'a>)> {
     let lease = lease.to_string();
     let all = view.store.iter().filter_map(|(key, stored)| {
         let Value::Str(key) = key else { return None };
-        let bears = stored.get("lease").and_then(Value::as_str) == Some(&lease);
+        let stored = Record(stored);
+        let bears = stored.text(Field::Lease) == Some(&lease);
         bears.then(|| (key.clone(), stored))
     });
     all.collect()

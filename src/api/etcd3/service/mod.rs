@@ -314,7 +314,7 @@ impl Etcd3Service {
     ) -> Result<Committed, Etcd3Error> {
         let (pair, lease) = ((&*put.key, &*put.value), self.lease_of(put)?);
         let command = self.view(|view| {
-            let old = view.store.get(&put.key);
+            let old = view.store.record(&put.key);
             command::put(pair, old, lease, condition, stamp())
         })?;
         let committed = self.commit_put(put, command).await;
@@ -380,7 +380,7 @@ impl Etcd3Service {
         }
         let key = tried.operation.key();
         let meant =
-            || self.view(|view| command::past_renewals(&tried.condition, view.store.get(key)));
+            || self.view(|view| command::past_renewals(&tried.condition, view.store.record(key)));
         for _ in 0..RENEWALS_MAX {
             let condition = meant()?;
             let (committed, done) = match &tried.operation {
@@ -451,12 +451,12 @@ const fn as_retried(error: Etcd3Error) -> Etcd3Error {
     }
 }
 
-/// Keys with their stored dicts.
+/// Keys with their records.
 fn pairs<'a>(view: &StoreView<'a>, keys: &'a KeyRange) -> impl Iterator<Item = KeyValue<'a>> {
-    let all = view.store.iter().filter_map(|(key, stored)| {
-        let key = key.as_str()?;
-        Some(KeyValue { key, stored })
-    });
+    let all = view
+        .store
+        .records()
+        .map(|(key, stored)| KeyValue { key, stored });
     all.filter(|pair| keys.contains(pair.key))
 }
 

@@ -18,10 +18,8 @@
 
 use std::fmt;
 
-use pysyncobj::Value;
-
 use super::request::Put;
-use crate::kv::Store;
+use crate::kv::{Record, Store};
 use crate::patroni::recovery::confirmed_primary;
 use crate::patroni::timelines::{LatestTimeline, last_timeline};
 use crate::patroni::{
@@ -218,20 +216,18 @@ impl<'a> ClusterKeys<'a> {
         self.written(Key::Member(self.name)) > self.written(Key::Sync) && !is_old_primary
     }
 
-    fn stored(&self, key: Key<'_>) -> Option<&'a Value> {
-        self.store.get(&key.at(self.path))
+    fn stored(&self, key: Key<'_>) -> Option<Record<'a>> {
+        self.store.record(&key.at(self.path))
     }
 
     /// Returns the value of a key, which is empty if the key does not exist.
     fn value(&self, key: Key<'_>) -> &'a str {
-        let value = self.stored(key).and_then(|it| it.get("value")?.as_str());
-        value.unwrap_or_default()
+        self.stored(key).and_then(Record::value).unwrap_or_default()
     }
 
     /// Returns the log index of the key's last write by a client. A lease renewal is none.
     fn written(&self, key: Key<'_>) -> Option<i64> {
-        let stored = self.stored(key)?;
-        stored.get("written").or(stored.get("index"))?.as_int()
+        self.stored(key)?.written()
     }
 }
 

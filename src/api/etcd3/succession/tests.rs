@@ -1,3 +1,5 @@
+use pysyncobj::Value;
+
 use super::Claim::{Acquisition, Unconditional, Update};
 use super::*;
 use crate::reactor::Instant;

@@ -1,7 +1,5 @@
 //! Tests of the changes and failovers that are reported when a leader key changes its holder.
 
-use pysyncobj::Value;
-
 use super::*;
 use crate::failover::LossKind;
 use crate::patroni::servers::of_store;
@@ -309,10 +307,9 @@ fn failover_records_its_data_loss() {
 #[test]
 fn renamed_server_is_not_remembered_under_its_old_name() {
     let server = |name: &str, host: &str| {
-        let key = Value::str(&format!("{PATH}/members/{name}"));
+        let key = format!("{PATH}/members/{name}");
         let json = format!(r#"{{"conn_url": "postgres://{host}/postgres"}}"#);
-        let stored = Value::dict([("value", Value::str(&json))]);
-        of_store([(&key, &stored)].into_iter()).remove(0)
+        of_store([(&*key, &*json)].into_iter()).remove(0)
     };
     let (mut primaries, now) = (Primaries::default(), Instant::now());
     primaries.notice(&[server("pg1", "a"), server("pg2", "b")], now);

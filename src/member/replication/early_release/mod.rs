@@ -22,25 +22,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use pysyncobj::{Value, command};
+use pysyncobj::command;
 
+use super::fencing::{key_versions, rewrite_sync, unless_renewed};
+use super::release_records;
 use crate::failover::FailoverCause;
-use crate::failover::arming::{KeyVersions, PrimaryWatch, ReleasePlan};
-use crate::kv::Store;
+use crate::failover::arming::{PrimaryWatch, ReleasePlan};
+use crate::kv::{Field, Store};
 use crate::member::Member;
-use crate::patroni::{Key, Name};
+use crate::patroni::Key;
 use crate::reactor::Instant;
-use crate::util::bugs::{Bug, planted};
-use crate::util::limits::EARLY_RELEASES_TIME;
-
-/// The prefix of the expiring keys that each record one early deletion of Patroni's leader key. All
-/// members count these keys, and read the cause of the failover from them.
-const RECORD_PREFIX: &str = "/pg-witness/early-release/";
-
-/// The field in which a rewrite of `sync` keeps the index of Patroni's last write. The value is
-/// unchanged, so the settling period (R2) need not start again. Unlike `written`, the field does not make
-/// a compare-and-swap with the old index succeed.
-const SETTLED: &str = "settled";
 
 /// How long to wait before checking again while the preconditions of fast failover are not met.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -162,107 +153,15 @@ impl ReleaseCommands {
     fn new(store: &Store, suspicion: &Suspicion, now: Instant, wall: f64) -> Option<Self> {
         let plan = &suspicion.plan;
         let leader_key = Key::Leader.at(plan.path.raw());
-        let leader = store.get(&leader_key)?;
-        let Value::Float(renewed) = leader.get("updated")? else {
-            return None;
-        };
+        let leader = store.record(&leader_key)?;
+        let renewed = leader.time(Field::Updated)?;
         let detection = now.saturating_duration_since(suspicion.since);
         Some(Self {
-            record: record_command(*renewed, suspicion.cause(), detection, wall),
+            record: release_records::write(renewed, suspicion.cause(), detection, wall),
             rewrite: rewrite_sync(store, &plan.path, wall)?,
-            delete: command::delete(&leader_key.as_str().into(), &unless_renewed(leader)?),
+            delete: command::delete(&leader_key.as_str().into(), &[unless_renewed(leader)?]),
         })
     }
-}
-
-/// Returns the command that writes `sync` again with the same value, unless it has changed (R5).
-pub(super) fn rewrite_sync(store: &Store, path: &Name, wall: f64) -> Option<Arc<[u8]>> {
-    let key = Key::Sync.at(path.raw());
-    let sync = store.get(&key)?;
-    let same = Value::dict([
-        ("value", sync.get("value")?.clone()),
-        ("created", sync.get("created")?.clone()),
-        ("updated", Value::Float(wall)),
-        (SETTLED, Value::Int(version(sync)?)),
-    ]);
-    let unchanged = [("prevIndex", sync.get("index")?.clone())];
-    Some(command::set(&key.as_str().into(), &same, &unchanged))
-}
-
-/// Returns the condition that the stored `leader` key was not renewed (R6).
-pub(super) fn unless_renewed(leader: &Value) -> Option<[(&'static str, Value); 1]> {
-    Some(if planted(Bug::ReleaseIgnoresRenewal) {
-        [("prevValue", leader.get("value")?.clone())]
-    } else {
-        [("prevIndex", leader.get("index")?.clone())]
-    })
-}
-
-/// Returns the command that records a release or a handover of the leader key. `stamp` identifies it:
-/// the last renewal of a released key, or the creation of a key that was handed over. `detection` is the duration of the failure until `wall`.
-pub(super) fn record_command(
-    stamp: f64,
-    cause: FailoverCause,
-    detection: Duration,
-    wall: f64,
-) -> Arc<[u8]> {
-    let record = Value::dict([
-        ("value", Value::str(cause.as_str())),
-        ("created", Value::Float(wall - detection.as_secs_f64())),
-        ("updated", Value::Float(wall)),
-        (
-            "expire",
-            Value::Float(wall + EARLY_RELEASES_TIME.as_secs_f64()),
-        ),
-    ]);
-    command::set(&record_key(stamp).as_str().into(), &record, &[])
-}
-
-/// Returns the name of the key that records a fast failover. `renewed`, the time at which the old
-/// primary last renewed its leader key, identifies the failover.
-fn record_key(renewed: f64) -> String {
-    format!("{RECORD_PREFIX}{:016x}", renewed.to_bits())
-}
-
-/// Returns how the primary failed and how long that took to detect, if fast failover tried to
-/// delete the leader key that was last renewed at `renewed`.
-pub(in crate::member) fn recorded(
-    store: &Store,
-    renewed: f64,
-) -> Option<(FailoverCause, Duration)> {
-    let record = store.get(&record_key(renewed))?;
-    let cause = FailoverCause::named(record.get("value")?.as_str()?)?;
-    let (Value::Float(began), Value::Float(ended)) =
-        (record.get("created")?, record.get("updated")?)
-    else {
-        return None;
-    };
-    let detection = Duration::try_from_secs_f64(ended - began).ok()?;
-    Some((cause, detection.min(EARLY_RELEASES_TIME)))
-}
-
-/// Returns the number of recent attempts to delete a leader key before its expiry, including those
-/// that failed because the primary renewed the key.
-pub(in crate::member) fn recent_releases(store: &Store) -> usize {
-    let keys = store.iter().filter_map(|(key, _)| key.as_str());
-    keys.filter(|key| key.starts_with(RECORD_PREFIX)).count()
-}
-
-/// Returns the log index of Patroni's last write of a `stored` key. Neither a lease renewal nor a rewrite
-/// is such a write, although both change `index`.
-pub(in crate::member) fn version(stored: &Value) -> Option<i64> {
-    let mut fields = [SETTLED, "written", "index"].into_iter();
-    fields.find_map(|field| stored.get(field))?.as_int()
-}
-
-/// Returns the versions of the `leader`, `sync` and `config` keys under `path`, if the last two exist.
-pub(in crate::member) fn key_versions(store: &Store, path: &Name) -> Option<KeyVersions> {
-    let of = |key: Key<'_>| version(store.get(&key.at(path.raw()))?);
-    Some(KeyVersions {
-        leader: of(Key::Leader),
-        sync: of(Key::Sync)?,
-        config: of(Key::Config)?,
-    })
 }
 
 impl Member {
@@ -304,8 +203,7 @@ impl Member {
     /// applied, because the local store may have been stale before.
     pub(crate) fn may_complete_release(&self, plan: &ReleasePlan) -> bool {
         let store = &self.local.borrow().store;
-        let request = store.get(&Key::Failover.at(plan.path.raw()));
-        let request = request.and_then(|it| it.get("value")?.as_str());
+        let request = store.value(&Key::Failover.at(plan.path.raw()));
         key_versions(store, &plan.path).is_some_and(|it| it.config == plan.versions.config)
             && request.is_none_or(|it| matches!(it.trim(), "" | "{}"))
     }

@@ -1,6 +1,8 @@
+use pysyncobj::Value;
 use pysyncobj::ids::LogIndex;
 
 use super::*;
+use crate::failover::arming::KeyVersions;
 use crate::kv::{Change, call_of};
 
 const fn ms(count: u64) -> Duration {
@@ -149,12 +151,12 @@ fn rewriting_the_sync_key_makes_the_primarys_in_flight_compare_and_swap_fail() {
     assert!(store.apply(&commands.record) && store.apply(&commands.rewrite));
     assert!(!store.put("sync", Some(2)));
     assert!(store.apply(&commands.delete));
-    assert_eq!(recent_releases(&store.0), 1);
+    assert_eq!(release_records::count(&store.0), 1);
     assert_eq!(
-        recorded(&store.0, 1.0),
+        release_records::find(&store.0, 1.0),
         Some((FailoverCause::EarlyUnreachable, ms(2_250)))
     );
-    assert_eq!(recorded(&store.0, 1.5), None);
+    assert_eq!(release_records::find(&store.0, 1.5), None);
 }
 
 #[test]

@@ -14,10 +14,11 @@ use std::sync::Arc;
 use pysyncobj::ids::LogIndex;
 use pysyncobj::{Value, command};
 
-use super::early_release::{key_versions, record_command, rewrite_sync, unless_renewed};
+use super::fencing::{key_versions, rewrite_sync, unless_renewed};
+use super::release_records;
 use crate::failover::FailoverCause;
 use crate::failover::arming::Handover;
-use crate::kv::{Store, unchanged_since};
+use crate::kv::{NewRecord, Store, unchanged_since};
 use crate::member::Member;
 use crate::patroni::Key;
 use crate::probe::write_check::StallCause;
@@ -50,15 +51,10 @@ impl HandoverCommands {
         key_versions(store, &handover.path).filter(|it| *it == handover.versions)?;
         let [leader_key, sync_key] = [Key::Leader, Key::Sync].map(|it| it.at(handover.path.raw()));
         // R7: the key expires unless the standby's Patroni puts it under its own lease.
-        let standby = Value::dict([
-            ("value", Value::str(handover.standby.raw())),
-            ("created", Value::Float(wall)),
-            ("updated", Value::Float(wall)),
-            ("expire", Value::Float(wall + handover.ttl.as_secs_f64())),
-        ]);
-        let (rewrite, conditions) = if let Some(leader) = store.get(&leader_key) {
+        let standby = NewRecord::new(handover.standby.raw()).expiring(wall, handover.ttl);
+        let (rewrite, conditions) = if let Some(leader) = store.record(&leader_key) {
             let rewrite = rewrite_sync(store, &handover.path, wall)?;
-            (Some(rewrite), unless_renewed(leader)?.to_vec())
+            (Some(rewrite), vec![unless_renewed(leader)?])
         } else {
             let absent = ("prevExist", Value::Bool(false));
             (
@@ -68,8 +64,8 @@ impl HandoverCommands {
         };
         Some(Self {
             rewrite,
-            transfer: command::set(&leader_key.as_str().into(), &standby, &conditions),
-            record: record_command(wall, cause(handover), handover.stall.proven, wall),
+            transfer: command::set(&leader_key.as_str().into(), &standby.build(), &conditions),
+            record: release_records::write(wall, cause(handover), handover.stall.proven, wall),
         })
     }
 }

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::*;
 use crate::kv::{SpeculativeStore, call_of};
 use crate::member::replication::early_release::tests::{TestStore, plan};
-use crate::member::replication::early_release::{recent_releases, recorded};
 use crate::probe::write_check::Stall;
 
 const STALLED: Duration = Duration::from_secs(10);
@@ -115,9 +114,9 @@ fn defeated_attempt_is_repeated_without_a_new_settling_period() {
     ] {
         assert!(!store.apply(&late));
     }
-    assert_eq!(recent_releases(&store.0), 1);
+    assert_eq!(release_records::count(&store.0), 1);
     assert_eq!(
-        recorded(&store.0, 90.0),
+        release_records::find(&store.0, 90.0),
         Some((FailoverCause::StalledDisk, STALLED))
     );
     assert!(matches!(

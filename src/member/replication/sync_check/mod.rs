@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use crate::failover::{SyncResult, SyncState};
 use crate::kv::Store;
-use crate::member::replication::early_release::version;
 use crate::patroni::conn_url::{self, Host};
 use crate::patroni::{Config, Key, MemberKey, Sync};
 use crate::probe::sync_check::CommitBehaviour;
@@ -39,22 +38,18 @@ pub struct SyncSubject {
     retry_time: Duration,
 }
 
-fn value<'a>(store: &'a Store, path: &str, key: Key<'_>) -> Option<&'a str> {
-    store.get(&key.at(path))?.get("value")?.as_str()
-}
-
 impl SyncSubject {
     /// Returns the subject for the `sync` key under `path`, if that key names a leader.
     pub fn of(store: &Store, path: &str) -> Option<Self> {
-        let sync = Sync::parse(value(store, path, Key::Sync)?)?;
-        let primary = value(store, path, Key::Member(sync.leader.raw()));
+        let sync = Sync::parse(store.value(&Key::Sync.at(path))?)?;
+        let primary = store.value(&Key::Member(sync.leader.raw()).at(path));
         let primary = MemberKey::parse(primary.unwrap_or_default());
-        let config = value(store, path, Key::Config);
+        let config = store.value(&Key::Config.at(path));
         let config = Config::read(config, Duration::ZERO, || primary.release());
         let hosts = primary.conn_url().and_then(|it| conn_url::hosts(&it).ok());
         Some(Self {
             path: path.into(),
-            version: version(store.get(&Key::Sync.at(path))?)?,
+            version: store.record(&Key::Sync.at(path))?.version()?,
             host: hosts.and_then(|it| it.into_iter().next()),
             has_standby: !sync.standbys.is_empty(),
             is_strict: config.synchronous_mode_strict,

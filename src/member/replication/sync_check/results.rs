@@ -10,10 +10,9 @@ use pysyncobj::{Value, command};
 
 use super::SyncSubject;
 use crate::failover::{SyncResult, SyncState};
-use crate::kv::Store;
+use crate::kv::{Field, Record, Store};
 use crate::member::Member;
-use crate::member::replication::early_release::version;
-use crate::member::report::write_results::{is_refresh_due, result_fields};
+use crate::member::report::write_results::{is_refresh_due, result_record};
 use crate::patroni::{Key, Sync};
 use crate::probe::printable_if_any;
 use crate::util::limits::WRITE_RESULTS_MAX;
@@ -26,13 +25,12 @@ fn key(path: &str, observer: &Address) -> String {
 }
 
 /// Returns a stored result, and the version for which it holds.
-fn decode(stored: &Value) -> Option<(SyncResult, i64)> {
-    let text = |name| stored.get(name).and_then(Value::as_str);
+fn decode(stored: Record<'_>) -> Option<(SyncResult, i64)> {
     let result = SyncResult {
-        state: SyncState::named(text("value")?)?,
-        detail: printable_if_any(text("detail").unwrap_or_default()),
+        state: SyncState::named(stored.value()?)?,
+        detail: printable_if_any(stored.text(Field::Detail).unwrap_or_default()),
     };
-    Some((result, stored.get("sync_version")?.as_int()?))
+    Some((result, stored.integer(Field::SyncVersion)?))
 }
 
 /// Returns the conclusion from the results of all members. It is `None` if none runs the check.
@@ -44,18 +42,14 @@ pub fn conclusion(store: &Store, path: &str) -> Option<SyncResult> {
         rest.and_then(|it| it.strip_prefix('/'))
             .is_some_and(|it| !it.contains('/'))
     };
-    let results = store
-        .iter()
-        .filter(|(key, _)| key.as_str().is_some_and(is_result));
+    let results = store.records().filter(|(key, _)| is_result(key));
     let results: Vec<_> = results.filter_map(|(_, stored)| decode(stored)).collect();
     results.first()?;
-    let sync = store.get(&Key::Sync.at(path))?;
-    let has_standby = !Sync::parse(sync.get("value")?.as_str()?)?
-        .standbys
-        .is_empty();
+    let sync = store.record(&Key::Sync.at(path))?;
+    let has_standby = !Sync::parse(sync.value()?)?.standbys.is_empty();
     let current = results
         .into_iter()
-        .filter(|(_, of)| Some(*of) == version(sync));
+        .filter(|(_, of)| Some(*of) == sync.version());
     // One member's proof suffices. Only the member that Patroni uses knows of a refusal.
     let best = current
         .map(|(result, _)| result)
@@ -73,9 +67,7 @@ impl Member {
     /// Returns the subject for each `sync` key in the store.
     pub(crate) fn sync_subjects(&self) -> Vec<SyncSubject> {
         let store = &self.local.borrow().store;
-        let keys = store
-            .iter()
-            .filter_map(|(key, _)| Key::parse(key.as_str()?));
+        let keys = store.records().filter_map(|(key, _)| Key::parse(key));
         let paths = keys
             .filter(|(_, key)| *key == Key::Sync)
             .take(WRITE_RESULTS_MAX);
@@ -87,7 +79,7 @@ impl Member {
     /// Returns the result that this member has stored for `subject`.
     pub(crate) fn stored_sync_result(&self, subject: &SyncSubject) -> Option<SyncResult> {
         let store = &self.local.borrow().store;
-        let (result, version) = decode(store.get(&key(&subject.path, &self.me))?)?;
+        let (result, version) = decode(store.record(&key(&subject.path, &self.me))?)?;
         (version == subject.version).then_some(result)
     }
 
@@ -103,11 +95,10 @@ impl Member {
         let is_stored = self
             .stored_sync_result(subject)
             .is_some_and(|it| it.state == result.state);
-        (!is_stored || is_refresh_due(self.local.borrow().store.get(&key), wall)).then(|| {
-            let fields = result_fields(result.state.as_str(), result.detail.as_deref(), wall);
-            let version = ("sync_version", Value::Int(subject.version));
-            let stored = Value::dict(fields.into_iter().chain([version]));
-            command::set(&key.as_str().into(), &stored, &[])
+        (!is_stored || is_refresh_due(self.local.borrow().store.record(&key), wall)).then(|| {
+            let stored = result_record(result.state.as_str(), result.detail.as_deref(), wall)
+                .with(Field::SyncVersion, Value::Int(subject.version));
+            command::set(&key.as_str().into(), &stored.build(), &[])
         })
     }
 }

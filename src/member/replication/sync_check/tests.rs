@@ -4,8 +4,8 @@
 use pysyncobj::{Value, command};
 
 use super::*;
-use crate::member::replication::early_release::rewrite_sync;
 use crate::member::replication::early_release::tests::TestStore;
+use crate::member::replication::fencing::rewrite_sync;
 
 const PATH: &str = "/service/orders";
 const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
