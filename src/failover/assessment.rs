@@ -1,7 +1,7 @@
 //! The result of [`evaluate`](super::evaluate()): the conclusions, with the facts that led to them.
 
 use super::arming::{FastFailover, StallFailover};
-use super::evaluate::Standbys;
+use super::standbys::Standbys;
 use super::{
     Candidacy, CheckName, CheckState, Condition, Note, Period, Raft, RaftState, Scope, Server,
     Verdict, WatchedCertificate, Writes,

@@ -5,7 +5,7 @@
 //! anything that `status` produces.
 //!
 //! 1. `observations` compares the facts with the history, and adds measurements such as lags.
-//! 2. `checks` examines the Raft group and each standby.
+//! 2. `checks` examines the Raft group and each standby; `standbys` holds the results.
 //! 3. `evaluate` derives the [`Verdict`] and [`Writes`], `notes` lists the other findings, and
 //!    `condition` summarizes all three.
 //! 4. [`arming`] decides whether fast failover may act.
@@ -28,6 +28,7 @@ mod observations;
 mod remedy;
 mod risk;
 pub(crate) mod safe_to_restart;
+mod standbys;
 #[cfg(test)]
 pub(crate) mod tests;
 mod verdict;
@@ -39,7 +40,7 @@ pub use self::assessment::{Assessment, ScopeAssessment};
 pub use self::certificates::{CertificateKind, CertificateState, WatchedCertificate};
 pub use self::checks::{AtRisk, Check, CheckName, CheckState};
 pub use self::condition::{Condition, ServiceState};
-pub use self::evaluate::{Candidacy, evaluate};
+pub use self::evaluate::evaluate;
 pub use self::facts::{
     Counters, Disk, DiskFault, Etcd3Clients, Facts, LogState, Probe, Raft, RaftMember, RaftState,
     RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
@@ -51,6 +52,7 @@ pub use self::notes::{Level, Note, NoteReason, Topic};
 pub use self::observations::{Receiving, Replaying, Replication, SenderView};
 pub use self::remedy::{Diagnosis, Patronictl, Remedy};
 pub use self::risk::{HostRole, LinkRisk, MachineRisk, Outcome, Risks, WhatIf};
+pub use self::standbys::Candidacy;
 pub use self::verdict::{FailoverAnswer, Verdict, VerdictReason};
 pub use self::vote::{
     Concern, Evidence, Outlook, Reason, RemedyContext, START_ALL, VoteRefusal, VoteState,

@@ -1,8 +1,8 @@
 //! The printed steps for a witness that is an appliance. Pure.
 
 use super::args::{NewCluster, NewHost};
-use super::instructions::block;
 use super::platform::StaticAddress;
+use super::text::block;
 use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
 use crate::config::Commands;
 

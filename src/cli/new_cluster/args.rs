@@ -3,9 +3,9 @@
 
 use super::address::HostAddress;
 use super::existing::ExistingServer;
-use super::files::{POSTGRESQL_PORT, RAFT_PORT};
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
 use super::platform::{Platform, StaticAddress};
+use super::ports::{POSTGRESQL_PORT, RAFT_PORT};
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
 use crate::cli::options::{

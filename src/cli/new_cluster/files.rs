@@ -4,44 +4,14 @@ use zeroize::Zeroizing;
 
 use super::args::{NewCluster, NewHost};
 use super::platform::{Platform, StaticAddress};
+use super::ports::{REST_API_PORT, STATUS_PORT};
+use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
+use super::text::only_if;
 use super::{patroni, script};
 use crate::config::{DEFAULT_PATRONI_FILE, Etcd3Section};
 
-pub(super) const RAFT_PORT: u16 = 2222;
-pub(super) const ETCD3_PORT: u16 = 2379;
-pub(super) const POSTGRESQL_PORT: u16 = 5432;
-pub(super) const REST_API_PORT: u16 = 8008;
-pub(super) const STATUS_PORT: u16 = 8272;
-
 /// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
 pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");
-
-/// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
-pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
-
-/// The role with which the servers run the sync check and the write check.
-pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
-
-/// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
-/// `status_token`.
-#[derive(Default)]
-pub(super) struct ClusterSecrets {
-    pub(super) raft: Zeroizing<String>,
-    /// The password of `postgres`. An existing server keeps that, and gets a role for `pg_rewind`.
-    pub(super) superuser: RolePassword,
-    pub(super) replication: RolePassword,
-    pub(super) rest_api: Zeroizing<String>,
-    pub(super) etcd3: Zeroizing<String>,
-    pub(super) status_token: Zeroizing<String>,
-    pub(super) write_check: RolePassword,
-}
-
-#[derive(Default)]
-pub(super) struct RolePassword {
-    pub(super) plain: Zeroizing<String>,
-    /// The SCRAM verifier, which keeps the password out of command lines and logs.
-    pub(super) verifier: String,
-}
 
 /// Returns every file, with its path in the cluster's directory.
 pub(super) fn all(
@@ -83,10 +53,6 @@ pub(super) fn all(
         }
     }
     files
-}
-
-pub(super) fn only_if(condition: bool, text: &str) -> &str {
-    if condition { text } else { "" }
 }
 
 fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {

@@ -1,8 +1,9 @@
 //! The commands that set up the hosts of a new cluster, as printed for the operator. Pure.
 
 use super::args::{NewCluster, NewHost};
-use super::files::{REST_API_PORT, STATUS_PORT};
 use super::platform::Platform;
+use super::ports::{REST_API_PORT, STATUS_PORT};
+use super::text::block;
 use super::{appliance_steps, existing, script};
 use crate::config::Commands;
 
@@ -126,10 +127,6 @@ fn connections(cluster: &NewCluster) -> String {
         raft.join(", and "),
         cluster.postgresql_port()
     )
-}
-
-pub(super) fn block(heading: &str, commands: &[String]) -> String {
-    format!("\n{heading}:\n\n    {}\n", commands.join("\n    "))
 }
 
 fn create_certificates(cluster: &NewCluster) -> Vec<String> {

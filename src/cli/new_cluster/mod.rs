@@ -8,9 +8,9 @@ use std::path::Path;
 
 use self::args::NewCluster;
 use self::existing::{ExistingServer, inspect};
-use self::files::{ClusterSecrets, RolePassword};
 use self::os::Distribution;
 use self::platform::Platform;
+use self::secrets::{ClusterSecrets, RolePassword};
 use super::appliance::directory::new_key;
 use super::failure::Failure;
 use super::options::OS_NAMES;
@@ -27,7 +27,10 @@ mod instructions;
 mod os;
 mod patroni;
 mod platform;
+mod ports;
 mod script;
+mod secrets;
+mod text;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(cluster: &NewCluster) -> Result<(), Failure> {

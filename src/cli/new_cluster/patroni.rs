@@ -2,9 +2,9 @@
 
 use super::args::{NewCluster, NewHost};
 use super::existing::{self, ExistingServer, yaml_text};
-use super::files::{
-    ClusterSecrets, PROBE_ROLE, REST_API_PORT, RolePassword, WRITE_CHECK_ROLE, only_if,
-};
+use super::ports::REST_API_PORT;
+use super::secrets::{ClusterSecrets, PROBE_ROLE, RolePassword, WRITE_CHECK_ROLE};
+use super::text::only_if;
 use crate::config::Etcd3Section;
 
 /// The user name for Patroni's REST API.

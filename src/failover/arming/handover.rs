@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::guards::{self, ServerPair};
 use super::{Arming, ArmingState, Disarmed, KeyVersions};
-use crate::failover::evaluate::Standbys;
+use crate::failover::standbys::Standbys;
 use crate::failover::{CheckName, CheckState, Level, Note, Raft, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};

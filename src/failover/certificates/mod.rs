@@ -13,7 +13,7 @@ mod clocks;
 mod wording;
 
 use self::clocks::Clocks;
-use super::evaluate::Standbys;
+use super::standbys::Standbys;
 use super::{
     Check, CheckName, Diagnosis, Facts, FailoverAnswer, Note, Raft, Scope, Server,
     StoreCertificates, StoreClient, Verdict, VerdictReason,

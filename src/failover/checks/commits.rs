@@ -3,7 +3,7 @@
 
 use super::standby::namesake;
 use super::{CheckFinding, sync_check};
-use crate::failover::evaluate::Standbys;
+use crate::failover::standbys::Standbys;
 use crate::failover::{
     CheckName, CheckState, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason,
 };

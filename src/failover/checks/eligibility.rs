@@ -4,7 +4,7 @@
 
 use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
 use super::{CheckFinding, sync_check};
-use crate::failover::evaluate::{Standby, Standbys};
+use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Raft, Scope, Server, SyncState};
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{State, SyncMode};

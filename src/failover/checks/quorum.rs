@@ -5,13 +5,13 @@ use pysyncobj::ids::majority_of;
 
 use super::CheckFinding;
 use crate::failover::facts::Failed;
-use crate::failover::notes::cluster::CLOCK_MS_MAX;
 use crate::failover::{
     CheckName, CheckState, Diagnosis, DiskFault, LogState, Note, Raft, RaftMember, Reason, Remedy,
     Scope, Seen, Server, Verdict, VerdictReason,
 };
 use crate::util::bugs::{Bug, planted};
 use crate::util::format::{capital, seconds};
+use crate::util::limits::CLOCK_SKEW_MS_MAX;
 
 pub const SET_CLOCKS: &str = "Synchronize the clocks of the data nodes, for example with NTP";
 
@@ -274,7 +274,7 @@ fn wrong_clock(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
     let least = scope
         .primary_member()
         .map_or(0, ahead_ms)
-        .saturating_sub(CLOCK_MS_MAX);
+        .saturating_sub(CLOCK_SKEW_MS_MAX);
     let behind = scope.replicas().find(|it| ahead_ms(it) < least);
     let name = behind
         .map(|it| &it.name)

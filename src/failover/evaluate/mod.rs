@@ -15,10 +15,9 @@ mod writes;
 
 use std::time::Duration;
 
-pub use self::candidates::Candidacy;
-pub(super) use self::candidates::{Standby, Standbys};
 use super::checks::{quorum, reverted, sync_check, write_check};
 use super::notes::cluster as notes;
+use super::standbys::Standbys;
 use super::{
     Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Note, Raft, RefusalCause,
     Scope, ScopeAssessment, Verdict, VerdictReason, WatchedCertificate, Writes, arming,

@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use super::candidates::{Candidacy, Standby, Standbys, nobody};
+use super::candidates::nobody;
 use crate::failover::checks::{eligibility, standby};
+use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{
     CheckName, Diagnosis, FailoverAnswer, Scope, Server, Verdict, VerdictReason,
 };

@@ -1,11 +1,11 @@
 //! Derives the verdict about one PostgreSQL cluster from its checks. It is Yes only if a primary is
 //! established, no check has failed, and "quorum" and "receive" have passed.
 
-use super::candidates::Standbys;
 use super::no_standby::{failed_over, no_candidate};
 use super::vacancy::{self, key_holder};
 use crate::failover::checks::standby::{Silence, silence};
 use crate::failover::checks::{CheckFinding, commits, quorum, reverted};
+use crate::failover::standbys::Standbys;
 use crate::failover::{
     Check, CheckName, CheckState, Diagnosis, FailoverAnswer, Raft, Scope, Seen, Server, Verdict,
     VerdictReason,

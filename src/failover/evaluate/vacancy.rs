@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::candidates::{Standby, Standbys, nobody};
+use super::candidates::nobody;
 use crate::failover::checks::eligibility::{is_listed, may_race};
 use crate::failover::checks::write_check;
+use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason};
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{Name, State};

@@ -1,9 +1,9 @@
 //! Decides whether a PostgreSQL cluster accepts writes now. The leader key does not decide it: its
 //! holder may not be promoted yet, and `failsafe_mode` keeps a primary running without it.
 
-use super::Standbys;
 use super::vacancy::{key_holder, silent_ms};
 use crate::failover::checks::{commits, liveness, replication, sync_check, write_check};
+use crate::failover::standbys::Standbys;
 use crate::failover::{Raft, RaftMember, Replaying, Scope, Seen, Server, Writes, WritesReason};
 use crate::patroni::Name;
 use crate::patroni::settings::SynchronousCommit;

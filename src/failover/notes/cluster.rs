@@ -14,11 +14,8 @@ use crate::patroni::{Name, SyncMode};
 use crate::probe::transport::Protection;
 use crate::probe::{Health, ProbeAnswer};
 use crate::util::format;
+use crate::util::limits::CLOCK_SKEW_MS_MAX;
 use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN};
-
-/// From here on a clock is worth a word: half of what Patroni leaves between
-/// `ttl` and its own retries.
-pub const CLOCK_MS_MAX: i64 = 5_000;
 
 const SET_OUR_CLOCK: &str =
     "Let this host reach an NTP server; on an appliance, name one in appliance.ntp";
@@ -357,7 +354,7 @@ fn of_member(member: &Server, notes: &mut Vec<Note>) {
         ));
     }
     if let Some(ahead) = member.key.clock_ahead_ms
-        && !(-CLOCK_MS_MAX..=CLOCK_MS_MAX).contains(&ahead)
+        && !(-CLOCK_SKEW_MS_MAX..=CLOCK_SKEW_MS_MAX).contains(&ahead)
         && !shows_our_clock_unset(member)
     {
         let side = match ahead > 0 {

@@ -6,12 +6,10 @@ use serde::Serialize;
 use super::certificates::WatchedJson;
 use super::postgresql::ScopeJson;
 use super::raft::RaftJson;
+use super::verdict::VerdictJson;
 use crate::appliance::host::start::StartCause;
 use crate::config::RemedyAction;
-use crate::failover::{
-    Assessment, AtRisk, Check, Condition, FailoverAnswer, Level, Note, NoteReason, Period, Remedy,
-    Verdict, VerdictReason, Writes,
-};
+use crate::failover::{Assessment, Condition, Level, Note, NoteReason, Period, Remedy, Writes};
 use crate::patroni::Name;
 use crate::status::summary::ClusterSummary;
 use crate::status::{CertificateOverview, NotificationOverview, Watcher};
@@ -129,37 +127,6 @@ impl<'a> SummaryJson<'a> {
             writes: &line.writes,
             primaries: &line.primaries,
             alarm: line.alarm.as_deref(),
-        }
-    }
-}
-
-/// The object `failover`.
-#[derive(Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub(super) struct VerdictJson<'a> {
-    answer: FailoverAnswer,
-    reason: VerdictReason,
-    sentence: &'a str,
-    remedy: Option<&'a Remedy>,
-    action: Option<&'a RemedyAction>,
-    unchecked: &'a [String],
-    checks: &'a [Check],
-    at_risk: Option<AtRisk>,
-    since_ms: Option<u64>,
-}
-
-impl<'a> VerdictJson<'a> {
-    pub(super) fn of(verdict: &'a Verdict) -> Self {
-        Self {
-            answer: verdict.answer,
-            reason: verdict.reason,
-            sentence: &verdict.sentence,
-            remedy: verdict.remedy.as_ref(),
-            action: verdict.action(),
-            unchecked: &verdict.unchecked,
-            checks: &verdict.checks,
-            at_risk: verdict.at_risk,
-            since_ms: verdict.since_ms,
         }
     }
 }

@@ -4,9 +4,10 @@ use std::iter::once;
 
 use serde::Serialize;
 
-use self::cluster::{ClusterJson, SummaryJson, VerdictJson, WatcherJson};
+use self::cluster::{ClusterJson, SummaryJson, WatcherJson};
 use self::postgresql::ServerJson;
 use self::raft::{MemberJson, RaftJson};
+use self::verdict::VerdictJson;
 use super::history::ClusterHistory;
 use super::summary::Summary;
 use super::{Overview, Watcher};
@@ -18,6 +19,7 @@ mod certificates;
 mod cluster;
 mod postgresql;
 mod raft;
+mod verdict;
 mod write_check;
 
 /// The version of the JSON answers, as `schema-version`. It is raised when a key is

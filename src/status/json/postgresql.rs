@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::cluster::VerdictJson;
+use super::verdict::VerdictJson;
 use super::write_check::WriteCheckJson;
 use crate::failover::arming::{FastFailover, StallFailover};
 use crate::failover::{

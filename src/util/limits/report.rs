@@ -168,3 +168,7 @@ pub const BURST_MEMORY_TIME: Duration = Duration::from_secs(60);
 
 /// The time without heavy writes after which those lags no longer count.
 pub const BURST_END_TIME: Duration = Duration::from_secs(10);
+
+/// The clock skew, in milliseconds, above which the status mentions it: half of the margin between
+/// Patroni's `ttl` and its retries.
+pub const CLOCK_SKEW_MS_MAX: i64 = 5_000;

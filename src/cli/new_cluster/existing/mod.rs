@@ -7,8 +7,8 @@ use std::path::Path;
 
 use self::facts::Facts;
 use super::address::HostAddress;
-use super::files::{ClusterSecrets, WRITE_CHECK_ROLE};
 use super::os::POSTGRESQL_VERSIONS;
+use super::secrets::{ClusterSecrets, WRITE_CHECK_ROLE};
 use crate::util::text::{escaped, is_harmful};
 
 pub(super) mod facts;

@@ -3,7 +3,7 @@
 
 use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
 use crate::cli::new_cluster::args::NewCluster;
-use crate::cli::new_cluster::files::WRITE_CHECK_ROLE;
+use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
 use crate::util::text::escaped;
 
 /// The options of `pg_hba.conf` that contain a secret.

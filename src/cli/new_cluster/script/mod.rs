@@ -2,8 +2,8 @@
 //! first error, can be run again, and never deletes data or replaces a configuration.
 
 use super::args::{NewCluster, NewHost};
-use super::files::STATUS_PORT;
 use super::platform::Platform;
+use super::ports::STATUS_PORT;
 use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
 
 mod existing;

@@ -2,7 +2,7 @@
 
 use super::{CERTIFICATES, Step, check_first_run, configure, existing, packages};
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
-use crate::cli::new_cluster::files::{ETCD3_PORT, REST_API_PORT};
+use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
 use crate::config::DEFAULT_PATRONI_FILE;
 use crate::util::text::shell_word;
 

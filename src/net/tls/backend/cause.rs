@@ -1,19 +1,13 @@
 //! Explains a failed handshake to an operator. Pure.
 
-use std::time::{Duration, UNIX_EPOCH};
-
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
 
 use super::unsupported::Diagnosis;
-use super::x509::X509;
+use super::wording::{NAMES_CHARS_MAX, date};
 use crate::net::tls::TlsError;
 use crate::util::limits::CLOCK_MIN;
-use crate::util::logging::utc_seconds;
 use crate::util::text::escaped;
-
-/// Maximum length of a certificate's host names in a message, in characters.
-const NAMES_CHARS_MAX: usize = 80;
 
 const INCOMPATIBLE: &str = "no common TLS version, cipher suite or key type; pg-witness needs TLS \
                             1.2 or 1.3 with ECDHE";
@@ -25,18 +19,6 @@ const NO_CERTIFICATE: &str = "the peer presented no certificate; it has none, or
 /// The cause of the alert `handshake_failure` from a server that has not sent its certificate.
 pub const NO_COMMON_KEY: &str = "the peer has a key that pg-witness does not support, such as \
                                  P-521, or shares no cipher suite with us";
-
-/// Refers to a certificate by its common name.
-pub fn named(certificate: &X509<'_>) -> String {
-    let name = certificate.common_name().unwrap_or_default();
-    let name: String = name.chars().take(NAMES_CHARS_MAX).collect();
-    format!("the certificate \"{}\"", escaped(&name))
-}
-
-/// Formats a time in seconds since 1970.
-pub fn date(seconds: u64) -> String {
-    utc_seconds(UNIX_EPOCH + Duration::from_secs(seconds))
-}
 
 /// Converts an error of rustls. The text is stable, so that repeated failures are logged once.
 pub fn explain(error: &Error) -> TlsError {

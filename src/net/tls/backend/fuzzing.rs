@@ -3,7 +3,7 @@
 use der::{Reader as _, SliceReader};
 
 use super::chain::{Chain, INTERMEDIATES_MAX};
-use super::trust::CertificateUse;
+use super::usage::CertificateUse;
 use super::x509::X509;
 use super::{algorithms, names, openssl, unsupported};
 

@@ -1,11 +1,11 @@
 //! TLS by rustls and ring.
 //!
 //! * `pem`: reads files; `x509`: reads the fields of a certificate;
-//! * `trust`: verifies a certificate; `legacy`: verifies those that only OpenSSL accepts;
+//! * `trust`: verifies a certificate for a `usage`; `legacy`: verifies those that only OpenSSL accepts;
 //! * `names`: matches host names; `verifier`: connects `trust` to rustls;
 //! * `chain`: orders certificates for reports; `review`: finds problems in CA files;
 //! * `peer`: describes a peer's certificate for the expiry warnings;
-//! * `cause` and `unsupported`: explain rejections;
+//! * `cause`, `unsupported` and `wording`: explain rejections;
 //! * `openssl` and `warnings`: report accepted chains that OpenSSL would reject;
 //! * `session`: handshakes and records; `fuzzing`: the entry point of the fuzz target.
 
@@ -24,8 +24,10 @@ mod session;
 mod tests;
 mod trust;
 mod unsupported;
+mod usage;
 mod verifier;
 mod warnings;
+mod wording;
 mod x509;
 
 use std::path::Path;
@@ -187,7 +189,9 @@ fn chain_expiry(file: &Path, all: &[CertificateDer<'_>]) -> CertificateExpiry {
         key: "cert_file",
         file: file.into(),
         not_after: time(first_to_expire.map(|it| it.not_after)),
-        issuer: first_to_expire.filter(is_issuer).map(|it| cause::named(it)),
+        issuer: first_to_expire
+            .filter(is_issuer)
+            .map(|it| wording::named(it)),
         own_not_after: time(own.map(|it| it.not_after)),
         usable_until: time(intermediates.chain(own).map(|it| it.not_after).min()),
     }

@@ -2,9 +2,9 @@
 //! ignores most fields of a trusted certificate, and earlier releases accepted such chains, so they
 //! cause only a warning. Pure.
 
-use super::cause::{date, named};
 use super::chain::Chain;
-use super::trust::CertificateUse;
+use super::usage::CertificateUse;
+use super::wording::{date, named};
 use super::x509::X509;
 
 // Bits of the extension `keyUsage`.

@@ -6,10 +6,11 @@ use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier as _;
 
-use super::cause::{date, explain, named};
+use super::cause::explain;
 use super::chain::Chain;
 use super::trust::{TrustStore, parse_all};
 use super::verifier::ClientVerifier;
+use super::wording::{date, named};
 use super::x509::X509;
 use super::{algorithms, pem, unsupported};
 use crate::net::tls::{TlsError, TlsFinding, TlsServerFiles};

@@ -7,8 +7,9 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{CertificateError, OtherError};
 use webpki::{EndEntityCert, KeyUsage};
 
-use super::cause::named;
 use super::chain::Chain;
+use super::usage::CertificateUse;
+use super::wording::named;
 use super::x509::X509;
 use super::{algorithms, legacy, names, openssl, pem, unsupported, warnings};
 use crate::net::tls::TlsError;
@@ -20,29 +21,6 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/ca-bundle.pem",
     "/etc/ssl/cert.pem",
 ];
-
-// The extended key usages `serverAuth` and `clientAuth`.
-const SERVER_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 1];
-const CLIENT_AUTH: &[u8] = &[0x2b, 6, 1, 5, 5, 7, 3, 2];
-
-/// The role in which a peer presents its certificate.
-#[derive(Clone, Copy)]
-pub enum CertificateUse<'a> {
-    /// A server, with the host that its certificate must name, if that is verified.
-    Server(Option<&'a ServerName<'a>>),
-    /// A client.
-    Client,
-}
-
-impl CertificateUse<'_> {
-    /// Returns the extended key usage that the role needs.
-    pub const fn purpose(self) -> &'static [u8] {
-        match self {
-            Self::Server(_) => SERVER_AUTH,
-            Self::Client => CLIENT_AUTH,
-        }
-    }
-}
 
 /// Trusted certificates.
 pub struct TrustStore {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use rustls::pki_types::SignatureVerificationAlgorithm;
 use rustls::{CertificateError, OtherError};
 
-use super::cause::named;
 use super::chain::Chain;
+use super::wording::named;
 use super::x509::X509;
 
 /// The DER tag of an object identifier.

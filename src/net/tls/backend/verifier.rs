@@ -10,7 +10,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::trust::{CertificateUse, TrustStore};
+use super::trust::TrustStore;
+use super::usage::CertificateUse;
 use super::x509::X509;
 use super::{peer, unsupported};
 use crate::net::tls::PeerCertificate;

@@ -7,7 +7,8 @@ use rustls::pki_types::{ServerName, UnixTime};
 
 use super::super::cause::explain;
 use super::super::pem;
-use super::super::trust::{CertificateUse, TrustStore};
+use super::super::trust::TrustStore;
+use super::super::usage::CertificateUse;
 use super::{CA, HOST, LEAF, Template, with};
 use crate::net::tls::testing::TestPki;
 

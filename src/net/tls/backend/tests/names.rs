@@ -3,7 +3,8 @@
 use rustls::pki_types::{ServerName, UnixTime};
 
 use super::super::pem;
-use super::super::trust::{CertificateUse, TrustStore};
+use super::super::trust::TrustStore;
+use super::super::usage::CertificateUse;
 use super::{CA, HOST, with};
 use crate::net::tls::testing::TestPki;
 
