@@ -31,6 +31,7 @@ pub mod safety {}
 // Interfaces.
 pub mod api;
 pub mod cli;
+mod daemon;
 
 // One cluster's member: its I/O and its decisions.
 pub mod driver;

@@ -17,6 +17,7 @@ use self::manual::ManualPage;
 use self::output::{complain, print};
 use self::query::{Format, QueryArgs, View};
 use crate::config::{self, ConfigSource, Env};
+use crate::daemon;
 use crate::status::table::Detail;
 use crate::util::logging::LogFormat;
 
@@ -45,9 +46,6 @@ mod query;
 mod raft;
 mod recover;
 mod reset;
-mod run;
-mod service_manager;
-mod signals;
 mod update;
 mod upload;
 
@@ -175,7 +173,9 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             return notify::main(config::load(&config, env)?, target.as_deref());
         }
         Invocation::Migrate(order) => return migrate::main(&order, env),
-        Invocation::Run(source) => run::main(to_run(&source, env)?, &source),
+        Invocation::Run(source) => {
+            daemon::run(to_run(&source, env)?, &source, diagnose::about).map_err(Failure::Failed)
+        }
         Invocation::CheckConfig { config, online } => {
             return Ok(check_config::main(
                 &check_config::load(&config, env)?,

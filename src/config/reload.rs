@@ -1,6 +1,6 @@
 //! SIGHUP: what a new configuration changes in a running witness. A cluster whose
 //! settings are as before is not touched; one that changed is restarted alone. This file
-//! decides, `cli/run` carries it out.
+//! decides, `daemon` carries it out.
 
 use super::{ClusterConfig, Config, Etcd3Config, LogConfig, NotifyConfig, ProbeConfig, Source};
 use crate::util::secret::Secret;

@@ -108,6 +108,7 @@ const IMPURE: &[&str] = &[
     "src/config/file.rs",
     "src/config/patroni_file.rs",
     "src/config/service.rs",
+    "src/daemon/",
     "src/disk/",
     "src/driver/",
     "src/net/endpoint.rs",

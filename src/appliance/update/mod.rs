@@ -4,7 +4,7 @@
 //!
 //! | the version | file | who writes it |
 //! |---|---|---|
-//! | arrives | `/data/update/arriving` | the witness: somebody sends it, or `cli::run` fetches it |
+//! | arrives | `/data/update/arriving` | the witness: somebody sends it, or `daemon` fetches it |
 //! | is offered | `/data/update/offered` | the witness, once it is whole ([`Inbox`]) |
 //! | is answered | [`receipt::FILE`] | PID 1; the witness hands it to `update push` |
 //! | waits | [`WANTED`], with its number | PID 1; the witness answers [`PERMITTED`] or [`WAITS`] |

@@ -1,4 +1,4 @@
-//! Random sequences of reloads, applied to a model of the listeners in the order of `cli/run`.
+//! Random sequences of reloads, applied to a model of the listeners in the order of `daemon`.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

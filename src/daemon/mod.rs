@@ -1,5 +1,9 @@
-//! `pg-witness run`: the witness itself, in the foreground. The clusters are in
-//! `clusters`; here are the process, its signals and its page.
+//! The witness's process: starts the configured clusters, and serves them until a signal ends it.
+//!
+//! * `clusters`: starts, reloads and stops the clusters; `certificates`: the TLS files of their ports.
+//! * `signals`, `service_manager`: the interfaces to the operator and to systemd or PID 1.
+//! * `memory`, `descriptors`, `sandbox`: the limits of the process.
+//! * `updates`: downloads an appliance's updates, and decides when they may be installed.
 
 use std::cell::RefCell;
 use std::pin::Pin;
@@ -11,10 +15,8 @@ use rustix::thread::disable_transparent_huge_pages;
 use self::certificates::Certificates;
 use self::clusters::RunningClusters;
 use self::sandbox::Sandbox;
-use super::diagnose;
-use super::failure::Failure;
-use super::service_manager::ServiceNotifier;
-use super::signals::{Signal, Signals};
+use self::service_manager::ServiceNotifier;
+use self::signals::{Signal, Signals};
 use crate::api::http;
 use crate::api::http::site::{ConfiguredCluster, Site};
 use crate::api::notify::{ClusterNotifier, NotifierSources};
@@ -31,13 +33,21 @@ mod clusters;
 mod descriptors;
 mod memory;
 mod sandbox;
+mod service_manager;
+mod signals;
 mod updates;
+
+/// Describes a configuration and this host for a support case, without secrets. May block.
+pub type Describe = fn(&Config) -> String;
 
 /// Shortest pause between two signs of life to the service manager.
 const WATCH_PAUSE_MIN: Duration = Duration::from_millis(100);
 
 /// Serves `config`, which came from `source`, until told to end.
-pub fn main(config: Config, source: &ConfigSource) -> Result<(), Failure> {
+///
+/// # Errors
+/// Returns why the process could not start or continue, with the remedy.
+pub fn run(config: Config, source: &ConfigSource, describe: Describe) -> Result<(), String> {
     log::info!(
         "pg-witness {}, {}",
         env!("CARGO_PKG_VERSION"),
@@ -47,7 +57,7 @@ pub fn main(config: Config, source: &ConfigSource) -> Result<(), Failure> {
         introduce(&config);
     }
     // A task of its own: what `block_on` is given is looked at after every event.
-    reactor::block_on(reactor::spawn(serve(config, source.clone())))
+    reactor::block_on(reactor::spawn(serve(config, source.clone(), describe)))
 }
 
 /// Tells whoever has started the program without a configuration what it does.
@@ -66,7 +76,7 @@ fn introduce(config: &Config) {
     );
 }
 
-async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
+async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Result<(), String> {
     memory::check(&config);
     descriptors::raise(&config);
     // openraft reserves queues of 1.5 MB for each cluster and uses little of them at first. Where
@@ -74,19 +84,17 @@ async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
     let _ = disable_transparent_huge_pages(true);
     // Before there is another thread.
     let sandbox = Sandbox::enter(&config);
-    let worker = Worker::start().map_err(|error| {
-        Failure::Failed(format!("cannot start the thread for disk writes: {error}"))
-    })?;
+    let worker = Worker::start()
+        .map_err(|error| format!("cannot start the thread for disk writes: {error}"))?;
     let notify = Rc::new(ServiceNotifier::new(&Env::of_process()));
     let certificates = Rc::new(Certificates::default());
-    let loaded = certificates.load(&config, &config).await;
-    loaded.map_err(Failure::Failed)?;
-    let mut witness = Witness::new(config, worker, sandbox, certificates);
+    certificates.load(&config, &config).await?;
+    let mut witness = Witness::new(config, worker, sandbox, certificates, describe);
     witness.serve_http();
     // Before the start, which takes seconds where a key is derived: a signal that
     // nobody listens for ends the process.
     let mut signals = Signals::listen()
-        .map_err(|error| Failure::Failed(format!("cannot install the signal handlers: {error}")))?;
+        .map_err(|error| format!("cannot install the signal handlers: {error}"))?;
     let mut reload_wanted = false;
     let clusters = witness.config.borrow().clusters.clone();
     let start = async { Some(witness.clusters.start(clusters).await) };
@@ -96,7 +104,7 @@ async fn serve(config: Config, source: ConfigSource) -> Result<(), Failure> {
     };
     match smol::future::or(start, told_to_end).await {
         None => return Ok(()),
-        Some(started) => started.map_err(Failure::Failed)?,
+        Some(started) => started?,
     }
     if reload_wanted {
         witness.reload(&source).await;
@@ -178,11 +186,9 @@ fn no_progress(clusters: &[Rc<str>]) -> String {
     )
 }
 
-fn given_up(clusters: &[Rc<str>]) -> Failure {
+fn given_up(clusters: &[Rc<str>]) -> String {
     let why = no_progress(clusters);
-    Failure::Failed(format!(
-        "{why}; exiting so that the service manager restarts pg-witness"
-    ))
+    format!("{why}; exiting so that the service manager restarts pg-witness")
 }
 
 /// Only in the tests' program: its engines stand still this many milliseconds
@@ -229,6 +235,7 @@ struct Witness {
     started: Instant,
     /// What `status` shows of the last reload, if it was refused.
     notes: Rc<RefCell<Vec<String>>>,
+    describe: Describe,
 }
 
 impl Witness {
@@ -237,6 +244,7 @@ impl Witness {
         worker: Worker,
         sandbox: Sandbox,
         certificates: Rc<Certificates>,
+        describe: Describe,
     ) -> Self {
         let clusters = RunningClusters::new(worker, Prober::new(&config.probe), certificates);
         let config = Rc::new(RefCell::new(config));
@@ -248,6 +256,7 @@ impl Witness {
             http: None,
             started: Instant::now(),
             notes: Rc::default(),
+            describe,
         }
     }
 
@@ -265,10 +274,10 @@ impl Witness {
     /// What is served of this witness.
     fn site(&self, http: &HttpConfig) -> Site {
         let clusters = self.clusters.clone();
-        let shared = self.config.clone();
+        let (shared, describe) = (self.config.clone(), self.describe);
         let about = move || {
             let config = shared.borrow().clone();
-            Box::pin(smol::unblock(move || diagnose::about(&config))) as Pin<Box<_>>
+            Box::pin(smol::unblock(move || describe(&config))) as Pin<Box<_>>
         };
         let shared = self.config.clone();
         let configured = move || {

@@ -8,11 +8,11 @@ use std::rc::Rc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::clusters::RunningClusters;
+use super::service_manager::ServiceNotifier;
 use crate::api::notify::download::download;
 use crate::appliance::update::build::Fingerprint;
 use crate::appliance::update::refused::RefusedVersions;
 use crate::appliance::update::{self, Inbox, Release, SignedBinary, Version, patience};
-use crate::cli::service_manager::ServiceNotifier;
 use crate::config::UpdateConfig;
 use crate::driver::Driver;
 use crate::failover::safe_to_restart::why_not_now;

@@ -338,7 +338,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         fs::write(folder.path().join("theirs"), "").unwrap();
         let other = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "cli::run::sandbox::tests::other_process"])
+            .args(["--exact", "daemon::sandbox::tests::other_process"])
             .env("PG_WITNESS_TEST_SANDBOX", folder.path())
             .output()
             .unwrap();
