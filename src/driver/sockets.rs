@@ -1,9 +1,9 @@
 //! The driver's connection bookkeeping. Established peer connections belong to `Member` instead.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use litemap::LiteMap;
 use pysyncobj::address::Address;
 
 use crate::member::state::ConnectionsById;
@@ -16,7 +16,7 @@ use crate::transport::connection::Connection;
 pub(super) struct Sockets {
     /// Incoming connections whose caller has not identified itself yet.
     pub(super) pending: ConnectionsById,
-    members: LiteMap<Address, MemberSockets>,
+    members: BTreeMap<Address, MemberSockets>,
 }
 
 /// Per-member state that survives reconnections.

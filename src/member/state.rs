@@ -6,7 +6,6 @@ use std::rc::Rc;
 
 use event_listener::Event;
 use futures_channel::oneshot;
-use litemap::LiteMap;
 use pysyncobj::ids::Term;
 use pysyncobj::message::ApplyOutcome;
 
@@ -83,7 +82,7 @@ pub(super) struct EngineSupervisor {
 #[derive(Default)]
 pub(super) struct Forwarded {
     /// The callers that wait for the leader's response, by request ID.
-    pub(super) requests: LiteMap<i64, oneshot::Sender<ApplyOutcome>>,
+    pub(super) requests: BTreeMap<i64, oneshot::Sender<ApplyOutcome>>,
     /// The most recently assigned request ID.
     pub(super) last_id: i64,
 }

@@ -1,10 +1,9 @@
 //! Open connections with their slots.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
-
-use litemap::LiteMap;
 
 use super::slots::{Id, RequestKind, Slots};
 use crate::net::Stream;
@@ -19,7 +18,7 @@ const USE_HTTPS: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\
 #[derive(Default)]
 pub struct HttpConnections {
     slots: RefCell<Slots>,
-    streams: RefCell<LiteMap<Id, Rc<Stream>>>,
+    streams: RefCell<BTreeMap<Id, Rc<Stream>>>,
     is_retired: Cell<bool>,
 }
 

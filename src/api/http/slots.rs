@@ -10,9 +10,8 @@
 //! and among those, the oldest of the host that has the most.
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::net::IpAddr;
-
-use litemap::LiteMap;
 
 use crate::util::limits::{
     HTTP_ANSWERS_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEALTH_ANSWERS_MAX, HTTP_NEW_CONNECTIONS_MIN,
@@ -58,7 +57,7 @@ enum SlotState {
 #[derive(Debug, Default)]
 pub struct Slots {
     last: Id,
-    open: LiteMap<Id, SlotState>,
+    open: BTreeMap<Id, SlotState>,
 }
 
 impl Slots {

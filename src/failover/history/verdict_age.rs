@@ -1,9 +1,8 @@
 //! The age of each answer, and the deadline for a failover. When that has passed, "Not now" becomes a
 //! No, and an outage becomes an alarm.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-use litemap::LiteMap;
 
 use crate::failover::observations::ago;
 use crate::failover::{FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
@@ -22,7 +21,7 @@ struct LastAnswer {
 
 /// The last answers about a Raft group, and about each PostgreSQL cluster in it by its path.
 #[derive(Debug, Default)]
-pub struct LastAnswers(LiteMap<Name, LastAnswer>);
+pub struct LastAnswers(BTreeMap<Name, LastAnswer>);
 
 impl LastAnswers {
     /// The verdict about `path` as it is given now. `patience`: how long it may be "not now".
@@ -77,7 +76,7 @@ struct LastWrites {
 
 /// The last answers about writes, by the path of the PostgreSQL cluster.
 #[derive(Debug, Default)]
-pub struct Outages(LiteMap<Name, LastWrites>);
+pub struct Outages(BTreeMap<Name, LastWrites>);
 
 impl Outages {
     /// Dates an answer, and raises an outage to an alarm after `deadline`. On entry, `writes.since_ms`

@@ -1,9 +1,8 @@
 //! Turns successive snapshots of a cluster into measurements: which Raft logs are current, and how
 //! each standby receives and replays WAL. `checks` applies the limits.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-use litemap::LiteMap;
 
 use self::raft_logs::RaftLogs;
 pub use self::replication::{Receiving, Replaying, Replication, SenderView};
@@ -28,7 +27,7 @@ const SETTLING_TIME: Duration = Duration::from_secs(7);
 #[derive(Debug, Default)]
 pub struct Observations {
     raft: RaftLogs,
-    scopes: LiteMap<Name, ScopeHistory>,
+    scopes: BTreeMap<Name, ScopeHistory>,
 }
 
 #[derive(Debug, Default)]

@@ -1,8 +1,7 @@
 //! Compares the commit index that each Raft member reports with the history of the group's.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-use litemap::LiteMap;
 
 use super::ago;
 use super::progress::{PositionHistory, Sample};
@@ -20,7 +19,7 @@ const ENTRIES_IN_FLIGHT: u64 = 16;
 pub(super) struct RaftLogs {
     committed: PositionHistory,
     /// The members that are behind, each with the first report of its current commit index.
-    behind: LiteMap<String, Sample>,
+    behind: BTreeMap<String, Sample>,
 }
 
 impl RaftLogs {

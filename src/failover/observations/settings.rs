@@ -1,10 +1,9 @@
 //! Determines each server's settings: those that the probe's login has read, and otherwise those of the
 //! dynamic configuration. Only the login sees `ALTER SYSTEM` and a server's own files.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
-
-use litemap::LiteMap;
 
 use super::SETTLING_TIME;
 use crate::failover::Scope;
@@ -14,7 +13,7 @@ use crate::util::json::Object;
 /// The settings that were last read from each server, as JSON. They are kept while the server is down,
 /// because the loss of a failover depends on those of the failed primary.
 #[derive(Debug, Default)]
-pub(super) struct ProbedSettings(LiteMap<Name, Rc<str>>);
+pub(super) struct ProbedSettings(BTreeMap<Name, Rc<str>>);
 
 impl ProbedSettings {
     /// Fills `settings` of each server, and of the scope with those of its primary.

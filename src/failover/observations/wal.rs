@@ -8,9 +8,8 @@
 //! Progress in receiving is measured from the DCS alone. The REST API supplies the replay position,
 //! where the DCS lacks it, and is not believed if it contradicts the DCS.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
-
-use litemap::LiteMap;
 
 use super::ago;
 use super::bursts::BurstHistory;
@@ -38,7 +37,7 @@ pub(super) struct WalHistory {
     pub(super) commits_wait: bool,
     /// The positions that the holder of the leader key has reported.
     pub(super) written: PositionHistory,
-    servers: LiteMap<Name, ServerHistory>,
+    servers: BTreeMap<Name, ServerHistory>,
 }
 
 #[derive(Debug, Default)]

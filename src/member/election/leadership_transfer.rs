@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
-use litemap::LiteMap;
 use pysyncobj::address::Address;
 use pysyncobj::ids::{LogIndex, Term};
 use pysyncobj::message::Message;
@@ -70,11 +69,11 @@ pub(super) fn successor(
 #[derive(Debug, Default)]
 pub struct LeadershipTransfer {
     /// The time since which each follower has been caught up.
-    caught_up: LiteMap<Address, Instant>,
+    caught_up: BTreeMap<Address, Instant>,
     /// The last time that each member wrote a Patroni leader key, which only the primary's Patroni
     /// does. Unlike `conn_url`, this identifies the primary's member whatever addresses PostgreSQL
     /// uses.
-    led_postgres: LiteMap<Address, Instant>,
+    led_postgres: BTreeMap<Address, Instant>,
     /// The earliest time for the next transfer attempt.
     again: Option<Instant>,
 }

@@ -4,9 +4,9 @@
 //! that group has ended ours, we also stop voting until an operator resets our state, so that two
 //! old members do not form a quorum of their own.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use litemap::LiteMap;
 use pysyncobj::address::Address;
 use pysyncobj::ids::{EntryId, LogIndex};
 use pysyncobj::message::Message;
@@ -30,7 +30,7 @@ pub(super) const EVIDENCE_TIME: Duration = Duration::from_secs(15);
 /// The peers that were recently seen with the log of another generation.
 #[derive(Debug, Default)]
 pub struct OtherGenerations {
-    seen: LiteMap<Address, Instant>,
+    seen: BTreeMap<Address, Instant>,
     next_poll: Option<Instant>,
 }
 

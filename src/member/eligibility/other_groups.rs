@@ -1,10 +1,9 @@
 //! Compares our Raft group with those of the peers that have another generation, and ends split
 //! brain between them: S28 (forced recovery). `rivalry` has the rules.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use litemap::LiteMap;
 use pysyncobj::address::Address;
 use pysyncobj::utility::{ExtendedStatus, PG_WITNESS};
 
@@ -28,7 +27,7 @@ const RENEWAL_DELAY_MAX: Duration = Duration::from_secs(3);
 #[derive(Debug, Default)]
 pub struct OtherGroups {
     /// The last report of each such member or partner.
-    reports: LiteMap<Address, (Group, Instant)>,
+    reports: BTreeMap<Address, (Group, Instant)>,
     /// The key prefixes of the PostgreSQL clusters whose Patroni must give up its primary. They are
     /// not persisted: after a restart, a replaced member serves no client until it has the evidence again.
     fenced: BTreeSet<String>,

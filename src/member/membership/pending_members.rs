@@ -21,9 +21,8 @@
 //! node's own `add`. The sender is not a member according to that snapshot, yet it has the entry
 //! that adds it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use litemap::LiteMap;
 use pysyncobj::address::Address;
 use pysyncobj::utility::StatusReply;
 
@@ -39,7 +38,7 @@ use crate::util::limits;
 pub struct PendingMembers {
     accepted: Option<Address>,
     /// For each member, the nodes in its last `status` that are missing from our membership.
-    listed: LiteMap<Address, BTreeSet<Address>>,
+    listed: BTreeMap<Address, BTreeSet<Address>>,
 }
 
 impl PendingMembers {

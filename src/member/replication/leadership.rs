@@ -1,8 +1,8 @@
 //! The state that exists only while this member is the Raft leader.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use litemap::LiteMap;
 use pysyncobj::ids::{EntryId, Term};
 
 use super::expiry::Expiry;
@@ -36,7 +36,7 @@ pub struct Leadership {
     /// Decides when to step down for lack of a quorum, and when to renew the engine's leader lease.
     pub check_quorum: CheckQuorum,
     /// The bytes of the snapshots that are being sent.
-    pub snapshots: LiteMap<Peer, Arc<[u8]>>,
+    pub snapshots: BTreeMap<Peer, Arc<[u8]>>,
     /// The cached snapshot for read-only clients, which avoids encoding one for each of them.
     pub read_only_snapshot: Option<EncodedSnapshot>,
     /// The state of the attempts to transfer leadership to a data node.
@@ -56,7 +56,7 @@ impl Leadership {
             deferred: Vec::new(),
             proposed: Vec::new(),
             check_quorum: CheckQuorum::new(now),
-            snapshots: LiteMap::new(),
+            snapshots: BTreeMap::new(),
             read_only_snapshot: None,
             leadership_transfer: LeadershipTransfer::default(),
             requested_transfer: None,

@@ -3,12 +3,11 @@
 //! Members with the same addresses share a [`server`], also across clusters.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use smol::lock::Semaphore;
-
-use litemap::LiteMap;
 
 use self::server::{Server, ServerAddresses};
 use super::ask::{ProbeOptions, ProbeRunner};
@@ -30,9 +29,9 @@ pub struct Prober {
 
 struct Inner {
     settings: RefCell<Settings>,
-    clusters: RefCell<LiteMap<Rc<str>, Vec<ProbedMember>>>,
+    clusters: RefCell<BTreeMap<Rc<str>, Vec<ProbedMember>>>,
     /// Servers by their addresses. Servers that no cluster lists any more are removed.
-    servers: RefCell<LiteMap<ServerAddresses, Weak<Server>>>,
+    servers: RefCell<BTreeMap<ServerAddresses, Weak<Server>>>,
     runner: ProbeRunner,
     /// Opens the sessions of the write check and the sync check, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,

@@ -10,9 +10,8 @@ mod certificates;
 mod problem;
 mod wording;
 
+use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
-
-use litemap::LiteMap;
 
 use self::certificates::CertificatesWatch;
 use self::problem::{ProblemState, ProblemWatch};
@@ -73,7 +72,7 @@ pub struct ClusterState<'a> {
 }
 
 /// The start of each problem that was reported and has not ended, by the event that began it.
-pub type OpenProblems = LiteMap<NotificationEvent, SystemTime>;
+pub type OpenProblems = BTreeMap<NotificationEvent, SystemTime>;
 
 /// The problems and failovers of a cluster that have caused a notification.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -88,7 +87,7 @@ pub struct Reported {
 pub struct ClustersWatch {
     witness: String,
     after: Duration,
-    clusters: LiteMap<String, ClusterWatch>,
+    clusters: BTreeMap<String, ClusterWatch>,
     /// The uptime of the last known step of an update; earlier ones are not reported.
     last_update: Duration,
 }
@@ -119,7 +118,7 @@ impl ClustersWatch {
         Self {
             witness,
             after,
-            clusters: LiteMap::new(),
+            clusters: BTreeMap::new(),
             last_update: uptime.saturating_sub(UPDATE_TIME),
         }
     }

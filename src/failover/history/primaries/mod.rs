@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use litemap::LiteMap;
-
 use self::primary::{Primary, failover, taken_at};
 use super::{Failover, FailoverCause, Trigger};
 use crate::failover::{Scope, Server};
@@ -124,9 +122,9 @@ struct KnownServer {
 #[derive(Debug, Default)]
 pub struct Primaries {
     /// The state of each leader key, by the path of its scope.
-    scopes: LiteMap<Rc<str>, Primary>,
+    scopes: BTreeMap<Rc<str>, Primary>,
     /// The known servers, by the path of their scope and their name.
-    servers: LiteMap<(Rc<str>, Rc<str>), KnownServer>,
+    servers: BTreeMap<(Rc<str>, Rc<str>), KnownServer>,
     /// The recent changes of primary, oldest first.
     failovers: VecDeque<Failover>,
     /// When our store is assumed to have caught up after startup or a reconnection. A change of

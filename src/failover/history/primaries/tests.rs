@@ -349,7 +349,7 @@ fn number_of_tracked_patroni_clusters_and_failover_records_is_bounded() {
     let keys = BTreeMap::from([("/service/new", key("a"))]);
     primaries.observe(&BTreeMap::new(), &[], moment, &FixedRecords::default());
     primaries.observe(&keys, &[], moment, &FixedRecords::default());
-    assert!(primaries.scopes.get("/service/new").is_some());
+    assert!(primaries.scopes.contains_key("/service/new"));
 }
 
 #[test]
