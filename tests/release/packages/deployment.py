@@ -49,7 +49,8 @@ class Deployment:
     def __init__(self, case: Case, hosts: list[Machine], folder: Path) -> None:
         self.case, self.folder = case, folder
         *self.members, self.outside = hosts
-        *self.servers, self.witness = self.members
+        # An appliance is not among the hosts.
+        self.servers, self.witness = self.members[:2], next(iter(self.members[2:]), None)
         self.writers: dict[str, Application] = {}
 
     def start_writers(self) -> None:

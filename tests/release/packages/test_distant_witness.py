@@ -28,6 +28,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 CASE = Case(13, "--os debian-13 --fast-failover --stall-failover --clients 10.0.4.0/24", at_once=True, witness="10.99.0.9")
 OUTER, PORT, ROUND_TRIP_MS = "198.51.100", 51820, 300
+PAGE = ROOT / "src/manual/distant-witness.md"
 
 
 @dataclass
@@ -40,8 +41,9 @@ class Router:
     def run(self, script: str) -> None:
         subprocess.run([*self.enter, "sh", "-ec", script], check=True)
 
-    def forward(self, port: int, host: Machine) -> str:
-        """Returns the endpoint."""
+    def forward(self, number: int, host: Machine) -> str:
+        """Forwards the `number`-th port after WireGuard's, and returns the endpoint."""
+        port = PORT + number
         self.run(f"nft add rule ip nat inward iif eth0 udp dport {port} dnat to {host.address}:{PORT}")
         return f"{self.address}:{port}"
 
@@ -80,31 +82,40 @@ def sites(engine, tmp_path: Path) -> Iterator[tuple[Deployment, Router, Router]]
         d.stop_writers()
 
 
-def set_up_tunnel(d: Deployment, endpoints: dict[str, str]) -> None:
-    """`endpoints` has the hosts to which a router forwards a port."""
+def create_keys(hosts: list[Machine]) -> dict[str, str]:
+    """Returns the values of the manual's placeholders."""
     keys = {}
-    for host in d.members:
+    for host in hosts:
         # Without the kernel's module, wg-quick uses wireguard-go.
         host.type("apt update && apt install --no-install-recommends wireguard-tools wireguard-go iproute2")
-        private = host.type("wg genkey").strip()
-        public = host.type(f"echo {private} | wg pubkey").strip()
-        endpoint = f"\nEndpoint = {endpoints[host.name]}" if host.name in endpoints else ""
-        keys |= {f"{host.name.upper()}_PRIVATE_KEY": private, f"{host.name.upper()}_PUBLIC_KEY": public + endpoint}
-    page = (ROOT / "src/manual/distant-witness.md").read_text()
-    of_server, of_witness = map(textwrap.dedent, re.findall(r"(?m)^ +\[Interface\]\n(?: +.*\n)+", page))
+        private = keys[f"{host.name.upper()}_PRIVATE_KEY"] = host.type("wg genkey").strip()
+        keys[f"{host.name.upper()}_PUBLIC_KEY"] = host.type(f"echo {private} | wg pubkey").strip()
+    return keys
+
+
+def start_tunnel(host: Machine, keys: dict[str, str]) -> None:
+    of_server, of_witness = map(textwrap.dedent, re.findall(r"(?m)^ +\[Interface\]\n(?: +.*\n)+", PAGE.read_text()))
+    text = of_witness if host.name == "witness" else of_server.replace(PG1, host.address).replace("PG1", host.name.upper())
+    host.write("/etc/wireguard/wg0.conf", re.sub(r"\w+_KEY", lambda found: keys[found[0]], text))
+    host.type("chmod 600 /etc/wireguard/wg0.conf && systemctl enable --now wg-quick@wg0")
+
+
+def set_up_tunnel(d: Deployment, endpoints: dict[str, str]) -> None:
+    """`endpoints` has the hosts to which a router forwards a port."""
+    keys = create_keys(d.members)
+    for name, endpoint in endpoints.items():
+        keys[f"{name.upper()}_PUBLIC_KEY"] += f"\nEndpoint = {endpoint}"
     for host in d.members:
-        text = of_witness if host is d.witness else of_server.replace(PG1, host.address).replace("PG1", host.name.upper())
-        host.write("/etc/wireguard/wg0.conf", re.sub(r"\w+_KEY", lambda found: keys[found[0]], text))
-        host.type("chmod 600 /etc/wireguard/wg0.conf && systemctl enable --now wg-quick@wg0")
+        start_tunnel(host, keys)
 
 
 @pytest.mark.parametrize("hidden", ["witness", "servers"])
 def test_tunnel_through_nat_arms_both_failovers_and_follows_a_new_address(sites, hidden: str, today: Path) -> None:
     d, office, home = sites
     if hidden == "witness":
-        set_up_tunnel(d, {it.name: office.forward(PORT + number, it) for number, it in enumerate(d.servers, 1)})
+        set_up_tunnel(d, {it.name: office.forward(number, it) for number, it in enumerate(d.servers, 1)})
     else:
-        set_up_tunnel(d, {"witness": home.forward(PORT, d.witness)})
+        set_up_tunnel(d, {"witness": home.forward(0, d.witness)})
     set_up(CASE, d.members, today, d.folder)
     primary, standby = d.await_redundancy()
     primary.type(f"yes {PASSWORD} | {recipe('Allowing connections')[0][0]}")
