@@ -3,11 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use super::env::Env;
 use super::error::{ConfigError, Place};
-use super::list::each;
-use super::section::Section;
-use super::{Bind, ClusterConfig, address, file, tls, variables};
+use super::schema::section::Section;
+use super::source::env::Env;
+use super::source::{file, variables};
+use super::values::list::each;
+use super::values::{address, tls};
+use super::{Bind, ClusterConfig};
 use crate::net::tls::TlsServerFiles;
 use crate::reactor;
 use crate::util::limits::SERVERS_MAX;

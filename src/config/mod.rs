@@ -2,13 +2,16 @@
 //! and typed. Nothing outside this module reads a file of the operator's, except that `net` reads
 //! certificates.
 //!
-//! Two dialects: Patroni's own YAML (`patroni`), so that a witness takes over
-//! from `patroni_raft_controller` with the file that is there, and our JSON
-//! (`json`) for many clusters and for settings that Patroni does not have.
+//! There are two formats: Patroni's own YAML, so that a witness can replace `patroni_raft_controller`,
+//! and our JSON, for many clusters and for settings that Patroni lacks.
 //!
-//! `keys` is the table of all keys. By it `json`, `patroni` and `variables` read what was written
-//! into one tree, `section`. Of that, `cluster`, `http`, `probe`, `notify` and `appliance` make the
-//! checked types. `load` decides which files are read.
+//! 1. `source` finds the files and environment variables, and `syntax` parses them.
+//! 2. `schema` has the table of all keys, and the tree of the values that were written.
+//! 3. `cluster`, `http`, `probe`, `notify` and `appliance` turn that tree into validated types, with the
+//!    parsers in `values`. `warnings` lists likely mistakes.
+//!
+//! `patroni` reads and edits Patroni's configuration, `reload` decides what a new configuration changes,
+//! and `remedy_commands` writes the commands that fit the way in which the witness was started.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -19,87 +22,53 @@ use pysyncobj::address::Address;
 use crate::util::logging::LogFormat;
 use crate::util::secret::Secret;
 
-mod action;
-mod address;
-mod addressing;
 pub mod appliance;
-mod card;
 mod cluster;
-mod clusters;
-mod demo;
-mod dialect;
-mod env;
 mod error;
-mod etcd3;
-mod etcd3_section;
-pub(crate) mod etcd_leftovers;
-mod file;
 mod http;
-mod json;
-mod keys;
-mod level;
-mod list;
-mod load;
-mod network;
-mod node;
 mod notify;
 mod patroni;
-mod patroni_directory;
-mod patroni_file;
-mod patroni_server;
-mod placement;
-mod port_reload;
 mod probe;
-mod raft_conflict;
 mod reload;
 mod remedy_commands;
-mod remote;
-mod salvage;
-mod scalar;
-mod section;
-mod service;
-mod setting;
-mod suggest;
+mod schema;
+mod source;
+mod syntax;
 #[cfg(test)]
 mod tests;
-mod timing;
-mod tls;
-mod update;
-mod value_lints;
-mod variables;
+mod values;
 mod warnings;
-mod wireguard;
-mod yaml;
 
-pub(crate) use action::ActionKind;
-pub use action::RemedyAction;
-pub use addressing::Addressing;
+pub use appliance::addressing::Addressing;
+pub use appliance::card::{BOOT, CONFIG_DIRECTORY};
+pub use appliance::update::UpdateConfig;
+pub use appliance::wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};
 pub use appliance::{ApplianceConfig, Ntp};
-pub use card::{BOOT, CONFIG_DIRECTORY};
-pub use demo::DEMO_CLUSTER;
-pub use env::Env;
+pub use cluster::etcd3::Etcd3Config;
+pub use cluster::placement::{PlacementConfig, VotePolicy, ZonePolicy};
+pub use cluster::timing::Timing;
 pub use error::{ConfigError, Place, shown};
-pub use etcd3::Etcd3Config;
-pub use etcd3_section::Etcd3Section;
-pub use file::{is_configuration, read_password};
 pub use http::{FormerPort, HttpConfig, file_token};
-pub use keys::PASSWORD_FILE;
-pub use load::{DEMO, appliance_alone, load, load_unwritten};
-pub use network::Subnet;
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
-pub use patroni_file::PatroniFile;
-pub use patroni_server::{PatroniAccess, PatroniServer};
-pub use placement::{PlacementConfig, VotePolicy, ZonePolicy};
-pub use port_reload::{PortChange, PortFiles, port_change};
+pub(crate) use patroni::etcd_leftovers;
+pub use patroni::etcd3_section::Etcd3Section;
+pub use patroni::migration::PatroniFile;
+pub use patroni::server::{PatroniAccess, PatroniServer};
 pub use probe::{LoginHost, ProbeConfig, SslMode};
+pub use reload::port::{PortChange, PortFiles, port_change};
 pub use reload::{ClusterChange, ReloadPlan, reload};
-pub use remote::{HttpUrl, endpoint};
-pub use suggest::nearest;
-pub use timing::Timing;
-pub use tls::TlsListener;
-pub use update::UpdateConfig;
-pub use variables::ON_A_BOARD;
-pub use wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};
+pub(crate) use remedy_commands::action::ActionKind;
+pub use remedy_commands::action::RemedyAction;
+pub use schema::keys::PASSWORD_FILE;
+pub use schema::suggest::nearest;
+pub use source::demo::DEMO_CLUSTER;
+pub use source::env::Env;
+pub use source::file::{is_configuration, read_password};
+pub use source::load::{DEMO, appliance_alone, load, load_unwritten};
+pub use source::variables::ON_A_BOARD;
+pub use values::network::Subnet;
+pub use values::remote::{HttpUrl, endpoint};
+pub use values::tls::TlsListener;
 
 pub use self::remedy_commands::{Commands, RemedyStep};
 

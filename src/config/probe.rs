@@ -8,12 +8,15 @@ use std::time::Duration;
 
 use pysyncobj::address::Address;
 
-use super::env::Env;
+use super::cluster;
 use super::error::{ConfigError, Located};
-use super::list::each;
-use super::network::Subnet;
-use super::section::Section;
-use super::{address, cluster, keys, tls, variables};
+use super::schema::keys;
+use super::schema::section::Section;
+use super::source::env::Env;
+use super::source::variables;
+use super::values::list::each;
+use super::values::network::Subnet;
+use super::values::{address, tls};
 use crate::net::tls::{CertificateCheck, TlsClient};
 use crate::util::limits::{NETWORKS_MAX, PROBE_TRIES_MAX, SECONDS_MAX};
 use crate::util::secret::Secret;

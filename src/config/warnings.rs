@@ -3,12 +3,13 @@
 
 use std::collections::HashSet;
 
-use super::address::{ip, is_loopback};
-use super::addressing::Addressing;
 use super::appliance::ApplianceConfig;
+use super::appliance::addressing::Addressing;
 use super::error::{Place, shown};
-use super::section::Section;
-use super::{Bootstrap, ClusterConfig, value_lints};
+use super::patroni::value_lints;
+use super::schema::section::Section;
+use super::values::address::{ip, is_loopback};
+use super::{Bootstrap, ClusterConfig};
 
 /// The password is the only key of the Raft traffic, and PySyncObj derives it with a fixed salt.
 const PASSWORD_BYTES_MIN: usize = 16;

@@ -1,6 +1,6 @@
 //! The clusters of this process. Each is one task: it starts the member, tries again where
 //! that fails, and runs it. Clusters come and go while the others run; which ones do is
-//! decided in `config/reload.rs`.
+//! decided in `config/reload/mod.rs`.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -9,7 +9,7 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::remote::HttpUrl;
+use super::values::remote::HttpUrl;
 use crate::net::Endpoint;
 use crate::net::tls::TlsClient;
 use crate::util::secret::Secret;

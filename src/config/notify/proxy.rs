@@ -3,12 +3,14 @@
 //! The conventional variables, such as `https_proxy`, have no effect. They are often set for a whole
 //! host, and would divert the requests to an internal Alertmanager.
 
-use crate::config::env::Env;
+use crate::config::Subnet;
 use crate::config::error::{ConfigError, Located};
-use crate::config::list::each;
-use crate::config::remote::{HttpUrl, remote};
-use crate::config::section::Section;
-use crate::config::{Subnet, address, file, variables};
+use crate::config::schema::section::Section;
+use crate::config::source::env::Env;
+use crate::config::source::{file, variables};
+use crate::config::values::address;
+use crate::config::values::list::each;
+use crate::config::values::remote::{HttpUrl, remote};
 use crate::net::Endpoint;
 use crate::net::http::HttpProxy;
 use crate::util::limits::NO_PROXY_MAX;

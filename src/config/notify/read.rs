@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use super::proxy::{self, ProxySettings};
 use super::{AFTER, Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};
-use crate::config::env::Env;
 use crate::config::error::{ConfigError, Located, Place};
-use crate::config::keys::{NOTIFY_HTTP, NOTIFY_PREFIX, NOTIFY_SMTP};
-use crate::config::remote::{HttpUrl, http_url, remote};
-use crate::config::section::Section;
-use crate::config::{file, tls, variables};
+use crate::config::schema::keys::{NOTIFY_HTTP, NOTIFY_PREFIX, NOTIFY_SMTP};
+use crate::config::schema::section::Section;
+use crate::config::source::env::Env;
+use crate::config::source::{file, variables};
+use crate::config::values::remote::{HttpUrl, http_url, remote};
+use crate::config::values::tls;
 use crate::net::Endpoint;
 use crate::net::tls::TlsClient;
 use crate::util::limits::{NOTIFY_TARGETS_MAX, SECONDS_MAX};

@@ -5,16 +5,18 @@
 
 use std::path::Path;
 
+use self::action::{ActionKind, RemedyAction};
 use self::process::NAME;
 pub use self::process::Process;
-use super::action::{ActionKind, RemedyAction};
-use super::env::Env;
-use super::file::CREDENTIALS;
-use super::keys::{PASSWORD, PASSWORD_FILE};
-use super::variables::{ON_A_BOARD, PATRONI_CONFIGURATION};
+use super::schema::keys::{PASSWORD, PASSWORD_FILE};
+use super::source::env::Env;
+use super::source::file::CREDENTIALS;
+use super::source::variables::{ON_A_BOARD, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Source};
 use crate::appliance::{host, remote};
 use crate::util::text::shell_word;
+
+pub(super) mod action;
 
 mod process;
 mod recover;

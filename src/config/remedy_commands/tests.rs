@@ -1,8 +1,9 @@
 //! The text of each command. `tests/integration/members/pasted.rs` runs the commands in a shell.
 
 use super::*;
+use crate::config::ConfigSource;
+use crate::config::load;
 use crate::config::tests::Folder;
-use crate::config::{ConfigSource, load};
 
 const RAFT: &str = "self_addr: 10.0.0.9:2222, partner_addrs: ['10.0.0.1:2222']";
 

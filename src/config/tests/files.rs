@@ -4,7 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::Folder;
-use crate::config::{ConfigSource, Env, Place, file, json, keys, load, read_password};
+use crate::config::schema::keys;
+use crate::config::source::file;
+use crate::config::syntax::json;
+use crate::config::{ConfigSource, Env, Place, load, read_password};
 use crate::util::limits;
 
 #[test]

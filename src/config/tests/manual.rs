@@ -1,8 +1,10 @@
 //! The manual names every key and variable that is accepted, and its examples work.
 
 use super::Folder;
-use crate::config::setting::names;
-use crate::config::{ConfigSource, Election, Env, Etcd3Section, keys, load, variables};
+use crate::config::schema::keys;
+use crate::config::schema::setting::names;
+use crate::config::source::variables;
+use crate::config::{ConfigSource, Election, Env, Etcd3Section, load};
 
 /// The words in backticks of the first column of the table of the manual whose head
 /// begins with `head`.

@@ -7,7 +7,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use super::node::{YamlKey, YamlNode};
+use super::schema::keys;
+use super::syntax::node::{YamlKey, YamlNode};
+use super::syntax::{json, yaml};
 use super::*;
 use crate::cli::check_config;
 use crate::util::limits;

@@ -3,10 +3,13 @@
 use std::net::IpAddr;
 
 use super::Folder;
-use crate::config::section::Section;
-use crate::config::setting::{Setting, ValueKind};
-use crate::config::{ConfigError, ConfigSource, Env, Ntp, Place};
-use crate::config::{json, keys, load, patroni, variables};
+use crate::config::patroni;
+use crate::config::schema::keys;
+use crate::config::schema::section::Section;
+use crate::config::schema::setting::{Setting, ValueKind};
+use crate::config::source::variables;
+use crate::config::syntax::json;
+use crate::config::{ConfigError, ConfigSource, Env, Ntp, Place, load};
 
 /// Each row with the keys of its object.
 fn rows(keys: &'static [Setting]) -> Vec<(&'static Setting, &'static [Setting])> {

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use super::canonical;
-use crate::config::{Place, yaml};
+use crate::config::Place;
+use crate::config::syntax::yaml;
 use crate::util::limits::{CONFIG_BYTES_MAX, CONFIG_DEPTH_MAX, CONFIG_VALUES_MAX};
 
 /// Returns the value of a document, or the error.

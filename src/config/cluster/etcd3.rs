@@ -1,0 +1,114 @@
+//! Where a cluster's store is served to Patroni's `etcd3:`, and to whom.
+
+use std::net::IpAddr;
+
+use pysyncobj::address::Address;
+use sha2::{Digest as _, Sha256};
+
+use crate::config::Bind;
+use crate::config::cluster;
+use crate::config::error::ConfigError;
+use crate::config::schema::section::Section;
+use crate::config::source::env::Env;
+use crate::config::values::{address, tls};
+use crate::net::tls::TlsServerFiles;
+use crate::util::secret::Secret;
+use crate::util::text::authority;
+
+/// Where the store is served.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Etcd3Config {
+    /// The address to listen on.
+    pub listen: Bind,
+    /// The same as clients know it.
+    pub url: String,
+    /// The name and password that clients must show.
+    pub login: Option<(String, Secret)>,
+    /// The certificate files, if the port uses TLS.
+    pub tls: Option<TlsServerFiles>,
+}
+
+impl Etcd3Config {
+    /// Checks and types the section `etcd3`. `self_addr` is the witness's own address.
+    pub(in crate::config) fn read(
+        etcd3: &Section,
+        self_addr: &Address,
+        env: &Env,
+    ) -> Result<Self, ConfigError> {
+        let remedy = "set the address at which the local Patroni connects, usually 127.0.0.1:2379";
+        let listen = etcd3.required("listen", remedy)?;
+        let bind = address::bind(listen)?;
+        if let Some(empty) = etcd3.text("password").filter(|it| it.value.is_empty()) {
+            return Err(empty
+                .place
+                .refuse("the password is empty; set the password of the etcd3 user"));
+        }
+        let login = match (etcd3.text("user"), cluster::password(etcd3, env)?) {
+            (None, None) => None,
+            (Some(user), Some(password)) => Some((user.value.clone(), password)),
+            (Some(_), None) => {
+                return Err(
+                    etcd3.missing("password_file", "user is set, so a password is required")
+                );
+            }
+            (None, Some(_)) => {
+                return Err(etcd3.missing("user", "a password is set, so user is required"));
+            }
+        };
+        let tls = tls::server(etcd3)?;
+        let config = Self {
+            url: url(&bind, self_addr, tls.is_some()),
+            listen: bind.clone(),
+            login,
+            tls,
+        };
+        if config.is_open() && !bind.is_loopback() {
+            return Err(listen.place.refuse(format!(
+                "{bind} is reachable from the network without authentication, so anyone could \
+                 write to the DCS; set user and password_file, or listen on 127.0.0.1"
+            )));
+        }
+        Ok(config)
+    }
+
+    /// Returns `true` if a client needs neither a password nor a certificate.
+    pub fn is_open(&self) -> bool {
+        let tls = self.tls.as_ref();
+        self.login.is_none() && tls.is_none_or(|it| it.client_ca_file.is_none())
+    }
+
+    /// Returns the settings that only a restart of the cluster can change. A reload replaces the
+    /// certificates of a running listener.
+    pub(in crate::config) fn fixed_settings(&self) -> impl PartialEq {
+        (&self.listen, &self.url, &self.login)
+    }
+
+    /// Whether it is reached wherever the member at `self_addr` is.
+    pub fn is_shared(&self, self_addr: &Address) -> bool {
+        !self.listen.is_loopback() || address::is_loopback(self_addr.host())
+    }
+
+    /// A number that is equal among the members of a group that accept the same user and password.
+    /// It is short and depends on the group's `password`, so that it betrays neither.
+    pub fn login_digest(&self, password: Option<&Secret>) -> u16 {
+        let mut digest = Sha256::new_with_prefix(password.map_or(&[][..], Secret::expose));
+        if let Some((user, password)) = &self.login {
+            for part in [b"\0", user.as_bytes(), b"\0", password.expose()] {
+                digest.update(part);
+            }
+        }
+        let [first, second, ..]: [u8; 32] = digest.finalize().into();
+        u16::from_be_bytes([first, second])
+    }
+}
+
+/// The URL for clients; of all addresses, that of the witness.
+fn url(bind: &Bind, self_addr: &Address, is_tls: bool) -> String {
+    let ip: Option<IpAddr> = bind.host.parse().ok();
+    let host = match ip {
+        Some(ip) if ip.is_unspecified() => self_addr.host(),
+        _ => &bind.host,
+    };
+    let scheme = if is_tls { "https" } else { "http" };
+    format!("{scheme}://{}", authority(host, bind.port))
+}

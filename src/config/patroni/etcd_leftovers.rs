@@ -1,0 +1,52 @@
+//! Finds settings in Patroni's configuration that are left over from etcd and keep Patroni from
+//! using pg-witness.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use crate::config::PatroniFile;
+use crate::config::error::Place;
+use crate::config::syntax::node::{YamlKey, YamlNode};
+
+const V2_SECTION: &str = "Patroni prefers this section to etcd3 and raft, and pg-witness does not \
+                          serve etcd's v2 API; remove the section, and restart Patroni";
+
+/// Returns a warning for each leftover among the sections of Patroni's configuration.
+pub(in crate::config) fn warnings(
+    sections: &BTreeMap<YamlKey, YamlNode>,
+    place: &Place,
+) -> Vec<String> {
+    let v2 = sections.get(&YamlKey::text("etcd"));
+    let v2 = v2.map(|_| format!("{}: {V2_SECTION}", place.key("etcd")));
+    v2.into_iter().collect()
+}
+
+/// Returns the warnings for a file that need not be a valid configuration of pg-witness, such as that
+/// of a Patroni without a section `raft`. Returns none if the file cannot be parsed.
+pub fn warnings_of_file(path: &Path) -> Vec<String> {
+    let place = Place::top(path.display().to_string());
+    let patroni = PatroniFile::read_any(path);
+    patroni.map_or_else(|_| Vec::new(), |it| warnings(it.sections(), &place))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::patroni;
+    use crate::config::syntax::yaml;
+
+    #[test]
+    fn a_leftover_is_named_by_its_key() {
+        for (text, keys) in [
+            ("etcd3: {hosts: a, protocol: https}", &[][..]),
+            ("etcd: {url: 'https://u:secret@a'}\netcd3:", &["etcd"]),
+        ] {
+            let place = Place::top("patroni.yml");
+            let sections = patroni::sections(yaml::parse(text, &place).unwrap(), &place).unwrap();
+            let warnings = warnings(&sections, &place);
+            let named = warnings.iter().filter_map(|it| it.split(": ").nth(1));
+            assert_eq!(named.collect::<Vec<_>>(), keys, "{text}");
+            assert!(!warnings.concat().contains("secret"));
+        }
+    }
+}

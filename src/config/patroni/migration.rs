@@ -1,0 +1,545 @@
+//! Patroni's own file, as `pg-witness migrate` changes it: the section `etcd3` comes or goes,
+//! and every other byte stays. Patroni takes the first store in the order of the alphabet, so
+//! `etcd3` counts where `raft` stands beside it, and `raft` counts again without it.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::path::{Path, PathBuf};
+
+use super::directory;
+use crate::config::error::{ConfigError, Place, shown};
+use crate::config::patroni;
+use crate::config::source::file;
+use crate::config::syntax::node::{YamlKey, YamlNode};
+use crate::config::syntax::yaml;
+use crate::config::{Bind, Etcd3Section};
+use crate::util::secret::Secret;
+
+/// The stores, besides `etcd3`, that Patroni prefers to `raft`.
+const PREFERRED: [&str; 4] = ["consul", "etcd", "exhibitor", "kubernetes"];
+
+/// The keys by which a section `etcd3` names its servers.
+const SERVER_KEYS: [&str; 7] = [
+    "host",
+    "hosts",
+    "url",
+    "proxy",
+    "srv",
+    "srv_domain",
+    "discovery_srv",
+];
+
+/// The port of a server that is named without one.
+const ETCD_PORT: u16 = 2379;
+
+/// Patroni's file, or its directory of files.
+pub struct PatroniFile {
+    place: Place,
+    is_directory: bool,
+    parts: Vec<Part>,
+    sections: BTreeMap<YamlKey, YamlNode>,
+}
+
+/// One file of the configuration.
+#[derive(Clone)]
+struct Part {
+    path: PathBuf,
+    place: Place,
+    text: String,
+    is_changed: bool,
+    /// Whether every account has access to the file.
+    is_public: bool,
+}
+
+impl PatroniFile {
+    /// Reads the file, or the files of the directory.
+    ///
+    /// # Errors
+    /// It is no file of Patroni's, or names a store that counts before `raft`.
+    pub fn read(path: &Path) -> Result<Self, ConfigError> {
+        let patroni = Self::read_any(path)?;
+        if let Some(other) = PREFERRED.iter().find(|name| has(&patroni.sections, name)) {
+            let why = "Patroni uses the DCS in this section instead of raft; remove the section if it \
+                 is obsolete";
+            return Err(patroni.place.key(other).refuse(why));
+        }
+        Ok(patroni)
+    }
+
+    /// Reads the configuration, whichever store it names.
+    pub(super) fn read_any(path: &Path) -> Result<Self, ConfigError> {
+        let mut parts = Vec::new();
+        for path in directory::files(path)? {
+            let file = file::read(&path)?;
+            parts.push(Part {
+                path,
+                place: file.place,
+                text: file.text.as_str().into(),
+                is_changed: false,
+                is_public: file.mode & file::USED_BY_ALL != 0,
+            });
+        }
+        Self::of_parts(Place::top(path.display().to_string()), path.is_dir(), parts)
+    }
+
+    fn of_parts(place: Place, is_directory: bool, parts: Vec<Part>) -> Result<Self, ConfigError> {
+        let mut sections = BTreeMap::new();
+        for part in &parts {
+            let document = yaml::parse(&part.text, &part.place)?;
+            if is_directory {
+                directory::merge(&mut sections, document, &part.place)?;
+            } else {
+                sections = patroni::sections(document, &part.place)?;
+            }
+        }
+        Ok(Self {
+            place,
+            is_directory,
+            parts,
+            sections,
+        })
+    }
+
+    /// Returns the sections, merged if there are several files.
+    pub(in crate::config) const fn sections(&self) -> &BTreeMap<YamlKey, YamlNode> {
+        &self.sections
+    }
+
+    /// Whether Patroni uses `etcd3` from its next start on.
+    pub fn has_etcd3(&self) -> bool {
+        has(&self.sections, "etcd3")
+    }
+
+    /// Returns `raft.self_addr`.
+    pub(super) fn raft_address(&self) -> Option<&str> {
+        let raft = self.sections.get(&YamlKey::text("raft"))?;
+        raft.get("self_addr")?.as_str()
+    }
+
+    /// Returns the comments that precede the first section of each file.
+    pub fn header(&self) -> impl Iterator<Item = &str> {
+        self.parts.iter().flat_map(|part| {
+            let lines = part.text.lines().map(str::trim);
+            let lines = lines.filter(|line| !matches!(*line, "" | "---"));
+            lines
+                .map_while(|line| line.strip_prefix('#'))
+                .map(str::trim)
+        })
+    }
+
+    /// Where Patroni's REST API is, as `host:port`.
+    pub fn rest_api(&self) -> Option<&str> {
+        let api = self.sections.get(&YamlKey::text("restapi"))?;
+        let address = |key| api.get(key)?.as_str();
+        address("connect_address").or_else(|| address("listen"))
+    }
+
+    /// Refuses a section `etcd3` that does not lead to pg-witness, which listens at `listen`.
+    ///
+    /// # Errors
+    /// It names no server, or one of which `is_ours` does not hold.
+    pub fn check_etcd3(
+        &self,
+        listen: &Bind,
+        is_ours: impl Fn(&Bind) -> bool,
+    ) -> Result<(), ConfigError> {
+        let Some(section) = self.sections.get(&YamlKey::text("etcd3")) else {
+            return Ok(());
+        };
+        let servers = servers(section);
+        let others = servers.iter().filter(|server| !is_ours(server));
+        let others: Vec<String> = others.map(|other| shown(&other.to_string())).collect();
+        let named = match (servers.is_empty(), others.is_empty()) {
+            (true, _) => "no server".into(),
+            (false, true) => return Ok(()),
+            (false, false) => others.join(", "),
+        };
+        Err(self.place.key("etcd3").refuse(format!(
+            "lists {named}, but pg-witness on this server listens on {listen}. Patroni uses this \
+             section instead of raft; correct it, or remove it if it is obsolete"
+        )))
+    }
+
+    /// Verifies that Patroni will use TLS exactly if the store does.
+    ///
+    /// # Errors
+    /// The section `etcd3` disagrees with the store, or is missing although the store uses TLS.
+    pub fn check_tls(&self, store_uses_tls: bool) -> Result<(), ConfigError> {
+        let section = self.sections.get(&YamlKey::text("etcd3"));
+        let place = self.place.key("etcd3");
+        match (section.and_then(tls_key), store_uses_tls) {
+            (Some(key), false) => Err(place.key(key).refuse(
+                "Patroni connects with TLS, and pg-witness on this server has no certificate; set \
+                 etcd3.cert_file and key_file in its configuration, or use http here",
+            )),
+            (None, true) => Err(place.refuse(
+                "pg-witness on this server uses TLS; write this section with hosts, protocol: https \
+                 and cacert",
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns `etcd3.username` and `password`, unless Patroni ignores them because of a URL.
+    pub fn etcd3_login(&self) -> Option<(String, Secret)> {
+        let section = self.sections.get(&YamlKey::text("etcd3"))?;
+        let text = |key| section.get(key)?.as_str().filter(|it| !it.is_empty());
+        let login = (text("username")?.into(), Secret::new(text("password")?)?);
+        text("url").or(text("proxy")).is_none().then_some(login)
+    }
+
+    /// Returns a warning if every account can read the file that contains `etcd3.password`.
+    pub fn etcd3_exposure(&self) -> Option<String> {
+        let mut public = self.parts.iter().filter(|part| part.is_public);
+        public.find_map(|part| {
+            let sections = sections(&part.text, &part.place).ok()?;
+            sections.get(&YamlKey::text("etcd3"))?.get("password")?;
+            Some(format!(
+                "All users can read the etcd3 password in {}.\nTo restrict access, run: {}",
+                part.place,
+                file::commands_to_hide(&part.path)
+            ))
+        })
+    }
+
+    /// Returns `etcd3.cert`, the file of Patroni's client certificate.
+    pub fn etcd3_certificate(&self) -> Option<&Path> {
+        let section = self.sections.get(&YamlKey::text("etcd3"))?;
+        section.get("cert")?.as_str().map(Path::new)
+    }
+
+    /// Returns `true` if the section `etcd3` names a server with this port.
+    pub fn uses_etcd3_port(&self, port: u16) -> bool {
+        let section = self.sections.get(&YamlKey::text("etcd3"));
+        section.is_some_and(|it| servers(it).iter().any(|server| server.port == port))
+    }
+
+    /// Returns `true` if Patroni's REST API uses TLS.
+    pub fn rest_api_uses_tls(&self) -> bool {
+        let api = self.sections.get(&YamlKey::text("restapi"));
+        api.and_then(|it| it.get("certfile")?.as_str()).is_some()
+    }
+
+    /// Returns the configuration with this section `etcd3` in place of any other. In a directory, it
+    /// goes into the last file that can take it; with a password, preferably a private one. Nothing
+    /// is written.
+    ///
+    /// # Errors
+    /// The file is written in a way to which nothing can be added.
+    pub fn with_etcd3(&self, new: &Etcd3Section) -> Result<Self, ConfigError> {
+        let entry = |key, value: &str| (YamlKey::text(key), YamlNode::text(value));
+        let mut keys = BTreeMap::from([entry("hosts", &new.address)]);
+        if let Some((user, password)) = &new.login {
+            let password = String::from_utf8_lossy(password.expose());
+            keys.extend([entry("username", user), entry("password", &password)]);
+        }
+        let etcd3 = YamlNode::Map(keys);
+        let mut parts = self.without_etcd3(&new.address)?.parts;
+        let mut candidates: Vec<_> = parts.iter_mut().rev().collect();
+        candidates.sort_by_key(|part| part.is_public && new.login.is_some());
+        for part in candidates {
+            let line_end = if part.text.ends_with('\n') { "" } else { "\n" };
+            let text = format!("{}{line_end}{}", part.text, section(new));
+            if part.edit(text, Some(&etcd3)) {
+                break;
+            }
+        }
+        self.changed(parts, Some(&etcd3))
+    }
+
+    /// Returns the configuration without its section `etcd3`: that of [`Self::with_etcd3`] is
+    /// removed, one of the operator's becomes a comment. Nothing is written.
+    ///
+    /// # Errors
+    /// The section does not have its lines to itself.
+    pub fn without_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
+        let generated = section(&Etcd3Section {
+            address: address.into(),
+            login: self.etcd3_login(),
+        });
+        let mut parts = self.parts.clone();
+        for part in &mut parts {
+            let commented = etcd3_as_comment(&part.text);
+            // Patroni rejects a file that has only comments.
+            let emptied = format!("{commented}\n{{}}\n");
+            let removed = part.text.replacen(&generated, "", 1);
+            for text in [removed, commented, emptied] {
+                if part.edit(text, None) {
+                    break;
+                }
+            }
+        }
+        self.changed(parts, None)
+    }
+
+    /// Returns the configuration of the edited files, if its section `etcd3` is the expected one.
+    fn changed(&self, parts: Vec<Part>, etcd3: Option<&YamlNode>) -> Result<Self, ConfigError> {
+        let changed = Self::of_parts(self.place.clone(), self.is_directory, parts)?;
+        if changed.sections.get(&YamlKey::text("etcd3")) == etcd3 {
+            return Ok(changed);
+        }
+        Err(self.place.refuse(
+            "this file cannot be changed automatically; begin each section at the start of a line, \
+             without braces around them all, and end it with neither a block scalar (|) nor an end \
+             marker (...)",
+        ))
+    }
+
+    /// Returns the files that [`Self::write`] replaces.
+    pub fn changed_files(&self) -> impl Iterator<Item = &Path> {
+        let changed = self.parts.iter().filter(|part| part.is_changed);
+        changed.map(|part| part.path.as_path())
+    }
+
+    /// Writes the files that have changed.
+    ///
+    /// # Errors
+    /// One of them cannot be written.
+    pub fn write(&self) -> Result<(), ConfigError> {
+        for part in self.parts.iter().filter(|part| part.is_changed) {
+            replace(&part.path, &part.text)
+                .map_err(|error| part.place.refuse(format!("cannot be written: {error}")))?;
+        }
+        Ok(())
+    }
+}
+
+impl Part {
+    /// Takes `text` and returns `true` if it has this section `etcd3`, and changes no other.
+    fn edit(&mut self, text: String, etcd3: Option<&YamlNode>) -> bool {
+        let parsed = (
+            sections(&self.text, &self.place),
+            sections(&text, &self.place),
+        );
+        let (Ok(mut before), Ok(mut after)) = parsed else {
+            return false;
+        };
+        let key = YamlKey::text("etcd3");
+        before.remove(&key);
+        let is_expected = after.remove(&key).as_ref() == etcd3 && before == after;
+        if is_expected {
+            self.is_changed |= text != self.text;
+            self.text = text;
+        }
+        is_expected
+    }
+}
+
+/// The servers that a section `etcd3` names.
+fn servers(section: &YamlNode) -> Vec<Bind> {
+    let value = |key| section.get(key);
+    let port = match value("port") {
+        Some(YamlNode::Int(Some(port))) => u16::try_from(*port).unwrap_or(ETCD_PORT),
+        _ => ETCD_PORT,
+    };
+    let mut servers = Vec::new();
+    for named in SERVER_KEYS.into_iter().filter_map(value) {
+        let list = match named {
+            YamlNode::List(list) => list.as_slice(),
+            one => std::slice::from_ref(one),
+        };
+        for text in list.iter().filter_map(YamlNode::as_str) {
+            // A URL may hold a password, which must not be shown.
+            let text = text.rsplit('@').next().unwrap_or_default();
+            servers.extend(text.split(',').map(|one| server(one.trim(), port)));
+        }
+    }
+    servers
+}
+
+/// Host and port of `host`, `host:port` or a URL.
+fn server(text: &str, default_port: u16) -> Bind {
+    let text = text.split_once("://").map_or(text, |(_, rest)| rest);
+    let text = text.split_once('/').map_or(text, |(server, _)| server);
+    let (host, port) = text
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+        .unwrap_or((text, default_port));
+    let host = host.trim_matches(['[', ']']).into();
+    Bind { host, port }
+}
+
+/// The text with `#` before each line of the section `etcd3`.
+fn etcd3_as_comment(text: &str) -> String {
+    let (mut changed, mut is_inside) = (String::new(), false);
+    for line in text.split_inclusive('\n') {
+        if !line.starts_with([' ', '#', '\r', '\n']) {
+            is_inside = line.starts_with("etcd3:");
+        }
+        if is_inside && !line.starts_with(['#', '\r', '\n']) {
+            changed += "# ";
+        }
+        changed += line;
+    }
+    changed
+}
+
+fn has(sections: &BTreeMap<YamlKey, YamlNode>, name: &str) -> bool {
+    sections.contains_key(&YamlKey::text(name))
+}
+
+fn section(etcd3: &Etcd3Section) -> String {
+    format!(
+        "\n# Added by pg-witness migrate. Without this section Patroni uses raft again.\n{}\n",
+        etcd3.yaml()
+    )
+}
+
+fn sections(text: &str, place: &Place) -> Result<BTreeMap<YamlKey, YamlNode>, ConfigError> {
+    patroni::sections(yaml::parse(text, place)?, place)
+}
+
+/// Replaces the text of a file at once, so that it is never half of it. Owner and permissions
+/// stay.
+fn replace(path: &Path, text: &str) -> io::Result<()> {
+    let path = fs::canonicalize(path)?;
+    let before = fs::metadata(&path)?;
+    let fresh = path.with_added_extension("new");
+    // Another account must not open the file before it has its permissions.
+    let mut options = File::options();
+    options.write(true).create(true).truncate(true).mode(0o600);
+    let mut file = options.open(&fresh)?;
+    file.set_permissions(fs::Permissions::from_mode(before.mode()))?;
+    chown(&fresh, Some(before.uid()), Some(before.gid()))?;
+    file.write_all(text.as_bytes())?;
+    file.sync_all()?;
+    fs::rename(&fresh, &path)
+}
+
+/// Returns the key of a section `etcd3` that selects TLS. As in Patroni, the scheme of `proxy` or `url`
+/// overrides `protocol`.
+fn tls_key(etcd3: &YamlNode) -> Option<&'static str> {
+    let text = |key| Some((key, etcd3.get(key)?.as_str()?));
+    let (key, value) = ["proxy", "url", "protocol"].into_iter().find_map(text)?;
+    (value == "https" || value.starts_with("https://")).then_some(key)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ADDRESS: &str = "127.0.0.1:2379";
+    const TEXT: &str = "scope: orders # \u{e9}\nrestapi: {listen: '0.0.0.0:8008'}\nraft:\n  \
+                        self_addr: 10.0.0.1:2222\n  password: 'a: b'\n";
+
+    fn file(text: &str) -> (tempfile::TempDir, Result<PatroniFile, ConfigError>) {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("patroni.yml");
+        fs::write(&path, text).unwrap();
+        fs::set_permissions(&path, fs::Permissions::from_mode(0o640)).unwrap();
+        let read = PatroniFile::read(&path);
+        (folder, read)
+    }
+
+    #[test]
+    fn a_section_comes_and_goes_and_the_rest_stays() {
+        for text in [TEXT, TEXT.trim_end()] {
+            let (folder, read) = file(text);
+            let patroni = read.unwrap();
+            let path = folder.path().join("patroni.yml");
+            assert_eq!(patroni.rest_api(), Some("0.0.0.0:8008"));
+            assert!(!patroni.has_etcd3());
+            patroni
+                .with_etcd3(&Etcd3Section::new("1234"))
+                .unwrap()
+                .write()
+                .unwrap();
+            let written = fs::read_to_string(&path).unwrap();
+            assert!(written.starts_with(TEXT) && written.ends_with("password: \"1234\"\n"));
+            assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
+
+            let patroni = PatroniFile::read(&path).unwrap();
+            assert!(patroni.has_etcd3());
+            patroni.without_etcd3(ADDRESS).unwrap().write().unwrap();
+            assert_eq!(fs::read_to_string(&path).unwrap(), TEXT);
+        }
+    }
+
+    #[test]
+    fn a_section_of_the_operator_becomes_a_comment() {
+        let text = format!("etcd3:\n  hosts: {ADDRESS}\n\n  protocol: http\n# Ours\n{TEXT}");
+        let changed = file(&text).1.unwrap().without_etcd3(ADDRESS).unwrap();
+        assert_eq!(
+            changed.parts[0].text,
+            format!("# etcd3:\n#   hosts: {ADDRESS}\n\n#   protocol: http\n# Ours\n{TEXT}")
+        );
+    }
+
+    #[test]
+    fn a_directory_gets_the_section_in_one_file_and_loses_it_in_all() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = |name: &str| folder.path().join(name);
+        let text = |name| fs::read_to_string(path(name)).unwrap();
+        let read = || PatroniFile::read(folder.path()).unwrap();
+        fs::write(path("1.yml"), TEXT).unwrap();
+        fs::write(path("2.yml"), "restapi: {listen: 'a:1'}\n").unwrap();
+        fs::write(path("3.yml"), "{name: pg1}").unwrap();
+        assert_eq!(read().rest_api(), Some("a:1"));
+
+        let changed = read().with_etcd3(&Etcd3Section::new("1234")).unwrap();
+        assert_eq!(changed.changed_files().collect::<Vec<_>>(), [path("2.yml")]);
+        changed.write().unwrap();
+        assert!(read().has_etcd3());
+
+        fs::write(path("4.yml"), "etcd3:\n  protocol: http\n").unwrap();
+        read().without_etcd3(ADDRESS).unwrap().write().unwrap();
+        assert!(!read().has_etcd3());
+        assert_eq!(text("1.yml"), TEXT);
+        assert_eq!(text("2.yml"), "restapi: {listen: 'a:1'}\n");
+        assert_eq!(text("4.yml"), "# etcd3:\n#   protocol: http\n\n{}\n");
+    }
+
+    #[test]
+    fn password_goes_into_a_private_file_or_causes_a_warning() {
+        let (directory, _) = file(TEXT);
+        let path = |name| directory.path().join(name);
+        fs::write(path("tags.yml"), "tags: {}\n").unwrap();
+        for (public, is_exposed) in [("tags.yml", false), ("patroni.yml", true)] {
+            fs::set_permissions(path(public), fs::Permissions::from_mode(0o644)).unwrap();
+            let patroni = PatroniFile::read(directory.path()).unwrap();
+            let changed = patroni.with_etcd3(&Etcd3Section::new("1234")).unwrap();
+            assert_eq!(changed.etcd3_exposure().is_some(), is_exposed);
+        }
+    }
+
+    #[test]
+    fn patroni_and_the_store_must_agree_on_tls() {
+        for (etcd3, uses_tls) in [
+            ("", false),
+            ("etcd3: {url: 'http://a', protocol: https}", false),
+            ("etcd3: {hosts: a, protocol: https}", true),
+            ("etcd3: {proxy: 'https://u:secret@a'}", true),
+        ] {
+            let patroni = file(&format!("{TEXT}{etcd3}\n")).1.unwrap();
+            assert!(patroni.check_tls(uses_tls).is_ok(), "{etcd3}");
+            let error = patroni.check_tls(!uses_tls).unwrap_err().to_string();
+            assert!(
+                error.contains(" TLS") && !error.contains("secret"),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_changed_is_left_with_the_remedy() {
+        let (folder, read) = file("{raft: {self_addr: '10.0.0.1:2222'}}\n");
+        let error = read
+            .unwrap()
+            .with_etcd3(&Etcd3Section::new("1234"))
+            .err()
+            .unwrap();
+        assert!(error.to_string().contains("without braces"), "{error}");
+        let path = folder.path().join("patroni.yml");
+        assert!(!fs::read_to_string(path).unwrap().contains("etcd3"));
+
+        let error = file(&format!("{TEXT}etcd:\n  host: a\n")).1.err().unwrap();
+        assert!(
+            error
+                .to_string()
+                .contains("patroni.yml: etcd: Patroni uses the DCS"),
+            "{error}"
+        );
+    }
+}

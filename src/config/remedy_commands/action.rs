@@ -1,0 +1,70 @@
+//! The command in a remedy, as data: what it is, when it helps, and what it costs. Ours are made by
+//! [`Commands`](crate::config::Commands), and Patroni's by `failover::Patronictl`.
+
+use serde::Serialize;
+
+/// One command that a remedy offers.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct RemedyAction {
+    /// Which: `adopt`, `reset`, `recover`, `raft add`, `raft remove`, `patronictl resume`,
+    /// `patronictl edit-config`, `patronictl failover` or `patronictl remove`.
+    pub name: &'static str,
+    /// What it is about: a cluster, and a setting if it changes one; or the member that is asked, and
+    /// the one that is added or removed.
+    pub arguments: Vec<String>,
+    /// What is pasted.
+    pub command: String,
+    /// When it helps: a sentence.
+    pub helps: &'static str,
+    /// What it costs: a sentence.
+    pub costs: &'static str,
+}
+
+/// A kind of command: its name, when it helps, and what it costs.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct ActionKind(pub(crate) [&'static str; 3]);
+
+impl ActionKind {
+    pub(super) const ADOPT: Self = Self([
+        "adopt",
+        "This pg-witness has lost its state, and a data node is permanently lost.",
+        "DCS writes that the surviving node lacks are lost. If it is a standby, it may be promoted although it lacks commits.",
+    ]);
+    pub(super) const RESET: Self = Self([
+        "reset",
+        "The state of this pg-witness conflicts with that of the data nodes, which takes precedence.",
+        "This pg-witness has no vote until the others commit an entry without it. If no member keeps its state, any server can be promoted, so start Patroni on the primary first.",
+    ]);
+    pub(super) const RECOVER: Self = Self([
+        "recover",
+        "Too few members are left, with their state and their address, to form a quorum.",
+        "This command changes nothing. With --accept-loss, commits that the server lacks are lost, and so are DCS writes that no reachable member has.",
+    ]);
+    pub(super) const ADD: Self = Self([
+        "raft add",
+        "A running member is missing from the Raft group.",
+        "A quorum may then need one more member.",
+    ]);
+    pub(super) const REMOVE: Self = Self([
+        "raft remove",
+        "A member is permanently lost, or must not vote.",
+        "That member has no vote until it is added again.",
+    ]);
+
+    pub(in crate::config) fn name(self) -> &'static str {
+        let Self([name, ..]) = self;
+        name
+    }
+
+    pub(crate) fn action(self, arguments: &[&str], command: String) -> RemedyAction {
+        let Self([name, helps, costs]) = self;
+        RemedyAction {
+            name,
+            arguments: arguments.iter().map(|word| (*word).into()).collect(),
+            command,
+            helps,
+            costs,
+        }
+    }
+}
