@@ -12,7 +12,7 @@ from .common import ROOT, Fault, Target, registry_remapped, run, target_dir
 from .sysroot import ensure
 
 #: Largest size of a program, with the larger std that rustup installs too. It is in
-#: `src/manual/promises.md`.
+#: `src/manual/guarantees.md`.
 BYTES_MAX = 5_000_000
 
 #: The packages that make a program: the witness alone, and the one of cards, which is PID 1 too.

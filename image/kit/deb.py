@@ -99,6 +99,8 @@ def lay(root, program, version, licences, debian_changelog):
         place(root / "usr/share/pg-witness/monitoring" / file.name, file.read_bytes())
     for name, page in manual.pages(version).items():
         place(root / f"usr/share/man/man{name[-1]}/{name}.gz", compressed(page.encode()))
+    for alias, name in manual.aliases().items():
+        (root / f"usr/share/man/man7/{alias}.gz").symlink_to(f"{name}.gz")
     for path, script in COMPLETIONS.items():
         place(root / "usr/share" / path, script.encode())
     place(root / f"{doc}/copyright", copyright_of((ROOT / "LICENSE").read_text()).encode())
@@ -146,12 +148,13 @@ def write(path, data, mode=0o644):
 
 
 def installed_kib(root):
-    return sum((path.stat().st_size + 1023) // 1024 for path in root.rglob("*") if path.is_file())
+    return sum((path.stat().st_size + 1023) // 1024 for path in root.rglob("*")
+               if path.is_file() and not path.is_symlink())
 
 
 def md5sums(root):
     """What dpkg compares installed files with; no conffiles."""
     files = (p for p in sorted(root.rglob("*"))
-             if p.is_file() and p.relative_to(root).parts[0] not in ("DEBIAN", "etc"))
+             if p.is_file() and not p.is_symlink() and p.relative_to(root).parts[0] not in ("DEBIAN", "etc"))
     return "".join(f"{hashlib.md5(p.read_bytes()).hexdigest()}  {p.relative_to(root)}\n"
                    for p in files)

@@ -24,6 +24,12 @@ def pages(version):
     return made
 
 
+def aliases() -> dict[str, str]:
+    """Returns the file name of each alias in section 7, with that of its page."""
+    rows = (line.split() for line in (ROOT / "src/manual/aliases.txt").read_text().splitlines())
+    return {f"pg-witness-{alias}.7": f"pg-witness-{topic}.7" for alias, topic, *_ in rows}
+
+
 def place(topic):
     return PLACES.get(topic, (f"pg-witness-{topic}", 7))
 

@@ -60,7 +60,7 @@ def stage(root: Path, program: bytes, version: str, licences: str, epoch: int) -
     # RPM systems disable a new service unless a preset enables it.
     deb.place(root / "usr/lib/systemd/system-preset/50-pg-witness.preset", b"enable pg-witness.service\n")
     for path in root.rglob("*"):
-        os.utime(path, (epoch, epoch))
+        os.utime(path, (epoch, epoch), follow_symlinks=False)
 
 
 def spec(version: str, epoch: int) -> str:

@@ -291,7 +291,7 @@ pub const COMMANDS: &[CliCommand] = &[
              The commands need the operator's key, but no quorum.",
             "configure reboots the appliance, and confirms the new configuration when the appliance \
              answers again. Without that confirmation, the appliance restores the previous one. \
-             See pg-witness help card-remote.",
+             See pg-witness help appliance-updates.",
         ],
         options: &[
             OPERATOR_KEY,
@@ -330,7 +330,7 @@ pub const COMMANDS: &[CliCommand] = &[
             "HOST is an IP address or a host name; that of the witness can have a Raft port. The \
              command creates the directory CLUSTER with the files for pg-witness, Patroni and \
              HAProxy, and an install script for each host. The files contain random passwords, \
-             which are not printed. Nothing is overwritten. pg-witness help from-scratch explains \
+             which are not printed. Nothing is overwritten. pg-witness help getting-started explains \
              the settings.",
         ],
         options: &[
@@ -374,7 +374,7 @@ pub const COMMANDS: &[CliCommand] = &[
              prolong the outage. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
             "The command does nothing unless Patroni responds, holds the leader key, and is not \
              paused. It runs psql as Patroni's superuser over the Unix socket, and fails after 60 s. \
-             See pg-witness help upgrading.",
+             See pg-witness help maintenance.",
         ],
         options: &[],
         exit_codes: &[],

@@ -50,10 +50,17 @@ pub fn overview() -> String {
 
 const EXAMPLES: &str = "
 examples:
-    pg-witness check-config /etc/patroni/patroni.yml
-    pg-witness run /etc/patroni/patroni.yml
-    pg-witness status --help
+    pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9
+    pg-witness status
+    pg-witness help getting-started
 ";
+
+/// Returns a topic of the manual, after the help of any command with the same name.
+pub fn topic(topic: manual::Topic) -> String {
+    let namesake = COMMANDS.iter().find(|it| it.name == topic.page.name);
+    let help = namesake.map(|it| command(it) + "\n");
+    help.unwrap_or_default() + &manual::shown(&topic.text())
+}
 
 /// The help of one command.
 pub fn command(command: &CliCommand) -> String {

@@ -31,68 +31,87 @@ macro_rules! pages {
     };
 }
 
-const GUIDE: &[ManualPage] = pages![
-    "quorum",
+const START: &[ManualPage] = pages![
+    "getting-started",
+    "concepts",
     "installing",
-    "containers",
-    "from-scratch",
-    "existing-server",
-    "existing-cluster",
-    "distant-witness",
     "clients",
-    "etcd3",
-    "from-etcd",
-    "from-controller",
-    "rehearsal",
-    "tuning",
-    "fast-failover",
-    "sync-check",
-    "write-check",
-    "stall-failover",
-    "upgrading",
-    "replacing",
-    "restoring",
-    "recovery",
-    "troubleshooting",
-    "promises",
-    "faq"
+    "distant-witness"
 ];
+
+const ADOPT: &[ManualPage] = pages!["existing-server", "migrating", "raft-setup"];
+
+const OPERATE: &[ManualPage] = pages![
+    "failover",
+    "monitoring",
+    "notifications",
+    "maintenance",
+    "upgrading",
+    "recovery",
+    "troubleshooting"
+];
+
+const APPLIANCE: &[ManualPage] = pages!["appliance", "appliance-updates"];
 
 const REFERENCE: &[ManualPage] = pages![
     "commands",
     "configuration",
-    "monitoring",
-    "checks",
     "metrics",
-    "notifications",
     "security",
-    "tls",
-    "limits",
-    "performance"
-];
-
-const APPLIANCE: &[ManualPage] = pages![
-    "card",
-    "card-machines",
-    "card-remote",
-    "card-updates",
-    "card-publishing"
+    "guarantees",
+    "limits"
 ];
 
 /// The parts of the manual, each with its pages in reading order.
-pub const PARTS: [(&str, &[ManualPage]); 3] = [
-    ("guide", GUIDE),
-    ("reference", REFERENCE),
+pub const PARTS: [(&str, &[ManualPage]); 5] = [
+    ("start", START),
+    ("adopt", ADOPT),
+    ("operate", OPERATE),
     ("appliance", APPLIANCE),
+    ("reference", REFERENCE),
 ];
+
+/// Further names, which `image/kit/manual.py` also gives to the man pages. Each line has the name, its
+/// page and, optionally, the heading of the only section to show.
+const ALIASES: &str = include_str!("../manual/aliases.txt");
+
+/// A page, or one of its sections.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Topic {
+    pub page: &'static ManualPage,
+    heading: Option<&'static str>,
+}
+
+impl Topic {
+    /// Returns the Markdown.
+    pub fn text(self) -> String {
+        let page = self.page.text();
+        let is_meant = |section: &&str| section.lines().next() == self.heading;
+        match page.split("\n## ").find(is_meant) {
+            Some(section) => format!(
+                "## {section}\nThis is a section of pg-witness help {}.\n",
+                self.page.name
+            ),
+            None => page,
+        }
+    }
+}
 
 fn all() -> impl Iterator<Item = &'static ManualPage> {
     PARTS.into_iter().flat_map(|(_, pages)| pages)
 }
 
-/// Returns the page of that name.
-pub fn find(name: &str) -> Option<&'static ManualPage> {
-    all().find(|page| page.name == name)
+/// Returns the topic with this name or alias.
+pub fn find(name: &str) -> Option<Topic> {
+    let alias = |line: &'static str| line.strip_prefix(name)?.strip_prefix(' ');
+    let (name, heading) = match ALIASES.lines().find_map(alias) {
+        Some(target) => target
+            .split_once(' ')
+            .map_or((target, None), |(page, heading)| (page, Some(heading))),
+        None => (name, None),
+    };
+    let page = all().find(|page| page.name == name)?;
+    Some(Topic { page, heading })
 }
 
 /// Returns the names of all pages.
@@ -176,9 +195,34 @@ mod tests {
         names.sort_unstable();
         assert_eq!(names, pages, "add it to pages! above");
         assert_eq!(
-            find("faq").unwrap().text(),
-            include_str!("../manual/faq.md")
+            find("concepts").unwrap().text(),
+            include_str!("../manual/concepts.md")
         );
+    }
+
+    #[test]
+    fn alias_shows_its_page_or_section() {
+        assert_eq!(find("promises"), find("guarantees"));
+        for line in ALIASES.lines() {
+            let topic = find(line.split(' ').next().unwrap()).expect(line);
+            let start = topic.heading.map_or("# ".into(), |it| format!("## {it}\n"));
+            assert!(topic.text().starts_with(&start), "{line}");
+        }
+    }
+
+    #[test]
+    fn page_is_named_after_its_title() {
+        // The title of `commands` is that of the man page pg-witness(8).
+        for page in all().filter(|page| page.name != "commands") {
+            let title = page.text().lines().next().unwrap().to_lowercase();
+            assert_eq!(title, format!("# {}", page.name.replace('-', " ")));
+        }
+    }
+
+    #[test]
+    fn manual_has_at_most_30_000_words() {
+        let words = all().map(|page| page.text().split_whitespace().count());
+        assert!(words.sum::<usize>() <= 30_000);
     }
 
     #[test]

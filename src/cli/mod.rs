@@ -13,7 +13,6 @@ use self::commands::{COMMANDS, CliCommand};
 use self::completions::Shell;
 use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
-use self::manual::ManualPage;
 use self::output::{complain, print};
 use self::query::{Format, QueryArgs, View};
 use crate::config::{self, ConfigSource, Env};
@@ -129,8 +128,8 @@ pub enum HelpTopic {
     Controller,
     /// One command.
     Command(&'static CliCommand),
-    /// A page of the manual.
-    Page(&'static ManualPage),
+    /// A topic of the manual.
+    Manual(manual::Topic),
 }
 
 /// The name under which we stand in for Patroni's controller.
@@ -201,7 +200,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
                 HelpTopic::Overview => help::overview(),
                 HelpTopic::Controller => help::CONTROLLER.into(),
                 HelpTopic::Command(command) => help::command(command),
-                HelpTopic::Page(page) => manual::shown(&page.text()),
+                HelpTopic::Manual(topic) => help::topic(topic),
             });
             Ok(())
         }
@@ -345,7 +344,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         }
         _ => Invocation::Help(match arguments.word() {
             Some(word) => match manual::find(&word.to_string_lossy()) {
-                Some(page) => HelpTopic::Page(page),
+                Some(topic) => HelpTopic::Manual(topic),
                 None => HelpTopic::Command(arguments::find(&word.to_string_lossy())?),
             },
             None => HelpTopic::Overview,

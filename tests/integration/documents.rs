@@ -443,7 +443,7 @@ fn code(text: &str) -> Vec<(usize, &str)> {
 fn naming() -> Vec<String> {
     let files = ["src", ".github", "tests"].iter().flat_map(|f| files(f));
     let mut documents: Vec<String> = files.filter(|file| file.ends_with(".md")).collect();
-    documents.push("README.md".to_owned());
+    documents.extend(["README.md", "image/README.md"].map(String::from));
     documents
 }
 
@@ -506,6 +506,19 @@ fn the_manual_has_all_its_figures() {
     }
 }
 
+/// Returns `true` if GitHub gives a heading in `file` this `anchor`.
+fn has_heading(file: &std::path::Path, anchor: &str) -> bool {
+    let text = std::fs::read_to_string(file).unwrap();
+    let mut headings = text.lines().filter_map(|line| line.strip_prefix('#'));
+    headings.any(|heading| {
+        let words = heading
+            .trim_start_matches(['#', ' '])
+            .to_lowercase()
+            .replace(' ', "-");
+        words.replace(|c: char| !c.is_alphanumeric() && !"-_".contains(c), "") == anchor
+    })
+}
+
 /// A link of Markdown to a file, `[name](path)` or `[name]: path`, from where it
 /// stands.
 #[test]
@@ -520,12 +533,17 @@ fn every_relative_link_leads_to_a_file() {
                 .and_then(|text| text.split_once("]: "))
                 .map(|(_, target)| target);
             for target in inline.chain(referred) {
-                let path = target.split('#').next().unwrap();
-                if path.is_empty() || path.contains("://") {
+                let (path, anchor) = target.split_once('#').unwrap_or((target, ""));
+                if path.contains("://") {
                     continue;
                 }
-                let found = here.parent().unwrap().join(path).exists();
-                assert!(found, "{document}:{}: no {path}", line + 1);
+                let file = if path.is_empty() {
+                    here.clone()
+                } else {
+                    here.parent().unwrap().join(path)
+                };
+                let is_found = file.exists() && (anchor.is_empty() || has_heading(&file, anchor));
+                assert!(is_found, "{document}:{}: no {target}", line + 1);
             }
         }
     }

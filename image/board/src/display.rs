@@ -1,5 +1,5 @@
 //! Shows the state of the board to somebody who stands before it: a line on its screen, and flashes
-//! of a Raspberry Pi's green LED, as card.md lists them. The kernel makes them by itself.
+//! of a Raspberry Pi's green LED, as appliance.md lists them. The kernel makes them by itself.
 
 use std::fmt;
 use std::fs;

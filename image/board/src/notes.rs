@@ -1,5 +1,5 @@
 //! Current problems of the machine in plain sentences: logged when they change, and
-//! shown on the page while they last. The manual (card.md) lists them.
+//! shown on the page while they last. The manual (appliance.md) lists them.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -279,7 +279,7 @@ mod tests {
             assert!(sentence.len() <= pg_witness::util::limits::NOTE_CHARS_MAX);
             let first = sentence.split(':').next().unwrap();
             assert!(
-                include_str!("../../../src/manual/card.md").contains(first),
+                include_str!("../../../src/manual/appliance.md").contains(first),
                 "{first}"
             );
             notes.say(topic, &sentence);
@@ -297,7 +297,7 @@ mod tests {
             assert!(sentence.contains(named), "{sentence}");
             assert!(sentence.len() <= pg_witness::util::limits::NOTE_CHARS_MAX);
             let first = sentence.split(':').next().unwrap();
-            assert!(include_str!("../../../src/manual/card.md").contains(first));
+            assert!(include_str!("../../../src/manual/appliance.md").contains(first));
         }
     }
 
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn the_manual_lists_what_is_said() {
-        let manual = include_str!("../../../src/manual/card.md").replace("\n", " ");
+        let manual = include_str!("../../../src/manual/appliance.md").replace("\n", " ");
         for sentence in [
             NO_CARD,
             SEVERAL_DISKS,

@@ -310,7 +310,7 @@ fn lack_of_room(total: u64, free: u64, size: u64) -> Option<&'static str> {
         ),
         needed if needed > free => Some(
             "the data partition has no room for the update; factory_reset empties it (see \
-             pg-witness help card)",
+             pg-witness help appliance-updates)",
         ),
         _ => None,
     }

@@ -23,11 +23,11 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
     text += &format!(
         "\nTo let the appliance accept the signed updates of releases, add the second line of the\n\
          release's minisign.pub to the list appliance.update_keys in {directory}/pg-witness.json.\n\
-         This is optional, and downloads nothing; see pg-witness help card-publishing.\n"
+         This is optional, and downloads nothing; see pg-witness help appliance-updates.\n"
     );
     let heading = format!(
         "For {name} ({address}), run these commands here as root. They erase the SD card /dev/sdX; unmount it first.\n\
-         The image is for a Raspberry Pi 4 (recommended) or 3; pg-witness help card lists the others"
+         The image is for a Raspberry Pi 4 (recommended) or 3; pg-witness help appliance lists the others"
     );
     let commands = [
         Commands::check_for_an_appliance(&format!("{directory}/pg-witness.json")),

@@ -36,7 +36,7 @@ fn the_manual_documents_what_is_accepted() {
     }
     let manual = concat!(
         include_str!("../../manual/configuration.md"),
-        include_str!("../../manual/card.md")
+        include_str!("../../manual/appliance.md")
     );
     let internal = [
         "PG_WITNESS_APPLIANCE",
@@ -114,7 +114,7 @@ fn the_examples_of_notifications_can_be_pasted() {
 
 #[test]
 fn the_example_of_a_data_nodes_member_can_be_pasted() {
-    let page = include_str!("../../manual/etcd3.md");
+    let page = include_str!("../../manual/configuration.md");
     for key in names(keys::ETCD3) {
         assert!(page.contains(&format!("`{key}`")), "{key}");
     }

@@ -31,7 +31,7 @@ pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let advice = if scope.reverted.is_some() || reverted::is_left_behind(scope, server) {
         format!(
             "Copy the data directory of {name}, which may have commits that the primary lacks. Then see \
-             pg-witness help restoring"
+             pg-witness help recovery"
         )
     } else {
         format!(

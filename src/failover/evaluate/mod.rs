@@ -152,7 +152,7 @@ fn refused(raft: &Raft, patience: Duration, now: Instant) -> Option<Verdict> {
         RefusalCause::Unknown => (
             "it does not support that request",
             "Find the request in the log of pg-witness, and look up your release of Patroni in \
-             pg-witness help etcd3",
+             pg-witness help limits",
         ),
         RefusalCause::Full => (
             "the DCS is full",

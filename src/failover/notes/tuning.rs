@@ -1,5 +1,5 @@
 //! Advice about Patroni's and PostgreSQL's settings that `new-cluster` sets and an existing cluster
-//! may lack. The manual page `tuning` gives the price of each.
+//! may lack. The manual page `failover` gives the price of each.
 
 use std::time::Duration;
 
@@ -98,7 +98,7 @@ fn slots(scope: &Scope) -> Option<Note> {
         let text = "The replication slot of an absent standby can fill the primary's disk.";
         let advice = "Unless the servers' own files limit it, set max_slot_wal_keep_size to a quarter \
                       of the WAL disk. A physical or logical slot that exceeds the limit is \
-                      invalidated: see pg-witness help tuning";
+                      invalidated: see pg-witness help failover";
         Some(note(Topic::NoSlotLimit, text, Remedy::new(advice, None)))
     } else if !scope.config.recovery.has_slots_ttl
         && has(primary.key.release, PatroniRelease::SLOTS_TTL)

@@ -253,7 +253,7 @@ impl Concern {
                 "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
             }
             Self::StoreNoPassword => {
-                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help etcd3"
+                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help upgrading"
             }
             Self::NotStanding => START_ALL,
             Self::CannotApply => {

@@ -185,7 +185,7 @@ def test_verdict_follows_the_lag_rule(s: Cluster) -> None:
     assert int(s.query(primary, "SELECT pg_current_wal_lsn() - '0/0'")) - start > 60e6, "the load was too light"
     assert set(during_steady) == {"yes"}, during_steady
 
-    # Each batch takes more than two `loop_wait` to replicate. A shorter lag can fall between two samples; see checks.md.
+    # Each batch takes more than two `loop_wait` to replicate. A shorter lag can fall between two samples; see monitoring.md.
     s.batches.batch_mb = 60
     s.batches.start()
     began = clock.now()
@@ -383,7 +383,7 @@ def test_slow_subscriber_stays_connected(s: Cluster) -> None:
 def test_stalled_base_backup_needs_the_documented_override(s: Cluster) -> None:
     primary = s.await_well()
     standby = s.other(primary)
-    (options,) = re.findall(r"PGOPTIONS='(.*)' pg_basebackup", (paths.ROOT / "src/manual/tuning.md").read_text())
+    (options,) = re.findall(r"PGOPTIONS='(.*)' pg_basebackup", (paths.ROOT / "src/manual/failover.md").read_text())
     password = standby.settings()["postgresql"]["authentication"]["replication"]["password"]
 
     def completes(directory: str, **env: str) -> bool:

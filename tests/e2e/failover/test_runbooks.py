@@ -72,7 +72,7 @@ def fail_over_to(s, new):
 def test_runbook_replace_data_node(s, address):
     primary, old = s.primary(), s.standby()
     before = json.dumps(dynamic_configuration(s))
-    book = Runbook(s, "replacing.md", "Replacing a data node")
+    book = Runbook(s, "maintenance.md", "Replacing a data node")
     old.crash()
     is_moved = address == "new address"
     new = s.add_server("new", 14 if is_moved else int(old.machine.address.rpartition(".")[2]), replaces=old)
@@ -91,7 +91,7 @@ def test_runbook_replace_data_node(s, address):
 @scenario(production=True)
 def test_runbook_add_data_node(s):
     primary, before = s.primary(), dynamic_configuration(s)
-    book = Runbook(s, "replacing.md", "Adding a data node")
+    book = Runbook(s, "maintenance.md", "Adding a data node")
     new = s.add_server("pg3", 14)
     book.hosts["pg3"], book.words[NEW_ADDRESS] = new, new.machine.address
     book.run(through=2)
@@ -109,7 +109,7 @@ def test_runbook_add_data_node(s):
 @scenario(dcs=BOTH_SETUPS)
 def test_runbook_witness_address(s):
     primary = s.primary()
-    book = Runbook(s, "replacing.md", "Changing the address")
+    book = Runbook(s, "maintenance.md", "Changing the address")
     s.witness.machine.move(19)
     s.edit(s.witness, lambda config: config["clusters"][0].update(self_addr=s.witness.raft_address))
     book.run()
@@ -151,7 +151,7 @@ def test_runbook_major_upgrade(s):
     book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version",
                    words={"/usr/lib/postgresql/18/bin": str(majors()[18])})
     book.run(through=4)
-    book.follow_link("restoring.md", "Resetting the system ID")
+    book.follow_link("recovery.md", "Resetting the system ID")
     book.run()
     book.report()
     assert s.await_well() is primary
@@ -174,7 +174,7 @@ def test_runbook_restore(s, backup):
         target.host.shell(f"{AS_POSTGRES}/pg_basebackup -c fast -D /var/lib/postgresql/backup")
         raise_timeline(s)
     s.query(s.primary(), "CREATE TABLE after_the_backup ()")
-    book = Runbook(s, "restoring.md", "Restoring the data directory",
+    book = Runbook(s, "recovery.md", "Restoring the data directory",
                    hosts={"pg1": target, "pg2": s.primary(), "witness": s.witness})
     book.run()
 
@@ -189,7 +189,7 @@ def test_runbook_restore(s, backup):
         target.host.shell(f"mv /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
                           f"{pg_ctl} start && {pg_ctl} stop")
 
-    book.follow_link("restoring.md", "Resetting the system ID")
+    book.follow_link("recovery.md", "Resetting the system ID")
     book.report()
     assert s.await_well() is target
     assert dynamic_configuration(s) == before

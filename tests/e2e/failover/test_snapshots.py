@@ -44,12 +44,12 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
         assert "patronictl reinit" not in page(s, "status.txt?verbose", host)
 
     dump = s.folder / "standby.sql"
-    Runbook(s, "restoring.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
+    Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
     rows = {tuple(line.split("\t")[:2]) for line in dump.read_text().splitlines()}
     assert {(write.client, str(write.id)) for application in running for write in application.acknowledged()} <= rows
 
     if segments:
-        Runbook(s, "restoring.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
+        Runbook(s, "recovery.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
     else:
         s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
         running = [*running, primary.application]

@@ -1,4 +1,4 @@
-"""`src/manual/card-publishing.md`, with three boards. With `--published` it takes the real time."""
+"""`image/README.md`, with three boards. With `--published` it takes the real time."""
 
 import contextlib
 import json
@@ -33,7 +33,7 @@ def publish(published, key, folder):
         program = [] if published else ["--program", build.trial(target(architecture))]
         subprocess.run([ROOT / "image/cards", image, "--to", out, "--sign", key.secret, "--drivers", "dummy", *program],
                        check=True)
-    page = (ROOT / "src/manual/card-publishing.md").read_text()
+    page = (ROOT / "image/README.md").read_text()
     copying = re.search(r"^ +for cpu in .*?done$", page, re.M | re.S)[0]
     web.mkdir()
     subprocess.run(["sh", "-e", "-c", copying.replace("/var/www/html/pg-witness", str(web))], cwd=folder, check=True)

@@ -155,7 +155,7 @@ class Deployment:
         return acknowledged - {(client, int(id_)) for client, id_ in (row.split("|") for row in rows)}
 
     def follow(self, heading: str, hosts: dict[str, Machine], words: dict[str, str] | None = None,
-               steps: Container[int] | None = None, page: str = "upgrading.md") -> None:
+               steps: Container[int] | None = None, page: str = "maintenance.md") -> None:
         """Runs a runbook of the manual, in the format of `runbook.py`. `hosts` maps its roles to hosts, and `words`
         its placeholders to values."""
         for block in blocks(page, heading):

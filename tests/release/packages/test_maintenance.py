@@ -1,4 +1,4 @@
-"""The runbooks of `upgrading.md` and the remaining recipes of `clients.md`, on a cluster with TLS that version 0.4.0 has generated."""
+"""The runbooks of `upgrading.md` and `maintenance.md`, and the remaining recipes of `clients.md`, on a cluster with TLS that version 0.4.0 has generated."""
 
 import re
 import secrets
@@ -35,7 +35,7 @@ def update(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
     assert "pg-witness" not in primary.type("systemctl show -p ExecStop patroni"), "the package must not change Patroni's unit"
     d.follow("Updating a cluster that version 0.4.0 or earlier generated",
-             {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside})
+             {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside}, page="upgrading.md")
     wait(d.members, lambda: query(d.outside, PRIMARY, "SHOW tcp_keepalives_idle") == "10")
 
 

@@ -1,4 +1,4 @@
-"""`existing-cluster.md`, to the letter: three fresh Debian machines with its
+"""`raft-setup.md`, to the letter: three fresh Debian machines with its
 addresses, its files and its commands, from `apt install` to a failover. It fetches from Debian's archive
 and from PyPI."""
 
@@ -172,7 +172,7 @@ def commands(text: str) -> list[list[str]]:
 
 def test_from_apt_install_to_a_failover(machines, today):
     # With a password chosen, for a PC.
-    text = (ROOT / "src/manual/existing-cluster.md").read_text().replace("choose-one", "secret-4711-0815-2342").replace("_arm64.deb", "_amd64.deb")
+    text = (ROOT / "src/manual/raft-setup.md").read_text().split("\n## ")[1].replace("choose-one", "secret-4711-0815-2342").replace("_arm64.deb", "_amd64.deb")
     of_pg1, of_witness = re.findall(r"(?s)```yaml\n(.*?)```", text)
     on_servers, (*on_third, ask) = commands(text)
     of_pg2 = re.sub(f"{PG1}|{PG2}", lambda found: PG2 if found[0] == PG1 else PG1, of_pg1).replace("pg1", "pg2")

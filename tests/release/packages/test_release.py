@@ -86,7 +86,7 @@ def test_the_programs_of_boards_and_the_checksums_are_signed(released, keys):
 
 def test_the_manual_names_what_is_there(released):
     """Its pages on downloads, with the version that is released."""
-    section = "".join((ROOT / "src/manual" / page).read_text() for page in ("installing.md", "containers.md"))
+    section = (ROOT / "src/manual/installing.md").read_text()
     pattern = r"pg-witness[-_]\d[\w.-]*?(?:-(?:x86_64|aarch64|armv7|armv6)|\.deb|\.rpm|\.tar|\.json)(?![\w.])"
     named = set(re.findall(pattern, section))
     there = {file.name for file in released.iterdir()}

@@ -267,7 +267,7 @@ fn obstacle(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
         .names("file")
         .any(|it| it.ends_with("/postgresql.base.conf"))
     {
-        "Patroni already manages this server; see pg-witness help existing-cluster".into()
+        "Patroni already manages this server; see pg-witness help migrating".into()
     } else if config_dir.is_empty()
         || facts.setting("hba_file") != format!("{config_dir}/pg_hba.conf")
     {

@@ -117,7 +117,7 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
     for (change, remedy) in [
         ("setting|server_version_num|130020", "upgrade it"),
         ("setting|in_recovery|true", "on the primary"),
-        ("file|/data/postgresql.base.conf|port", "existing-cluster"),
+        ("file|/data/postgresql.base.conf|port", "help migrating"),
         ("setting|config_file|/etc/db.conf", "correct config_file"),
         ("setting|hba_file|/etc/pg_hba.conf", "or hba_file"),
         ("setting|synchronous_standby_names|*", "remove that"),

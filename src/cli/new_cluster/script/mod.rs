@@ -100,7 +100,7 @@ fn check_witness(cluster: &NewCluster) -> Step {
     checks.push(format!(
         "has_address {address} || echo 'Note: this host lacks the address {address}, at which the servers must reach it.'"
     ));
-    let remedy = "To serve several clusters from one witness, see pg-witness help from-scratch";
+    let remedy = "To serve several clusters from one witness, see pg-witness help getting-started";
     checks.extend(check_first_run(cluster, remedy, &[], &[*raft_port]));
     Step("Check the host.", checks)
 }
