@@ -8,7 +8,7 @@ use super::*;
 use crate::cli::{Invocation, parse};
 use crate::config::{self, Bind, ConfigSource, Env, PatroniFile};
 
-const ORDERS: &str = "orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9";
+pub(super) const ORDERS: &str = "orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9";
 
 pub(super) fn ordered(words: &str) -> Result<NewCluster, String> {
     let words = ["new-cluster"].into_iter().chain(words.split_whitespace());
@@ -227,78 +227,6 @@ fn each_service_has_its_own_password_and_the_witness_has_none_of_them() {
     // The etcd3 password comes first.
     assert_eq!(found_in(&of_server), [true, false, false, false]);
     assert_eq!(found_in(&of_witness), [false; 4]);
-}
-
-/// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
-/// their output.
-fn run_script(words: &str, word: &str, prelude: &str) -> String {
-    let cluster = ordered(words).unwrap();
-    let text = script::text(&cluster, &cluster.servers[0]).unwrap();
-    let commands = Vec::from_iter(text.lines().filter(|it| it.contains(word))).join("\n");
-    let mut shell = std::process::Command::new("sh");
-    let output = shell
-        .arg("-euc")
-        .arg([script::FUNCTIONS, prelude, &commands].join("\n"));
-    let output = output.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
-    String::from_utf8(output.stdout).unwrap()
-}
-
-#[test]
-fn script_limits_slots_to_a_quarter_of_the_disk() {
-    let here = tempfile::tempdir().unwrap();
-    write(&ordered(ORDERS).unwrap(), &here.path().join("orders")).unwrap();
-    let file = here.path().join("orders/pg1/patroni.yml");
-    let prelude = format!(
-        r#"df() {{ printf 'Filesystem 1048576-blocks\n/dev/sda1 100001 9 99992 1%% /\n'; }}
-        sed() {{ command sed "$2" '{}'; }}"#,
-        file.display()
-    );
-    let before = fs::read_to_string(&file).unwrap();
-    let after = run_script(ORDERS, "quarter_of_disk", &prelude);
-    assert_ne!(after, before);
-    assert_eq!(after, before.replace("size: 4GB\n", "size: 25000MB\n"));
-}
-
-#[test]
-fn firewall_admits_only_the_other_hosts_and_the_clients() {
-    let bin = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink("/bin/echo", bin.path().join("firewall-cmd")).unwrap();
-    let prelude = format!(
-        "PATH={}:$PATH; systemctl() {{ :; }}; getent() {{ echo 10.0.0.2 STREAM; }}",
-        bin.path().display()
-    );
-    for (hosts, family, [second, witness, clients]) in [
-        (
-            "b=10.0.0.1 c=c d=10.0.0.3",
-            4,
-            ["10.0.0.2", "10.0.0.3", "10.1.0.0/16"],
-        ),
-        (
-            "b=fd00::1 c=fd00::2 d=fd00::3",
-            6,
-            ["fd00::2", "fd00::3", "fd01::/64"],
-        ),
-    ] {
-        let rules = |source, ports: &[u16]| {
-            String::from_iter(ports.iter().map(|port| {
-                format!(
-                    "--permanent --add-rich-rule=rule family=ipv{family} source address={source} \
-                     port port={port} protocol=tcp accept\n"
-                )
-            })) + "--reload\n"
-        };
-        let all = [2222, 5432, 8008];
-        let calls = run_script(
-            &format!("a {hosts} --os rhel-9 --clients {clients}"),
-            "admit ",
-            &prelude,
-        );
-        assert_eq!(
-            calls,
-            rules(second, &all) + &rules(witness, &all) + &rules(clients, &all[1..])
-        );
-    }
 }
 
 #[test]

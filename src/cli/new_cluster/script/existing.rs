@@ -58,8 +58,8 @@ fn hand_over(server: &ExistingServer) -> Vec<Step> {
     let directory = shell_word(&server.config_dir);
     let mut commands = vec![
         format!("if [ ! -e {DEFAULT_PATRONI_FILE} ]; then"),
-        "    mkdir -p /etc/patroni".into(),
-        format!("    [ -e {BACKUP} ] || (umask 077; tar -cPf {BACKUP} {directory}/*.conf)"),
+        format!("    (umask 077; tar -cPf backup.tar {directory}/*.conf)"),
+        format!("    add root backup.tar {BACKUP}"),
         "    sql -1 -f - < roles.sql".into(),
         "fi".into(),
     ];

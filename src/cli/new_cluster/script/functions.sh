@@ -71,7 +71,8 @@ require_free_ports() {
 }
 
 # add OWNER FILE TARGET: installs a private file. An existing one may have been edited, so it is kept.
-add() { [ -e "$3" ] || install -D -o "$1" -m 600 "$2" "$3"; }
+# The rename ensures that it is complete.
+add() { [ -e "$3" ] || { install -D -o "$1" -m 600 "$2" "$3.new" && mv "$3.new" "$3"; }; }
 
 # admit SOURCE PORT...: opens ports if firewalld runs.
 admit() {

@@ -161,3 +161,6 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
     }));
     commands
 }
+
+#[cfg(test)]
+mod tests;
