@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use pysyncobj::Value;
 use pysyncobj::address::Address;
-use pysyncobj::message::{Message, NextNodeIdx};
+use pysyncobj::message::Message;
 
 use super::event::{MemberEffect, MemberEvent};
 use super::peers::peer_connection::Awaited;
@@ -139,14 +139,8 @@ impl Member {
         if self.rejects_message(peer, &message) {
             return;
         }
-        // Only routine messages may be left in the socket buffer to be read in batches. A rejected
-        // append (`reset`) is not routine: that follower is sent nothing, not even a heartbeat,
-        // until all its outstanding replies have been read.
-        let is_usual = matches!(
-            message,
-            Message::Keepalive | Message::NextNodeIdx(NextNodeIdx { reset: false, .. })
-        );
-        if !is_usual {
+        // While another member sends anything but keepalives, the leader's messages may be urgent too.
+        if !matches!(message, Message::Keepalive) {
             self.lift_low_water();
         }
         if let Some(term) = term_of(&message).filter(|term| !self.accepts_term(*term)) {
@@ -164,7 +158,6 @@ impl Member {
                 self.on_append(peer, connection, append);
             }
             Message::NextNodeIdx(reply) => {
-                self.measure_reply(peer, connection);
                 self.on_reply(&Peer::Member(peer.clone()), connection, &reply);
             }
             Message::RequestVote { term, last } => {

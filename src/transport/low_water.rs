@@ -1,8 +1,6 @@
 //! What may lie unread in the kernel below a mark (`SO_RCVLOWAT`), so that the thread wakes less
 //! often (S21). Pure.
 //!
-//! # While we follow
-//!
 //! A steady leader's heartbeats lie unread until there are three: one wake-up in place of three. An
 //! answer would say no more than that we are there, so one is sent about once a second. Everything
 //! else that this leader sends waits as well, so nothing of it may be urgent. It waits until
@@ -18,14 +16,6 @@
 //!   has taken it into a later term (spec 3.1), or no majority has answered it for 30 s (spec 5.5).
 //!
 //! If it hands its leadership over to us (spec 5.7), that waits for its next two heartbeats.
-//!
-//! # While we lead
-//!
-//! A follower's answer for which nothing waits lies unread until we send the next heartbeat: one
-//! wake-up in place of three with two followers. Nothing else waits, because a follower answers
-//! each append before it says more, and a byte more than the answer is read at once, with it. Only
-//! one that has gone into a later term does not answer: its request for a vote may wait for the
-//! next heartbeat, if it is no longer than the answer.
 
 use std::time::Duration;
 
@@ -51,18 +41,6 @@ pub struct LowWater {
     pub bytes: usize,
     /// So long after the last message, less is read as well.
     pub patience: Duration,
-}
-
-/// The length before each frame's body (spec 2.1).
-const LENGTH_BYTES: usize = 4;
-
-impl LowWater {
-    /// One answer of a follower lies unread, and nothing more. `bytes`: its size, less its length
-    /// prefix.
-    pub fn above_reply(bytes: usize, patience: Duration) -> Self {
-        let bytes = bytes.saturating_add(LENGTH_BYTES + 1);
-        Self { bytes, patience }
-    }
 }
 
 /// A leader that only repeats its heartbeat, and what would wait for our answer.
@@ -101,12 +79,6 @@ impl SteadyLeader {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn one_answer_lies_unread_and_a_byte_more_does_not() {
-        let mark = LowWater::above_reply(78, Duration::ZERO);
-        assert!((78 + LENGTH_BYTES < mark.bytes) && (78 + LENGTH_BYTES + 1 >= mark.bytes));
-    }
 
     #[test]
     fn three_heartbeats_are_read_together_while_nobody_waits_for_an_answer() {

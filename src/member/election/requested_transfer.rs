@@ -38,7 +38,6 @@ impl Member {
             target: Some(target.clone()),
             until,
         });
-        self.lift_low_water();
         self.notify();
         Some(target)
     }

@@ -76,9 +76,6 @@ pub struct Exchange {
     pub owed: VecDeque<OwedReply>,
     /// Cached reply to the latest heartbeat that changed no state.
     pub steady: Option<SteadyReply>,
-    /// Size of the peer's latest append reply without the length prefix, or 0 before the first
-    /// reply.
-    pub reply_bytes: usize,
 }
 
 impl Exchange {

@@ -49,13 +49,13 @@ impl Member {
         self.leaders.lead(&self.me, now);
         // The old leader will not answer the commands that were forwarded to it.
         self.forwarded.requests.clear();
+        self.lift_low_water();
         self.leadership = Some(Leadership::new(term, leader, proposals, now));
         self.notify();
     }
 
     /// Steps down if we are the leader, and records which peers still have replies outstanding.
     pub(in crate::member) fn stop_leading(&mut self) {
-        self.lift_low_water();
         let Some(leadership) = self.leadership.take() else {
             return;
         };

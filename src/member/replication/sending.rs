@@ -102,7 +102,6 @@ impl Member {
                 prev,
                 entries,
                 commit,
-                is_awaited,
             } => {
                 let connection = still(peer, *conn)?;
                 self.send_entries(
@@ -114,11 +113,6 @@ impl Member {
                     },
                     entries,
                 );
-                if *is_awaited {
-                    connection.lift_low_water();
-                } else {
-                    self.defer_reply_read(peer, connection);
-                }
             }
             Action::SnapshotNeeded { peer, conn } => self.prepare_snapshot(peer, *conn),
             Action::SnapshotChunk {

@@ -27,9 +27,6 @@ pub enum Action {
         /// commits nothing until `prev` matches, and it uses the value to decide how much it must
         /// apply before it is ready.
         commit: LogIndex,
-        /// Whether the leader needs the reply promptly. If not, the reply may stay in the socket
-        /// buffer for a while, to save a wakeup (S21, deferred reads).
-        is_awaited: bool,
     },
     /// The peer needs a snapshot, usually because it lacks compacted entries. The caller must
     /// prepare one, then call `snapshot_ready` or `snapshot_failed`.

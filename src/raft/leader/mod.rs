@@ -395,11 +395,7 @@ impl Leader {
 fn action(peer: &Peer, conn: ConnId, send: Outgoing, log: &impl LogView) -> Action {
     let peer = peer.clone();
     match send {
-        Outgoing::Append {
-            prev,
-            end,
-            is_awaited,
-        } => {
+        Outgoing::Append { prev, end } => {
             let entries = prev.index.next()..end.next();
             Action::Append {
                 peer,
@@ -407,7 +403,6 @@ fn action(peer: &Peer, conn: ConnId, send: Outgoing, log: &impl LogView) -> Acti
                 prev,
                 entries,
                 commit: log.commit(),
-                is_awaited,
             }
         }
         Outgoing::SnapshotNeeded => Action::SnapshotNeeded { peer, conn },

@@ -43,18 +43,6 @@ impl Connection {
         self.unread.mark.get().is_some()
     }
 
-    /// Has what lies unread below the mark read when the connection has its next turn, and lets
-    /// what comes after it lie unread below this one.
-    pub fn renew_low_water(&self, mark: LowWater) {
-        if self.unread.mark.get().is_some() {
-            self.stream.look_below_mark();
-        }
-        // The rest of a message that has come in part may be less than the mark.
-        if !self.session.borrow().is_amid_message() {
-            self.set_low_water(mark);
-        }
-    }
-
     /// Has everything read at once again, also what lies unread. Returns when something came last,
     /// if there was a mark.
     pub fn lift_low_water(&self) -> Option<Instant> {

@@ -1,17 +1,14 @@
-//! S21: heartbeats of a steady leader, and a follower's answers to ours, lie unread for a moment,
-//! and nobody else notices.
+//! S21: heartbeats of a steady leader lie unread for a moment, and nobody else notices.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use pg_witness::config::{ClusterConfig, Election, Timing};
 use pg_witness::reactor::{Instant, Timer};
-use pysyncobj::command;
 use pysyncobj::ids::Entry;
 use pysyncobj::message::Message;
 
 use crate::members::fake::{Fake, id, noop, set};
-use crate::members::quorum::leading_with;
 use crate::members::rig::{Rig, Running, addresses, quick, run, until};
 
 /// How long an answer may take that does not wait for a heartbeat: the disk has its time.
@@ -150,90 +147,6 @@ fn who_has_just_led_gets_its_vote_at_once() {
         assert_eq!(beat(&leader).await, 0);
         assert!(!votes(&other, 2, 1).await);
         assert!(votes(&leader, 3, 2).await);
-    });
-}
-
-/// From one heartbeat of a witness that leads to the next, where a moment is to be told from it.
-const PERIOD: Duration = Duration::from_millis(500);
-
-/// A witness that leads two plain followers, and has just sent them another heartbeat.
-async fn leading_slowly(rig: &Rig) -> (Running, [Rc<Fake>; 2]) {
-    let timing = Timing {
-        append_entries_period: PERIOD,
-        min_timeout: PERIOD * 4,
-        max_timeout: PERIOD * 5,
-        ..Timing::default()
-    };
-    let slow = |config| ClusterConfig { timing, ..config };
-    let (witness, followers) = leading_with(rig, &addresses(), slow).await;
-    for _ in 0..3 {
-        heartbeat(&followers[0]).await;
-    }
-    (witness, followers)
-}
-
-/// Waits until the follower has just heard the witness.
-async fn heartbeat(follower: &Fake) {
-    let before = follower.plain.heard.get();
-    until("a heartbeat", async || follower.plain.heard.get() != before).await;
-}
-
-/// How long it takes until the witness has a short command of one follower, which awaits no answer,
-/// and sends it to the other.
-async fn time_to_pass(from: &Fake, to: &Fake) -> Duration {
-    let (began, length) = (Instant::now(), to.plain.log.borrow().len());
-    from.send(&Message::ApplyCommand {
-        command: command::noop(),
-        request_id: None,
-    });
-    until("the command", async || to.plain.log.borrow().len() > length).await;
-    began.elapsed()
-}
-
-#[test]
-fn an_answer_lies_unread_until_more_comes_or_the_next_heartbeat() {
-    run(async {
-        let rig = Rig::new();
-        let (_witness, [a, b]) = leading_slowly(&rig).await;
-        let behind_the_answer = time_to_pass(&a, &b).await;
-        assert!(behind_the_answer < AT_ONCE, "{behind_the_answer:?}");
-        heartbeat(&a).await;
-        a.plain.answers.set(false);
-        heartbeat(&a).await;
-        // It is shorter than the answer for which the witness leaves room.
-        let in_place_of_it = time_to_pass(&a, &b).await;
-        let expected = PERIOD / 2..PERIOD + AT_ONCE;
-        assert!(expected.contains(&in_place_of_it), "{in_place_of_it:?}");
-    });
-}
-
-/// It answers two heartbeats with a reset, and is sent nothing before both are read.
-#[test]
-fn who_has_lost_entries_gets_them_with_the_next_but_one_heartbeat() {
-    run(async {
-        let rig = Rig::new();
-        let (_witness, [a, _b]) = leading_slowly(&rig).await;
-        let length = a.plain.log.borrow().len();
-        a.plain.log.borrow_mut().pop();
-        let began = Instant::now();
-        until("the entry", async || a.plain.log.borrow().len() == length).await;
-        let after = began.elapsed();
-        assert!(after < PERIOD * 2 + AT_ONCE, "{after:?}");
-    });
-}
-
-#[test]
-fn a_candidate_gets_the_vote_of_a_leader_at_once() {
-    run(async {
-        let rig = Rig::new();
-        let (witness, [a, _b]) = leading_slowly(&rig).await;
-        let term = witness.member.leading_term().unwrap().get();
-        let last = a.plain.log.borrow().last().unwrap().id;
-        let began = Instant::now();
-        a.ask_vote(term + 1, last);
-        until("its end", async || witness.member.leading_term().is_none()).await;
-        let after = began.elapsed();
-        assert!(after < AT_ONCE, "{after:?}");
     });
 }
 

@@ -46,10 +46,6 @@ pub struct LeadershipTiming {
 /// snapshot, and sends no replies.
 const SNAPSHOT_TIMEOUT_FACTOR: u32 = 10;
 
-/// Number of in-flight requests that is normal for an idle follower: one heartbeat whose reply we
-/// have left unread to save a wakeup, plus the next. A follower with more may be down.
-const DEFERRED_REPLIES_MAX: usize = 2;
-
 /// The follower's replication state on this connection.
 #[derive(Debug)]
 enum State {
@@ -119,11 +115,7 @@ pub(super) enum Beat {
 /// A message for the follower, or a request to prepare a snapshot for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outgoing {
-    Append {
-        prev: EntryId,
-        end: LogIndex,
-        is_awaited: bool,
-    },
+    Append { prev: EntryId, end: LogIndex },
     SnapshotNeeded,
     Chunk(Chunk),
     Idle,
@@ -392,22 +384,7 @@ impl Link {
         self.commit_sent = Some(log.commit());
         self.sent_at = Some(now);
         self.short = false;
-        let is_awaited = self.awaits_reply(log);
-        emit(Outgoing::Append {
-            prev,
-            end,
-            is_awaited,
-        });
-    }
-
-    /// Returns `true` if the leader must read the follower's reply promptly: to commit an entry, to
-    /// send more entries or a snapshot, or because the follower may be down.
-    fn awaits_reply(&self, log: &impl LogView) -> bool {
-        let end = log.last().index;
-        let has_all = matches!(self.state, State::Replicate { sent } if sent == end)
-            && !self.inflights.carry_entries();
-        let may_be_gone = self.inflights.len() > DEFERRED_REPLIES_MAX;
-        !has_all || log.commit() < end || self.restore || may_be_gone
+        emit(Outgoing::Append { prev, end });
     }
 
     fn idle(&mut self, now: Instant, emit: &mut impl FnMut(Outgoing)) {

@@ -3,40 +3,6 @@
 use super::*;
 use crate::raft::leader::LeadershipTiming;
 
-/// Advances time by `ms` and polls the leader. Returns, for each append sent, whether its reply
-/// must be read promptly.
-fn awaited(rig: &mut Rig, ms: u64) -> Vec<bool> {
-    let mut found = Vec::new();
-    rig.now += Duration::from_millis(ms);
-    rig.leader.poll(&rig.log, rig.now, &mut |action| {
-        if let Action::Append { is_awaited, .. } = action {
-            found.push(is_awaited);
-        }
-    });
-    found
-}
-
-#[test]
-fn reply_is_read_promptly_only_if_needed_to_replicate_commit_or_detect_a_dead_peer() {
-    // S21 (deferred reads): the reply to a routine heartbeat may be read late, to save a wakeup.
-    let mut rig = Rig::replicating(&[0, 1]);
-    rig.log.push(1, 10);
-    assert_eq!(awaited(&mut rig, 5), [true], "entries");
-    rig.taken(4);
-    assert_eq!(awaited(&mut rig, 100), [true], "a commit");
-    rig.taken(4);
-    rig.log.commit = 3;
-    assert_eq!(awaited(&mut rig, 0), [false]);
-    assert_eq!(awaited(&mut rig, 100), [false]);
-    assert_eq!(awaited(&mut rig, 100), [true], "it may be gone");
-    for _ in 0..3 {
-        rig.taken(4);
-    }
-    assert_eq!(awaited(&mut rig, 100), [false]);
-    rig.leader.restore(&rig.peer);
-    assert_eq!(awaited(&mut rig, 100), [true], "a snapshot");
-}
-
 #[test]
 fn advanced_commit_index_is_sent_to_a_follower_as_soon_as_no_append_is_in_flight() {
     // Like PySyncObj with `appendEntriesUseBatch = False`, the leader announces a commit without
