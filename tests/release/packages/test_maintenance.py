@@ -79,7 +79,7 @@ def test_each_password_changes_without_an_error(d: Deployment) -> None:
     for name, pattern in (ROLES | SERVICES).items():
         (old,), new = re.findall(pattern, primary.type("cat /etc/patroni/config.yml /etc/pg-witness/config")), secrets.token_hex(24)
         d.follow("Changing a password", {"PRIMARY": primary, "STANDBY": standby},
-                 {"runuser": f"yes {new} | runuser", "ROLE": name, "OLD_PASSWORD": old, "NEW_PASSWORD": new}, None if name in ROLES else [1, 3])
+                 {"runuser": f"yes {new} | runuser", "ROLE": name, "OLD_PASSWORD": old, "NEW_PASSWORD": new}, None if name in ROLES else [1, 3, 4, 5])
         assert not any(old in server.type("cat /etc/patroni/config.yml /etc/pg-witness/config") for server in d.servers)
         if name in ROLES:
             login = f"psql -h {primary.address} -U {name} -d postgres -c ''"
