@@ -49,6 +49,9 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
     assert {(write.client, str(write.id)) for application in running for write in application.acknowledged()} <= rows
 
     if segments:
+        # An operator is slower than the standby, which copies the history of the primary's new timeline.
+        await_that(lambda: standby.host.shell(f"ls {DATA_DIR}/pg_wal/*.history", check=False).returncode == 0, 60, s.describe)
+        Runbook(s, "recovery.md", "Keeping the standby's data", {"pg1": primary, "pg2": standby}).run()
         Runbook(s, "recovery.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
     else:
         s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
