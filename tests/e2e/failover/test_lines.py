@@ -1,7 +1,7 @@
 """Single lines fail while all machines live: nobody is alone, and not all reach all."""
 
 from framework.patroni import cuts, faults
-from framework.patroni.cluster import UNNOTICED_S
+from framework.patroni.cluster import UNNOTICED_S, await_that
 from framework.patroni.scenario import ANY_ROLE, ANY_TIMERS, RAFT, rotate, scenario
 
 #: With pg-witness, where commits wait for the `wal_sender_timeout` that its status asks for.
@@ -31,6 +31,18 @@ def cut_link(s, link):
 def test_line_cut(s, link, leader):
     cuts.prepare(s, leader, standby_may_ask=link in BETWEEN_SERVERS and (" to " in link or leader != "standby"))
     cut_link(s, link)
+
+
+@scenario(**RAFT)
+def test_outages_of_the_uplink_cause_no_election(s):
+    s.give_raft_to(s.primary().name)
+    before = await_that(s.leadership, 60, s.describe)
+    # The connections survive only the first outage.
+    for seconds in (7, 15):
+        s.witness.machine.unplug()
+        s.endure(seconds)
+        s.witness.machine.plug()
+        assert await_that(s.leadership, 60, s.describe) == before
 
 
 @scenario(**RAFT, raft_leader=rotate("primary", "witness"))
