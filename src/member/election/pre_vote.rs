@@ -5,9 +5,9 @@
 //! leader, which is slow to notice a lost quorum, would then block its writers for half a minute.
 //! So we request `status` from every connected member before an election.
 //!
-//! Silence is no consent: if our own uplink has failed, a higher term would only depose a healthy
-//! leader when we return. The election therefore needs signs of life from a quorum. Any recent
-//! message on a Raft connection counts, so that a member that cannot open connections stays electable.
+//! An unanswered pre-vote starts no election: if our own uplink has failed, a higher term would only
+//! depose a healthy leader when we return. A quorum must have replied, or have sent a recent message on
+//! its Raft connections, so that a member that cannot open connections can still be elected.
 //!
 //! A leader that loses power closes no connections. Its followers report it as leader for another
 //! `max_timeout`, and our request to it has to time out. A group without PySyncObj members avoids

@@ -53,9 +53,10 @@ impl Member {
     /// Returns how long to wait for the `status` of `peer` in a refresh. Nobody waits for a peer that
     /// has missed the last one, so it gets the full time to show that its link has become slower.
     pub(crate) fn refresh_time_limit(&self, peer: &Address) -> Duration {
-        match self.peers.is_silent(peer) {
-            true => limits::STATUS_TIME_MAX,
-            false => self.reply_time_limit(peer, limits::REFRESH_TIME_MAX),
+        if self.peers.is_silent(peer) {
+            limits::STATUS_TIME_MAX
+        } else {
+            self.reply_time_limit(peer, limits::REFRESH_TIME_MAX)
         }
     }
 

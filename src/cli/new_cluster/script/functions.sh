@@ -71,7 +71,7 @@ require_free_ports() {
 }
 
 # add OWNER FILE TARGET: installs a private file. An existing one may have been edited, so it is kept.
-# The rename ensures that it is complete.
+# The copy is renamed into place, so an interrupted run leaves no partial TARGET.
 add() { [ -e "$3" ] || { install -D -o "$1" -m 600 "$2" "$3.new" && mv "$3.new" "$3"; }; }
 
 # admit SOURCE PORT...: opens ports if firewalld runs.
