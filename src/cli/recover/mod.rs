@@ -57,10 +57,12 @@ async fn run(
     args: &RecoverArgs,
 ) -> Result<(), String> {
     let text = |refusal: Refusal| refusal.to_string();
-    let is_running = disk::is_in_use(&cluster.data_dir);
+    let was_running = disk::is_in_use(&cluster.data_dir);
     let keys = derive_keys(cluster.password.clone()).await;
     let found = recover::inspect(cluster, &keys, worker).await;
     let found = found.map_err(text)?;
+    // The service may have started or stopped during the survey, and still have replied to it.
+    let is_running = was_running || disk::is_in_use(&cluster.data_dir);
     let reports = Reports::request(&config.probe, cluster, &found.clusters).await;
     print(&report::findings(cluster, &found, &reports));
     found.check(cluster, is_running).map_err(text)?;
