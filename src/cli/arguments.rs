@@ -258,7 +258,7 @@ fn unknown_option(written: &str) -> UsageError {
 ///
 /// # Errors
 /// There is none; the error names the one that is most like it.
-pub fn find(name: &str) -> Result<&'static CliCommand, UsageError> {
+fn find(name: &str) -> Result<&'static CliCommand, UsageError> {
     commands::find(aliases::meant(name)?).ok_or_else(|| {
         let word = shown(name);
         let names = commands::names();

@@ -15,7 +15,7 @@ use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
 use self::output::{complain, print};
 use self::query::{Format, QueryArgs, View};
-use crate::config::{self, ConfigSource, Env};
+use crate::config::{self, ConfigSource, Env, nearest, shown};
 use crate::daemon;
 use crate::status::table::Detail;
 use crate::util::logging::LogFormat;
@@ -343,13 +343,27 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
             Invocation::Completions(shell)
         }
         _ => Invocation::Help(match arguments.word() {
-            Some(word) => match manual::find(&word.to_string_lossy()) {
-                Some(topic) => HelpTopic::Manual(topic),
-                None => HelpTopic::Command(arguments::find(&word.to_string_lossy())?),
-            },
+            Some(word) => help_topic(&word.to_string_lossy())?,
             None => HelpTopic::Overview,
         }),
     })
+}
+
+/// Returns the page of the manual or the command that `word` names.
+fn help_topic(word: &str) -> Result<HelpTopic, UsageError> {
+    if let Some(topic) = manual::find(word) {
+        return Ok(HelpTopic::Manual(topic));
+    }
+    if let Some(command) = commands::find(aliases::meant(word)?) {
+        return Ok(HelpTopic::Command(command));
+    }
+    let names = [commands::names(), manual::names()].concat();
+    let hint = match nearest(word, &names) {
+        Some(meant) => format!("did you mean {meant}?"),
+        None => "pg-witness help lists them".into(),
+    };
+    let why = format!("no command or page is named \"{}\"; {hint}", shown(word));
+    Err(UsageError::new(why))
 }
 
 fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError> {

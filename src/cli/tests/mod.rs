@@ -173,6 +173,14 @@ fn refuses_with_a_remedy() {
              update, new-cluster, migrate, checkpoint, recover, adopt, reset, completions, help (see --help)",
         ),
         (
+            "help troubleshoot",
+            "no command or page is named \"troubleshoot\"; did you mean troubleshooting? (see pg-witness help --help)",
+        ),
+        (
+            "help serve",
+            "no command or page is named \"serve\"; pg-witness help lists them (see pg-witness help --help)",
+        ),
+        (
             "run a b",
             "unexpected argument \"b\" (see pg-witness run --help)",
         ),
