@@ -91,6 +91,11 @@ def test_switchover_between_stores(s):
     s.switch_over(s.primary(), s.standby())
 
 
+def _await_end_of_cycle(s: Cluster, primary: Node) -> None:
+    logged = len(primary.log.read_text())
+    await_that(lambda: "the leader with the lock" in primary.log.read_text()[logged:], 60, s.describe)
+
+
 def _rejoin_during_lock_update(s: Cluster, old: Node) -> None:
     """Ends the partition just after Patroni has read its stale store and begun to update the leader key."""
     def cycles() -> int:
@@ -109,12 +114,13 @@ def test_old_primary_returns_with_stale_store(s, fault):
     old = s.primary()
     old.store.restart()
     s.await_following(old)
-    restarted = len(old.log.read_text())
-    await_that(lambda: "the leader with the lock" in old.log.read_text()[restarted:], 60, s.describe)
+    _await_end_of_cycle(s, old)
     _set_failsafe_mode(s, "failsafe_mode" in fault)
     if fault != "partitioned":
         # Without a watchdog, any thawed primary accepts local writes until Patroni demotes it.
         old.application.stop()
+        # A Patroni that is frozen after its update of the leader key would finish that cycle without another one.
+        _await_end_of_cycle(s, old)
         old.pause()
     old.isolate("reject")
     new = s.await_failover(old)
