@@ -1,6 +1,5 @@
 """A running cluster moves from `raft:` to `etcd3:` and back."""
 
-import json
 import os
 import re
 import shlex
@@ -50,9 +49,10 @@ def carry_out(node, command):
 def is_open(node):
     """Returns True if the node's `etcd3` port serves a client without a login."""
     url = f"http://127.0.0.1:{STORE_PORT}/v3/kv/range"
-    # A reload reopens the port.
-    done = node.machine.run("curl", "-s", "--retry", 5, "--retry-all-errors", "-d", '{"key": "Lw=="}', url, capture_output=True)
-    return "header" in json.loads(done.stdout)
+    # A reload reopens the port, and can cause an election. curl prints the body of each attempt, but only the last status.
+    done = node.machine.run("curl", "-s", "--retry", 5, "--retry-all-errors", "-o", "/dev/null", "-w", "%{http_code}",
+                            "-d", '{"key": "Lw=="}', url, capture_output=True, text=True)
+    return {"200": True, "400": False}[done.stdout]
 
 
 def move(s, node, dcs):
