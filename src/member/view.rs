@@ -158,6 +158,13 @@ impl Member {
         self.since(self.last_led) * u32::from(!is_led)
     }
 
+    /// Returns the time for which no write can have reached our store, or zero while we have a leader.
+    /// It includes the time for which we were a leader without a quorum.
+    pub(super) fn unwritten_for(&self) -> Duration {
+        let leaderless = self.leaderless_for();
+        leaderless.saturating_add(self.silence_when_last_led * u32::from(!leaderless.is_zero()))
+    }
+
     /// Returns the leader that peers recently reported during pre-vote but that we cannot reach.
     pub(super) fn unreachable_leader(&self) -> Option<Address> {
         self.pre_vote.leader(self.recent(), self.now).cloned()

@@ -294,7 +294,7 @@ impl Member {
         let since_epoch = wall.duration_since(UNIX_EPOCH).unwrap_or_default();
         let (outdated, behind) = (self.is_store_outdated(), self.behind());
         // A leader that steps down reloads its store, which resets the ages of the keys.
-        let unwritten = self.leaderless_for();
+        let unwritten = self.unwritten_for();
         let local = self.local.borrow();
         let lives = local.store.lifetimes(now, since_epoch);
         let rows = lives.filter_map(|life| {

@@ -155,6 +155,7 @@ impl World {
         for statement in told.statements() {
             journal::write(&format!("STATUS {statement}"));
         }
+        journal::write(&format!("STATUS {}", told.scope()["writes"]));
         journal::write(&format!("STATUS {}", told.0["raft"]["members"]));
         match self.contradiction(&told) {
             Some(what) => Err(broken(row, &format!("it says that {what}"))),
