@@ -260,11 +260,14 @@ def test_recovery_on_the_stale_standby_is_refused(s):
         advice.while_stopped(book, primary, f"pg-witness reset {SCOPE}")
         primary.store.stop()
         advice.await_role(s, primary, "standby")
+        # The standby would otherwise catch up by streaming from the demoted primary.
+        primary.machine.close_port(5432, standby.machine, "reject")
     primary.store.start()
     advice.await_offer(standby, "recover")
     refused = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
     assert refused.returncode == 1 and f"No. {primary.name} is ahead" in refused.stdout, refused
     assert f"Is {primary.name} the right server? Yes." in advice.recover(book, primary)
+    primary.machine.unblock()
     _await_primary(s, primary)
     s.witness.start()
     advice.reset(book, standby)
