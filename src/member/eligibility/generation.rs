@@ -31,6 +31,8 @@ pub(super) const EVIDENCE_TIME: Duration = Duration::from_secs(15);
 #[derive(Debug, Default)]
 pub struct OtherGenerations {
     seen: BTreeMap<Address, Instant>,
+    /// The latest recovered generation that a member or partner has reported, and when it last did.
+    recovered: Option<(Generation, Instant)>,
     next_poll: Option<Instant>,
 }
 
@@ -49,12 +51,31 @@ impl OtherGenerations {
             self.seen.insert(peer.clone(), now);
         }
     }
+
+    /// Returns the recently reported generation that replaces `theirs`.
+    fn replacing(&self, theirs: Generation, now: Instant) -> Option<Generation> {
+        let (recovered, at) = self.recovered?;
+        (now < at + EVIDENCE_TIME && recovered.replaces(theirs)).then_some(recovered)
+    }
+
+    fn note_recovered(&mut self, theirs: Generation, now: Instant) {
+        if theirs.is_recovered() && self.replacing(theirs, now).is_none() {
+            self.recovered = Some((theirs, now));
+        }
+    }
 }
 
 impl Member {
     /// Returns the generation of our log, unless the log is empty.
     pub(super) fn generation(&self) -> Option<Generation> {
         Generation::of(self.last_entry().index)
+    }
+
+    /// Returns the generation to compare with `theirs`. An empty log counts as that of a partner who
+    /// has replaced `theirs`: we would otherwise copy the old log and archive it, again and again.
+    fn generation_against(&self, theirs: Generation) -> Option<Generation> {
+        let replacing = || self.other_generations.replacing(theirs, self.now);
+        self.generation().or_else(replacing)
     }
 
     /// Returns `true` if `recover` created our Raft group.
@@ -110,11 +131,12 @@ impl Member {
         if self.is_replaced() {
             return true;
         }
-        let Some(ours) = self.generation().filter(|ours| ours.is_recovered()) else {
+        let Some(theirs) = Generation::revealed_by(message) else {
             return false;
         };
-        let theirs = Generation::revealed_by(message).filter(|theirs| *theirs != ours);
-        theirs.is_some_and(|theirs| self.exclude(peer, ours, theirs))
+        let ours = self.generation_against(theirs);
+        let ours = ours.filter(|ours| ours.is_recovered() && *ours != theirs);
+        ours.is_some_and(|ours| self.exclude(peer, ours, theirs))
     }
 
     /// Compares the generation in a peer's `status` with ours. Returns `true` if they differ, in
@@ -125,7 +147,10 @@ impl Member {
             |theirs: &Generation| !theirs.is_recovered() || status.version.starts_with(PG_WITNESS);
         let theirs = Generation::reported_in(status).filter(is_credible);
         let is_partner = self.is_member(peer) || self.config.partner_addrs.contains(peer);
-        match (self.generation(), theirs) {
+        if let Some(theirs) = theirs.filter(|_| is_partner) {
+            self.other_generations.note_recovered(theirs, self.now);
+        }
+        match (theirs.and_then(|it| self.generation_against(it)), theirs) {
             (Some(ours), Some(theirs)) if ours != theirs => {
                 if is_partner && theirs.replaces(ours) {
                     self.restart_empty(peer);
