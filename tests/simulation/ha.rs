@@ -35,6 +35,8 @@ pub const ASKS_FOR_PASSWORD: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Server {
     pub is_primary: bool,
+    /// Whether Patroni has ever run on this host.
+    has_started: bool,
     /// When that last changed.
     pub changed: Duration,
     /// When it last refreshed the leader key.
@@ -119,6 +121,17 @@ impl Ha {
         }
         status
     }
+
+    /// Returns the rows of `pg_stat_replication`. That of a failed standby stays, as with a long
+    /// `wal_sender_timeout`.
+    fn senders(&self) -> serde_json::Value {
+        let servers = self.servers.borrow();
+        let standbys = servers
+            .iter()
+            .filter(|(_, it)| it.has_started && !it.is_primary && !it.is_unreplicated);
+        let row = |(host, _): (&IpAddr, _)| json!({"application_name": name(*host), "client_addr": host.to_string(), "state": "streaming", "sync_state": "async"});
+        standbys.map(row).collect()
+    }
 }
 
 /// Patroni's name of the server on a host.
@@ -140,6 +153,9 @@ async fn rest_api(ha: Rc<Ha>, host: IpAddr) {
     let answer = move || {
         let (mut status, server) = (ha.status(host), *ha.server(host));
         status["watchdog_failed"] = server.watchdog_failed.into();
+        if server.is_primary {
+            status["replication"] = ha.senders();
+        }
         (!server.is_rest_api_closed)
             .then(|| format!("HTTP/1.0 200 OK\r\n\r\n{status}").into_bytes())
     };
@@ -178,6 +194,7 @@ pub async fn run(
         reactor::spawn(rest_api(ha.clone(), host)),
     ];
     let name = name(host);
+    ha.server(host).has_started = true;
     ha.server(host).is_primary = false;
     ha.server(host).is_orphan = false;
     let write = async |command, limit| !ha.is_silent.get() && write(command, limit).await;
