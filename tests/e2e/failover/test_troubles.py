@@ -125,7 +125,7 @@ TROUBLES = [
     Trouble("none", nothing, YES, TAKES_OVER, "one may fail"),
     Trouble("wal_sender_timeout is long", nothing, YES, TAKES_OVER, "commits wait for 60 s", pastes_before=EDIT),
     Trouble("none, asynchronous", nothing, YES, TAKES_OVER, "without redundancy", synchronous=False),
-    Trouble("the primary's clock is an hour ahead", primarys_clock_ahead, YES, TAKES_OVER, "ahead of ours",
+    Trouble("the primary's clock is an hour ahead", primarys_clock_ahead, YES, TAKES_OVER, "ahead of this host's",
             mend=as_before),
     Trouble("the standby's clock is an hour behind", standby_with(clock_ahead_s=-3600), "unknown/candidate-unknown",
             TAKES_OVER, mend=as_before, synchronous=False),
