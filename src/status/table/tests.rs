@@ -69,13 +69,14 @@ fn note(level: Level, reason: impl Into<NoteReason>) -> Note {
 }
 
 fn healthy() -> Assessment {
+    let own_version = concat!("pg-witness ", env!("CARGO_PKG_VERSION"));
     let member = |address: &str, name: Option<&str>| RaftMember {
         address: address.into(),
         name: name.map(Into::into),
         this: name.is_none(),
         leader: name == Some("pg1"),
         connected: true,
-        version: Some(name.map_or("pg-witness 0.4.0", |_| "0.3.17").into()),
+        version: Some(name.map_or(own_version, |_| "0.3.17").into()),
         commit_index: Some(1042),
         told_ms: Some(2_000),
         ..RaftMember::default()
