@@ -11,7 +11,6 @@ from framework.network import Network
 from framework.process import await_that
 
 
-@pytest.mark.in_turn("leader")
 @pytest.mark.parametrize("leader", ["a", "witness"])
 @pytest.mark.parametrize("victim", ["a", "b", "witness"])
 def test_kill_and_restart(cluster, leader, victim):
