@@ -34,9 +34,9 @@ pub const ASKS_FOR_PASSWORD: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
 /// The truth about one server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Server {
-    pub is_primary: bool,
     /// Whether Patroni has ever run on this host.
     has_started: bool,
+    pub is_primary: bool,
     /// When that last changed.
     pub changed: Duration,
     /// When it last refreshed the leader key.
