@@ -105,8 +105,8 @@ def test_hostssl_server_logs_nothing_at_default_settings(server, authority, ask,
     server.set(log_connections="off", log_disconnections="off")
     server.start()
     before = server.output()
-    # Before release 12, PostgreSQL logs a missing role also if the client sends no password.
-    said = ask(server.url(), user="no_such_role" if server.major >= 12 else "scrammer")
+    # Before release 13, PostgreSQL logs a missing role also if the client sends no password.
+    said = ask(server.url(), user="no_such_role" if server.major >= 13 else "scrammer")
     assert (said["text"], said["tls"], said["tls_failure"]) == ("asked for SCRAM-SHA-256", "unverified", None)
     said = ask(server.url(), user="scrammer", password_file=password, sslmode="verify-full", sslrootcert=authority.cert)
     assert (said["login"], said["tls"]) == ("primary", "verified"), said
