@@ -6,11 +6,12 @@ use std::time::Duration;
 use pg_witness::config::{ClusterConfig, PlacementConfig, Timing};
 use pg_witness::reactor::Instant;
 use pg_witness::util::limits::THROTTLE_MEMBER_LINES;
+use pysyncobj::Value;
 use pysyncobj::address::Address;
 use pysyncobj::message::{ApplyOutcome, Message};
 use pysyncobj::utility::NodeState;
 
-use crate::members::fake::{Fake, set};
+use crate::members::fake::{Fake, set, set_to};
 use crate::members::rig::{Rig, Running, addresses, during, quick, run, until};
 
 /// A witness that leads two plain followers.
@@ -105,6 +106,32 @@ fn a_leader_without_majority_stops_claiming_to_lead() {
             .await;
         let client = Fake::client(&witness.address).await;
         client.write(set("z", 60.0)).await;
+    });
+}
+
+#[test]
+fn keys_keep_their_age_when_a_leader_without_a_quorum_steps_down() {
+    // The step-down reloads the store. A failed primary must not look alive again.
+    run(async {
+        let rig = Rig::new();
+        let (witness, followers) = leading(&rig, &addresses()).await;
+        let client = Fake::client(&witness.address).await;
+        let key = set_to("/service/main/members/pg1", Value::str("{}"), 600.0);
+        client.write(key).await;
+        let written = Instant::now();
+        for follower in &followers {
+            follower.plain.answers.set(false);
+            follower.plain.votes.set(false);
+        }
+        let timeout = quick().leader_fallback_timeout;
+        during(timeout * 3, async || {
+            let assessment = witness.member.assess(&[], Duration::ZERO);
+            let age = assessment.postgresql[0].scope.members[0].last_seen_ms;
+            let error = written.elapsed().abs_diff(Duration::from_millis(age));
+            assert!(error < timeout / 2, "{error:?}");
+        })
+        .await;
+        assert_eq!(witness.status().await.unwrap().leader, None);
     });
 }
 
