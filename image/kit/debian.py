@@ -12,7 +12,8 @@ import re
 from collections.abc import Iterator
 from email import message_from_string
 from pathlib import Path
-from typing import NamedTuple
+from subprocess import CompletedProcess
+from typing import Any, NamedTuple
 
 from . import snapshot
 from .common import Fault, cache, output, run, say, sha256, versions
@@ -86,15 +87,19 @@ class Archive:
         }
         return [word for key, value in settings.items() for word in ("-o", f"{key}={value}")]
 
+    def run(self, program: str, *arguments: str, **options: Any) -> CompletedProcess[str]:
+        """Runs one of apt's programs. It holds a lock, because apt fails instead of waiting for its own."""
+        with locked(f"apt-{self.suite}-{self.arch}"):
+            return run(program, *self.options(), *arguments, **options)
+
     def update(self):
-        run("apt-get", *self.options(), "-qq", "update")
+        self.run("apt-get", "-qq", "update")
 
     def download(self, package, version, folder):
         """Fetches one package, of the newest version if `version` is None. Raises Fault if the
         archive does not have it any more."""
         wanted = f"{package}={version}" if version else package
-        run("apt-get", *self.options(), "-qq", "download", wanted, cwd=folder,
-            capture_output=True, text=True)
+        self.run("apt-get", "-qq", "download", wanted, cwd=folder, capture_output=True, text=True)
 
 
 class Offer(NamedTuple):
@@ -109,14 +114,14 @@ class Offer(NamedTuple):
 def _updated(suite: str, arch: str) -> Archive:
     archive = Archive(suite, arch)
     # Else an index that cannot be fetched is a warning, and the old one is used.
-    run("apt-get", *archive.options(), "-qq", "--error-on=any", "update", capture_output=True, text=True)
+    archive.run("apt-get", "-qq", "--error-on=any", "update", capture_output=True, text=True)
     return archive
 
 
 def newest(package: str, suite: str, arch: str) -> Offer:
     """Raises Fault if the suite has no such package."""
-    told = run("apt-cache", *_updated(suite, arch).options(), "--no-all-versions", "show", package,
-               capture_output=True, text=True).stdout
+    told = _updated(suite, arch).run("apt-cache", "--no-all-versions", "show", package,
+                                     capture_output=True, text=True).stdout
     fields = message_from_string(told)
     if "SHA256" not in fields:
         raise Fault(f"Debian {suite} has no package {package} for {arch}")
