@@ -34,6 +34,7 @@ def test_keys_are_listed_read_and_deleted(cluster, leader):
         cluster.must_write(cluster.b, key, value)
         if key.endswith("config"):
             cluster.a.ask("compact")
+            cluster.grow_journals(f"{PATH}large", 70_000)
     assert values(cluster, "list") == written
     assert list(values(cluster, "list", "sy")) == [f"{PATH}sync", f"{PATH}sync2"]
     assert dcs(cluster, "get", "config").stdout == '{"ttl": 30}\n'

@@ -111,9 +111,9 @@ def test_forwarded_writes_succeed_while_it_leads(cluster):
 
 @pytest.mark.sets("mixed-password")
 def test_large_values_while_it_leads(cluster):
-    """H4: 60 KB, beyond what PySyncObj sends whole; H5: grown to slowly, for the sake
-    of the journal of 0.3.15 and below, which can but double at once."""
+    """H4: PySyncObj sends values above 60 KB in fragments."""
     cluster.lead(cluster.witness)
+    cluster.grow_journals("/large/first", 4000)
     for size in (500, 1000, 2000, 4000, 8000, 16000, 32000, 60000):
         cluster.must_write(cluster.a, f"/large/{size}", "v" * size)
     for size in (70000, 140000):

@@ -312,6 +312,14 @@ class Cluster:
         done = self.write(via, key, value, **conditions)
         assert done is True, f"write of {key} through {via.name}: {done}\n{self.describe()}"
 
+    def grow_journals(self, key: str, size: int) -> None:
+        """Writes ever larger values, until one of `size` bytes fits. H5: up to PySyncObj 0.3.15, a journal
+        doubles only once for an entry, so values that double can overflow it."""
+        written = 100
+        while written < size:
+            self.must_write(self.a, key, "x" * written)
+            written += written // 2
+
     def lead(self, member):
         """Makes `member` the leader; then no data node starts an election any more
         (`release` ends that)."""
