@@ -222,6 +222,12 @@ class Cluster:
         # The first application creates the table.
         self.application.start()
         self.application.await_writes(1)
+        if not self.synchronous:
+            # A new standby can run before its slot exists, and then streams only 5 s later.
+            standbys = [node for node in self.nodes.values() if node.running and node is not primary]
+            exists = f"SELECT FROM pg_database WHERE datname = '{self.database}'"
+            await_that(lambda: all(self.query(node, f"SELECT EXISTS ({exists})", "postgres") == "t" for node in standbys),
+                       60, "the database on each standby")
         if "local" in self.options.clients:
             for node in self.nodes.values():
                 node.has_application = True
