@@ -16,6 +16,7 @@ from .cluster import Cluster, await_that
 from .node import Node
 from .options import NEWEST, TIMERS
 from .trouble import (
+    NOBODY,
     NOTICE_S,
     TAKES_OVER,
     WRITES_WAIT,
@@ -46,6 +47,8 @@ class Condition:
     limit: str = ""
     #: The name of the command that must be offered after the power cut.
     offers: str | None = None
+    #: The manual's repair on the standby, without which the offered command cannot work. It runs after that command.
+    repair: str | None = None
     #: Misleading advice that the status must not contain before the power cut.
     never_says: str | None = None
     #: Bytes of WAL a second, besides the application's five rows. None: nothing is written at all.
@@ -240,6 +243,10 @@ class Trial:
         done = host.host.shell(command, check=False)
         s.seen["pasted"] = action["name"]
         output = " ".join((done.stdout + done.stderr).split())[-300:]
+        if self._fault.repair:
+            assert what_follows(s, old) == NOBODY, "the repair is not needed"
+            s.step(f"operator on {s.other(old)}: {self._fault.repair}")
+            s.other(old).host.shell(self._fault.repair)
         if done.returncode != 0:
             self._note("command", host.name, f"`{command}` fails: {output}")
         elif what_follows(s, old) != TAKES_OVER:
