@@ -15,6 +15,9 @@ use crate::util::limits::CLOCK_SKEW_MS_MAX;
 
 pub const SET_CLOCKS: &str = "Synchronize the clocks of the data nodes, for example with NTP";
 
+/// The time that a member may take to replace a connection that it has closed.
+const RECONNECT_MS: u64 = 1_000;
+
 /// Returns the verdict if the Raft group does not work, or cannot be observed from here.
 pub fn blind(raft: &Raft) -> Option<Verdict> {
     let total = raft.members.len();
@@ -303,7 +306,9 @@ fn too_few_left(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
         .filter(|(_, it)| is_late(it));
     let needed_late =
         late.find(|(at, _)| !members.contains(at) && commits_without(Some(*at)) != Seen::Yes);
-    if let Some((_, member)) = needed_late.filter(|_| commits_without(None) == Seen::Yes) {
+    let is_only_cause =
+        |late: &RaftMember| commits_without(None) == Seen::Yes || late.this && reconnects(raft);
+    if let Some((_, member)) = needed_late.filter(|(_, it)| is_only_cause(it)) {
         let host = member.host();
         let why = Diagnosis::new(
             format!(
@@ -341,6 +346,13 @@ fn too_few_left(raft: &Raft, scope: &Scope, primary: &str) -> Option<Verdict> {
             ))
         }
     }
+}
+
+/// Returns `true` if the connection to the Raft leader has only just ended. A member closes it when
+/// too many replies wait for its disk, and reconnects at once.
+fn reconnects(raft: &Raft) -> bool {
+    let is_lost = raft.members.iter().any(|it| it.leader && !it.connected);
+    is_lost && raft.leader_heard_ms.is_some_and(|ms| ms < RECONNECT_MS)
 }
 
 /// Offers the removal of a dead member, if the others can commit that and then bear the loss of `lost`

@@ -51,6 +51,16 @@ fn dead_member(case: &mut Case) {
     case.unlink("10.0.0.3:5010");
 }
 
+fn lose_leader_with_late_disk(case: &mut Case, heard_ms: u64) {
+    case.raft.members[2].disk = Some(DiskFault::Late);
+    case.unlink("10.0.0.2:5010");
+    case.raft.leader = Some("10.0.0.2:5010".into());
+    case.raft.leader_heard_ms = Some(heard_ms);
+    for (at, member) in case.raft.members.iter_mut().enumerate() {
+        member.leader = at == 1;
+    }
+}
+
 /// What is changed, how, and `answer/reason`, with the name of the command that is offered.
 const TABLE: &[Row3] = &[
     (
@@ -62,6 +72,16 @@ const TABLE: &[Row3] = &[
         "our disk is very slow",
         |c| c.raft.members[2].disk = Some(DiskFault::Late),
         "unknown/slow-disk",
+    ),
+    (
+        "our slow disk has closed the connection to the Raft leader",
+        |c| lose_leader_with_late_disk(c, 100),
+        "unknown/slow-disk",
+    ),
+    (
+        "the Raft leader stays away, and our disk is very slow",
+        |c| lose_leader_with_late_disk(c, 1_500),
+        "no/no-majority-left",
     ),
     (
         "the standby's link outlives a firewall",
