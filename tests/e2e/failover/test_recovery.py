@@ -264,8 +264,15 @@ def test_recovery_on_the_stale_standby_is_refused(s):
         primary.machine.close_port(5432, standby.machine, "reject")
     primary.store.start()
     advice.await_offer(standby, "recover")
-    refused = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
-    assert refused.returncode == 1 and f"No. {primary.name} is ahead" in refused.stdout, refused
+
+    def compared():
+        # Without a DCS, the observer's requests can occupy all threads of Patroni's REST API for some seconds.
+        done = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
+        assert done.returncode == 1, done
+        return None if "Unknown. Patroni on" in done.stdout else done
+
+    refused = await_that(compared, 30, "the WAL positions of both servers", every_s=1)
+    assert f"No. {primary.name} is ahead" in refused.stdout, refused
     assert f"Is {primary.name} the right server? Yes." in advice.recover(book, primary)
     primary.machine.unblock()
     _await_primary(s, primary)
