@@ -2,7 +2,6 @@
 
 import json
 import os
-import re
 import shutil
 import subprocess
 import time
@@ -119,9 +118,11 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
         assert_refused(await_that(refusal, BOOT_LIMIT_S, site.witness.output, every_s=1), NEEDED)
     done = site.run("appliance", "reset", "witness")
     assert "orders: the state is kept in " in done.stdout, done
-    remedy = await_that(lambda: re.search(r'"pg-witness (appliance adopt [^"]*) DIRECTORY"', site.pg2.witness_status()),
-                        BOOT_LIMIT_S, site.pg2.witness_status, every_s=1)
-    done = site.run(*remedy[1].split(), "witness")
+    # With etcd3, the status recommends `recover`, which guards Patroni's keys. `adopt` remains the operator's choice.
+    await_that(lambda: '"command":"pg-witness recover orders"' in site.pg2.witness_status(), BOOT_LIMIT_S,
+               site.pg2.witness_status, every_s=1)
+    assert "appliance adopt" not in site.pg2.witness_status()
+    done = site.run("appliance", "adopt", "--accept-loss", "witness")
     assert "adopted a log" in done.stdout, done
     site.pg2.await_witness_commit()
     assert site.boots() == 2
