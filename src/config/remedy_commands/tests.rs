@@ -182,3 +182,21 @@ fn no_other_file_names_a_command_to_run() {
     }
     assert!(seen > 10_000, "{seen}");
 }
+
+#[test]
+fn appliance_with_an_operator_key_is_repaired_remotely() {
+    let commands = Commands {
+        cluster: "orders".into(),
+        is_remote: true,
+        ..Commands::default()
+    };
+    let command = |step: RemedyStep| step.action.unwrap().command;
+    assert_eq!(
+        command(commands.adopt()),
+        "pg-witness appliance adopt --accept-loss --cluster=orders DIRECTORY"
+    );
+    assert_eq!(
+        command(commands.reset()),
+        "pg-witness appliance reset --cluster=orders DIRECTORY"
+    );
+}

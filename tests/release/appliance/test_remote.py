@@ -122,7 +122,7 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
     await_that(lambda: '"command":"pg-witness recover orders"' in site.pg2.witness_status(), BOOT_LIMIT_S,
                site.pg2.witness_status, every_s=1)
     assert "appliance adopt" not in site.pg2.witness_status()
-    done = site.run("appliance", "adopt", "--accept-loss", "witness")
+    done = site.run("appliance", "adopt", "--accept-loss", "--cluster=orders", "witness")
     assert "adopted a log" in done.stdout, done
     site.pg2.await_witness_commit()
     assert site.boots() == 2
