@@ -1,6 +1,7 @@
 """A board whose Raft group lies behind WireGuard: nothing else of it is on the cable."""
 
 import json
+import os
 import select
 import socket
 import threading
@@ -14,7 +15,8 @@ from release.appliance.test_cards import damage_superblock
 pytestmark = pytest.mark.timeout(1800)
 
 PORT = 51820
-DEVICE = "tunnel"
+#: The control sockets of wireguard-go are named after the device, and all network namespaces share them.
+DEVICE = f"tunnel{os.getpid()}"
 
 
 class Tunnel(Wire):
