@@ -32,8 +32,11 @@ def card(commit: str) -> Path:
 
     def make(to: Path) -> None:
         _fetch_pins(commit)
-        with tempfile.TemporaryDirectory(dir=to) as target:
-            own = {"cwd": source(commit) / "image", "env": {**os.environ, "PYTHONPATH": "", "CARGO_TARGET_DIR": target}}
+        with tempfile.TemporaryDirectory(dir=to) as scratch:
+            # In the shared cache, older tools would replace the standard library that other tests link with.
+            Path(scratch, "debs").symlink_to(cache() / "debs")
+            variables = {"PYTHONPATH": "", "PG_WITNESS_CACHE": scratch, "CARGO_TARGET_DIR": f"{scratch}/target"}
+            own = {"cwd": source(commit) / "image", "env": os.environ | variables}
             run("./cards", "pi", "--program", output(sys.executable, "-c", script, **own).strip(), "--to", to, **own)
 
     return _once(f"{commit}-card", make) / "pg-witness-pi.img"
