@@ -55,6 +55,13 @@ def test_shards_run_each_test_once_and_a_resumed_run_repeats_only_the_failure(ru
     assert run("--tier=long", "--resume") == {}
 
 
+def test_failed_teardown_keeps_the_report_of_the_failed_test(run, tmp_path):
+    (tmp_path / "conftest.py").write_text("import pytest\n@pytest.fixture(autouse=True)\ndef check():\n    yield\n    raise OSError('later')\n")
+    run("-k", "fails_once")
+    [cause], [later] = (list(tmp_path.glob(f"results/*/{name}")) for name in ("failure", "teardown-failure"))
+    assert "repaired" in cause.read_text() and "OSError: later" in later.read_text()
+
+
 def test_speed_limit_fails_only_the_benchmark(run):
     assert set(run("--tier=default").values()) == {"passed"}
     assert run("--tier=benchmarks") == {"is_slow": "failed"}

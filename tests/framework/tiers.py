@@ -139,7 +139,8 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
         kept.mkdir(exist_ok=True)
         if directory and directory.exists():
             shutil.copytree(directory, kept, ignore=_not_logs, dirs_exist_ok=True)
-        (kept / "failure").write_text(report.longreprtext)
+        # A failed test often fails its teardown too, which must not replace the cause.
+        (kept / ("teardown-failure" if report.when == "teardown" else "failure")).write_text(report.longreprtext)
         directory = kept
     if report.failed and directory:
         report.sections.append(("logs", str(directory)))
