@@ -34,7 +34,7 @@ MEASURED = {**LIGHT, **STALLS, "fast_failover": True, "tier": "benchmark", "peer
 
 def published_worst_s(row: str) -> float:
     """Returns the worst run through HAProxy; infinity if writes resume only after the repair."""
-    file, start = ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", rf"{row} \| \d+ ")
+    file, start = ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", f"{row} ")
     [(seconds, needs_repair)] = re.findall(rf"^\| {start}\| [\d.]+ / ([\d.]+)(\+?) ", (paths.ROOT / file).read_text(), re.MULTILINE)
     return float("inf" if needs_repair else seconds)
 
@@ -43,6 +43,13 @@ def test_each_row_of_the_readme_is_a_limit() -> None:
     faults_table, _, _ = (paths.ROOT / "README.md").read_text().partition("| planned work |")
     worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", faults_table, re.MULTILINE)
     assert list(map(float, worst)) == list(map(published_worst_s, README_ROWS))
+
+
+def test_each_fault_has_a_published_limit() -> None:
+    of_role = {"primary": OF_DATA_NODE, "standby": [*OF_DATA_NODE, faults.link_cut("primary")], "witness": OF_WITNESS}
+    limits = {row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]}
+    assert len(limits) == 33
+    assert [row for row, seconds in limits.items() if seconds == float("inf")] == ["primary: disk full"]
 
 
 @scenario(**MEASURED, role=["primary", "standby"], fault=OF_DATA_NODE)
