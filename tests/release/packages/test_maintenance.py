@@ -146,6 +146,13 @@ def holders(servers: list[Machine]) -> list[Machine]:
     return [server for server in servers if f"{VIRTUAL_IP}/" in server.type("ip address")]
 
 
+def assert_jdbc_returns_to_the_old_primary(d: Deployment) -> None:
+    """The limit in `clients.md`: JDBC takes the first server of its URL that is not a standby."""
+    began, threads = clock.now(), 10
+    wait(d.members, lambda: len(d.errors(began).get("jdbc-direct", [])) > threads)
+    assert not d.writers["jdbc-direct"].first_after(began)
+
+
 def test_virtual_ip_and_jdbc_follow_the_primary(d: Deployment) -> None:
     set_up_keepalived(CASE, d.members)
     d.start_psycopg("keepalived", re.sub(r"host=\S+", f"host={VIRTUAL_IP} password={PASSWORD}", recipe("libpq")[0][0]))
@@ -154,7 +161,9 @@ def test_virtual_ip_and_jdbc_follow_the_primary(d: Deployment) -> None:
     faults = {"stop": (lambda it: it.type("systemctl stop patroni"), lambda it: it.type("systemctl start patroni")),
               "partition": (lambda it: it.set_link("down"), lambda it: it.set_link("up")),
               "frozen Patroni": (lambda it: it.type(f"{signal} STOP patroni"), lambda it: it.type(f"{signal} CONT patroni"))}
-    for name, (inject, repair) in faults.items():
+    # Each fault moves the primary, so Patroni freezes once on each server.
+    for name in (*faults, "frozen Patroni"):
+        inject, repair = faults[name]
         primary, standby = d.await_redundancy()
         assert holders(d.servers) == [primary]
         began = clock.now()
@@ -162,6 +171,10 @@ def test_virtual_ip_and_jdbc_follow_the_primary(d: Deployment) -> None:
         d.await_promotion(standby)
         wait(d.members, lambda standby=standby: holders(d.servers) == [standby])
         promoted = clock.now()
-        wait(d.members, lambda promoted=promoted: all(d.writers[it].first_after(promoted) for it in ("keepalived", "jdbc-direct")))
+        wait(d.members, lambda promoted=promoted: d.writers["keepalived"].first_after(promoted))
+        if name == "frozen Patroni" and primary is d.servers[0]:
+            assert_jdbc_returns_to_the_old_primary(d)
+        else:
+            wait(d.members, lambda promoted=promoted: d.writers["jdbc-direct"].first_after(promoted))
         repair(primary)
         print(f"{name}: {d.gaps(began)}")
