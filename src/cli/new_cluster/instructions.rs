@@ -25,7 +25,7 @@ const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which 
 standby may be unable to connect, and this server cannot be rewound after a failover";
 
 const WATCHDOG: &str = "Optional, first on each server: a watchdog resets the primary's host if Patroni hangs for 15 s.
-Without it, libpq sessions stay on a former primary whose Patroni hangs";
+Without it, libpq and JDBC can stay on a former primary whose Patroni hangs";
 
 /// Returns the output of the command. Only shell commands are indented.
 pub(super) fn text(cluster: &NewCluster) -> String {
