@@ -32,10 +32,10 @@ def built(published):
 @pytest.fixture
 def as_witness(built, tmp_path, monkeypatch):
     """Makes the program for a board the witness of this test's clusters, run by qemu
-    where it must be."""
-    def use(name):
+    where it must be. `binary` replaces the one from `image/build`."""
+    def use(name, binary=None):
         script = tmp_path / "pg-witness"
-        words = [*target(name).runner, built(name)]
+        words = [*target(name).runner, binary or built(name)]
         script.write_text(f"#!/bin/sh\nexec {' '.join(map(str, words))} \"$@\"\n")
         script.chmod(0o755)
         monkeypatch.setenv("PG_WITNESS_BIN", str(script))

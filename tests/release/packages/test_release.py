@@ -11,6 +11,8 @@ from pathlib import Path
 
 import pytest
 from framework.paths import ROOT
+from framework.raft.harness import Cluster
+from release.packages.test_programs import lead_lose_and_return
 
 from kit import sign, symbols
 from kit.build import BYTES_MAX
@@ -69,6 +71,15 @@ def test_everything_is_listed_with_its_checksum(released):
 @pytest.mark.parametrize("name", TARGETS)
 def test_the_symbols_name_the_source_line_of_an_address(released, name):
     assert_symbols_fit(released / f"pg-witness-{version()}-{name}")
+
+
+@pytest.mark.parametrize("name", TARGETS)
+def test_the_released_binary_votes(released, as_witness, tmp_path, name):
+    """Unlike those of `image/build`, these binaries are compiled with symbols and stripped afterwards."""
+    as_witness(name, released / f"pg-witness-{version()}-{name}")
+    with Cluster(tmp_path, password="secret") as cluster:
+        cluster.start()
+        lead_lose_and_return(cluster)
 
 
 def test_the_programs_of_boards_and_the_checksums_are_signed(released, keys):
