@@ -26,9 +26,10 @@ pytestmark = pytest.mark.timeout(1800)
 
 SETTINGS = {"max_connections": "150", "wal_level": "logical", "TimeZone": "Europe/Berlin", "archive_mode": "on",
             "archive_command": "cp %p /var/lib/postgresql/%f.archived", "shared_preload_libraries": "pg_stat_statements"}
+#: `systemctl start` returns before this server accepts connections. The delay stands for the startup of a large database.
 OWN_UNIT = """[Service]
 User=postgres
-ExecStart=/usr/lib/postgresql/17/bin/postgres -D /srv/data
+ExecStart=/bin/sh -c 'test ! -e /srv/slow-start || sleep 5; exec /usr/lib/postgresql/17/bin/postgres -D /srv/data'
 KillSignal=SIGINT
 [Install]
 WantedBy=multi-user.target
@@ -174,6 +175,7 @@ def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: L
     wait(d.members, lambda: pg1.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'cdc'"))
     pg2.type("patronictl switchover --force")
     assert d.await_redundancy()[0] is pg1
+    pg1.type("touch /srv/slow-start")
     began = clock.now()
     d.follow("Returning to a single server", {"PRIMARY": pg1, "STANDBY": pg2}, words, page="existing-server.md")
     print(f"the return interrupted commits for {d.gaps(began)}")
