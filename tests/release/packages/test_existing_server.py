@@ -98,24 +98,42 @@ def started(server: Machine) -> str:
     return server.sql("SELECT pg_postmaster_start_time()")
 
 
-def install(d: Deployment, layout: Layout, package: Path) -> str:
-    """Runs the manual's command and the printed scripts. Returns the printed command for the restart."""
+def generate(d: Deployment, layout: Layout, package: Path) -> list[str]:
+    """Runs the manual's command. Returns the printed commands for `pg2`, the witness, `pg1` and the restart."""
     pg1, pg2, witness = d.members
     for host in d.members:
         host.put(package, "/root/")
     pg1.type("apt install ./pg-witness_*.deb")
-    before = fingerprint(pg1, layout)
+    before = fingerprint(pg1, layout), started(pg1)
     (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
     output = pg1.type(f"PGPORT={layout.port} {command} --fast-failover {layout.options}")
     print(output)
-    assert fingerprint(pg1, layout) == before
+    assert (fingerprint(pg1, layout), started(pg1)) == before
     *certificates, _watchdog, (on_pg2,), (on_witness,), (on_pg1,), (restart,), _status = commands(output)
     for line in chain(*certificates):
         pg1.type(line)
     pg1.engine("cp", "pg1:/root/orders", d.folder)
     for host in (pg2, witness):
         host.put(d.folder / "orders" / host.name, "/root/")
+    return [on_pg2, on_witness, on_pg1, restart]
 
+
+def check_refusal_after_a_clock_step(d: Deployment, layout: Layout, on_pg1: str) -> None:
+    """A container cannot have its own clock, so the start time in `postmaster.pid` moves instead."""
+    pg1 = d.servers[0]
+    file = f"{pg1.sql('SHOW data_directory')}/postmaster.pid"
+    lines = pg1.type(f"cat {file}").splitlines(keepends=True)
+    pg1.write("/root/stepped", "".join([*lines[:2], f"{int(lines[2]) - 10}\n", *lines[3:]]))
+    pg1.type(f"dd if=stepped of={file} conv=notrunc")
+    assert "Restart PostgreSQL" in pg1.fetch(on_pg1, check=False)
+    pg1.type(f"test ! -e /etc/pg-witness/config && systemctl restart {layout.unit}")
+    d.await_writes()
+
+
+def install(d: Deployment, layout: Layout, on_pg2: str, on_witness: str, on_pg1: str) -> None:
+    """Runs the printed scripts, first while their requirements are not met."""
+    pg1, pg2, witness = d.members
+    before = fingerprint(pg1, layout)
     pg1.type(f"touch {layout.directory}/pg_hba.conf")
     assert "pg_hba.conf has changed" in pg1.fetch(on_pg1, check=False)
     pg1.type("touch orders/pg1/patroni.yml")
@@ -129,7 +147,6 @@ def install(d: Deployment, layout: Layout, package: Path) -> str:
     witness.type(on_witness)
     wait([pg2], lambda: "waiting for leader to bootstrap" in pg2.type("journalctl -u patroni"))
     pg1.type(on_pg1)
-    return restart
 
 
 def check_intact(server: Machine) -> None:
@@ -145,8 +162,12 @@ def check_intact(server: Machine) -> None:
 def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: Layout, today: Path) -> None:
     pg1, pg2 = d.servers
     create_database(d, layout)
-    original, first_start, began = fingerprint(pg1, layout), started(pg1), clock.now()
-    restart = install(d, layout, today)
+    original, began = fingerprint(pg1, layout), clock.now()
+    on_pg2, on_witness, on_pg1, restart = generate(d, layout, today)
+    assert not d.errors(began)
+    check_refusal_after_a_clock_step(d, layout, on_pg1)
+    first_start, began = started(pg1), clock.now()
+    install(d, layout, on_pg2, on_witness, on_pg1)
     assert d.await_redundancy()[0] is pg1
     assert started(pg1) == first_start and not d.errors(began)
     print(f"the installation interrupted commits for {d.gaps(began)}")

@@ -14,7 +14,7 @@ const BACKUP: &str = "/etc/patroni/before-patroni.tar";
 const QUORUM_WAIT_S: u32 = 60;
 
 /// Returns the commands that verify that the first server runs the database that was inspected, with
-/// the records of `pg_hba.conf` that Patroni is about to write.
+/// the records of `pg_hba.conf` that Patroni is about to write, and that Patroni will recognize it.
 pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let Some(server) = cluster
         .existing
@@ -37,6 +37,12 @@ pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String
             "[ -e {DEFAULT_PATRONI_FILE} ] || [ -z \"$(find {} -newer patroni.yml)\" ] ||\n    \
              refuse \"pg_hba.conf has changed; make the same change in the list pg_hba of $PWD/patroni.yml\"",
             shell_word(&format!("{}/pg_hba.conf", server.config_dir))
+        ),
+        format!(
+            "[ -e {DEFAULT_PATRONI_FILE} ] || has_recorded_start_time {} ||\n    \
+             refuse 'Patroni would not recognize the running PostgreSQL: the clock has been set since its start,' \\\n        \
+             'or a wrapper script delayed that start. Restart PostgreSQL without a delay, and run this script again'",
+            shell_word(&format!("{}/postmaster.pid", server.data_dir))
         ),
     ]
 }

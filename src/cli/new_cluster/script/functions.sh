@@ -70,6 +70,14 @@ require_free_ports() {
     done
 }
 
+# has_recorded_start_time PID_FILE: Patroni's test of a postmaster that it has not started itself. If the
+# test fails, Patroni regards the running server as crashed. Setting the clock moves btime.
+has_recorded_start_time() {
+    ticks=$(sed 's/.*) //' "/proc/$(sed -n 1p "$1")/stat" | cut -d ' ' -f 20)
+    awk -v ticks="$ticks" -v hz="$(getconf CLK_TCK)" -v recorded="$(sed -n 3p "$1")" \
+        '$1 == "btime" { error = $2 + ticks / hz - recorded; exit (error > 3 || error < -3) }' /proc/stat
+}
+
 # add OWNER FILE TARGET: installs a private file. An existing one may have been edited, so it is kept.
 # The copy is renamed into place, so an interrupted run leaves no partial TARGET.
 add() { [ -e "$3" ] || { install -D -o "$1" -m 600 "$2" "$3.new" && mv "$3.new" "$3"; }; }

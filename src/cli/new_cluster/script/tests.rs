@@ -77,6 +77,20 @@ fn firewall_admits_only_the_other_hosts_and_the_clients() {
 }
 
 #[test]
+fn postmaster_is_recognized_unless_the_clock_has_been_set() {
+    let here = tempfile::tempdir().unwrap();
+    let prelude = format!(
+        r#"cd '{}'; now=$(date +%s); sleep 60 >/dev/null 2>&1 &
+        for step in -10 0 10; do
+            printf '%s\n' $! /data $((now + step)) 5432 > postmaster.pid
+            if has_recorded_start_time postmaster.pid; then echo $step; fi
+        done; kill $!"#,
+        here.path().display()
+    );
+    assert_eq!(run_script(ORDERS, "no line", &prelude), "0\n");
+}
+
+#[test]
 fn interrupted_copy_is_repeated_and_an_installed_file_is_kept() {
     let here = tempfile::tempdir().unwrap();
     // Without room for one block, the first attempt fails after it has created its file.
