@@ -18,6 +18,8 @@ pytestmark = pytest.mark.timeout(1800)
 
 #: The releases whose cards install updates.
 UPDATABLE = [release for release in RELEASES if "update_keys" in (HERE / release / "card" / cards.SETTINGS).read_text()]
+#: Of those, the releases without remote administration. A later card lacks only the key.
+BEFORE_REMOTE_ADMINISTRATION = ("d48b66f", "7ee63df", "5f2e40f")
 
 
 @pytest.mark.parametrize("release", RELEASES)
@@ -54,7 +56,7 @@ def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web)
     wired.settle()
 
 
-def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, tmp_path):
+def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, request, tmp_path):
     witness, directory = wired.witness, tmp_path / "copy"
     witness.configure(appliance=wired_board(key))
     witness.start()
@@ -66,4 +68,6 @@ def test_a_released_card_receives_a_push_and_says_what_remote_administration_nee
     (directory / cards.SETTINGS).write_bytes(extract(witness.image, cards.SETTINGS))
     wired.machine.run(pg_witness(), "appliance", "new-key", directory)
     done = wired.machine.run(pg_witness(), "appliance", "configure", directory, check=False, capture_output=True, text=True)
-    assert done.returncode == 1 and "update the OS image" in done.stderr, done
+    is_too_old = request.node.callspec.params["wired"] in BEFORE_REMOTE_ADMINISTRATION
+    expected = "update the OS image" if is_too_old else "the card has no valid appliance.key"
+    assert done.returncode == 1 and expected in done.stderr, done
