@@ -1,10 +1,15 @@
 """A disk that loses power: an NBD server that keeps apart what was flushed and what
 was only written. At a cut, each of the writes since the last flush may be there or
-not, in any order, and one of them may be torn between two sectors."""
+not, in any order, and one of them may be torn between two sectors.
+
+The exception is the superblock of the data partition, whose two sectors share a checksum. If it is torn, the
+appliance loses its state, as guarantee 1 says; see `tear_superblock` in `test_cards.py`."""
 
 import socket
 import struct
 import threading
+
+from release.appliance.guest import data_offset
 
 SECTOR = 512
 SOME_FLAGS = 1 | 4 | 8  # has flags, knows flush, knows FUA
@@ -19,6 +24,7 @@ class Disk:
         self.path = path
         self.durable = bytearray(file.read_bytes())
         self.seen = bytearray(self.durable)
+        self._middle_of_superblock = data_offset(file) + 3 * SECTOR
         self.pending = []
         self.lost = 0
         #: Set when the power is gone.
@@ -52,6 +58,8 @@ class Disk:
             for number, (offset, data) in enumerate(writes):
                 if number == 0 and len(data) > SECTOR:
                     data = data[:SECTOR * random.randrange(1, len(data) // SECTOR + 1)]
+                    if offset + len(data) == self._middle_of_superblock:
+                        data = data[:-SECTOR]
                 self.durable[offset:offset + len(data)] = data
             self.pending = []
             self.seen = bytearray(self.durable)
