@@ -328,18 +328,27 @@ class Cluster:
             def elected():
                 if self.leader() is member:
                     return True
+                self._announce_later_term()
                 member.ask("start_election")
                 return False
 
             await_that(elected, LIMIT_S, self.describe, every_s=1.5)
             return
-        self.settle()
+        await_that(lambda: self.settled() or self._announce_later_term(), LIMIT_S, self.describe)
         if self.leader() is not member:
             before = self.settle()
             before.pause()
             await_that(lambda: (member.status() or {}).get("state") == "leader", LIMIT_S, self.describe)
             before.resume()
         await_that(lambda: self.leader() is member, LIMIT_S, self.describe)
+
+    def _announce_later_term(self) -> None:
+        """H24: a leader learns of a later term only from an election, which a held node does not start by itself."""
+        statuses = {member: status for member in self.running() if (status := member.status())}
+        leader_terms = [status["term"] for status in statuses.values() if status["state"] == "leader"]
+        for node in self.nodes:
+            if leader_terms and node in statuses and statuses[node]["term"] > max(leader_terms):
+                node.ask("start_election")
 
     def hold(self, except_for=None):
         """From now on no data node but `except_for` starts an election."""
