@@ -1,15 +1,10 @@
 """A disk that loses power: an NBD server that keeps apart what was flushed and what
 was only written. At a cut, each of the writes since the last flush may be there or
-not, in any order, and one of them may be torn between two sectors.
-
-The exception is the superblock of the data partition, whose two sectors share a checksum. If it is torn, the
-appliance loses its state, as guarantee 1 says; see `tear_superblock` in `test_cards.py`."""
+not, in any order, and one of them may be torn between two sectors."""
 
 import socket
 import struct
 import threading
-
-from release.appliance.guest import data_offset
 
 SECTOR = 512
 SOME_FLAGS = 1 | 4 | 8  # has flags, knows flush, knows FUA
@@ -24,7 +19,6 @@ class Disk:
         self.path = path
         self.durable = bytearray(file.read_bytes())
         self.seen = bytearray(self.durable)
-        self._middle_of_superblock = data_offset(file) + 3 * SECTOR
         self.pending = []
         self.lost = 0
         #: Set when the power is gone.
@@ -46,9 +40,9 @@ class Disk:
         with self._lock:
             self._writes_left, self._at_flush = writes, at_flush
 
-    def cut(self, random, keep):
+    def cut(self, random, keep, never_torn_at=None):
         """The power is back: of what was not flushed each write is there with the
-        probability `keep`. The client must be dead."""
+        probability `keep`. The client must be dead. No write is torn at the offset `never_torn_at`."""
         with self._lock:
             self._writes_left = None
             self.dark.clear()
@@ -58,7 +52,7 @@ class Disk:
             for number, (offset, data) in enumerate(writes):
                 if number == 0 and len(data) > SECTOR:
                     data = data[:SECTOR * random.randrange(1, len(data) // SECTOR + 1)]
-                    if offset + len(data) == self._middle_of_superblock:
+                    if offset + len(data) == never_torn_at:
                         data = data[:-SECTOR]
                 self.durable[offset:offset + len(data)] = data
             self.pending = []

@@ -196,14 +196,7 @@ def damage_superblock(image):
     overwrite(image, 1, 0, 1024)
 
 
-def tear_superblock(image):
-    """A power cut during the next mount: the first sector has the new mount count, and the second the old checksum."""
-    with open(image, "r+b") as stream:
-        stream.seek(data_offset(image) + 1024 + 0x34)
-        stream.write((2).to_bytes(2, "little"))
-
-
-@pytest.mark.parametrize("damage", [damage_inode, damage_journal, damage_superblock, tear_superblock])
+@pytest.mark.parametrize("damage", [damage_inode, damage_journal, damage_superblock])
 @on("virt")
 def test_a_damaged_file_system_is_recreated_and_the_card_votes_again(booted, damage):
     """S7: what is empty is known to be lost."""

@@ -7,8 +7,8 @@ import threading
 import time
 
 import pytest
-from release.appliance.disk import Disk
-from release.appliance.guest import BOOT_LIMIT_S, on
+from release.appliance.disk import SECTOR, Disk
+from release.appliance.guest import BOOT_LIMIT_S, data_offset, on
 from framework.process import await_that
 
 CUTS = int(os.environ.get("PG_WITNESS_POWER_CUTS", "2"))
@@ -135,6 +135,37 @@ def test_power_cuts_lose_nothing_and_no_vote_is_given_twice(booted, dice):
             assert ordeal.cut(number) == {}, f"cut {number}"
         assert all(len(given) == 1 for given in ordeal.votes().values()), ordeal.votes()
         assert ordeal.disk.lost > 0, "no cut met a write that was not flushed: nothing was tried"
+
+
+@pytest.mark.timeout(1200)
+@on("virt")
+def test_a_torn_superblock_loses_nothing(booted):
+    """Each of its sectors in turn is outdated. The first then lacks the flag that makes ext4 replay the journal."""
+    witness, superblock = booted.witness, data_offset(booted.witness.image) + 2 * SECTOR
+    witness.configure()
+    pristine = witness.image.read_bytes()
+    witness.start()
+    for number, offset in enumerate((superblock, superblock + SECTOR), start=1):
+        booted.a.start()
+        if not booted.b.running:
+            booted.b.start()
+        booted.settle()
+        booted.b.kill()
+        booted.settle([booted.a, witness])
+        booted.must_write(booted.a, f"/last{number}", limit_s=60)
+        booted.a.kill()
+        witness.kill()
+        with open(witness.image, "r+b") as card:
+            card.seek(offset)
+            card.write(pristine[offset:offset + SECTOR])
+
+        witness.start()
+        witness.await_status()
+        assert "recreating its file system" not in witness.output()
+        assert witness.output().count("repaired the data partition's superblock") == number, witness.output()
+        booted.b.start()
+        booted.settle([booted.b, witness])
+        assert f"/last{number}" in booted.b.dump()
 
 
 @pytest.mark.timeout(600 + 300 * CUTS_FOR_A_LOSS)

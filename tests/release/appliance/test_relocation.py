@@ -13,12 +13,13 @@ from framework.process import await_that
 from kit import build
 from kit.common import target
 
-from release.appliance.disk import Disk
+from release.appliance.disk import SECTOR, Disk
 from release.appliance.guest import (
     BOOT_LIMIT_S,
     BootedCluster,
     Wire,
     copy_onto_card,
+    data_offset,
     insert,
     on,
 )
@@ -149,7 +150,9 @@ def test_power_cut_during_the_move_and_a_second_update(released, key, dice, tmp_
         assert disk.dark.wait(BOOT_LIMIT_S), witness.output()
         witness.kill()
         assert STORED not in witness.output(), "the move had ended before the power cut"
-        disk.cut(dice, keep=0.5)
+        # The released init process loses the partition if the superblock is torn; see "Older appliances" in the manual.
+        superblock = data_offset(witness.image) + 2 * SECTOR
+        disk.cut(dice, keep=0.5, never_torn_at=superblock + SECTOR)
     finally:
         disk.close()
 

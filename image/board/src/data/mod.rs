@@ -2,7 +2,8 @@
 //! damaged. Nobody is at the board to repair it, and a repaired file system might hold
 //! only a part of the state and pass for complete. An empty file system is recognised
 //! as lost state (S7); with both data nodes up, the witness catches up within seconds. The
-//! owner can have it erased too (`factory_reset`).
+//! owner can have it erased too (`factory_reset`). Only a torn [`superblock`] is repaired,
+//! because it results from a power cut on a healthy card.
 //!
 //! The empty file system comes with the image, compressed in the initramfs. Sector 0 of
 //! the partition, which ext4 does not use, holds a [`SectorZero`]: it shows whether a
@@ -21,16 +22,15 @@ use rustix::fs::OFlags;
 use rustix::io::Errno;
 
 use self::sectors::{SectorOne, SectorZero};
+use self::superblock::OFFSET as SUPERBLOCK;
 use super::disks::{self, ImagedDisk};
 use super::mounts;
 
 pub mod sectors;
+mod superblock;
 
 /// The empty file system; `image/kit/disk.py` creates it.
 const EMPTY: &str = "/lib/pgw-data.gz";
-
-/// Offset of ext4's superblock in bytes. The space before it is ours.
-const SUPERBLOCK: usize = 1024;
 
 /// Size of the first part, which holds the superblock and is written last.
 const HEAD_BYTES: usize = 4096;
@@ -133,7 +133,7 @@ impl Data {
             return write_empty(device, reset, meanwhile);
         }
         let damage = if record.finished {
-            match mount_sound(&device, meanwhile) {
+            match mount_existing(&device, meanwhile) {
                 Ok(()) => {
                     self.unreadable_since = None;
                     return Ok(Mounted::new(device, &record));
@@ -200,6 +200,17 @@ fn write_empty(
     recreate(&device, record.clone(), empty, meanwhile)?;
     mount_sound(&device, meanwhile)?;
     Ok(Mounted::new(device, &record))
+}
+
+/// Mounts the partition in the state in which a shutdown or a power cut has left it.
+fn mount_existing(device: &Path, meanwhile: &mut dyn FnMut()) -> io::Result<()> {
+    match mount_sound(device, meanwhile) {
+        Err(_) if superblock::repair_if_torn(device)? => {
+            log::warn!("repaired the data partition's superblock after an interrupted write");
+            mount_sound(device, meanwhile)
+        }
+        result => result,
+    }
 }
 
 /// Mounts the partition, and unmounts it again if it is damaged.
