@@ -21,7 +21,7 @@ use super::commands;
 use super::failure::Failure;
 use super::output::print;
 use crate::api::http::client::PagePlace;
-use crate::config::{DEFAULT_FILE, Env};
+use crate::config::{DEFAULT_FILE, Env, PatroniServer};
 use crate::driver::derive_keys;
 use crate::reactor::{self, Instant, Timer};
 use crate::transport::utility_client::ask_or_why;
@@ -32,6 +32,7 @@ pub(super) mod args;
 mod files;
 mod patroni;
 mod plan;
+mod postmaster;
 mod template;
 
 /// Longest that the group may take to elect a leader, and the pause between two looks.
@@ -67,6 +68,11 @@ pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> 
         findings
             .checks
             .extend(obstacles.into_iter().map(CheckResult::bad));
+    }
+    if next.is_some() {
+        let data_dir = PatroniServer::read(&order.patroni).and_then(|server| server.data_dir);
+        let check = data_dir.and_then(|data_dir| postmaster::unrecognized(&data_dir));
+        findings.checks.extend(check);
     }
     for check in &findings.checks {
         print(&check.line());

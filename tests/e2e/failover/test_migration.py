@@ -6,8 +6,9 @@ import shlex
 import shutil
 import signal
 
+from framework import paths
 from framework.patroni.cluster import await_that
-from framework.patroni.host import PATRONI_CONFIG
+from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, SCOPE
 from framework.patroni.installation import install_node
 from framework.patroni.node import STORE_PORT
 from framework.patroni.options import EXISTING
@@ -80,6 +81,40 @@ def test_migrated_and_back(s):
         s.patronictl("resume", "--wait")
         s.await_unnoticed(primary)
     assert not any(map(is_open, s.nodes.values()))
+
+
+def set_clock(node):
+    """The hosts share a clock, so the start time in `postmaster.pid` moves instead."""
+    file = node.host.path(f"{DATA_DIR}/postmaster.pid")
+    lines = file.read_text().splitlines(keepends=True)
+    with file.open("r+") as stream:
+        stream.write("".join([*lines[:2], f"{int(lines[2]) - 10}\n", *lines[3:]]))
+
+
+@scenario(**EXISTING, patroni_is=["running", "stopped", "restarted"])
+def test_postgres_is_restarted_first_after_a_change_of_the_clock(s, patroni_is):
+    primary = s.primary()
+    set_clock(primary)
+    if patroni_is != "running":
+        s.patronictl("pause", "--wait")
+        primary.patroni.stop()
+    if patroni_is == "restarted":
+        primary.patroni.start()
+        await_that(lambda: "is not postmaster" in primary.log.read_text(), 60, s.describe)
+    refused = primary.host.shell(f"pg-witness migrate {PATRONI_CONFIG}", check=False)
+    assert refused.returncode == 1 and "would not recognize it" in refused.stdout, refused
+    assert "systemctl stop" not in refused.stdout
+
+    if patroni_is == "running":
+        s.patronictl("restart", SCOPE, primary.name, "--force")
+    else:
+        primary.host.shell(f"runuser -u postgres -- {paths.POSTGRES_BIN}/pg_ctl restart -D {DATA_DIR} -l /dev/null")
+    logged = len(primary.log.read_text())
+    migrate(s, primary)
+    s.await_following(primary)
+    s.patronictl("resume", "--wait")
+    assert s.await_well() is primary
+    assert "is not postmaster" not in primary.log.read_text()[logged:]
 
 
 @scenario(formed=False)
