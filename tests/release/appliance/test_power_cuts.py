@@ -138,7 +138,7 @@ def test_power_cuts_lose_nothing_and_no_vote_is_given_twice(booted, dice):
 
 
 @pytest.mark.timeout(1200)
-@on("virt")
+@on("virt", "x86")
 def test_a_torn_superblock_loses_nothing(booted):
     """Each of its sectors in turn is outdated. The first then lacks the flag that makes ext4 replay the journal."""
     witness, superblock = booted.witness, data_offset(booted.witness.image) + 2 * SECTOR
