@@ -10,10 +10,12 @@ from pathlib import Path
 import pytest
 from framework import clock
 from framework.paths import ROOT
+from framework.process import await_that
 
 from release.packages.deployment import APPLICATION_HOST, Deployment
 from release.packages.new_cluster import (
     HOSTS,
+    LIMIT_S,
     PASSWORD,
     Case,
     fresh_hosts,
@@ -26,6 +28,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 SETTINGS = {"max_connections": "150", "wal_level": "logical", "TimeZone": "Europe/Berlin", "archive_mode": "on",
             "archive_command": "cp %p /var/lib/postgresql/%f.archived", "shared_preload_libraries": "pg_stat_statements"}
+UNCONSUMED = "SELECT 1 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%unconsumed%'"
 #: `systemctl start` returns before this server accepts connections. The delay stands for the startup of a large database.
 OWN_UNIT = """[Service]
 User=postgres
@@ -84,10 +87,25 @@ def create_database(d: Deployment, layout: Layout) -> None:
                       "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')",
                       "SELECT pg_create_physical_replication_slot('backup', true)"):
         assert server.sql(statement, "postgres" if "DATABASE" in statement else "app"), statement
-    consume = f"psql -p {layout.port} -c \"SELECT FROM pg_logical_slot_get_changes('cdc', NULL, NULL)\" app"
-    server("systemd-run", "--unit=consumer", "--uid=postgres", "sh", "-c", f"while :; do {consume}; sleep 1; done")
+    start_consumer(server)
     d.start_psycopg("libpq", f"{recipe('libpq')[0][0]} port={layout.port} password={PASSWORD}")
     d.await_writes()
+
+
+def start_consumer(server: Machine) -> None:
+    consume = f"psql -p {server.port} -c \"SELECT FROM pg_logical_slot_get_changes('cdc', NULL, NULL)\" app"
+    server("systemd-run", "--unit=consumer", "--uid=postgres", "sh", "-c", f"while :; do {consume}; sleep 1; done")
+
+
+def leave_unconsumed_change(primary: Machine, standby: Machine) -> None:
+    """First waits, as the manual says, until the standby's copy of the logical slot is complete."""
+    def of_slot(expression: str) -> str:
+        return await_that(lambda: standby.sql(f"SELECT {expression} FROM pg_replication_slots WHERE slot_name = 'cdc'"),
+                          LIMIT_S, lambda: describe_slots(standby), every_s=0.5)
+
+    of_slot(f"nullif(restart_lsn > '{of_slot('restart_lsn')}', false)")
+    primary.type("systemctl stop consumer")
+    assert primary.sql("UPDATE stock SET repeat = 'unconsumed' WHERE id = 1", "app") == "UPDATE 1"
 
 
 def fingerprint(server: Machine, layout: Layout) -> str:
@@ -149,10 +167,17 @@ def install(d: Deployment, layout: Layout, on_pg2: str, on_witness: str, on_pg1:
     pg1.type(on_pg1)
 
 
+def describe_slots(server: Machine) -> str:
+    answers = server("runuser", "-u", "postgres", "--", "psql", "-p", server.port, "-x", "-c", "TABLE pg_replication_slots",
+                     "-c", UNCONSUMED, "app", check=False)
+    log = server.type("journalctl -u patroni | grep -iE 'slot|rewind|promot' | tail -n 60")
+    return f"the logical slot on {server.name}\n{answers.stdout}{answers.stderr}{log}"
+
+
 def check_intact(server: Machine) -> None:
     assert server.sql("SELECT count(*) FROM stock", "app") == "500000"
     assert {name: server.sql(f"SHOW {name}") for name in SETTINGS} == SETTINGS
-    wait([server], lambda: server.sql("SELECT 1 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%unconsumed%'", "app"))
+    await_that(lambda: server.sql(UNCONSUMED, "app"), LIMIT_S, lambda: describe_slots(server), every_s=0.2)
     assert server.sql("SELECT slot_type FROM pg_replication_slots WHERE slot_name = 'backup'") == "physical"
     segment = server.sql("SELECT pg_walfile_name(pg_switch_wal())")
     wait([server], lambda: segment in server.type("ls /var/lib/postgresql"))
@@ -179,13 +204,13 @@ def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: L
     assert "Pending" not in pg1.type("patronictl list")
     print(f"the restart interrupted commits for {d.gaps(began)}")
 
-    pg1.type("systemctl stop consumer")
-    assert pg1.sql("UPDATE stock SET repeat = 'unconsumed' WHERE id = 1", "app") == "UPDATE 1"
+    leave_unconsumed_change(pg1, pg2)
     began = clock.now()
     pg1.cut_power()
     d.await_promotion(pg2)
     print(f"the power cut interrupted commits for {d.gaps(began)}")
     check_intact(pg2)
+    start_consumer(pg2)
     pg1.power_on()
     assert d.await_redundancy()[0] is pg2 and not d.lost_commits()
 
@@ -193,7 +218,7 @@ def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: L
     for wrong in d.servers:
         with pytest.raises(AssertionError):
             d.follow("Returning to a single server", {"PRIMARY": wrong}, words, [1], "existing-server.md")
-    wait(d.members, lambda: pg1.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'cdc'"))
+    leave_unconsumed_change(pg2, pg1)
     pg2.type("patronictl switchover --force")
     assert d.await_redundancy()[0] is pg1
     pg1.type("touch /srv/slow-start")
