@@ -2,7 +2,7 @@
 //! damaged. Nobody is at the board to repair it, and a repaired file system might hold
 //! only a part of the state and pass for complete. An empty file system is recognised
 //! as lost state (S7); with both data nodes up, the witness catches up within seconds. The
-//! owner can have it erased too (`factory_reset`). Only a torn [`superblock`] is repaired,
+//! owner can have it erased too (`factory_reset`). Only a torn superblock is repaired,
 //! because it results from a power cut on a healthy card.
 //!
 //! The empty file system comes with the image, compressed in the initramfs. Sector 0 of
