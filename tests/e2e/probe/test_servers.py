@@ -2,7 +2,7 @@
 of the network; and that it keeps to its schedule and its bounds."""
 
 import json
-import resource
+import os
 import signal
 import socket
 import subprocess
@@ -189,18 +189,19 @@ def test_harm_costs_a_bounded_amount(fake, script):
     # S10
     servers = [fake(script) for _ in range(8)]
     began = time.monotonic()
-    before = resource.getrusage(resource.RUSAGE_CHILDREN)
     done = subprocess.Popen([asks(), "timeout=2", *(server.url() for server in servers)],
                             stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
     most_kib = 0
-    while done.poll() is None:
+    # RUSAGE_CHILDREN would include any child of an earlier test that is reaped meanwhile.
+    while not (ended := os.wait4(done.pid, os.WNOHANG))[0]:
         most_kib = max(most_kib, peak_kib(done.pid))
         time.sleep(0.05)
+    _, status, used = ended
+    done.returncode = os.waitstatus_to_exitcode(status)
     assert done.returncode == 0 and len(done.stdout.read().splitlines()) == 8
     assert time.monotonic() - began < 15
     assert 0 < most_kib < 16 << 10
-    used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    assert used.ru_utime + used.ru_stime - before.ru_utime - before.ru_stime < 3
+    assert 0 < used.ru_utime + used.ru_stime < 3
 
 
 def test_never_two_probes_at_one_server(fake):
