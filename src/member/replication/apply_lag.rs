@@ -75,10 +75,12 @@ impl Member {
         Some(self.behind()).filter(|behind| *behind >= STORE_BEHIND_TIME)
     }
 
-    /// Returns `true` if a leader is known, and the key-value store is not outdated. Otherwise a
-    /// client's write would time out but take effect, and keep a stalled primary's leader key alive.
+    /// Returns `true` if a command can reach a leader, and the key-value store is not outdated.
+    /// With an outdated store, a client's write would time out but take effect, and keep a stalled
+    /// primary's leader key alive.
     pub(crate) fn can_confirm_writes(&self) -> bool {
-        self.known_leader().is_some() && self.excessive_apply_lag().is_none()
+        let reaches_leader = self.leads() || self.leader_connection().is_some();
+        reaches_leader && self.excessive_apply_lag().is_none()
     }
 }
 

@@ -74,6 +74,11 @@ impl Member {
         }
     }
 
+    /// Returns the connection to the leader, which stays known for a moment after it disconnects.
+    pub(super) fn leader_connection(&self) -> Option<&Rc<Connection>> {
+        self.connection(&self.known_leader()?)
+    }
+
     /// Proposes a local command, or forwards it to the leader if we are a follower. Returns a
     /// receiver for the outcome, or `None` if no leader is known and connected.
     pub(crate) fn submit(&mut self, command: Arc<[u8]>) -> Option<oneshot::Receiver<ApplyOutcome>> {
@@ -89,7 +94,7 @@ impl Member {
             }
             return Some(receiver);
         }
-        let connection = self.connection(&self.known_leader()?)?.clone();
+        let connection = self.leader_connection()?.clone();
         let Forwarded { requests, last_id } = &mut self.forwarded;
         *last_id = last_id.wrapping_add(1);
         requests.retain(|_, waiting| !waiting.is_canceled());

@@ -1,6 +1,7 @@
 //! The store as the Patroni of a data node asks for it, where an answer can cost a healthy cluster
 //! its primary.
 
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +26,7 @@ use pysyncobj::address::Address;
 use pysyncobj::ids::{Entry, Term};
 use pysyncobj::message::{ApplyError, ApplyOutcome, Message};
 use pysyncobj::utility::NodeState;
+use smol::future::{poll_once, zip};
 
 use crate::members::fake::{Fake, id, noop};
 use crate::members::hostile::linked;
@@ -182,6 +184,47 @@ fn a_renewal_is_repeated_through_a_new_raft_leader() {
         let renewed = in_time("a renewal", renewed).await.unwrap();
         assert!(renewed.contains(r#""TTL":"30""#), "{renewed}");
     });
+}
+
+/// A member still names its leader for a moment after the connection has closed. Patroni does not
+/// repeat a change of the configuration, so it must not fail in that interval.
+#[test]
+fn write_waits_while_the_raft_leader_is_disconnected() {
+    for is_replaced in [true, false] {
+        run(async move {
+            let (rig, members) = (Rig::new(), addresses());
+            let (witness, old, other) = linked(&rig, &members).await;
+            let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+            until("success", async || {
+                old.append(5, id(1, 0), &[noop(2, 5), noop(3, 5)], 3);
+                old.answer().await.success
+            })
+            .await;
+            old.hang_up();
+            witness.loses(&members[1]).await;
+
+            let (key, value, lease) = ("/config".into(), "a".into(), None);
+            let put = Etcd3Request::Put(Put { key, value, lease });
+            let mut written = pin!(service.answer(&put));
+            assert!(witness.status().await.unwrap().leader.is_some());
+            assert_eq!(poll_once(&mut written).await, None);
+
+            let (leader, term) = if is_replaced { (other, 6) } else { (old, 5) };
+            let commit = async {
+                if !is_replaced {
+                    leader.dial(&witness.address).await;
+                }
+                leader.append(term, id(3, 5), &[], 3);
+                let mut commands = answer(&leader, &[ApplyOutcome::Appended(id(4, term))]).await;
+                let entry = Entry {
+                    command: commands.remove(0),
+                    ..noop(4, term)
+                };
+                leader.append(term, id(3, 5), &[entry], 4);
+            };
+            zip(written, commit).await.0.unwrap();
+        });
+    }
 }
 
 /// S19: Patroni writes its leader key if that has its name, else if it is absent, and gives it up if
