@@ -79,8 +79,12 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
     if records.any(|record| HBA_SECRETS.iter().any(|it| record.contains(it))) {
         lines.push("WARNING: pg_hba.conf contains a secret, which everyone who reaches port 8008 can then read.".into());
     }
-    lines.extend(server.slots.iter().map(|[name, ..]| {
-        format!("The slot {name} is kept, and fails over once its client has caught up.")
+    lines.extend(server.slots.iter().map(|[name, _, plugin]| {
+        if plugin.is_empty() {
+            format!("The slot {name} is kept.")
+        } else {
+            format!("The slot {name} is kept, but an early failover can skip its changes: see pg-witness help failover.")
+        }
     }));
     lines
 }
