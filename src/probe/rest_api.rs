@@ -31,6 +31,8 @@ pub struct PatroniAnswer {
     pub watchdog_failed: bool,
     /// Patroni's name of the server, in releases that report it.
     pub name: Option<String>,
+    /// Patroni's `scope`.
+    pub scope: Option<String>,
     /// PostgreSQL's `server_version_num`.
     pub server_version: Option<u32>,
     /// The server's timeline.
@@ -154,6 +156,10 @@ pub fn answer(
     let body = std::str::from_utf8(&response.body);
     let json = body.ok().and_then(Object::parse).unwrap_or_default();
     let text = |name| json.get::<String>(&[name]);
+    let identity = |name| {
+        json.get::<String>(&["patroni", name])
+            .map(|it| shortened(&it))
+    };
     let state = text("state").ok_or("the response is not from Patroni's REST API")?;
     let is_running = state == "running";
     let senders = json.objects("replication").take(STATUS_MEMBERS_MAX);
@@ -163,9 +169,8 @@ pub fn answer(
         is_stopped: !is_running && state != "unknown",
         is_primary: is_running && matches!(text("role").as_deref(), Some("primary" | "master")),
         watchdog_failed: json.get(&["watchdog_failed"]).unwrap_or(false),
-        name: json
-            .get::<String>(&["patroni", "name"])
-            .map(|it| shortened(&it)),
+        name: identity("name"),
+        scope: identity("scope"),
         server_version: json.get(&["server_version"]),
         timeline: json.get(&["timeline"]),
         written: xlog.get(&["location"]),

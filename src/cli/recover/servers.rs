@@ -19,7 +19,7 @@ use crate::util::text::authority;
 pub(super) struct Reports(BTreeMap<(String, String), Rc<PatroniAnswer>>);
 
 /// Returns the URLs at which a server may respond: the recorded one, and the same port on each
-/// configured host, because the addresses may have changed.
+/// configured host. The addresses may have changed, and another server's key may have expired.
 fn urls(recorded: &str, config: &ClusterConfig) -> BTreeSet<String> {
     let Ok((host, is_tls)) = rest_api::host(Some(recorded)) else {
         return BTreeSet::new();
@@ -28,6 +28,26 @@ fn urls(recorded: &str, config: &ClusterConfig) -> BTreeSet<String> {
     let members = config.partner_addrs.iter().chain([&config.self_addr]);
     let moved = members.map(|it| format!("{scheme}://{}", authority(it.host(), host.port)));
     moved.chain([recorded.to_owned()]).collect()
+}
+
+/// Returns the name of the server that sent `report` from `url`, if it belongs to `cluster`.
+fn responder<'a>(
+    cluster: &'a PatroniCluster,
+    url: &str,
+    report: &PatroniAnswer,
+) -> Option<&'a str> {
+    // With Citus, a group follows the scope in the path.
+    let is_in_path = |scope: &String| format!("{}/", cluster.path).contains(&format!("/{scope}/"));
+    let is_same_scope = report.scope.as_ref().is_some_and(is_in_path);
+    let server = cluster.servers.iter().find(|(name, record)| {
+        let is_recorded = record.api_url.as_deref() == Some(url);
+        match &report.name {
+            Some(reported) => reported == *name && (is_recorded || is_same_scope),
+            // Older releases of Patroni do not report their name.
+            None => is_recorded,
+        }
+    });
+    server.map(|(name, _)| name.as_str())
 }
 
 impl Reports {
@@ -42,24 +62,22 @@ impl Reports {
             .iter()
             .filter(|_| probe.enabled)
             .flat_map(|cluster| {
-                let servers = cluster.servers.iter();
-                servers.filter_map(|(name, it)| Some((&cluster.path, name, it.api_url.as_ref()?)))
+                let servers = cluster.servers.values();
+                servers.filter_map(move |it| Some((cluster, it.api_url.as_ref()?)))
             });
-        for (path, name, recorded) in servers.take(STATUS_SERVERS_MAX) {
+        for (cluster, recorded) in servers.take(STATUS_SERVERS_MAX) {
             for url in urls(recorded, config) {
-                let (runner, options, is_recorded) =
-                    (runner.clone(), options.clone(), url == *recorded);
-                let request = async move { runner.ask_patroni(Some(&url), &options).await };
-                requests.push((path, name, is_recorded, reactor::spawn(request)));
+                let (runner, options, asked) = (runner.clone(), options.clone(), url.clone());
+                let request = async move { runner.ask_patroni(Some(&asked), &options).await };
+                requests.push((cluster, url, reactor::spawn(request)));
             }
         }
         let mut reports = Self::default();
-        for (path, name, is_recorded, request) in requests {
-            // Older releases of Patroni do not report their name.
+        for (cluster, url, request) in requests {
             if let Ok(report) = request.await
-                && report.name.as_ref().map_or(is_recorded, |it| it == name)
+                && let Some(name) = responder(cluster, &url, &report)
             {
-                reports.insert(path, name, report);
+                reports.insert(&cluster.path, name, report);
             }
         }
         reports
@@ -85,5 +103,38 @@ impl Reports {
             "{other} is running as a primary, so promoting {} would cause split brain. Recover on {other}, or stop Patroni and PostgreSQL there",
             shown(&choice.primary)
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::patroni::recovery::clusters;
+
+    #[test]
+    fn server_is_identified_by_its_name_and_scope_or_by_its_url() {
+        let keys = [
+            ("/service/orders/sync", r#"{"leader":"pg1"}"#),
+            ("/service/orders/members/pg2", r#"{"api_url":"http://b:1"}"#),
+        ];
+        let cluster = &clusters(keys.into_iter())[0];
+        for (url, name, scope, expected) in [
+            ("http://a:1", Some("pg1"), "orders", Some("pg1")),
+            ("http://a:1", Some("pg2"), "orders", Some("pg2")),
+            ("http://b:1", Some("pg1"), "orders", Some("pg1")),
+            ("http://b:1", None, "orders", Some("pg2")),
+            ("http://a:1", None, "orders", None),
+            ("http://a:1", Some("pg3"), "orders", None),
+            ("http://a:1", Some("pg1"), "order", None),
+            ("http://a:1", Some("pg2"), "billing", None),
+        ] {
+            let report = PatroniAnswer {
+                name: name.map(Into::into),
+                scope: Some(scope.into()),
+                ..PatroniAnswer::default()
+            };
+            let found = responder(cluster, url, &report);
+            assert_eq!(found, expected, "{url} {name:?} {scope}");
+        }
     }
 }

@@ -248,9 +248,10 @@ def test_manual_chooses_the_crashed_primary(s):
     book.report()
 
 
-@scenario(production=True, dynamic={"failsafe_mode": False}, **LIGHT)
+@scenario(production=True, dynamic={"failsafe_mode": False}, raft_leader=["primary", "standby"], **LIGHT)
 def test_recovery_on_the_stale_standby_is_refused(s):
-    """Both servers run, and only the standby's host has a Raft state."""
+    """Both servers run, and only the standby's host has a Raft state. If it was the Raft leader, it has expired the
+    primary's member key in that state."""
     primary, standby, book = s.primary(), s.standby(), Runbook(s, PAGE, "Loss of quorum")
     s.addon(Production).monitoring.stop()
     with standby.machine.partitioned([primary.machine, s.witness.machine], "drop"):
@@ -264,15 +265,8 @@ def test_recovery_on_the_stale_standby_is_refused(s):
         primary.machine.close_port(5432, standby.machine, "reject")
     primary.store.start()
     advice.await_offer(standby, "recover")
-
-    def compared():
-        # Without a DCS, the observer's requests can occupy all threads of Patroni's REST API for some seconds.
-        done = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
-        assert done.returncode == 1, done
-        return None if "Unknown. Patroni on" in done.stdout else done
-
-    refused = await_that(compared, 30, "the WAL positions of both servers", every_s=1)
-    assert f"No. {primary.name} is ahead" in refused.stdout, refused
+    refused = standby.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
+    assert refused.returncode == 1 and f"No. {primary.name} is ahead" in refused.stdout, refused
     assert f"Is {primary.name} the right server? Yes." in advice.recover(book, primary)
     primary.machine.unblock()
     _await_primary(s, primary)
