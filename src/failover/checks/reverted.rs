@@ -45,7 +45,9 @@ fn recent_decrease(scope: &Scope) -> Option<RevertedWal> {
 /// has not followed. Missing WAL cannot explain that, unlike a primary that has lost some.
 pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
     let is_so = || {
-        let (own, taken_over) = (standby.key.timeline?, scope.failovers.last()?.timeline?);
+        // A new cluster's primary takes the leader key before it reports a timeline.
+        let taken_over = scope.failovers.last()?.timeline.or(scope.first_timeline)?;
+        let own = standby.key.timeline?;
         let (_, end) = scope.keys.switchpoints.iter().find(|it| it.0 == own)?;
         let has_followed = (taken_over..scope.timeline()?).contains(&own);
         Some(has_followed && standby.key.lsn?.saturating_add(SKIPPED_BYTES_MAX) >= *end)

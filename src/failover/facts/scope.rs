@@ -36,6 +36,8 @@ pub struct Scope {
     pub previous_primary: Option<Name>,
     /// The time for which the primary has held the leader key, if that is known.
     pub primary_since_ms: Option<u64>,
+    /// The first timeline that the primary was seen to report since it took the leader key.
+    pub first_timeline: Option<u64>,
     /// The WAL that the primary has lost while it held the leader key, and the time since.
     pub reverted: Option<(RevertedWal, Duration)>,
     /// The number of changes of primary since this process started.

@@ -358,6 +358,7 @@ impl Primaries {
         if let Some(seen) = self.scopes.get(scope.path.raw()) {
             scope.previous_primary = seen.before.clone().map(Name::from);
             scope.primary_changes = seen.changes;
+            scope.first_timeline = seen.wal.first_timeline;
             let reverted = seen.wal.reverted;
             scope.reverted = reverted.map(|(it, at)| (it, now.saturating_duration_since(at)));
             // If the primary took over before this witness started, use the time in the history.

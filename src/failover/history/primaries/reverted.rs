@@ -12,6 +12,8 @@ const PAGE_BYTES: u64 = 8192;
 /// The positions that one holder has reported since it took the leader key.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WalWatch {
+    /// The timeline of its first report as a primary.
+    pub(super) first_timeline: Option<u64>,
     /// The timeline and the position of its last report as a primary.
     mark: Option<(u64, u64)>,
     /// The loss, and when it was found.
@@ -31,6 +33,7 @@ impl WalWatch {
         let Some((timeline, lsn)) = key.timeline.zip(key.lsn).filter(|_| key.is_promoted) else {
             return;
         };
+        self.first_timeline.get_or_insert(timeline);
         let (old_timeline, from) = self.mark.unwrap_or((timeline, 0));
         let is_same_timeline = timeline <= old_timeline;
         // Patroni restarts a crashed primary as a standby and promotes it, and records that a cycle later.

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::failover::LossKind;
+use crate::failover::checks::reverted::is_left_behind;
 use crate::patroni::servers::of_store;
 
 const PATH: &str = "/service/main";
@@ -317,6 +318,32 @@ fn renamed_server_is_not_remembered_under_its_old_name() {
     primaries.notice(&[server("db1", "a")], now);
     let gone: Vec<_> = primaries.removed_servers().map(|it| &*it.name).collect();
     assert_eq!(gone, ["pg2"]);
+}
+
+#[test]
+fn standby_is_left_behind_even_if_the_leader_key_preceded_the_first_timeline() {
+    for at_bootstrap in [Some(1), None] {
+        let mut watch = Watch::new();
+        for (second, timeline) in [(1, at_bootstrap), (2, Some(1)), (CURRENT, Some(2))] {
+            watch.see(second, "pg1", timeline, None);
+        }
+        let mut scope = Scope {
+            path: PATH.into(),
+            ..Scope::default()
+        };
+        (scope.keys.leader, scope.keys.switchpoints) = (Some("pg1".into()), vec![(1, 1_000)]);
+        for (name, timeline) in [("pg1", 2), ("pg2", 1)] {
+            let mut server = Server {
+                name: name.into(),
+                ..Server::default()
+            };
+            (server.key.timeline, server.key.lsn) = (Some(timeline), Some(1_000));
+            scope.members.push(server);
+        }
+        watch.primaries.fill(&mut scope, watch.start, wall(CURRENT));
+        assert_eq!(scope.failovers[0].timeline, at_bootstrap);
+        assert!(is_left_behind(&scope, &scope.members[1]));
+    }
 }
 
 #[test]
