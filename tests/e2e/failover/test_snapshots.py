@@ -80,8 +80,10 @@ def test_copy_that_streams_in_place_of_the_standby_is_reported(s):
     with faults.RECEIVER_FROZEN(s, standby):
         await_that(lambda: s.query(primary, "SELECT host(client_addr) FROM pg_stat_replication WHERE state = 'streaming'")
                    == s.witness.machine.address, 60, server.log.read_text)
-    await_verdict(s, "writes-lost")
-    assert f"shares its name with a server at {s.witness.machine.address}" in cluster(s)["failover"]["sentence"]
+    # Until the primary has reported the copy, the same reason says only that the standby does not replicate.
+    duplicate = f"shares its name with a server at {s.witness.machine.address}"
+    await_that(lambda: duplicate in cluster(s)["failover"]["sentence"], 60, lambda: page(s, "status.txt"), every_s=0.5)
+    assert cluster(s)["failover"]["reason"] == "writes-lost"
     assert cluster(s)["writes"]["answer"] == "yes"
     server.stop()
     await_verdict(s, "ready")
