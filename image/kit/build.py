@@ -11,10 +11,6 @@ from . import clang, elf, rust, symbols
 from .common import ROOT, Fault, Target, registry_remapped, run, target_dir
 from .sysroot import ensure
 
-#: Largest size of a program, with the larger std that rustup installs too. It is in
-#: `src/manual/guarantees.md`.
-BYTES_MAX = 5_000_000
-
 #: The packages that make a program: the witness alone, and the one of cards, which is PID 1 too.
 WITNESS, BOARD = "pg-witness", "pg-witness-board"
 
@@ -43,8 +39,7 @@ SOFT = ('--cfg=aes_backend="soft"', '--cfg=sha2_backend="soft"')
 def build(targets, cross=False, package=WITNESS, features=()):
     """Builds for all the targets. Returns the programs by the targets' names.
 
-    Any other program than the witness without `features` is put into a folder of its own,
-    and its size is not checked."""
+    Any other program than the witness without `features` is put into a folder of its own."""
     if cross:
         with alone("release"):
             for target in targets:
@@ -78,7 +73,7 @@ def with_cross(target: Target) -> None:
     flags = "\x1f".join(flag.replace(f"={ROOT}/", "=") for flag in SMALL)
     environment = {"CROSS_CONFIG": str(ROOT / "cross.toml"), "CARGO_ENCODED_RUSTFLAGS": flags, **os.environ,
                    "CARGO_TARGET_DIR": str(directory)}
-    # The images of `cross` name GNU's linker, with which the program would exceed BYTES_MAX.
+    # The images of `cross` name GNU's linker, with which the binary would be a tenth larger.
     environment[f"CARGO_TARGET_{target.triple.upper().replace('-', '_')}_LINKER"] = "rust-lld"
     run("cross", "build", "--release", "--locked", "--target", target.triple, cwd=ROOT, env=environment)
     file = built(target)
@@ -171,14 +166,12 @@ def prepare(targets, more=(), pinned=False):
 
 
 def program(target):
-    """The file that was built. Raises Fault unless it is static, stripped and small."""
+    """The file that was built. Raises Fault unless it is static and stripped."""
     file = built(target)
     found = elf.read(file)
-    size = file.stat().st_size
     wrong = [what for holds, what in (
         (found.static, "it is not static"),
         (found.stripped, "it is not stripped"),
-        (size <= BYTES_MAX, f"it has {size} bytes, more than {BYTES_MAX}"),
     ) if not holds]
     if wrong:
         raise Fault(f"{file}: {'; '.join(wrong)}")

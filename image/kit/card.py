@@ -42,7 +42,7 @@ CARDS = {
 def check_tools():
     missing = [package for tool, package in TOOLS.items() if not shutil.which(tool, path=disk.environment()["PATH"])]
     if missing:
-        raise Fault(f"install these packages: {' '.join(missing)}")
+        raise Fault(f"the image needs further tools; as root, run: apt-get install {' '.join(missing)}")
 
 
 def build(card: Card, program: Path, out: Path, drivers: str = "") -> system.System:

@@ -50,9 +50,8 @@ unsafe extern "C" fn __vsnprintf_chk(
 }
 """
 
-#: Small: sorting as short code, once for each type that is sorted; and no backtraces,
-#: which a stripped program without unwind tables cannot print.
-STD_FEATURES = "panic-unwind,optimize_for_size"
+#: The features of the standard library that rustup installs, so that the tests measure what users build.
+STD_FEATURES = "panic-unwind,backtrace"
 
 #: As rustc's own bootstrap builds std, and so that users' `lto = true` works.
 STD_FLAGS = ("-Ctarget-feature=+crt-static", "-Cembed-bitcode=yes", "-Zforce-unstable-if-unmarked")

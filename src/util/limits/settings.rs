@@ -47,8 +47,8 @@ pub const BOARD_EVENTS_MAX: usize = EVENTS_MAX / 2;
 /// Longest name of a zone, in bytes.
 pub const ZONE_BYTES_MAX: usize = 64;
 
-/// Largest update that a board takes, with its signature, in bytes: a program has three million, a
-/// whole system twenty to thirty.
+/// Largest update that a board takes, with its signature, in bytes: the binary has up to 6 MB, and an
+/// OS image 20 to 30 MB.
 pub const PROGRAM_BYTES_MAX: usize = 40 << 20;
 
 /// Most files that `appliance configure` sends.

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from contract import built, cards
 from contract.releases import HERE, RELEASES, surface
+from release import BYTES_MAX
 from release.appliance.guest import BootedCluster, Wire, extract
 from framework.network import Network
 from framework.paths import pg_witness
@@ -39,7 +40,7 @@ def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedClus
 @pytest.mark.timeout(3600)
 def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
     """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
-    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(build.BYTES_MAX, b"\0")
+    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(BYTES_MAX, b"\0")
     witness = wired.witness
     witness.configure(appliance=wired_board(key))
     web("91.0.0", program)

@@ -10,8 +10,9 @@ from framework.paths import ROOT
 from framework.ports import free_port
 from framework.process import Process, await_that
 
-from kit.build import BYTES_MAX, prepare
+from kit.build import prepare
 from kit.common import cache, target
+from release import BYTES_MAX
 
 BOARDS = [pytest.param("x86_64", marks=pytest.mark.smoke), "aarch64", "armv7", "armv6"]
 MACHINES = {"x86_64": "Advanced Micro Devices X86-64", "aarch64": "AArch64", "armv7": "ARM", "armv6": "ARM"}

@@ -15,7 +15,7 @@ from framework.raft.harness import Cluster
 from release.packages.test_programs import lead_lose_and_return
 
 from kit import sign, symbols
-from kit.build import BYTES_MAX
+from release import BYTES_MAX
 from kit.common import TARGETS, cache, version
 
 pytestmark = pytest.mark.timeout(3600)
