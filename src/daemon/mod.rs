@@ -79,8 +79,7 @@ fn introduce(config: &Config) {
 async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Result<(), String> {
     memory::check(&config);
     descriptors::raise(&config);
-    // openraft reserves queues of 1.5 MB for each cluster and uses little of them at first. Where
-    // the kernel gives huge pages to all (`always`), they would take all of it at once.
+    // If the kernel gives huge pages to every process (`always`), each touched region takes 2 MB.
     let _ = disable_transparent_huge_pages(true);
     // Before there is another thread.
     let sandbox = Sandbox::enter(&config);

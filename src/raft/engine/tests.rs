@@ -159,7 +159,33 @@ fn restarted_engine_reports_its_saved_term_immediately() {
     futures_lite::future::block_on(test);
 }
 
-/// E5: with ticks enabled, openraft would wake up constantly and campaign after 30 s.
+#[test]
+fn lease_of_a_leader_whose_first_append_is_still_queued_prevents_no_vote() {
+    let mut nodes = Processes::begin(1);
+    let disk = SimulatedDisk::new(1);
+    let test = nodes.spawn(IpAddr::from([10, 0, 0, 1]), async move {
+        let (engine, candidate) = (start(&disk).await, address(3));
+        let heartbeat = EngineAppend {
+            leader: epoch(Term::new(1).unwrap()),
+            prev: vote_request().last,
+            entries: Vec::new(),
+            commit: None,
+            reply: snapshot().0.reply,
+        };
+        let request = EngineVote {
+            candidate: epoch(Term::new(2).unwrap()),
+            ..vote_request()
+        };
+        let appended = engine.append(&address(2), heartbeat);
+        let both = futures_lite::future::zip(appended, engine.vote(&candidate, request));
+        assert!(matches!(both.await, (Ok(true), Ok(true))));
+        engine.stop().await;
+    });
+    assert!(nodes.run_until(Duration::from_secs(60), || test.is_finished()));
+    futures_lite::future::block_on(test);
+}
+
+/// E5: with its own timers, openraft would campaign after 30 s.
 #[test]
 fn openraft_never_starts_an_election_on_its_own_timer() {
     let mut nodes = Processes::begin(1);

@@ -39,8 +39,9 @@ fn a_leader_that_connects_again_and_again_piles_up_nothing_before_a_slow_disk() 
         rig.faults.delay_syncs(Duration::from_secs(4));
         a.append(1, id(2, 1), &[noop(3, 1)], 2);
         for _ in 0..4 {
+            // openraft delays a reply only for the entries that its append covers.
             for _ in 0..REPLIES_WAITING_MAX - 2 {
-                a.append(1, id(2, 1), &[], 2);
+                a.append(1, id(2, 1), &[noop(3, 1)], 2);
             }
             // It is answered behind all of them.
             a.apply(command::noop()).await;
