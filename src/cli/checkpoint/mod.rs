@@ -21,6 +21,10 @@ pub(super) mod plan;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// `PGOPTIONS` cannot disable this timeout, because servers before PostgreSQL 17 would refuse the login.
+const NO_TIMEOUT: &str = "SELECT pg_catalog.set_config(name, '0', false) \
+    FROM pg_catalog.pg_settings WHERE name = 'transaction_timeout'";
+
 /// `file` is Patroni's configuration.
 pub(super) fn main(file: &Path) -> Result<(), Failure> {
     let patroni = PatroniAccess::read(file)?;
@@ -89,7 +93,7 @@ fn psql(patroni: &PatroniAccess) -> Result<Command, String> {
         .ok_or("PostgreSQL has no Unix socket; set unix_socket_directories")?;
     let mut psql = Command::new(patroni.bin_dir.join("psql"));
     psql.args(["-Xqw", "-h", directory, "-p", port, "-d", "postgres"])
-        .args(["-c", "CHECKPOINT"])
+        .args(["-o", "/dev/null", "-c", NO_TIMEOUT, "-c", "CHECKPOINT"])
         .env("PGOPTIONS", "-c statement_timeout=0")
         .stdin(Stdio::null());
     if let Some(user) = &patroni.superuser {

@@ -8,15 +8,19 @@ use crate::probe::Login;
 
 /// The first row proves that queries work, and shows whether this is a standby. The second has the
 /// server's settings that affect a failover, except those that the probe's own role or database sets.
-const QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery(); \
+///
+/// A backend does not notice that its client has left while it waits for a lock. Without the timeout, a
+/// locked catalog would therefore cost one connection slot for each probe.
+const QUERY: &str = "SET LOCAL lock_timeout = '10s'; SELECT 1, pg_catalog.pg_is_in_recovery(); \
     SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
     WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
     'synchronous_standby_names', 'wal_sender_timeout', 'max_slot_wal_keep_size', 'max_wal_size', \
     'wal_keep_size') \
     AND source IN ('default', 'configuration file', 'command line')";
 
-/// The first statement of [`QUERY`].
-const SESSION_QUERY: &str = "SELECT 1, pg_catalog.pg_is_in_recovery()";
+/// The beginning of [`QUERY`], with a timeout that lasts for the session. On a standby, the snapshot of a
+/// statement that waits for a lock could block the replay that releases that lock.
+const SESSION_QUERY: &str = "SET lock_timeout = '10s'; SELECT 1, pg_catalog.pg_is_in_recovery()";
 
 impl Conversation<'_> {
     pub(super) fn query(&self) -> &'static str {

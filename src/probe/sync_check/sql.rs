@@ -13,16 +13,23 @@ pub(super) const COMMIT: &str = "SELECT set_config('synchronous_commit', 'on', t
 /// Returns the query for a [`Sample`] of the backend `writer`. It returns no row on a standby.
 ///
 /// A wait for the standby can be shorter than a round trip, so the server reads the wait event in a loop
-/// until it finds that wait, or `window` has passed. `0 * i` makes it call the function for each row.
+/// until it finds that wait, or `window` has passed. Two things keep that loop harmless:
+///
+/// * It is in the target list, which a standby never evaluates. Its snapshot would delay a promotion.
+/// * It avoids `pg_stat_get_activity`, each call of which keeps its memory until the query ends.
 pub(super) fn observe(writer: u32, window: Duration) -> String {
     let window_ms = window.as_millis();
     format!(
         "SELECT pg_conf_load_time(), current_setting('synchronous_standby_names') <> '', \
-         (a.wait_event_type, a.wait_event) = ('IPC', 'SyncRep'), {SHOWS_WAITS} \
-         FROM (SELECT generate_series(1, 1000000000) i) s \
-         LEFT JOIN LATERAL pg_stat_get_activity({writer} + 0 * i) a ON true \
-         WHERE NOT pg_is_in_recovery() AND ((a.wait_event_type, a.wait_event) = ('IPC', 'SyncRep') \
-         OR clock_timestamp() NOT BETWEEN now() AND now() + '{window_ms} ms') LIMIT 1"
+           (SELECT waits FROM ( \
+              SELECT pg_stat_get_backend_wait_event(id) = 'SyncRep' \
+                AND pg_stat_get_backend_wait_event_type(id) = 'IPC' AS waits \
+              FROM (SELECT backend + 0 * generate_series(1, 100000000) AS id) ids OFFSET 0) samples \
+            WHERE waits OR clock_timestamp() NOT BETWEEN now() AND now() + '{window_ms} ms' LIMIT 1), \
+           {SHOWS_WAITS} \
+         FROM (SELECT min(id) AS backend FROM pg_stat_get_backend_idset() id \
+           WHERE pg_stat_get_backend_pid(id) = {writer}) writer \
+         LEFT JOIN pg_stat_get_activity({writer}) a ON true WHERE NOT pg_is_in_recovery()"
     )
 }
 
