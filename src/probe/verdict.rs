@@ -14,7 +14,11 @@ const TOO_MANY_CONNECTIONS: &str = "53300";
 
 /// The functions that enforce the connection limit of a role and of a database. The probe's own limits
 /// do not affect applications.
-const OWN_LIMITS: [&str; 2] = ["InitializeSessionUserId", "CheckMyDatabase"];
+const OWN_LIMITS: [&str; 2] = [ROLE_LIMIT, "CheckMyDatabase"];
+const ROLE_LIMIT: &str = "InitializeSessionUserId";
+
+/// `lock_not_available`.
+const LOCK_NOT_AVAILABLE: &str = "55P03";
 
 /// `cannot_connect_now`.
 const CANNOT_CONNECT_NOW: &str = "57P03";
@@ -78,6 +82,15 @@ pub fn of_error(error: ServerError) -> ProbeAnswer {
         // This includes errors of a connection pool about the server behind it (08P01).
         _ => ProbeAnswer::NotAccepting(error),
     }
+}
+
+/// Returns `true` for a recovery conflict (class 40), a lack of resources (53), a start, shutdown or
+/// cancel request (57), and a lock timeout. Only our own sessions fill the connection limit of our role,
+/// so that error would occur again.
+pub fn is_temporary(error: &ServerError) -> bool {
+    let is_passing = has_class(&error.sqlstate, &["40", "53", "57"]);
+    (is_passing && error.routine.as_deref() != Some(ROLE_LIMIT))
+        || *error.sqlstate == *LOCK_NOT_AVAILABLE
 }
 
 fn has_class(sqlstate: &str, classes: &[&str]) -> bool {

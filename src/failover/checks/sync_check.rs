@@ -16,6 +16,16 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
     } else {
         ", and there is no failover or switchover meanwhile"
     };
+    if let Some(why) = &scope.sync_check.as_ref()?.detail {
+        return Some(Diagnosis::new(
+            format!(
+                "is not yet confirmed as synchronous: the sync check waits for a session on {primary} ({why}){meanwhile}"
+            ),
+            format!(
+                "Check that PostgreSQL on {primary} responds and has four free connections; see pg-witness help sync-check"
+            ),
+        ));
+    }
     Some(Diagnosis::new(
         format!(
             "is not yet confirmed as synchronous: commits on {primary} wait for it only after a busy \

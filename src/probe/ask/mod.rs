@@ -159,6 +159,8 @@ pub struct ProbeRunner {
     released: Event,
     resolutions: std::sync::Arc<Semaphore>,
     derivations: Semaphore,
+    /// The servers to which this process has logged in.
+    logins: Rc<RefCell<BTreeSet<Host>>>,
 }
 
 impl Default for ProbeRunner {
@@ -170,6 +172,7 @@ impl Default for ProbeRunner {
             // A server chooses the number of iterations, so only one thread may be busy
             // with them.
             derivations: Semaphore::new(1),
+            logins: Rc::default(),
         }
     }
 }
@@ -188,6 +191,28 @@ impl Drop for AddressLock<'_> {
 }
 
 impl ProbeRunner {
+    /// Returns a runner that has its own limits, and shares the record of logins.
+    pub(super) fn with_own_limits(&self) -> Self {
+        Self {
+            logins: self.logins.clone(),
+            ..Self::default()
+        }
+    }
+
+    /// Returns `true` if a probe or a check of this process has logged in to `host`.
+    pub(super) fn has_logged_in(&self, host: &Host) -> bool {
+        self.logins.borrow().contains(host)
+    }
+
+    fn record_login(&self, host: &Host) {
+        let mut logins = self.logins.borrow_mut();
+        // The next probes restore the servers that still exist.
+        if logins.len() > limits::PROBE_SERVERS_MAX {
+            logins.clear();
+        }
+        logins.insert(host.clone());
+    }
+
     /// Probes the hosts of one server in order, as libpq does, until one accepts
     /// connections; else returns the most informative result. `hosts` must not be
     /// empty.

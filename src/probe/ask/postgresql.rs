@@ -104,6 +104,9 @@ impl ProbeRunner {
         if must_not_log_in {
             outcome.login = Some(Login::Failed(NOT_ALLOWED.into()));
         }
+        if let Some(Login::Queried { .. }) = outcome.login {
+            self.record_login(host);
+        }
         let silent = ProbeAnswer::Silent { connected: true };
         ProbeOutcome {
             login: outcome.login,

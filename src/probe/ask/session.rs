@@ -11,8 +11,8 @@ use super::postgresql::{NOT_ALLOWED, READ_BYTES, SslNegotiation, negotiate};
 use super::{ProbeOptions, ProbeOutcome, ProbeRunner, after};
 use crate::net::Stream;
 use crate::patroni::conn_url::Host;
-use crate::probe::conversation::Conversation;
 use crate::probe::conversation::statement::{Response, Row, StatementError};
+use crate::probe::conversation::{CLOSED, Conversation};
 use crate::probe::transport::{self, ProbeTransport, Protection, TransportFallback};
 use crate::probe::{Login, ProbeAnswer};
 use crate::reactor::{Instant, within};
@@ -31,10 +31,10 @@ pub enum SessionProgress {
 }
 
 /// Prepares a session, and returns its process id. The keepalives end a backend whose client has lost
-/// power. A timeout would end a wait that a check must measure.
+/// power. These timeouts would end a wait for the disk, which a check must measure.
 const SETUP: &str = "SET search_path = pg_catalog; \
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', \
-    'lock_timeout', 'idle_session_timeout', 'transaction_timeout', 'jit'); \
+    'idle_session_timeout', 'transaction_timeout', 'jit'); \
     SET default_transaction_isolation = 'read committed'; SET client_min_messages = warning; \
     SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SET work_mem = '64kB'; SET temp_tablespaces = ''; SELECT pg_backend_pid()";
@@ -55,13 +55,28 @@ pub enum LoginFailure {
     Unavailable(ProbeAnswer),
     /// The server runs, but this role cannot log in or use its session.
     Rejected(Rc<str>),
+    /// The server runs, and a temporary condition has ended the login.
+    Interrupted(Rc<str>),
+}
+
+impl From<StatementError> for LoginFailure {
+    fn from(error: StatementError) -> Self {
+        if error.is_temporary() {
+            Self::Interrupted(error.to_string().into())
+        } else {
+            Self::Rejected(error.to_string().into())
+        }
+    }
 }
 
 impl From<ProbeOutcome> for LoginFailure {
     fn from(outcome: ProbeOutcome) -> Self {
         match (outcome.answer, outcome.login) {
             (ProbeAnswer::Accepting(_), Some(Login::Refused(error))) => {
-                Self::Rejected(error.to_string().into())
+                StatementError::Fatal(error).into()
+            }
+            (ProbeAnswer::Accepting(_), Some(Login::Failed(why))) if *why == *CLOSED => {
+                Self::Interrupted(why)
             }
             (ProbeAnswer::Accepting(_), Some(Login::Failed(why)))
             | (ProbeAnswer::TlsFailed(why), _) => Self::Rejected(why),
@@ -137,8 +152,7 @@ impl ProbeRunner {
     ) -> Result<(Session, u32), LoginFailure> {
         let session = self.log_in_by_sslmode(host, options, on_progress).await;
         let session = session.map_err(|outcome| LoginFailure::from(*outcome))?;
-        let row = session.run(SETUP).await;
-        let row = row.map_err(|error| LoginFailure::Rejected(error.to_string().into()))?;
+        let row = session.run(SETUP).await?;
         let pid = row.first().and_then(|it| it.as_deref()?.parse().ok());
         let pid = pid.ok_or_else(|| LoginFailure::Rejected("unexpected query result".into()))?;
         Ok((session, pid))
@@ -209,6 +223,7 @@ impl ProbeRunner {
         let (outcome, _) =
             talked.map_err(|it| failed(ProbeAnswer::TlsFailed(it.to_string().into())))?;
         if let Some(Login::Queried { .. }) = outcome.login {
+            self.record_login(host);
             return Ok(Session(stream));
         }
         let answer = outcome

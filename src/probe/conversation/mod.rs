@@ -94,6 +94,9 @@ pub struct Conversation<'a> {
     keeps_session: bool,
 }
 
+/// The reason of a login whose connection ended without an error message.
+pub(super) const CLOSED: &str = "the server closed the connection";
+
 /// Size of a message's header: tag and length.
 const HEADER: usize = 5;
 
@@ -173,7 +176,7 @@ impl<'a> Conversation<'a> {
                 None => self.give_up("the server closed the connection during its first message"),
             }
         } else {
-            self.give_up("the server closed the connection");
+            self.give_up(CLOSED);
         }
     }
 

@@ -40,6 +40,11 @@ impl StatementError {
         matches!(self, Self::Fatal(error) if &*error.sqlstate == CRASH_SHUTDOWN)
     }
 
+    /// Returns `true` if a new session may succeed without an operator.
+    pub fn is_temporary(&self) -> bool {
+        self.server_error().is_none_or(verdict::is_temporary)
+    }
+
     /// Returns `true` if the session cannot run another query.
     pub fn ends_session(&self) -> bool {
         !matches!(self, Self::Failed(_))

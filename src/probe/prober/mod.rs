@@ -84,12 +84,13 @@ impl Prober {
     /// Creates a prober. If probing is disabled, it keeps the targets but probes
     /// nothing.
     pub fn new(config: &ProbeConfig) -> Self {
+        let runner = ProbeRunner::default();
         let inner = Inner {
             settings: RefCell::new(config.into()),
             clusters: RefCell::default(),
             servers: RefCell::default(),
-            runner: ProbeRunner::default(),
-            session_runner: Rc::default(),
+            session_runner: runner.with_own_limits().into(),
+            runner,
             turns: Semaphore::new(limits::PROBES_AT_ONCE),
             rest_api_retries: Semaphore::new(limits::REST_API_RETRIES_AT_ONCE),
         };

@@ -10,12 +10,14 @@
 //! 2. A further commit returns. It began after every commit that has skipped the wait, so a synchronous
 //!    standby has flushed all of those.
 //!
-//! A reload voids the proof. `task` has the I/O, `sql` the statements, and `proof` draws the conclusions.
+//! A reload voids the proof. `task` has the I/O, `sql` the statements, `proof` draws the conclusions,
+//! and `failure` decides which errors are worth waiting for.
 
 use std::rc::Rc;
 
 use crate::reactor::Instant;
 
+mod failure;
 mod proof;
 mod sql;
 mod task;
@@ -34,6 +36,8 @@ pub enum CommitBehaviour {
     Completes,
     /// `synchronous_standby_names` is empty, and commits still wait.
     StillWaits,
+    /// The check has no session now, for this reason, which will probably pass.
+    Delayed(Rc<str>),
     /// The check cannot run, for this reason. It is bounded and printable.
     Unobservable(Rc<str>),
 }

@@ -5,18 +5,19 @@ use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::CommitBehaviour;
 use super::proof::Proof;
 use super::sql::{self, Sample};
+use super::{CommitBehaviour, failure};
 use crate::patroni::conn_url::Host;
-use crate::probe::ask::session::LoginFailure;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
-use crate::probe::conversation::statement::StatementError;
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::{SYNC_SAMPLE_INTERVAL, WRITE_LOGIN_BACKOFF_MAX};
 
 /// The pause before the first repetition of a failed check. It doubles each time.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The longest pause after a temporary failure. PostgreSQL logs each login that it refuses.
+const DELAYED_PAUSE_MAX: Duration = Duration::from_secs(2);
 
 /// A running sync check. Dropping it closes its sessions.
 pub struct SyncCheck {
@@ -28,7 +29,7 @@ pub struct SyncCheck {
 struct Shared {
     proof: RefCell<Proof>,
     /// Why the last attempt has ended, unless the current one works.
-    failure: RefCell<Option<Rc<str>>>,
+    failure: RefCell<Option<CommitBehaviour>>,
 }
 
 impl SyncCheck {
@@ -43,13 +44,16 @@ impl SyncCheck {
         let task = reactor::spawn(async move {
             let mut pause = RETRY_PAUSE;
             loop {
-                let Err(why) = own.check(&runner, &host, &mut options).await;
+                let Err(failure) = own.check(&runner, &host, &mut options).await;
                 own.proof.take();
-                if let Some(why) = why {
-                    own.failure.replace(Some(why));
-                    pause = (pause * 2).min(WRITE_LOGIN_BACKOFF_MAX);
-                }
+                let pause_max = match failure {
+                    CommitBehaviour::Delayed(_) => DELAYED_PAUSE_MAX,
+                    _ => WRITE_LOGIN_BACKOFF_MAX,
+                };
+                own.failure.replace(Some(failure));
+                pause = pause.min(pause_max);
                 Timer::after(pause).await;
+                pause *= 2;
             }
         });
         Self {
@@ -61,31 +65,28 @@ impl SyncCheck {
     /// Returns the current result.
     pub fn behaviour(&self) -> CommitBehaviour {
         let failure = self.shared.failure.borrow().clone();
-        failure.map_or_else(
-            || self.shared.proof.borrow().behaviour(),
-            CommitBehaviour::Unobservable,
-        )
+        failure.unwrap_or_else(|| self.shared.proof.borrow().behaviour())
     }
 }
 
 impl Shared {
-    /// Runs the check until it fails. The error has no text if a session was ended or cancelled.
+    /// Runs the check until it fails.
     async fn check(
         self: &Rc<Self>,
         runner: &ProbeRunner,
         host: &Host,
         options: &mut ProbeOptions,
-    ) -> Result<Infallible, Option<Rc<str>>> {
+    ) -> Result<Infallible, CommitBehaviour> {
         let mut log_in = async || {
             let opened = runner.open_session(host, options, &|_| ()).await;
-            opened.map_err(|failure| match failure {
-                LoginFailure::Rejected(why) => Some(why),
-                LoginFailure::Unavailable(answer) => Some(answer.to_string().into()),
-            })
+            opened.map_err(|it| failure::of_login(it, runner.has_logged_in(host)))
         };
         let ((writer, pid), (observer, _)) = (log_in().await?, log_in().await?);
         let writer = Rc::new(writer);
-        let mut commit = None;
+        self.failure
+            .borrow_mut()
+            .take_if(|it| matches!(it, CommitBehaviour::Delayed(_)));
+        let (mut commit, mut has_seen_writer) = (None, false);
         loop {
             if let Some(ended) = commit.take_if(|it: &mut smol::Task<_>| it.is_finished()) {
                 ended.await?;
@@ -95,34 +96,31 @@ impl Shared {
                 let (own, writer) = (self.clone(), writer.clone());
                 commit = Some(reactor::spawn(async move {
                     let is_complete = writer.warns(sql::COMMIT).await.map(|warns| !warns);
-                    let is_complete = is_complete.map_err(explained)?;
+                    let is_complete = is_complete.map_err(failure::of_statement)?;
                     own.proof
                         .borrow_mut()
                         .on_commit_end(is_complete, Instant::now());
                     own.failure.take();
-                    Ok::<_, Option<Rc<str>>>(())
+                    Ok::<_, CommitBehaviour>(())
                 }));
             }
             let requested = Instant::now();
             let row = observer
                 .run(&sql::observe(pid, window.unwrap_or_default()))
                 .await;
-            let sample = Sample::parse(&row.map_err(explained)?).map_err(|why| Some(why.into()))?;
+            let sample = match Sample::parse(&row.map_err(failure::of_statement)?) {
+                Ok(sample) => sample,
+                Err(_) if has_seen_writer => {
+                    return Err(CommitBehaviour::Delayed("a session was terminated".into()));
+                }
+                Err(why) => return Err(CommitBehaviour::Unobservable(why.into())),
+            };
+            has_seen_writer |= sample.is_some();
             if sample.as_ref().is_some_and(|it| it.is_waiting) {
                 self.failure.take();
             }
             self.proof.borrow_mut().on_sample(sample, requested);
             Timer::after(SYNC_SAMPLE_INTERVAL).await;
         }
-    }
-}
-
-/// Returns the text of an error that would occur again.
-fn explained(error: StatementError) -> Option<Rc<str>> {
-    match error {
-        StatementError::Failed(error) if !error.sqlstate.starts_with("57") => {
-            Some(error.to_string().into())
-        }
-        _ => None,
     }
 }

@@ -165,6 +165,21 @@ def test_check_gives_way_with_a_warning_if_the_login_fails(s):
 
 
 @scenario(**LIGHT)
+def test_standby_is_refused_while_the_check_finds_no_free_connection(s):
+    primary = s.primary()
+    # The limit does not apply to superusers, such as Patroni.
+    s.query(primary, "ALTER DATABASE postgres CONNECTION LIMIT 1")
+    with rejoining_during_a_checkpoint(s):
+        await_status(s, "the sync check waits for a session")
+        await_refusals(primary, 2)
+        assert not recorded_standby(s)
+        s.query(primary, "ALTER DATABASE postgres CONNECTION LIMIT -1")
+        await_status(s, "only after a busy checkpoint")
+    await_status(s, "(in sync) takes over")
+    assert not said(primary.store.log, "without proof")
+
+
+@scenario(**LIGHT)
 def test_status_reports_commits_that_wait_for_a_checkpoint(s):
     primary, standby = s.primary(), s.standby()
     with faults.CHECKPOINTER_BUSY(s, primary):

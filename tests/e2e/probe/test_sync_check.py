@@ -3,13 +3,14 @@
 import os
 import re
 import signal
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
+import psycopg
 import pytest
 from framework.process import Process, await_that
 
 from e2e.probe.conftest import asks
-from e2e.probe.test_write_check import start, value
+from e2e.probe.test_write_check import connect, start, value
 
 
 @pytest.fixture
@@ -100,3 +101,40 @@ def test_hidden_wait_events_are_reported(server, check):
     results = check(server)
     await_that(lambda: results()[1:], 30, results)
     assert ("track_activities" if server.major < 14 else "Completes") in results()[-1]
+
+
+def await_kind(results, kind):
+    """Returns the first result after `Unknown` or `Completes`, which must be of this kind."""
+    result = await_that(lambda: next((it for it in results() if "(" in it), None), 30, results)
+    assert result.startswith(kind), results()
+    return result
+
+
+@pytest.mark.parametrize("database_limit", [-1, 3])
+def test_check_waits_for_a_free_connection(make, check, database_limit):
+    server, sessions = make(), []
+    start(server).execute(f"ALTER DATABASE postgres CONNECTION LIMIT {database_limit}")
+    with suppress(psycopg.OperationalError):
+        while True:
+            sessions.append(connect(server, "plain"))
+    results = check(server)
+    assert "53300" in await_kind(results, "Delayed")
+    for session in sessions:
+        session.close()
+    await_result(results, "Completes")
+
+
+def test_check_waits_for_a_server_only_after_a_login(make, check):
+    server = make()
+    results = check(server)
+    await_kind(results, "Unobservable")
+    admin = start(server)
+    await_result(results, "Completes")
+    before = len(results())
+    admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'scrammer' AND query ~ 'emit_message'")
+    await_result(lambda: results()[before:], "Completes")
+    server.stop()
+    await_that(lambda: "refused" in results()[-1], 30, results)
+    server.start()
+    await_result(results, "Completes")
+    assert not [it for it in results()[before:] if it.startswith("Unobservable")]

@@ -151,13 +151,18 @@ impl SyncProgress {
             _ if subject.is_strict && !must_wait => SyncState::Confirmed,
             CommitBehaviour::Completes if !must_wait => SyncState::Confirmed,
             CommitBehaviour::StillWaits => SyncState::StillWaits,
+            CommitBehaviour::Delayed(why) if now < since + SYNC_REFUSAL_TIME_MAX => {
+                let (state, detail) = (SyncState::Pending, Some(why.clone()));
+                let is_late = must_wait && now >= since + USUAL_TIME;
+                return self.result = is_late.then_some(SyncResult { state, detail });
+            }
             // The failure of the primary does not supply the missing proof.
-            CommitBehaviour::Unobservable(_)
+            CommitBehaviour::Unobservable(_) | CommitBehaviour::Delayed(_)
                 if subject.has_standby && self.state() == Some(SyncState::Pending) =>
             {
                 return;
             }
-            CommitBehaviour::Unobservable(why) => {
+            CommitBehaviour::Unobservable(why) | CommitBehaviour::Delayed(why) => {
                 let (state, detail) = (SyncState::Unusable, Some(why.clone()));
                 return self.result = Some(SyncResult { state, detail });
             }

@@ -92,9 +92,9 @@ impl Member {
         wall: f64,
     ) -> Option<Arc<[u8]>> {
         let key = key(&subject.path, &self.me);
-        let is_stored = self
-            .stored_sync_result(subject)
-            .is_some_and(|it| it.state == result.state);
+        let is_stored = self.stored_sync_result(subject).is_some_and(|it| {
+            it.state == result.state && it.detail.is_some() == result.detail.is_some()
+        });
         (!is_stored || is_refresh_due(self.local.borrow().store.record(&key), wall)).then(|| {
             let stored = result_record(result.state.as_str(), result.detail.as_deref(), wall)
                 .with(Field::SyncVersion, Value::Int(subject.version));

@@ -79,6 +79,27 @@ fn standby_is_refused_until_a_fresh_proof_a_failure_or_the_time_limit() {
 }
 
 #[test]
+fn delayed_check_refuses_and_reports_its_reason_until_the_time_limit() {
+    let (subject, start) = (cluster(ALONE, "4.1.5").1, Instant::now());
+    let full = CommitBehaviour::Delayed("too many clients".into());
+    let mut progress = SyncProgress::new(None, start);
+    for (after, is_refused, state) in [
+        (seconds(0), true, None),
+        (seconds(2), true, Some(SyncState::Pending)),
+        (SYNC_REFUSAL_TIME_MAX, false, Some(SyncState::Unusable)),
+    ] {
+        let admission = progress.admit(&full, start + after);
+        assert_eq!(admission == Admission::Refuse, is_refused);
+        progress.observe(&subject, &full, start + after);
+        let detail = Some("too many clients".into());
+        assert_eq!(
+            progress.result,
+            state.map(|state| SyncResult { state, detail })
+        );
+    }
+}
+
+#[test]
 fn named_standby_is_pending_until_a_proof_even_if_the_primary_fails() {
     use CommitBehaviour::{Unknown, Unobservable, Waits};
     let (subject, start) = (cluster(PAIR, "4.1.5").1, Instant::now() + seconds(1));

@@ -280,7 +280,9 @@ impl CheckRecord {
 
     fn failed_login(&self, failure: &LoginFailure) -> Finding {
         let answer = match failure {
-            LoginFailure::Rejected(why) => return (WriteState::Untested, Some(why.clone())),
+            LoginFailure::Rejected(why) | LoginFailure::Interrupted(why) => {
+                return (WriteState::Untested, Some(why.clone()));
+            }
             LoginFailure::Unavailable(answer) => answer,
         };
         let state = match answer {
