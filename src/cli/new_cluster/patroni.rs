@@ -58,6 +58,9 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         directories = directories(cluster),
         home = cluster.os.postgres_home(),
         sockets = existing.map_or("/run/postgresql".into(), ExistingServer::sockets_yaml),
+        statistics = existing
+            .map(ExistingServer::statistics_yaml)
+            .unwrap_or_default(),
         server_tls = only_if(cluster.tls, SERVER_TLS),
         logins = logins(cluster, secrets),
     )

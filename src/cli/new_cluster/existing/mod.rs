@@ -9,6 +9,7 @@ use self::facts::Facts;
 use super::address::HostAddress;
 use super::os::POSTGRESQL_VERSIONS;
 use super::secrets::{ClusterSecrets, WRITE_CHECK_ROLE};
+use super::text::only_if;
 use crate::util::text::{escaped, is_harmful};
 
 pub(super) mod facts;
@@ -207,6 +208,14 @@ impl ExistingServer {
 
     pub(super) fn sockets_yaml(&self) -> String {
         yaml_text(self.setting("unix_socket_directories"))
+    }
+
+    /// Returns the line for `stats_temp_directory`, if that is outside the data directory. Debian puts
+    /// it under `/run` up to PostgreSQL 14, and Patroni creates it only if its own file names it.
+    pub(super) fn statistics_yaml(&self) -> String {
+        let directory = self.setting("stats_temp_directory");
+        let line = format!("\n    stats_temp_directory: {}", yaml_text(directory));
+        only_if(directory.starts_with('/'), &line).into()
     }
 
     pub(super) fn slots_yaml(&self) -> String {

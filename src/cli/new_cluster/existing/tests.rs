@@ -156,3 +156,22 @@ fn names_from_the_server_stay_text() {
         );
     }
 }
+
+#[test]
+fn both_patronis_get_a_statistics_directory_that_is_outside_the_data_directory() {
+    for (directory, expected) in [
+        ("/run/postgresql/14-main.pg_stat_tmp", true),
+        ("pg_stat_tmp", false),
+        ("", false),
+    ] {
+        let cluster = cluster(&format!("setting|stats_temp_directory|{directory}"));
+        for name in ["pg1/patroni.yml", "pg2/patroni.yml"] {
+            let line = format!("\n    stats_temp_directory: \"{directory}\"\n");
+            assert_eq!(
+                file(&cluster, name).contains(&line),
+                expected,
+                "{directory}"
+            );
+        }
+    }
+}
