@@ -3,6 +3,18 @@
 
 const MEMBERS: &str = "/members/";
 
+/// The beginning of each key with a result of the sync check.
+pub const SYNC_RESULTS: &str = "/pg-witness/sync-check";
+
+/// The beginning of each key with a result of the write check.
+pub const WRITE_RESULTS: &str = "/pg-witness/write-check";
+
+/// Returns `true` for a result of our checks. No other key of ours contains a name that a user has
+/// chosen. The prefix alone would not do, because Patroni's namespace may be `/pg-witness`.
+fn is_result(full: &str) -> bool {
+    full.ends_with(".result") && (full.starts_with(SYNC_RESULTS) || full.starts_with(WRITE_RESULTS))
+}
+
 /// One of the keys of a PostgreSQL cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key<'a> {
@@ -60,6 +72,9 @@ impl<'a> Key<'a> {
 
     /// Splits a full name into its path and its key. Returns `None` if it is not Patroni's.
     pub fn parse(full: &'a str) -> Option<(&'a str, Self)> {
+        if is_result(full) {
+            return None;
+        }
         let fixed = |key: Self| Some((full.strip_suffix(key.suffix())?, key));
         let mut fixed = Self::FIXED.into_iter().filter_map(fixed);
         // The second component is the scope, even if it is named `members` or `optime`.
@@ -142,6 +157,9 @@ mod tests {
             ("/service/main/members/", None),
             ("/service/main/members/a/b", None),
             ("/service/main/async", None),
+            ("/pg-witness/sync-check/service/members/a:2222.result", None),
+            ("/pg-witness/write-check/a:2222/members/pg1.result", None),
+            ("/pg-witness/a/members/pg1", Some(("a", member("pg1")))),
             ("/members/a", None),
             ("/leader", None),
             ("leader", None),

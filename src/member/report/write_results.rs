@@ -12,6 +12,7 @@ use pysyncobj::{Value, command};
 use crate::failover::{WriteChecks, WriteObservation};
 use crate::kv::{Field, NewRecord, Record};
 use crate::member::Member;
+use crate::patroni::WRITE_RESULTS;
 use crate::probe::write_check::{WriteReport, WriteState};
 use crate::probe::{MemberReport, printable_if_any};
 use crate::util::limits::{WRITE_RESULT_REFRESH, WRITE_RESULTS_MAX};
@@ -23,7 +24,7 @@ const LIFETIME: u32 = 3;
 /// `leader` from forming a leader key.
 fn key(observer: &Address, server: &MemberReport) -> String {
     let (scope, member) = (&server.scope, &server.member);
-    format!("/pg-witness/write-check/{observer}/{scope}/{member}.result")
+    format!("{WRITE_RESULTS}/{observer}/{scope}/{member}.result")
 }
 
 /// Returns a record with the fields that every shared result has.
