@@ -1,40 +1,27 @@
 //! The answer to whether a failover would work now, and why. `evaluate` gives it.
 
-use std::fmt;
-
-use serde::Serialize;
-
 use super::checks::CheckFinding;
 use super::{AtRisk, Check, CheckName, CheckState, Diagnosis, Remedy};
 use crate::config::RemedyAction;
 use crate::util::codes::codes;
 
-/// Whether a failover would work now.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FailoverAnswer {
-    /// A failover would work.
-    Yes,
-    /// This member cannot tell.
-    #[default]
-    Unknown,
-    /// A failover is in progress, so another would not work.
-    UnderWay,
-    /// A failover would not work.
-    No,
+codes! {
+    /// Whether a failover would work now.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum FailoverAnswer {
+        /// A failover would work.
+        Yes = "yes",
+        /// This member cannot tell.
+        #[default]
+        Unknown = "unknown",
+        /// A failover is in progress, so another would not work.
+        UnderWay = "under-way",
+        /// A failover would not work.
+        No = "no",
+    }
 }
 
 impl FailoverAnswer {
-    /// As JSON has it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Yes => "yes",
-            Self::Unknown => "unknown",
-            Self::UnderWay => "under-way",
-            Self::No => "no",
-        }
-    }
-
     /// Returns the words that begin a verdict's sentence.
     pub fn words(self) -> &'static str {
         match self {
@@ -43,12 +30,6 @@ impl FailoverAnswer {
             Self::UnderWay => "Not now.",
             Self::No => "No.",
         }
-    }
-}
-
-impl fmt::Display for FailoverAnswer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
     }
 }
 

@@ -7,27 +7,17 @@ use super::{Level, Remedy};
 use crate::patroni::Name;
 use crate::util::codes::codes;
 
-/// Whether a client can commit a write.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum WritesAnswer {
-    /// A server was observed as the primary, and nothing is known to block its commits.
-    Yes,
-    /// The observations do not decide it.
-    #[default]
-    Unknown,
-    /// No server is a primary, or its commits are blocked.
-    No,
-}
-
-impl WritesAnswer {
-    /// Returns the answer as it appears in JSON.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Yes => "yes",
-            Self::Unknown => "unknown",
-            Self::No => "no",
-        }
+codes! {
+    /// Whether a client can commit a write.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum WritesAnswer {
+        /// A server was observed as the primary, and nothing is known to block its commits.
+        Yes = "yes",
+        /// The observations do not decide it.
+        #[default]
+        Unknown = "unknown",
+        /// No server is a primary, or its commits are blocked.
+        No = "no",
     }
 }
 

@@ -1,6 +1,6 @@
 //! Enums whose variants have codes that appear in JSON and in metrics, and never change.
 
-/// Defines such an enum with `as_str`, `Display` and `Serialize`.
+/// Defines such an enum with `ALL`, `as_str`, `named`, `Display` and `Serialize`.
 macro_rules! codes {
     (
         $(#[$attribute:meta])*
@@ -15,6 +15,14 @@ macro_rules! codes {
         }
 
         impl $name {
+            /// All variants, in the order of their declaration.
+            pub const ALL: [Self; [$($code),*].len()] = [$(Self::$variant),*];
+
+            /// Returns the variant with this code.
+            pub fn named(code: &str) -> Option<Self> {
+                Self::ALL.into_iter().find(|it| it.as_str() == code)
+            }
+
             /// Returns the code.
             pub const fn as_str(self) -> &'static str {
                 match self {

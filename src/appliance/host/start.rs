@@ -33,7 +33,7 @@ pub enum StartCause {
 }
 
 impl StartCause {
-    const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 7] = [
         Self::FirstStart,
         Self::PowerLoss,
         Self::Watchdog,
@@ -103,12 +103,10 @@ mod tests {
 
     #[test]
     fn each_cause_is_known_by_its_name() {
-        let schema = include_str!("../../../image/monitoring/status.schema.json");
         for cause in StartCause::ALL {
             let name = cause.name();
             assert_eq!(StartCause::named(name), Some(cause));
             assert!(name.len() <= NAME_BYTES_MAX);
-            assert!(schema.contains(&format!("\"{name}\"")), "{name}");
         }
         assert_eq!(StartCause::named(""), None);
     }

@@ -22,79 +22,46 @@ use std::fmt::Display;
 
 use serde::Serialize;
 
+use crate::util::codes::codes;
+
 use super::Diagnosis;
 
-/// The condition that a check examines.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum CheckName {
-    /// The members that would remain form a quorum and have current Raft logs.
-    Quorum,
-    /// The candidate has received the WAL that the primary had written a bounded time ago.
-    Receive,
-    /// The candidate replays the WAL that it receives.
-    Replay,
-    /// The candidate's postmaster responds to the probe.
-    Liveness,
-    /// The Patroni release that the candidate runs would promote it.
-    Eligibility,
-    /// Commits on the new primary would not wait for a standby that is down.
-    Commits,
-    /// The candidate has every acknowledged commit, or the amount at risk is known.
-    Durability,
+codes! {
+    /// The condition that a check examines.
+    pub enum CheckName {
+        /// The members that would remain form a quorum and have current Raft logs.
+        Quorum = "quorum",
+        /// The candidate has received the WAL that the primary had written a bounded time ago.
+        Receive = "receive",
+        /// The candidate replays the WAL that it receives.
+        Replay = "replay",
+        /// The candidate's postmaster responds to the probe.
+        Liveness = "liveness",
+        /// The Patroni release that the candidate runs would promote it.
+        Eligibility = "eligibility",
+        /// Commits on the new primary would not wait for a standby that is down.
+        Commits = "commits",
+        /// The candidate has every acknowledged commit, or the amount at risk is known.
+        Durability = "durability",
+    }
 }
 
 impl CheckName {
-    /// All checks, in the order in which they are shown.
-    pub const ALL: [Self; 7] = [
-        Self::Quorum,
-        Self::Receive,
-        Self::Replay,
-        Self::Liveness,
-        Self::Eligibility,
-        Self::Commits,
-        Self::Durability,
-    ];
-
-    /// Returns the name as it appears in JSON and in metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Quorum => "quorum",
-            Self::Receive => "receive",
-            Self::Replay => "replay",
-            Self::Liveness => "liveness",
-            Self::Eligibility => "eligibility",
-            Self::Commits => "commits",
-            Self::Durability => "durability",
-        }
-    }
-
     /// Returns `true` if a Yes requires this check to pass. Any other check must only not fail.
     pub fn is_required(self) -> bool {
         matches!(self, Self::Quorum | Self::Receive)
     }
 }
 
-/// The result of a check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum CheckState {
-    /// An observation shows that the condition holds.
-    Passed,
-    /// An observation shows that the condition does not hold.
-    Failed,
-    /// The observation is missing, or is not plausible.
-    NotChecked,
-}
-
-impl CheckState {
-    /// Returns the state as it appears in JSON and in metrics.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Passed => "passed",
-            Self::Failed => "failed",
-            Self::NotChecked => "not-checked",
-        }
+codes! {
+    /// The result of a check.
+    pub enum CheckState {
+        /// An observation shows that the condition holds.
+        Passed = "passed",
+        /// An observation shows that the condition does not hold.
+        Failed = "failed",
+        /// The observation is missing, or is not plausible.
+        NotChecked = "not-checked",
     }
 }
 

@@ -22,18 +22,6 @@ codes! {
 }
 
 impl DiskFault {
-    /// Returns the fault with this code. A later version may report others.
-    pub fn named(code: &str) -> Option<Self> {
-        let all = [
-            Self::Volatile,
-            Self::Slow,
-            Self::Late,
-            Self::Hangs,
-            Self::Unusable,
-        ];
-        all.into_iter().find(|fault| fault.as_str() == code)
-    }
-
     /// Returns `true` if the member can neither vote nor acknowledge a write.
     pub fn stops_writes(self) -> bool {
         self >= Self::Hangs

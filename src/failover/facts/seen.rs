@@ -1,29 +1,21 @@
 //! Yes, no, or unknown from here.
 
-use serde::Serialize;
+use crate::util::codes::codes;
 
-/// Whether something is so, as far as it is seen from here.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Seen {
-    /// It is not.
-    No,
-    /// This witness cannot tell.
-    Unknown,
-    /// It is.
-    Yes,
+codes! {
+    /// Whether something is so, as far as it is seen from here.
+    #[derive(PartialOrd, Ord)]
+    pub enum Seen {
+        /// The condition does not hold.
+        No = "no",
+        /// This witness cannot tell.
+        Unknown = "unknown",
+        /// The condition holds.
+        Yes = "yes",
+    }
 }
 
 impl Seen {
-    /// As JSON has it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::No => "no",
-            Self::Unknown => "unknown",
-            Self::Yes => "yes",
-        }
-    }
-
     /// What holds whichever of several cases is the real one.
     pub fn of_all(mut cases: impl Iterator<Item = Self>) -> Option<Self> {
         let first = cases.next()?;

@@ -19,17 +19,6 @@ codes! {
 }
 
 impl SyncState {
-    /// Returns the state with this code.
-    pub fn named(code: &str) -> Option<Self> {
-        let all = [
-            Self::Confirmed,
-            Self::Pending,
-            Self::StillWaits,
-            Self::Unusable,
-        ];
-        all.into_iter().find(|it| it.as_str() == code)
-    }
-
     /// Returns `true` if a standby that the `sync` key names may lack commits. If the check cannot run,
     /// the key is believed, as it is without the check.
     pub fn doubts_standby(self) -> bool {
@@ -42,7 +31,7 @@ impl SyncState {
 pub struct SyncResult {
     /// The conclusion.
     pub state: SyncState,
-    /// The reason why the check cannot run; bounded and printable.
+    /// The reason why the check cannot run, or has no session yet; bounded and printable.
     pub detail: Option<Rc<str>>,
 }
 

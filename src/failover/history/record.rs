@@ -59,18 +59,6 @@ codes! {
 }
 
 impl Trigger {
-    /// Returns the trigger with this code.
-    pub fn named(code: &str) -> Option<Self> {
-        let all = [
-            Self::Switchover,
-            Self::ManualFailover,
-            Self::Crash,
-            Self::Shutdown,
-            Self::Recovery,
-        ];
-        all.into_iter().find(|trigger| trigger.as_str() == code)
-    }
-
     /// Returns the trigger of a request that is due at `now`. A failover can precede a scheduled one.
     pub fn of_request(request: &Requested, now: SystemTime) -> Option<Self> {
         let kind = if request.from.is_some() {
@@ -82,18 +70,19 @@ impl Trigger {
     }
 }
 
-/// The evidence for the data loss of a failover.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum LossKind {
-    /// The new primary was a synchronous standby, so no loss of a commit that waited for it is
-    /// expected. A role or a session can still commit without waiting.
-    Synchronous,
-    /// The loss is estimated from the WAL positions of both servers.
-    Estimated,
-    /// The failover was not observed, or was recorded by an older version.
-    #[default]
-    Unknown,
+codes! {
+    /// The evidence for the data loss of a failover.
+    #[derive(Default)]
+    pub enum LossKind {
+        /// The new primary was a synchronous standby, so no loss of a commit that waited for it is
+        /// expected. A role or a session can still commit without waiting.
+        Synchronous = "synchronous",
+        /// The loss is estimated from the WAL positions of both servers.
+        Estimated = "estimated",
+        /// The failover was not observed, or was recorded by an older version.
+        #[default]
+        Unknown = "unknown",
+    }
 }
 
 /// The data loss of a failover.
@@ -159,44 +148,31 @@ impl Default for Loss {
     }
 }
 
-/// How a primary lost the leader key.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum FailoverCause {
-    /// It did not refresh the key in time: a failover.
-    Expired,
-    /// It gave the key up: a switchover, or PostgreSQL was stopped.
-    Released,
-    /// Fast failover released the key, because the primary's host was unreachable.
-    EarlyUnreachable,
-    /// Fast failover released the key, because Patroni and PostgreSQL had exited.
-    EarlyStopped,
-    /// Stall failover handed the key over, because commits waited for the primary's disk.
-    StalledDisk,
-    /// Stall failover handed the key over, because the postmaster did not respond.
-    StalledPostmaster,
-    /// Stall failover handed the key over, because PostgreSQL did not respond at all.
-    StalledSilent,
-    /// This witness did not see it.
-    #[default]
-    Unknown,
+codes! {
+    /// How a primary lost the leader key.
+    #[derive(Default)]
+    pub enum FailoverCause {
+        /// The former primary did not refresh the key in time: a failover.
+        Expired = "expired",
+        /// The former primary gave the key up: a switchover, or PostgreSQL was stopped.
+        Released = "released",
+        /// Fast failover released the key, because the primary's host was unreachable.
+        EarlyUnreachable = "early-unreachable",
+        /// Fast failover released the key, because Patroni and PostgreSQL had exited.
+        EarlyStopped = "early-stopped",
+        /// Stall failover handed the key over, because commits waited for the primary's disk.
+        StalledDisk = "stalled-disk",
+        /// Stall failover handed the key over, because the postmaster did not respond.
+        StalledPostmaster = "stalled-postmaster",
+        /// Stall failover handed the key over, because PostgreSQL did not respond at all.
+        StalledSilent = "stalled-silent",
+        /// This witness did not see it.
+        #[default]
+        Unknown = "unknown",
+    }
 }
 
 impl FailoverCause {
-    /// Returns the known cause with this name in JSON.
-    pub fn named(name: &str) -> Option<Self> {
-        let known = [
-            Self::Expired,
-            Self::Released,
-            Self::EarlyUnreachable,
-            Self::EarlyStopped,
-            Self::StalledDisk,
-            Self::StalledPostmaster,
-            Self::StalledSilent,
-        ];
-        known.into_iter().find(|cause| cause.as_str() == name)
-    }
-
     /// Returns `true` if stall failover handed the key over.
     pub fn is_handover(self) -> bool {
         matches!(
@@ -218,20 +194,6 @@ impl FailoverCause {
                 Some("its PostgreSQL responded neither to the standby nor to the witness")
             }
             Self::Expired | Self::Released | Self::Unknown => None,
-        }
-    }
-
-    /// As JSON has it.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Expired => "expired",
-            Self::Released => "released",
-            Self::EarlyUnreachable => "early-unreachable",
-            Self::EarlyStopped => "early-stopped",
-            Self::StalledDisk => "stalled-disk",
-            Self::StalledPostmaster => "stalled-postmaster",
-            Self::StalledSilent => "stalled-silent",
-            Self::Unknown => "unknown",
         }
     }
 }

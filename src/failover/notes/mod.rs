@@ -8,17 +8,18 @@ use serde::{Serialize, Serializer};
 use super::{Concern, Remedy};
 use crate::util::codes::codes;
 
-/// How severe something is.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Level {
-    /// For information.
-    #[default]
-    Advice,
-    /// Look at it.
-    Warning,
-    /// Look at it now.
-    Alarm,
+codes! {
+    /// How severe something is.
+    #[derive(Default, PartialOrd, Ord)]
+    pub enum Level {
+        /// For information.
+        #[default]
+        Advice = "advice",
+        /// Look at it.
+        Warning = "warning",
+        /// Look at it now.
+        Alarm = "alarm",
+    }
 }
 
 impl From<Level> for log::Level {

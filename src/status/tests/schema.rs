@@ -1,6 +1,7 @@
 //! `/status.json` is what `image/monitoring/status.schema.json` says: a key that is
 //! added, removed or changed here must be changed there too.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::UNIX_EPOCH;
 
 use serde_json::Value as Json;
@@ -84,10 +85,14 @@ fn printed(clusters: Vec<Assessment>) -> Json {
     serde_json::from_str(&text).unwrap()
 }
 
+fn shipped_schema() -> Json {
+    let schema = std::fs::read_to_string("image/monitoring/status.schema.json").unwrap();
+    serde_json::from_str(&schema).unwrap()
+}
+
 #[test]
 fn the_status_is_as_its_schema_says() {
-    let schema = std::fs::read_to_string("image/monitoring/status.schema.json").unwrap();
-    let schema: Json = serde_json::from_str(&schema).unwrap();
+    let schema = shipped_schema();
     let mut asked = Case::healthy();
     asked.set("failover", r#"{"leader": "a", "member": "b"}"#);
     let mut failed_over = Case::healthy().judged();
@@ -119,4 +124,59 @@ fn the_status_is_as_its_schema_says() {
     other["status"]["watcher"]["new"] = 1.into();
     check(&schema, &schema, &other, "", &mut wrong);
     assert_eq!(wrong.len(), 2, "{wrong:?}");
+}
+
+/// Collects the values of each `enum` below `schema`, by their place.
+fn enumerations(schema: &Json, at: &str, found: &mut BTreeMap<String, BTreeSet<String>>) {
+    if let Some(values) = schema["enum"].as_array() {
+        let codes = values.iter().filter_map(Json::as_str).map(String::from);
+        found.insert(
+            at.replace("/$defs/", "").replace("/properties", ""),
+            codes.collect(),
+        );
+    }
+    for (key, child) in schema.as_object().into_iter().flatten() {
+        enumerations(child, &format!("{at}/{key}"), found);
+    }
+    for (index, child) in schema.as_array().into_iter().flatten().enumerate() {
+        enumerations(child, &format!("{at}/{index}"), found);
+    }
+}
+
+#[test]
+fn each_enumeration_of_the_schema_has_the_codes_of_its_type() {
+    use crate::failover::*;
+    fn codes(all: impl serde::Serialize) -> BTreeSet<String> {
+        serde_json::from_value(serde_json::to_value(all).unwrap()).unwrap()
+    }
+    let types = [
+        (
+            "watcher/start-cause",
+            codes(crate::appliance::host::start::StartCause::ALL),
+        ),
+        ("raft-member/disk-fault", codes(DiskFault::ALL)),
+        ("sync-mode", codes(crate::patroni::SyncMode::ALL)),
+        ("failover-answer", codes(FailoverAnswer::ALL)),
+        ("failover/trigger", codes(Trigger::ALL)),
+        ("failover-cause", codes(FailoverCause::ALL)),
+        ("level", codes(Level::ALL)),
+        ("what-if/outcome", codes(Outcome::ALL)),
+        ("machine-risk/role", codes(HostRole::ALL)),
+        ("machine-risk/up", codes(Seen::ALL)),
+        ("line-risk/up", codes(Seen::ALL)),
+        ("check/name", codes(CheckName::ALL)),
+        ("check/state", codes(CheckState::ALL)),
+        ("writes-answer", codes(WritesAnswer::ALL)),
+        ("writes/basis", codes(Basis::ALL)),
+        ("loss/kind", codes(LossKind::ALL)),
+        ("watched-certificate/kind", codes(CertificateKind::ALL)),
+        ("watched-certificate/state", codes(CertificateState::ALL)),
+        ("condition/state", codes(ServiceState::ALL)),
+    ];
+    let mut found = BTreeMap::new();
+    enumerations(&shipped_schema(), "", &mut found);
+    for (place, expected) in types {
+        assert_eq!(found.remove(place), Some(expected), "{place}");
+    }
+    assert!(found.is_empty(), "no type is listed for {found:?}");
 }
