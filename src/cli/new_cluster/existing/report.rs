@@ -83,7 +83,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         if plugin.is_empty() {
             format!("The slot {name} is kept.")
         } else {
-            format!("The slot {name} is kept, but an early failover can skip its changes: see pg-witness help failover.")
+            format!("The slot {name} is kept, but a failover can skip its changes: see pg-witness help failover.")
         }
     }));
     lines

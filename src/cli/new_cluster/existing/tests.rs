@@ -104,7 +104,7 @@ fn report_names_each_change_and_each_omission() {
     for part in [
         "wal_level changes from 'minimal' to 'replica'",
         "quarter of the disk",
-        "The slot cdc is kept, but an early failover can skip its changes",
+        "The slot cdc is kept, but a failover can skip its changes",
         "The slot barman is kept.",
         "The replication client barman",
     ] {
