@@ -18,7 +18,7 @@ ETCD = Path(os.environ.get("PG_WITNESS_ETCD", VENVS.parent / "tools/etcd3/usr/bi
 FAKETIME = "/usr/$LIB/faketime/libfaketime.so.1"
 
 #: pysyncobj release -> the Patroni release that it is tested with.
-PATRONI = {"0.3.11": "3.0.2", "0.3.14": "3.3.7", "0.3.17": "4.1.5"}
+PATRONI = {"0.3.11": "3.0.2", "0.3.14": "3.3.7", "0.3.17": "4.1.6"}
 NEWEST = "0.3.17"
 
 

@@ -36,7 +36,7 @@ fn snapshots_are_exchanged() {
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
     let (theirs, ours) = (path("theirs"), path("ours"));
     let now = Instant::now();
-    for patroni in ["3.0.2", "3.3.7", "4.1.5"] {
+    for patroni in ["3.0.2", "3.3.7", "4.1.6"] {
         let mut oracle = Oracle::start(patroni);
         let mut keys = 0;
         for seed in 0..100 {
@@ -91,7 +91,7 @@ fn agrees_with_patroni_3_0_2() {
 #[test]
 #[ignore = "needs Python; run tests/run"]
 fn agrees_with_patroni_4_1_5() {
-    run("4.1.5", Rules::New);
+    run("4.1.6", Rules::New);
 }
 
 fn run(patroni: &str, rules: Rules) {

@@ -26,7 +26,7 @@ struct Race {
 fn races() -> Vec<Race> {
     let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.into());
     let venvs = PathBuf::from(setting("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"));
-    let mut python = Command::new(venvs.join("patroni-4.1.5/bin/python"));
+    let mut python = Command::new(venvs.join("patroni-4.1.6/bin/python"));
     python.args([
         "-B",
         "-W",

@@ -25,7 +25,7 @@ const THEIRS: [u8; 32] = [0x22; 32];
 #[ignore = "needs Python; run tests/run"]
 fn pysyncobj_reads_what_we_encode() {
     let cases = all_that_we_encode();
-    for patroni in ["3.0.2", "3.3.7", "4.0.6", "4.1.5"] {
+    for patroni in ["3.0.2", "3.3.7", "4.0.6", "4.1.6"] {
         let mut process = spawn(patroni, "decode_ours.py");
         let input = process.stdin.as_mut().unwrap();
         // If it ends early, it has said why on stderr.

@@ -1,4 +1,4 @@
-/* The main loop of Patroni 4.0.6 to 4.1.5 on one node. Included by model.pml. */
+/* The main loop of Patroni 4.0.6 to 4.1.6 on one node. Included by model.pml. */
 
 inline set_sync(to, new_leader, new_standby, current) {
     to.leader = new_leader;

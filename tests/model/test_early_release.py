@@ -14,7 +14,7 @@ import pytest
 
 HERE = Path(__file__).resolve().parent
 VENVS = Path(os.environ.get("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"))
-RELEASES = ("4.0.6", "4.1.5")
+RELEASES = ("4.0.6", "4.1.6")
 DELETION = "the witness deletes the leader key"
 HANDOVER = "the witness hands the leader key over"
 

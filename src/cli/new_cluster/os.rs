@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use crate::cli::options::OS_NAMES;
 
 /// The release that is installed from PyPI where the distribution's is older than 4.0.6.
-pub(super) const PINNED_PATRONI: &str = "4.1.5";
+pub(super) const PINNED_PATRONI: &str = "4.1.6";
 
 /// The values of `--postgresql`. The upper bound is the newest that [`PINNED_PATRONI`] supports.
 pub(super) const POSTGRESQL_VERSIONS: RangeInclusive<u8> = 14..=18;

@@ -23,7 +23,7 @@ fn read(text: &str) -> String {
 fn generated_documents_have_the_values_that_pyyaml_reads() {
     let setting = |name, default: &str| std::env::var(name).unwrap_or_else(|_| default.into());
     let venvs = PathBuf::from(setting("PG_WITNESS_VENVS", "/opt/pg-witness-tests/venvs"));
-    let output = Command::new(venvs.join("patroni-4.1.5/bin/python"))
+    let output = Command::new(venvs.join("patroni-4.1.6/bin/python"))
         .args(["-B", "tests/integration/python/yaml_documents.py"])
         .arg(setting("PG_WITNESS_TEST_SEED", "1"))
         .arg(setting("PG_WITNESS_TEST_CASES", "10000"))

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 #: `ttl`, `loop_wait` and `retry_timeout`: those that `new-cluster` writes, and Patroni's defaults.
 TIMERS, DEFAULT_TIMERS = "20/2/9", "30/10/10"
 #: The releases of Patroni that `tests/setup` installs. Debian 12 has the oldest.
-OLDEST, NEWEST = "3.0.2", "4.1.5"
+OLDEST, NEWEST = "3.0.2", "4.1.6"
 RELEASES = (OLDEST, "3.3.7", "4.0.6", NEWEST)
 ROLES = ("primary", "standby", "witness")
 

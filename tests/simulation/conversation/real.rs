@@ -22,7 +22,7 @@ impl Real {
             Version::V0_3_11 => "3.0.2",
             Version::V0_3_14 => "3.3.7",
             Version::V0_3_16 => "4.0.6",
-            Version::V0_3_17 => "4.1.5",
+            Version::V0_3_17 => "4.1.6",
         };
         let mut process = spawn(patroni, "pysyncobj_host.py");
         Self {
