@@ -33,6 +33,9 @@ pub mod api;
 pub mod cli;
 mod daemon;
 
+// The rules that override Patroni.
+pub mod interventions;
+
 // One cluster's member: its I/O and its decisions.
 pub mod driver;
 pub mod member;

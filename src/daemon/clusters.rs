@@ -17,6 +17,7 @@ use crate::driver::error::StartError;
 use crate::driver::liveness::{ClusterProgress, ProgressWatch};
 use crate::driver::{derive_keys, repair_requests};
 use crate::failover::VoteState;
+use crate::interventions::Interventions;
 use crate::net::tls::TlsServer;
 use crate::probe::Prober;
 use crate::reactor::{self, Timer};
@@ -221,8 +222,9 @@ impl RunningClusters {
         // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
         let member = Box::pin(self.start_member(*cluster, started)).await;
         *slot.borrow_mut() = Some(member.clone());
-        let _probing = reactor::spawn(member.clone().keep_probed(self.prober.clone()));
-        let serving = etcd3.map(|config| etcd3::serve(member.clone(), config, tls));
+        let interventions = Interventions::new(member.clone());
+        let _probing = reactor::spawn(interventions.clone().run(self.prober.clone()));
+        let serving = etcd3.map(|config| etcd3::serve(interventions, config, tls));
         let _serving = serving.map(reactor::spawn);
         self.progress.watch(member.cluster_progress());
         member.clone().run().await;

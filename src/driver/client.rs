@@ -1,4 +1,4 @@
-//! The key-value store interface through which `api::etcd3` serves its clients.
+//! The key-value store interface for `api::etcd3` and `interventions`.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +36,11 @@ pub struct Committed {
 }
 
 impl Driver {
+    /// Returns `true` if this member serves Patroni's `etcd3:`.
+    pub(crate) fn serves_etcd3(&self) -> bool {
+        self.config.etcd3.is_some()
+    }
+
     /// Starts recording recent changes of the key-value store, which `view_store` requires.
     pub fn follow_changes(&self) {
         self.local.borrow_mut().follow_changes();
@@ -120,7 +125,7 @@ impl Driver {
 
     /// Proposes an operator's or client's command to the leader, which may be this member, and
     /// waits until it is applied locally. Returns the command's log index.
-    pub(super) async fn execute(
+    pub(crate) async fn execute(
         &self,
         command: Arc<[u8]>,
         limit: Duration,

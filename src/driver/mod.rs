@@ -19,9 +19,7 @@
 //! * `joining`, `auto_vote`: join and leave the Raft group.
 //! * `self_addr`: checks that the configured address belongs to this witness.
 //! * `probing`, `history`: PostgreSQL probes and the failover history.
-//! * `early_release`, `isolation`: fast failover.
-//! * `write_check`: stall failover.
-//! * `sync_check`: the proof that commits wait for a standby.
+//! * `port_tests`: tests a port on another member's behalf.
 //! * `handle`, `client`, `update_lock`: interfaces for status, the etcd API and updates.
 //! * [`offline`], [`recover`], `repair_requests`: `adopt`, `reset` and `recover`, by command or by
 //!   configuration.
@@ -30,7 +28,6 @@ mod accept;
 mod auto_vote;
 pub(crate) mod client;
 mod dial;
-mod early_release;
 mod effects;
 mod elections;
 mod engine;
@@ -38,11 +35,11 @@ pub(crate) mod error;
 mod handle;
 mod history;
 mod initial_state;
-mod isolation;
 mod joining;
 pub mod liveness;
 pub mod offline;
 mod peer_status;
+mod port_tests;
 mod probing;
 mod rebuild;
 pub mod recover;
@@ -50,12 +47,10 @@ pub(crate) mod repair_requests;
 mod run;
 mod self_addr;
 mod sockets;
-mod sync_check;
 mod timers;
 mod update_lock;
 mod uploads;
 mod utility;
-mod write_check;
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -105,10 +100,6 @@ pub struct Driver {
     /// Held while we probe a host on a peer's behalf (a `reach` or `knock` request), so that only one
     /// such probe runs at a time.
     reach_test: Semaphore,
-    /// Whether this host runs the primary and is isolated from the others (S26, early release).
-    isolation: isolation::IsolationSignal,
-    /// The running sync checks (S30, proven synchronous standby).
-    sync_checks: sync_check::SyncChecks,
     /// Rate limits for log messages that remote hosts can trigger (S16).
     throttles: LogThrottles,
     cluster_progress: Rc<ClusterProgress>,
@@ -133,7 +124,7 @@ impl Driver {
     }
 
     /// Runs a read-only query on the member at the current time.
-    pub(super) fn ask<T>(&self, what: impl FnOnce(&Member) -> T) -> T {
+    pub(crate) fn ask<T>(&self, what: impl FnOnce(&Member) -> T) -> T {
         what(self.member.borrow_mut().at(Instant::now()))
     }
 

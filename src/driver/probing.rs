@@ -3,15 +3,15 @@
 //! Also re-evaluates periodically whether a failover would succeed (the verdict), even if nobody
 //! asks, because the status reports how long the verdict has been unchanged.
 
-use std::rc::Rc;
 use std::time::Duration;
 
 use futures_lite::future;
 
 use super::Driver;
+use crate::failover::Assessment;
 use crate::member::Member;
 use crate::probe::Prober;
-use crate::reactor::{self, Instant, Timer};
+use crate::reactor::{Instant, Timer};
 use crate::util::limits::LOG_REPORT_PERIOD;
 
 /// Interval between evaluations of whether a failover would succeed. A change in the list of
@@ -19,23 +19,23 @@ use crate::util::limits::LOG_REPORT_PERIOD;
 const VERDICT_PERIOD: Duration = Duration::from_secs(10);
 
 impl Driver {
+    /// Returns the prober of this cluster's servers, once probing has started.
+    pub(crate) fn prober(&self) -> Option<Prober> {
+        self.prober.borrow().clone()
+    }
+
     /// Keeps the list of PostgreSQL servers to probe up to date, and periodically evaluates whether
-    /// a failover would succeed.
-    pub async fn keep_probed(self: Rc<Self>, prober: Prober) {
+    /// a failover would succeed. Calls `on_round` before each wait, and with each new assessment.
+    pub(crate) async fn keep_probed(
+        &self,
+        prober: &Prober,
+        mut on_round: impl FnMut(Option<&Assessment>),
+    ) {
         self.prober.replace(Some(prober.clone()));
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
-        let (mut primary_watch, mut write_watch, mut sync_watch) = (None, None, None);
         let mut period = Timer::some_time_after(VERDICT_PERIOD);
         loop {
-            let start = || reactor::spawn(self.clone().watch_writes(prober.clone()));
-            write_watch = (prober.checks_writes() && self.config.etcd3.is_some())
-                .then(|| write_watch.take().unwrap_or_else(start));
-            let start = || reactor::spawn(self.clone().watch_sync(prober.clone()));
-            sync_watch = (prober.checks_sync() && self.config.etcd3.is_some())
-                .then(|| sync_watch.take().unwrap_or_else(start));
-            if sync_watch.is_none() {
-                self.stop_sync_checks();
-            }
+            on_round(None);
             let changed = self.wakers.servers_changed.listen();
             let targets = self.ask(Member::probe_targets);
             if probed.as_ref() != Some(&targets) {
@@ -67,10 +67,7 @@ impl Driver {
                 Box::pin(self.await_refresh(asks_all)).await;
                 let cluster = self.assess(&prober.reports(&self.name), prober.fresh());
                 in_doubt = cluster.needs_peer_reports();
-                let is_enabled = cluster.postgresql.iter().any(|it| it.fast_failover.enabled);
-                let start = || reactor::spawn(self.clone().watch_primary(prober.clone()));
-                primary_watch = (is_enabled && self.config.etcd3.is_some())
-                    .then(|| primary_watch.take().unwrap_or_else(start));
+                on_round(Some(&cluster));
             }
             period = Timer::some_time_after(VERDICT_PERIOD);
         }

@@ -90,8 +90,6 @@ impl Driver {
             pending_member_queries: Semaphore::new(limits::PENDING_MEMBER_QUERIES_MAX),
             prober: RefCell::default(),
             reach_test: Semaphore::new(1),
-            isolation: super::isolation::IsolationSignal::default(),
-            sync_checks: super::sync_check::SyncChecks::default(),
             throttles: LogThrottles::default(),
         });
         if fresh || driver.awaits_initial_members() {

@@ -2,7 +2,7 @@
 //! expiring key in the cluster's own key-value store.
 
 use std::rc::Rc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use pysyncobj::command;
 use pysyncobj::value::Value;
@@ -38,8 +38,7 @@ impl Driver {
     /// Acquires or renews the update lock for `time`. Returns `false` if another witness holds it,
     /// or if the write is not confirmed within `limit`.
     pub async fn acquire_update_lock(&self, time: Duration, limit: Duration) -> bool {
-        let now = reactor::wall_clock().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default().as_secs_f64();
+        let now = reactor::wall_seconds();
         let stored = NewRecord::new(self.me.as_str()).expiring(now, time).build();
         let condition = if self.holds_update_lock() {
             ("prevValue", Value::str(self.me.as_str()))

@@ -188,6 +188,11 @@ impl Member {
         self.links.values().filter_map(|link| link.up())
     }
 
+    /// Returns the time since data last arrived from `peer`, if it is connected.
+    pub(crate) fn peer_silence(&self, peer: &Address) -> Option<Duration> {
+        self.connection(peer)?.peer_silence()
+    }
+
     pub(crate) fn is_connected(&self, peer: &Address) -> bool {
         self.connection(peer).is_some()
     }

@@ -110,3 +110,9 @@ pub fn wall_clock() -> SystemTime {
     }
     SystemTime::now()
 }
+
+/// Returns the wall-clock time in seconds since the Unix epoch, as the keys of the store record it.
+pub fn wall_seconds() -> f64 {
+    let since = wall_clock().duration_since(SystemTime::UNIX_EPOCH);
+    since.unwrap_or_default().as_secs_f64()
+}

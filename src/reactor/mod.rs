@@ -27,7 +27,7 @@ use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 
 pub use self::random::{Rng, draw, rng};
-pub use clock::{Instant, wall_clock};
+pub use clock::{Instant, wall_clock, wall_seconds};
 pub use epoll::Readable;
 #[cfg(not(feature = "test-hooks"))]
 pub use epoll::{TcpListener, TcpStream};

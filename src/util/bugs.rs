@@ -5,8 +5,6 @@
 //! `tests/simulation/test_planted_bugs.py` names the test that detects each bug. The last two also
 //! serve as faulty updates, which an appliance must roll back.
 
-use std::time::UNIX_EPOCH;
-
 use crate::reactor;
 
 /// Defines [`Bug`], with the name of each variant in `PG_WITNESS_BUG`.
@@ -164,6 +162,5 @@ pub fn planted(bug: Bug) -> bool {
 /// Seconds since the epoch, by which `wall-clock-expiry` expires keys. Nothing else in `kv` reads a
 /// clock.
 pub fn time_of_day_s() -> f64 {
-    let now = reactor::wall_clock().duration_since(UNIX_EPOCH);
-    now.map_or(0.0, |now| now.as_secs_f64())
+    reactor::wall_seconds()
 }

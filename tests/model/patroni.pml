@@ -86,7 +86,7 @@ inline choose_plan() {
 #endif
 
 /*
- * The guard: the store's rules for creating the leader key, in src/api/etcd3/succession. They admit a standby
+ * The guard: the store's rules for creating the leader key, in src/interventions/old_primary. They admit a standby
  * that `sync` omits if it has written its member key since. By A2, its race is then current.
  */
 #ifdef STALE_RACE
@@ -109,7 +109,7 @@ inline choose_plan() {
 #define creates_key (is_free && (step == RENEW && may_recreate || step == ACQUIRE && may_acquire))
 #define writes_key (step == RENEW && holder == me || creates_key)
 
-/* The sync check: the store's rule for naming a first standby, in src/member/replication/sync_check. */
+/* The sync check: the store's rule for naming a first standby, in src/interventions/sync_check. */
 #ifdef NO_SYNC_CHECK
 #define may_name true
 #else

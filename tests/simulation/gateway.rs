@@ -7,7 +7,7 @@ use pg_witness::api::etcd3::request::Etcd3Request;
 use pg_witness::api::etcd3::response::Etcd3Error;
 use pg_witness::api::etcd3::service::Etcd3Service;
 use pg_witness::config::Etcd3Config;
-use pg_witness::driver::Driver;
+use pg_witness::interventions::Interventions;
 use serde_json::Value;
 
 pub struct Gateway {
@@ -17,9 +17,9 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    pub fn new(member: Rc<Driver>, config: &Etcd3Config) -> Self {
+    pub fn new(interventions: Rc<Interventions>, config: &Etcd3Config) -> Self {
         Self {
-            service: Etcd3Service::new(member, config),
+            service: Etcd3Service::new(interventions, config),
             last_header: Cell::default(),
         }
     }

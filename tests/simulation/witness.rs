@@ -11,6 +11,7 @@ use pg_witness::config::{
 };
 use pg_witness::disk::{self, SimulatedDisk, VoterStatus, Worker};
 use pg_witness::driver::{Driver, offline};
+use pg_witness::interventions::Interventions;
 use pg_witness::probe::Prober;
 use pg_witness::reactor::simulated::nodes::Processes;
 use pg_witness::reactor::{self, Timer, simulated};
@@ -217,8 +218,7 @@ impl Cluster {
                     let runs = member.clone().run();
                     match config.etcd3.clone() {
                         etcd3 if self.registry.pair.hosts.get().is_some() => {
-                            let gateway = etcd3.map(|it| Gateway::new(member.clone(), &it));
-                            let pair = self.registry.pair.run(host, &member, gateway);
+                            let pair = self.registry.pair.run(host, &member, etcd3);
                             smol::future::or(runs, pair).await;
                         }
                         None if self.registry.ha.is_on.get() => {
@@ -228,8 +228,11 @@ impl Cluster {
                                 .probers
                                 .borrow_mut()
                                 .insert(host, Rc::downgrade(&prober));
-                            smol::future::or(runs, member.clone().keep_probed((*prober).clone()))
-                                .await;
+                            smol::future::or(
+                                runs,
+                                Interventions::new(member.clone()).run((*prober).clone()),
+                            )
+                            .await;
                         }
                         None => runs.await,
                         Some(_) if self.registry.patronis.are_there() => {
@@ -253,7 +256,7 @@ impl Cluster {
 
     /// Runs the clients of its store: a Patroni, and two contenders if the world has them.
     async fn run_clients(&self, member: Rc<Driver>, config: &Etcd3Config) {
-        let gateway = Gateway::new(member.clone(), config);
+        let gateway = Gateway::new(Interventions::new(member.clone()), config);
         let patroni = async {
             if self.registry.has_stall_failover.get() {
                 lessee::enable_stall_failover(&gateway, &member).await;

@@ -11,8 +11,7 @@
 //! * [`response`]: what is answered; pure;
 //! * [`cluster_id`]: the ID that all members report; pure;
 //! * [`command`]: a write as a command for the log; pure;
-//! * [`leader_key`]: the conditions that protect Patroni's leader key; pure;
-//! * [`succession`]: which member may create a free leader key; pure;
+//! * [`leader_key`]: which writes claim Patroni's leader key; pure;
 //! * [`leases`]: which leases live; pure;
 //! * [`service`]: carries out a request on the cluster's member;
 //! * [`response_memory`]: the memory of responses that clients have not read yet;
@@ -32,7 +31,6 @@ pub mod response;
 pub mod response_memory;
 mod server;
 pub mod service;
-mod succession;
 mod watch;
 
 pub use server::serve;

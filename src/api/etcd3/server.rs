@@ -9,6 +9,7 @@ use crate::api::http::connections::{HttpConnection, HttpConnections};
 use crate::api::http::server::try_listen;
 use crate::config::Etcd3Config;
 use crate::driver::Driver;
+use crate::interventions::Interventions;
 use crate::net::tls::TlsServer;
 use crate::reactor::{self, Timer};
 
@@ -17,9 +18,13 @@ const LISTEN_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Serves the store of this member's cluster until it is dropped. `tls` has the certificates that
 /// `config` names.
-pub async fn serve(member: Rc<Driver>, config: Etcd3Config, tls: Option<Rc<TlsServer>>) {
-    let name = member.name.clone();
-    let service = Rc::new(Etcd3Service::new(member, &config));
+pub async fn serve(
+    interventions: Rc<Interventions>,
+    config: Etcd3Config,
+    tls: Option<Rc<TlsServer>>,
+) {
+    let name = interventions.driver.name.clone();
+    let service = Rc::new(Etcd3Service::new(interventions, &config));
     let report = |tls| reactor::spawn(report_certificate(service.member.clone(), tls));
     let _reporting = tls.clone().map(report);
     let (listener, at) = loop {

@@ -1,8 +1,8 @@
 //! Decides whether fast failover is armed: whether the leader key may be released before its `ttl`
-//! ends if the primary fails now. S26 (early release).
+//! ends if the primary fails now. S26 (fast failover).
 //!
 //! R1 to R3 are the preconditions in `tests/model/README.md`, whose model loses a commit
-//! without any one of them. `member::replication::early_release` detects the failure, and
+//! without any one of them. `interventions::fast_failover` detects the failure, and
 //! meets R4 to R6.
 
 use std::time::Duration;
@@ -10,8 +10,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{Check, CheckState, FailoverAnswer, Level, Note, Raft, Scope, Server, Topic, Verdict};
+use crate::kv::Store;
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
-use crate::patroni::{Name, SyncMode};
+use crate::patroni::{Key, Name, SyncMode};
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::codes::codes;
@@ -19,9 +20,9 @@ use crate::util::format::{capital, ms, seconds};
 use crate::util::limits::ARMED_GRACE_TIME;
 
 mod guards;
-pub(super) mod handover;
+pub(super) mod stall_failover;
 
-pub use self::handover::{Handover, StallFailover};
+pub use self::stall_failover::{Handover, StallFailover};
 
 /// The time from the loss of the leader key to the first commit. Patroni waits 2 s for the old
 /// primary's REST API.
@@ -107,6 +108,18 @@ pub struct KeyVersions {
     pub config: i64,
 }
 
+impl KeyVersions {
+    /// Returns the versions of the `leader`, `sync` and `config` keys under `path`, if the last two exist.
+    pub fn read(store: &Store, path: &Name) -> Option<Self> {
+        let of = |key: Key<'_>| store.record(&key.at(path.raw()))?.version();
+        Some(Self {
+            leader: of(Key::Leader),
+            sync: of(Key::Sync)?,
+            config: of(Key::Config)?,
+        })
+    }
+}
+
 /// The plan by which a member releases the leader key. It holds only while the keys have these `versions`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ReleasePlan {
@@ -140,7 +153,7 @@ pub enum PrimaryWatch {
     Processes {
         /// The host and port of Patroni's REST API.
         rest_api: (String, u16),
-        /// The host and port of the standby's PostgreSQL, for `member::replication::isolation`.
+        /// The host and port of the standby's PostgreSQL, for `interventions::isolated_primary`.
         standby: (String, u16),
     },
 }

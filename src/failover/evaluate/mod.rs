@@ -106,7 +106,7 @@ fn all_notes(
     for assessed in postgresql {
         let mut notes = notes::observe(raft, assessed);
         notes.extend(arming::note(&assessed.scope));
-        notes.extend(arming::handover::note(&assessed.scope));
+        notes.extend(arming::stall_failover::note(&assessed.scope));
         notes.extend(write_check::note(assessed));
         notes.extend(sync_check::note(&assessed.scope));
         if verdict.reason != VerdictReason::PrimaryReverted {

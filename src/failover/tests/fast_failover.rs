@@ -1,4 +1,4 @@
-//! When fast failover is armed. S26 (early release).
+//! When fast failover is armed. S26 (fast failover).
 
 use super::*;
 use crate::failover::arming::{KeyVersions, PrimaryWatch};

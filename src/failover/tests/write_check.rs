@@ -1,4 +1,4 @@
-//! The write check in the answers, and when stall failover acts. S29 (handover).
+//! The write check in the answers, and when stall failover acts. S29 (stall failover).
 
 use super::fast_failover::Timeline;
 use super::*;

@@ -100,6 +100,11 @@ impl Member {
         (!is_apart || !urls.is_empty()).then_some(urls)
     }
 
+    /// Returns `true` if an etcd client has a watch open, as a running Patroni does.
+    pub(crate) fn has_watch(&self) -> bool {
+        self.counts.etcd3.watches > 0
+    }
+
     /// Returns the counters of etcd client activity that the status reports.
     pub(crate) fn client_counts(&mut self) -> &mut Etcd3Clients {
         &mut self.counts.etcd3

@@ -188,7 +188,7 @@ impl Member {
     }
 
     /// Returns `true` if an append can be passed to the engine. With stall failover, entries queue up
-    /// behind a write that hangs, so that the store stays current: S29 (handover).
+    /// behind a write that hangs, so that the store stays current: S29 (stall failover).
     fn can_store_entries(&self) -> bool {
         let may_queue = self.servers.has_stall_failover && self.can_call_engine();
         (may_queue || !self.is_disk_unavailable()) && !self.local.borrow().is_installing

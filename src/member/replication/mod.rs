@@ -20,29 +20,18 @@
 //!
 //! * `propose`: validates, batches and forwards commands.
 //! * `expiry`: proposes the removal of expired keys.
-//! * `client`: gives the `etcd3` service read access to the store.
-//! * `early_release`: deletes the leader key of a failed primary before it expires.
-//! * `handover`: hands the leader key of a stalled primary to its standby.
-//! * `fencing`, `release_records`: the writes that those two share.
-//! * `sync_check`: records a first synchronous standby only once commits wait for it.
-//! * `isolation`: detects that the primary's own host is partitioned from the others.
+//! * `client`: gives the `etcd3` service and `interventions` read access to the store.
 
 pub(super) mod apply_lag;
 pub(crate) mod client;
-pub(crate) mod early_release;
 pub(super) mod expiry;
-pub(super) mod fencing;
 mod follower;
-pub(crate) mod handover;
 mod heartbeat;
-pub(crate) mod isolation;
 mod leader;
 pub(crate) mod leadership;
 mod propose;
 pub(super) mod quota;
 pub(crate) mod reassembly;
-pub(super) mod release_records;
 mod replies;
 mod sending;
 pub(super) mod snapshot_repair;
-pub(crate) mod sync_check;

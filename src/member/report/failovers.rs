@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime};
 use pysyncobj::Value;
 use pysyncobj::address::Address;
 
+use super::{release_records, sync_results};
 use crate::failover::primaries::{LeaderKey, LossRecords, Moment, Primaries, PrimaryChange};
 use crate::failover::{Failover, FailoverCause, History, Reason, Trigger};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
-use crate::member::replication::{release_records, sync_check};
 use crate::member::state::Servers;
 use crate::patroni::recovery_record::{self, RecoveryRecord};
 use crate::patroni::servers::PostgresServer;
@@ -275,7 +275,7 @@ impl LossRecords for StoreRecords<'_> {
     }
 
     fn sync(&self, path: &str) -> Option<Sync> {
-        let check = sync_check::results::conclusion(self.0, path);
+        let check = sync_results::conclusion(self.0, path);
         let mut sync = Sync::parse(self.value(path, Key::Sync)?)?;
         if check.is_some_and(|it| it.state.doubts_standby()) {
             sync.standbys.clear();

@@ -13,6 +13,8 @@
 //! * `names`: maps Raft addresses to Patroni member names.
 //! * `server_list`: caches the PostgreSQL servers in the key-value store.
 //! * `failovers`: tracks the primaries, logs changes of primary, and schedules saving them.
+//! * `release_records`, `sync_results`, `write_results`: the keys through which the members share the
+//!   results of `interventions` and of the checks.
 
 mod concern_note;
 mod concerns;
@@ -22,9 +24,11 @@ mod no_quorum;
 mod no_vote;
 mod overview;
 mod recovery_step;
+pub(crate) mod release_records;
 pub(crate) mod server_list;
 pub(crate) mod store_certificates;
 pub(crate) mod store_port;
 pub(super) mod store_use;
+pub(crate) mod sync_results;
 pub(super) mod verdict_log;
-pub(super) mod write_results;
+mod write_results;

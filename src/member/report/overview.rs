@@ -6,6 +6,8 @@ use std::time::{Duration, UNIX_EPOCH};
 use pysyncobj::address::Address;
 use pysyncobj::utility::NodeState;
 
+use super::{release_records, sync_results};
+use crate::failover::arming::{KeyVersions, ReleasePlan};
 use crate::failover::{
     Assessment, Concern, Counters, Disk, DiskFault, Facts, Level, LogState, Note, Outlook, Probe,
     Raft, RaftMember, RaftState, Reason, Scope, VoteState, evaluate,
@@ -13,7 +15,6 @@ use crate::failover::{
 use crate::kv::Record;
 use crate::member::Member;
 use crate::member::membership::placement::Advice;
-use crate::member::replication::{fencing, release_records, sync_check};
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{self, Name, StoreRow};
 use crate::probe::MemberReport;
@@ -39,6 +40,14 @@ impl Member {
         let mut scopes = assessment.postgresql.iter();
         self.servers.has_stall_failover = scopes.any(|it| it.stall_failover.enabled);
         assessment
+    }
+
+    /// Returns the parameters of fast failover if its preconditions were met at the last assessment,
+    /// and Patroni's `leader`, `sync` and `config` keys have not changed since.
+    pub(crate) fn armed_plan(&self) -> Option<&ReleasePlan> {
+        let plan = self.servers.history.arming.plan(self.now)?;
+        let versions = KeyVersions::read(&self.local.borrow().store, &plan.path);
+        (versions == Some(plan.versions)).then_some(plan)
     }
 
     /// Returns a one-word summary of this member's ability to vote.
@@ -322,11 +331,11 @@ impl Member {
             if scope.config.fast_failover != FastFailoverSetting::Off
                 || scope.config.stall_timeout != StallTimeout::Off
             {
-                scope.key_versions = fencing::key_versions(&local.store, &scope.path);
+                scope.key_versions = KeyVersions::read(&local.store, &scope.path);
                 scope.early_releases = release_records::count(&local.store);
             }
             let (path, ttl) = (scope.path.raw(), scope.config.ttl());
-            scope.sync_check = sync_check::results::conclusion(&local.store, path);
+            scope.sync_check = sync_results::conclusion(&local.store, path);
             let too_soon = local.server_expiries.too_soon(path, ttl, now);
             scope.expires_too_soon = too_soon.map(Name::from);
             for member in &mut scope.members {

@@ -28,7 +28,7 @@ fn key(observer: &Address, server: &MemberReport) -> String {
 }
 
 /// Returns a record with the fields that every shared result has.
-pub(in crate::member) fn result_record(state: &str, detail: Option<&str>, wall: f64) -> NewRecord {
+pub(super) fn result_record(state: &str, detail: Option<&str>, wall: f64) -> NewRecord {
     NewRecord::new(state)
         .text(Field::Detail, detail.unwrap_or_default())
         .expiring(wall, WRITE_RESULT_REFRESH * LIFETIME)
@@ -52,7 +52,7 @@ fn decode(stored: Record<'_>) -> Option<WriteReport> {
 }
 
 /// Returns `true` if the `stored` result is missing, or must be written again before it expires.
-pub(in crate::member) fn is_refresh_due(stored: Option<Record<'_>>, wall: f64) -> bool {
+pub(super) fn is_refresh_due(stored: Option<Record<'_>>, wall: f64) -> bool {
     let updated = stored.and_then(|it| it.time(Field::Updated));
     let age = updated.and_then(|updated| Duration::try_from_secs_f64(wall - updated).ok());
     age.is_none_or(|age| age >= WRITE_RESULT_REFRESH)

@@ -106,7 +106,7 @@ fn what_the_leader_refuses_for_a_moment_costs_no_lease() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
-        let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
+        let service = Etcd3Service::new(witness.interventions(), &config(&witness));
         let service = Rc::new(service);
         let ttl = Duration::from_secs(30);
         let lease = lease(&service, &leader).await;
@@ -156,7 +156,10 @@ fn a_renewal_is_repeated_through_a_new_raft_leader() {
     run(async {
         let rig = Rig::new();
         let (witness, old, new) = linked(&rig, &addresses()).await;
-        let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+        let service = Rc::new(Etcd3Service::new(
+            witness.interventions(),
+            &config(&witness),
+        ));
         let lease = lease(&service, &old).await;
         let leased = Some((lease, Duration::from_secs(30)));
         let key = Entry {
@@ -194,7 +197,10 @@ fn write_waits_while_the_raft_leader_is_disconnected() {
         run(async move {
             let (rig, members) = (Rig::new(), addresses());
             let (witness, old, other) = linked(&rig, &members).await;
-            let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+            let service = Rc::new(Etcd3Service::new(
+                witness.interventions(),
+                &config(&witness),
+            ));
             until("success", async || {
                 old.append(5, id(1, 0), &[noop(2, 5), noop(3, 5)], 3);
                 old.answer().await.success
@@ -234,7 +240,10 @@ fn a_late_write_between_two_conditions_costs_no_leader_key() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
-        let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+        let service = Rc::new(Etcd3Service::new(
+            witness.interventions(),
+            &config(&witness),
+        ));
         until("success", async || {
             leader.append(5, id(1, 0), &[noop(2, 5), noop(3, 5)], 3);
             leader.answer().await.success
@@ -269,7 +278,7 @@ fn who_finds_no_room_in_the_store_is_told_so() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
-        let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
+        let service = Etcd3Service::new(witness.interventions(), &config(&witness));
         let service = Rc::new(service);
         let lease = lease(&service, &leader).await;
         until("success", async || {
@@ -317,7 +326,7 @@ fn a_renewal_needs_no_token() {
             login: Some(("patroni".into(), Secret::verbatim("secret"))),
             ..config(&witness)
         };
-        let service = Etcd3Service::new(witness.member.clone(), &config);
+        let service = Etcd3Service::new(witness.interventions(), &config);
         let old = Some(&b"old"[..]);
         let renewal = Etcd3Request::KeepAlive(LeaseId(7));
         assert_eq!(service.admit(&renewal, old), Ok(()));
@@ -340,7 +349,7 @@ async fn store(
     let mut config = rig.config(own, partners);
     config.etcd3 = Some(etcd3.clone());
     let running = rig.start(config).await;
-    let service = Etcd3Service::new(running.member.clone(), &etcd3);
+    let service = Etcd3Service::new(running.interventions(), &etcd3);
     (running, service)
 }
 
@@ -531,7 +540,7 @@ fn a_lease_holds_what_another_store_writes_under_it() {
 
 /// A connection to the store that the witness serves as long as the task lasts.
 async fn connect(witness: &Running) -> (TcpStream, smol::Task<()>) {
-    let serving = etcd3::serve(witness.member.clone(), config(witness), None);
+    let serving = etcd3::serve(witness.interventions(), config(witness), None);
     let serving = reactor::spawn(serving);
     let at: Address = format!("{}:2379", witness.address.host()).parse().unwrap();
     until("a store", async || resolve::connect(&at).await.is_ok()).await;

@@ -71,7 +71,10 @@ fn a_stale_store_refuses_a_put_over_the_new_leader() {
         run(async move {
             let rig = Rig::new();
             let (witness, leader, _other) = linked(&rig, &addresses()).await;
-            let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+            let service = Rc::new(Etcd3Service::new(
+                witness.interventions(),
+                &config(&witness),
+            ));
             let lease = lease(&service, &leader).await;
             let written = |index, key, name| Entry {
                 command: command::put((key, name), None, None, None, Stamp(1.5)),
@@ -110,7 +113,7 @@ fn a_put_succeeds_only_on_a_free_or_own_leader_key() {
         witness
             .shows("that it leads", |s| s.state == NodeState::Leader)
             .await;
-        let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
+        let service = Etcd3Service::new(witness.interventions(), &config(&witness));
         let (first, second) = (grant(&service).await, grant(&service).await);
         let (of_b, unknown) = (grant(&service).await, LeaseId(7));
         let delete = Etcd3Request::Delete(KeyRange::One(KEY.into()));
@@ -152,7 +155,7 @@ fn update_recreates_the_key_only_for_its_last_holder_also_after_a_restart() {
             witness
                 .shows("that it leads", |s| s.state == NodeState::Leader)
                 .await;
-            let service = Etcd3Service::new(witness.member.clone(), &config(&witness));
+            let service = Etcd3Service::new(witness.interventions(), &config(&witness));
             let lease = grant(&service).await;
             for command in holders.iter().flat_map(|name| tenure(name)) {
                 let committed = witness.member.commit(command, Duration::from_secs(5));
@@ -175,7 +178,10 @@ fn update_is_refused_if_another_member_leads_between_the_check_and_the_write() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
-        let service = Rc::new(Etcd3Service::new(witness.member.clone(), &config(&witness)));
+        let service = Rc::new(Etcd3Service::new(
+            witness.interventions(),
+            &config(&witness),
+        ));
         let lease = lease(&service, &leader).await;
         let entries = |from: u64, commands: Vec<Arc<[u8]>>| -> Vec<Entry> {
             let entry = |(command, index)| Entry {

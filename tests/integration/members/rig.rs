@@ -16,6 +16,7 @@ use pg_witness::config::{
 use pg_witness::disk::{Faults, Worker};
 use pg_witness::driver::{Driver, offline};
 use pg_witness::failover::{Raft, Reason};
+use pg_witness::interventions::Interventions;
 use pg_witness::reactor::simulated::{self, nodes::Processes};
 use pg_witness::reactor::{self, Instant};
 use pg_witness::transport::utility_client::ask;
@@ -234,6 +235,10 @@ pub struct Running {
 }
 
 impl Running {
+    pub fn interventions(&self) -> Rc<Interventions> {
+        Interventions::new(self.member.clone())
+    }
+
     /// Ends it; its links are gone when this returns.
     pub async fn stop(&self) {
         self.member.stop();

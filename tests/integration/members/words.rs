@@ -554,7 +554,7 @@ fn verdict_is_evaluated_although_the_servers_keep_changing() {
         let witness = alone(&rig, &w).await;
         let client = Fake::client(&w).await;
         let prober = Prober::new(&ProbeConfig::default());
-        let _probing = reactor::spawn(witness.member.clone().keep_probed(prober));
+        let _probing = reactor::spawn(witness.interventions().run(prober));
         let mut database = 0;
         until("a verdict that nobody has requested", async || {
             database += 1;

@@ -1,5 +1,5 @@
 //! Two Patroni nodes in synchronous mode that use the stores of their pg-witness, with fast failover
-//! enabled, and the rule for them. S26 (early release): a primary that holds the leader key has every
+//! enabled, and the rule for them. S26 (fast failover): a primary that holds the leader key has every
 //! acknowledged synchronous commit.
 //!
 //! `patroni` is Patroni's main loop, `dcs` its etcd3 client, and `postgres` the server with its clients.
@@ -16,7 +16,9 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use event_listener::Event;
+use pg_witness::config::Etcd3Config;
 use pg_witness::driver::Driver;
+use pg_witness::interventions::Interventions;
 use pg_witness::probe::Prober;
 use pg_witness::reactor::simulated;
 use smol::future::or;
@@ -190,13 +192,20 @@ impl SyncPair {
     }
 
     /// Runs everything beside the Raft member of one host, as long as that runs. The witness has no
-    /// `gateway`.
-    pub async fn run(self: &Rc<Self>, host: IpAddr, member: &Rc<Driver>, gateway: Option<Gateway>) {
+    /// `etcd3`.
+    pub async fn run(
+        self: &Rc<Self>,
+        host: IpAddr,
+        member: &Rc<Driver>,
+        etcd3: Option<Etcd3Config>,
+    ) {
+        let interventions = Interventions::new(member.clone());
+        let gateway = etcd3.map(|it| Gateway::new(interventions.clone(), &it));
         let prober = Rc::new(Prober::default());
         self.probers
             .borrow_mut()
             .insert(host, Rc::downgrade(&prober));
-        let probes = member.clone().keep_probed((*prober).clone());
+        let probes = interventions.run((*prober).clone());
         let Some(gateway) = gateway else {
             return probes.await;
         };

@@ -1,15 +1,14 @@
-//! Writes Patroni's leader key. The rules are in [`leader_key`](crate::api::etcd3::leader_key) and
-//! [`succession`](crate::api::etcd3::succession).
+//! Writes Patroni's leader key. The rules are in [`old_primary`](crate::interventions::old_primary).
 
 use std::sync::Arc;
 
 use super::{Etcd3Service, RENEWALS_MAX, as_retried, stamp};
 use crate::api::etcd3::command::{self, KeyLease};
-use crate::api::etcd3::leader_key::Holder;
 use crate::api::etcd3::request::{Put, WriteCondition};
 use crate::api::etcd3::response::Etcd3Error;
-use crate::api::etcd3::succession::{Claim, ClusterKeys, Refusal, Ruling};
 use crate::driver::client::Committed;
+use crate::interventions::old_primary::held_key::Holder;
+use crate::interventions::old_primary::{Claim, ClusterKeys, Refusal, Ruling};
 use crate::member::replication::client::StoreView;
 use crate::util::text;
 
@@ -17,7 +16,7 @@ impl Etcd3Service {
     /// Serves an unconditional put of a leader key, unless another member holds the key (S19). The
     /// local store may be stale, so the log entry carries the condition.
     pub(super) async fn put_leader_key(&self, put: &Put) -> Result<Committed, Etcd3Error> {
-        let holder = || self.view(|view| Holder::of(view.store.record(&put.key), put));
+        let holder = || self.view(|view| Holder::of(view.store.record(&put.key), &put.value));
         if holder()? == Holder::Nobody {
             self.barrier().await.map_err(as_retried)?;
             if holder()? == Holder::Other {
@@ -101,7 +100,7 @@ impl Etcd3Service {
 
 /// Returns the ruling on a claim, and the command that creates the key, from one state of the store.
 fn prepare(view: &StoreView<'_>, put: &Put, claim: Claim, lease: KeyLease) -> (Ruling, Arc<[u8]>) {
-    let keys = ClusterKeys::new(view.store, put);
+    let keys = ClusterKeys::new(view.store, &put.key, &put.value);
     let (pair, read) = ((&*put.key, &*put.value), (view.applied, &*keys.sync_key()));
     let creation = command::create(pair, lease, read, stamp());
     (keys.decide(claim, view.holders.get(&put.key)), creation)

@@ -1,9 +1,4 @@
-//! Answers a Patroni whose cluster has another primary in the group that has replaced ours: S28
-//! (forced recovery).
-//!
-//! An error would not stop its primary, because `failsafe_mode` outlasts an outage of the DCS. The
-//! store therefore shows a free leader key, and lets every attempt to take it fail. Patroni then
-//! restarts its server as a standby. It sees no other member, so it rewinds nothing.
+//! Gives the responses that `interventions::old_primary::replaced_group` prescribes.
 
 use pysyncobj::ids::Term;
 
@@ -12,14 +7,9 @@ use crate::api::etcd3::leader_key;
 use crate::api::etcd3::leases::LeaseId;
 use crate::api::etcd3::request::{Etcd3Request, KeyRange};
 use crate::api::etcd3::response::{self, Etcd3Error, Header, KeyValue};
+use crate::interventions::old_primary::replaced_group::{covers, visible_keys};
 use crate::member::replication::client::FencedView;
 use crate::reactor;
-
-/// Returns `true` if `key` belongs to a fenced cluster.
-fn covers(view: &FencedView<'_>, key: &str) -> bool {
-    let is_below = |path: &String| key.strip_prefix(path).is_some_and(|it| it.starts_with('/'));
-    view.clusters.iter().any(is_below)
-}
 
 fn covers_all(view: &FencedView<'_>, keys: &KeyRange) -> bool {
     let (KeyRange::One(key) | KeyRange::Prefix(key)) = keys;
@@ -61,8 +51,8 @@ impl Etcd3Service {
                 }
                 Etcd3Request::KeepAlive(id) => Ok(response::renewal(header, *id, None)),
                 Etcd3Request::Range { keys, .. } if covers_all(&view, keys) => {
-                    let lasting = (view.store.records())
-                        .filter(|(key, stored)| keys.contains(key) && !stored.expires())
+                    let lasting = visible_keys(&view)
+                        .filter(|(key, _)| keys.contains(key))
                         .map(|(key, stored)| KeyValue { key, stored });
                     Ok(response::range(header, lasting))
                 }

@@ -5,7 +5,7 @@ use std::io;
 use std::iter;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use pysyncobj::ids::LogIndex;
 
@@ -16,11 +16,12 @@ use super::leader_key;
 use super::leases::Leases;
 use super::request::{Etcd3Request, KeyRange, Operation, Put, Transaction, WriteCondition};
 use super::response::{self, Etcd3Error, Header, KeyValue, WriteEffect};
-use super::succession::Claim;
 use crate::api::http::token::Token;
 use crate::config::Etcd3Config;
 use crate::driver::Driver;
 use crate::driver::client::{Committed, ExecuteError};
+use crate::interventions::Interventions;
+use crate::interventions::old_primary::Claim;
 use crate::kv::{ProposalError, SpeculativeStore, call_of};
 use crate::member::replication::client::StoreView;
 use crate::patroni::Key;
@@ -47,6 +48,7 @@ const HEALTH_TIME: Duration = Duration::from_secs(1);
 /// The store of one cluster for etcd clients.
 pub struct Etcd3Service {
     pub(super) member: Rc<Driver>,
+    interventions: Rc<Interventions>,
     url: String,
     login: Option<ClientLogin>,
     leases: RefCell<Leases>,
@@ -70,8 +72,9 @@ struct ClientLogin {
 }
 
 impl Etcd3Service {
-    /// The store of this member's cluster.
-    pub fn new(member: Rc<Driver>, config: &Etcd3Config) -> Self {
+    /// Returns the store of the member to which `interventions` belong.
+    pub fn new(interventions: Rc<Interventions>, config: &Etcd3Config) -> Self {
+        let member = interventions.driver.clone();
         member.follow_changes();
         let login = config.login.as_ref().and_then(|(name, password)| {
             let shown = format!("{:032x}", reactor::draw::<u128>());
@@ -84,6 +87,7 @@ impl Etcd3Service {
         });
         Self {
             member,
+            interventions,
             url: config.url.clone(),
             login,
             leases: RefCell::default(),
@@ -229,7 +233,10 @@ impl Etcd3Service {
             Etcd3Request::Authenticate { name, password } => self.authenticate(name, password),
             Etcd3Request::GrantLease { ttl } => self.grant(*ttl).await,
             Etcd3Request::KeepAlive(id) => {
-                let renewal = self.member.unless_isolated(self.keep_alive(*id)).await;
+                let renewal = self
+                    .interventions
+                    .unless_isolated(self.keep_alive(*id))
+                    .await;
                 let ttl = renewal
                     .ok_or(Etcd3Error::Isolated)??
                     .map(|ttl| ttl.as_secs());
@@ -462,6 +469,5 @@ fn pairs<'a>(view: &StoreView<'a>, keys: &'a KeyRange) -> impl Iterator<Item = K
 
 /// Now, as Patroni stamps its keys.
 fn stamp() -> Stamp {
-    let since = reactor::wall_clock().duration_since(UNIX_EPOCH);
-    Stamp(since.unwrap_or_default().as_secs_f64())
+    Stamp(reactor::wall_seconds())
 }

@@ -15,7 +15,8 @@ impl Etcd3Service {
         else {
             return Ok(true);
         };
-        let Some((path, Key::Sync)) = Key::parse(&put.key).filter(|_| self.member.guards_sync())
+        let Some((path, Key::Sync)) =
+            Key::parse(&put.key).filter(|_| self.interventions.guards_sync())
         else {
             return Ok(true);
         };
@@ -23,6 +24,6 @@ impl Etcd3Service {
         if self.view(|view| view.applied < *seen)? {
             self.barrier().await?;
         }
-        Ok(self.member.admits_sync(path, &put.value))
+        Ok(self.interventions.admits_sync(path, &put.value))
     }
 }

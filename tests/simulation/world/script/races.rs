@@ -1,4 +1,4 @@
-//! S26 (early release): the races between a release and a primary that drops its standby, staged from the
+//! S26 (fast failover): the races between a release and a primary that drops its standby, staged from the
 //! counterexamples in `tests/model`. Each loses a commit with one of the bugs in `src/util/bugs.rs`.
 //!
 //! In each race the standby takes the free key while `sync` names it, and reads `sync` again only after

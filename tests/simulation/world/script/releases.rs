@@ -1,4 +1,4 @@
-//! S26 (early release): how soon the key of a failed primary is released, that the key of a healthy one
+//! S26 (fast failover): how soon the key of a failed primary is released, that the key of a healthy one
 //! never is, and random faults. `sync_pair` checks in all of them that no commit is lost.
 
 use std::net::IpAddr;

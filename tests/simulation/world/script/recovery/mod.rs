@@ -17,6 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use pg_witness::config::{Bootstrap, ClusterConfig};
 use pg_witness::disk::{self, SimulatedDisk, Worker};
 use pg_witness::driver::{Driver, recover};
+use pg_witness::interventions::Interventions;
 use pg_witness::reactor::simulated::network;
 use pg_witness::reactor::{self, within};
 use pg_witness::status::json;
@@ -234,7 +235,7 @@ impl World {
         host: &Host,
         requests: impl AsyncFnOnce(Gateway) -> Option<bool> + 'static,
     ) -> bool {
-        let gateway = Gateway::new(host.member().unwrap(), &Setup::etcd3());
+        let gateway = Gateway::new(Interventions::new(host.member().unwrap()), &Setup::etcd3());
         let result = self.complete(host, within(seconds(5), requests(gateway)));
         result.flatten().unwrap_or(false)
     }

@@ -2,7 +2,6 @@ use pysyncobj::Value;
 use pysyncobj::ids::LogIndex;
 
 use super::*;
-use crate::failover::arming::KeyVersions;
 use crate::kv::{Change, call_of};
 
 const fn ms(count: u64) -> Duration {
@@ -138,14 +137,14 @@ impl TestStore {
 
     fn commands(&self) -> ReleaseCommands {
         let (plan, since) = (plan(true), Instant::now());
-        assert_eq!(key_versions(&self.0, &plan.path), Some(plan.versions));
+        assert_eq!(KeyVersions::read(&self.0, &plan.path), Some(plan.versions));
         ReleaseCommands::new(&self.0, &Suspicion { plan, since }, since + ms(2_250), 9.0).unwrap()
     }
 }
 
 #[test]
 fn rewriting_the_sync_key_makes_the_primarys_in_flight_compare_and_swap_fail() {
-    // S26 (early release): the old primary must be unable to drop its synchronous standby.
+    // S26 (fast failover): the old primary must be unable to drop its synchronous standby.
     let mut store = TestStore::new();
     let commands = store.commands();
     assert!(store.apply(&commands.record) && store.apply(&commands.rewrite));

@@ -1,5 +1,5 @@
 //! Tests whether the primary's host is isolated from the other members, and makes the etcd API
-//! refuse lease renewals while it is. `member::replication::isolation` decides when to test.
+//! refuse lease renewals while it is. The parent module decides when to test.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -7,8 +7,8 @@ use std::time::Duration;
 use event_listener::Event;
 use futures_lite::future::or;
 
-use super::Driver;
-use crate::member::replication::isolation::{Isolation, IsolationTest};
+use super::{Isolation, IsolationTest};
+use crate::interventions::Interventions;
 use crate::reactor::{Instant, Timer};
 use crate::transport::reach::{PortState, stays};
 use crate::util::limits::ISOLATION_TIME_MAX;
@@ -19,7 +19,7 @@ const RETEST_TIME: Duration = Duration::from_secs(1);
 
 /// Whether this host is partitioned from the other hosts, with a notification of each change.
 #[derive(Debug, Default)]
-pub(super) struct IsolationSignal {
+pub(in crate::interventions) struct IsolationSignal {
     state: Cell<Isolation>,
     changed: Event,
 }
@@ -47,12 +47,12 @@ impl Drop for RunningTest<'_> {
     }
 }
 
-impl Driver {
+impl Interventions {
     /// Marks this host as isolated if neither the standby nor the witness responds to connection
     /// attempts. The mark stays until one responds, Raft traffic arrives, or `ISOLATION_TIME_MAX`
     /// has passed.
-    pub(super) async fn test_isolation(&self, test: &IsolationTest) {
-        let has_traffic = || self.ask(|it| it.receives_raft_traffic(test));
+    pub(in crate::interventions) async fn test_isolation(&self, test: &IsolationTest) {
+        let has_traffic = || self.driver.ask(|it| test.has_raft_traffic(it));
         let traffic = async {
             while !has_traffic() {
                 Timer::after(test.silence_min / 4).await;
@@ -71,7 +71,7 @@ impl Driver {
         }
         log::warn!(
             "{}: fast failover: this host reaches neither the standby nor the witness; refusing to renew Patroni's lease, so that Patroni demotes the local primary",
-            self.name
+            self.driver.name
         );
         running.0.set(Isolation::Confirmed);
         let confirmed = Instant::now();
@@ -81,7 +81,7 @@ impl Driver {
     /// Returns the result of Patroni's lease `renewal`, or `None` as soon as this host is known to
     /// be partitioned from the others. While a partition is only suspected, an error is withheld,
     /// because Patroni would switch to the other etcd endpoint and wait for its response.
-    pub async fn unless_isolated<T, E>(
+    pub(crate) async fn unless_isolated<T, E>(
         &self,
         renewal: impl Future<Output = Result<T, E>>,
     ) -> Option<Result<T, E>> {

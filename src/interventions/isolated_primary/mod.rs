@@ -1,4 +1,4 @@
-//! Decides when the primary's member tests whether its host is isolated. S26 (early release).
+//! Decides when the primary's member tests whether its host is isolated. S26 (fast failover).
 //!
 //! With fast failover, the standby is promoted while an isolated primary still retries the renewal
 //! of its lease. To shorten the time with two primaries, the store then refuses the renewal with an
@@ -8,10 +8,12 @@
 
 use std::time::Duration;
 
-use pysyncobj::address::Address;
-
 use crate::failover::arming::{PrimaryWatch, ReleasePlan};
 use crate::member::Member;
+
+mod task;
+
+pub(super) use self::task::IsolationSignal;
 
 /// How long the standby's Patroni waits for the old primary's REST API before it takes the free
 /// leader key. A primary that responds in time keeps its role, so it must not be demoted sooner.
@@ -45,6 +47,23 @@ pub struct IsolationTest {
 }
 
 impl IsolationTest {
+    /// Returns the test if fast failover is armed, `member` runs on the primary's host, and all its peers
+    /// are silent.
+    pub(super) fn due(member: &Member) -> Option<Self> {
+        let (plan, peers) = (member.armed_plan()?, member.others());
+        let links = peers
+            .iter()
+            .map(|it| ((it.host(), it.port()), member.peer_silence(it)));
+        Self::start(plan, links)
+    }
+
+    /// Returns `true` if Raft traffic contradicts the test. A firewall may drop new connections and still
+    /// pass the established ones.
+    fn has_raft_traffic(&self, member: &Member) -> bool {
+        let is_active = |peer| !is_silent(member.peer_silence(&peer), self.silence_min);
+        member.others().into_iter().any(is_active)
+    }
+
     /// Returns the ports to probe if we run on the primary's host, and every Raft connection is
     /// closed or has been silent for a quarter of `failure_timeout`. `links` yields the Raft
     /// address of each other member and the time since data last arrived from it.
@@ -75,34 +94,10 @@ fn is_silent(silence: Option<Duration>, least: Duration) -> bool {
     silence.is_none_or(|it| it >= least)
 }
 
-impl Member {
-    /// Returns the ports to probe for a network partition if the preconditions of fast failover are
-    /// met, this member runs on the primary's host, and all its peers are silent.
-    pub(crate) fn suspect_isolation(&self) -> Option<IsolationTest> {
-        let (plan, local) = (self.armed_plan()?, self.local.borrow());
-        let links = local
-            .others()
-            .map(|peer| ((peer.host(), peer.port()), self.silence(peer)));
-        IsolationTest::start(plan, links)
-    }
-
-    /// Returns `true` if Raft traffic contradicts `test`. A firewall may drop new connections and
-    /// still pass the established ones.
-    pub(crate) fn receives_raft_traffic(&self, test: &IsolationTest) -> bool {
-        let local = self.local.borrow();
-        let mut peers = local.others();
-        peers.any(|peer| !is_silent(self.silence(peer), test.silence_min))
-    }
-
-    fn silence(&self, peer: &Address) -> Option<Duration> {
-        self.connection(peer)?.peer_silence()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::replication::early_release::tests::plan;
+    use crate::interventions::fast_failover::tests::plan;
 
     fn start(is_on_standby: bool, silences_ms: [Option<u64>; 2]) -> Option<IsolationTest> {
         let silences = silences_ms.map(|it| it.map(Duration::from_millis));

@@ -1,19 +1,17 @@
 //! Acts on a data node's write check: shares its results, and hands over the leader key of a stalled
-//! primary (S29, handover). The decisions are made in `failover::arming` and `member`.
+//! primary (S29, stall failover). The decisions are made in `failover::arming`.
 
 use std::rc::Rc;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use futures_lite::future::zip;
 use pysyncobj::utility::UtilityRequest;
 
-use super::Driver;
+use super::{HandoverCommands, cause};
 use crate::failover::arming::Handover;
-use crate::member::replication::handover::cause;
-use crate::patroni::host_and_port;
+use crate::interventions::Interventions;
 use crate::probe::Prober;
-use crate::reactor::{self, Timer};
-use crate::transport::reach::{PortState, stays};
+use crate::reactor::{Timer, wall_seconds};
 use crate::util::bugs::{Bug, planted};
 use crate::util::limits::{
     ETCD3_WRITE_TIME_MAX, SILENCE_CONFIRMATION_TIME, STALL_TIMEOUT_MIN, WRITE_SAMPLE_INTERVAL,
@@ -23,24 +21,27 @@ use crate::util::limits::{
 /// attempts do not keep meeting the primary's renewal.
 const STALL_POLL_INTERVAL: Duration = Duration::from_millis(300);
 
-pub(super) fn wall_seconds() -> f64 {
-    let wall = reactor::wall_clock().duration_since(UNIX_EPOCH);
-    wall.unwrap_or_default().as_secs_f64()
-}
-
-impl Driver {
+impl Interventions {
     /// Runs until the task is cancelled, and only while the write check is enabled.
-    pub(super) async fn watch_writes(self: Rc<Self>, prober: Prober) {
+    pub(in crate::interventions) async fn watch_writes(self: Rc<Self>, prober: Prober) {
         zip(self.share_results(&prober), self.watch_stalls(&prober)).await;
     }
 
     async fn share_results(&self, prober: &Prober) {
         loop {
             Timer::after(WRITE_SAMPLE_INTERVAL).await;
-            let reports = prober.reports(&self.name);
-            for command in self.ask(|it| it.unshared_write_results(&reports, wall_seconds())) {
+            let reports = prober.reports(&self.driver.name);
+            for command in self
+                .driver
+                .ask(|it| it.unshared_write_results(&reports, wall_seconds()))
+            {
                 // A command that fails is repeated in the next round, with the result of that time.
-                if self.execute(command, ETCD3_WRITE_TIME_MAX).await.is_err() {
+                if self
+                    .driver
+                    .execute(command, ETCD3_WRITE_TIME_MAX)
+                    .await
+                    .is_err()
+                {
                     break;
                 }
             }
@@ -61,12 +62,12 @@ impl Driver {
 
     /// Assesses the cluster again, unless no server has stalled for long enough.
     fn due_handover(&self, prober: &Prober) -> Option<Handover> {
-        let reports = prober.reports(&self.name);
+        let reports = prober.reports(&self.driver.name);
         let mut stalls = reports
             .iter()
             .filter_map(|it| it.report.write_check.as_ref()?.stall);
         stalls.find(|stall| stall.proven + SILENCE_CONFIRMATION_TIME >= STALL_TIMEOUT_MIN)?;
-        let scopes = self.assess(&reports, prober.fresh()).postgresql;
+        let scopes = self.driver.assess(&reports, prober.fresh()).postgresql;
         scopes.into_iter().find_map(|it| it.stall_failover.due)
     }
 
@@ -77,6 +78,7 @@ impl Driver {
         };
         let request = UtilityRequest::Knock(handover.primary.raw().into());
         if self
+            .driver
             .finds_no_response(&witness.parse().ok()?, request, SILENCE_CONFIRMATION_TIME)
             .await
         {
@@ -85,7 +87,7 @@ impl Driver {
                 .filter(|it| it.continues(&handover));
         }
         if let Some(times) = self.throttles.count("silence") {
-            let (name, primary) = (&self.name, &handover.primary);
+            let (name, primary) = (&self.driver.name, &handover.primary);
             log::info!(
                 "{name}: stall failover: the primary is silent, but the witness does not confirm that: {primary}{times}"
             );
@@ -93,27 +95,15 @@ impl Driver {
         None
     }
 
-    /// Serves a `knock` request. Returns whether the postmaster of `server` responds, or `None` if that
-    /// is unknown. Only one test runs at a time, and only against a server that the probe reaches.
-    pub(super) async fn knock(&self, server: &str) -> Option<bool> {
-        let reports = self.prober.borrow().as_ref()?.reports(&self.name);
-        let report = &reports.iter().find(|it| *it.member == *server)?.report;
-        let _turn = self
-            .reach_test
-            .try_acquire()
-            .filter(|_| report.has_route())?;
-        let (host, port) = host_and_port(&format!("postgres://{}", report.target));
-        let port = [(&*host?, port?)];
-        let is_mute = Box::pin(stays(PortState::Mute, &port, SILENCE_CONFIRMATION_TIME)).await?;
-        Some(!is_mute)
-    }
-
     async fn hand_over(&self, handover: &Handover, prober: &Prober) {
-        let Some(commands) = self.ask(|it| it.handover_commands(handover, wall_seconds())) else {
+        let commands = self
+            .driver
+            .view_store(|it| HandoverCommands::new(it.store, it.applied, handover, wall_seconds()));
+        let Some(commands) = commands.flatten() else {
             return;
         };
         let commit = async |command| {
-            let committed = self.commit(command, ETCD3_WRITE_TIME_MAX).await;
+            let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await;
             committed.map(|it| it.changes > 0)
         };
         let is_fenced = match commands
@@ -133,7 +123,7 @@ impl Driver {
         } else {
             Ok(false)
         };
-        let (name, primary, standby) = (&self.name, &handover.primary, &handover.standby);
+        let (name, primary, standby) = (&self.driver.name, &handover.primary, &handover.standby);
         let evidence = format!(
             "{} ({:.1} s)",
             cause(handover).evidence().unwrap_or_default(),

@@ -31,12 +31,7 @@ fn ruling(claim: Claim, holder: LastHolder<'_>, keys: &[Key]) -> Ruling {
         (Value::str(&format!("/service/orders/{key}")), stored)
     });
     let store = Store::load(pairs, Instant::now());
-    let put = Put {
-        key: "/service/orders/leader".into(),
-        value: "old".into(),
-        lease: None,
-    };
-    ClusterKeys::new(&store, &put).decide(claim, holder)
+    ClusterKeys::new(&store, "/service/orders/leader", "old").decide(claim, holder)
 }
 
 #[test]

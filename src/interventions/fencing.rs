@@ -6,20 +6,9 @@ use std::sync::Arc;
 
 use pysyncobj::{Value, command};
 
-use crate::failover::arming::KeyVersions;
 use crate::kv::{Field, NewRecord, Record, Store};
 use crate::patroni::{Key, Name};
 use crate::util::bugs::{Bug, planted};
-
-/// Returns the versions of the `leader`, `sync` and `config` keys under `path`, if the last two exist.
-pub(in crate::member) fn key_versions(store: &Store, path: &Name) -> Option<KeyVersions> {
-    let of = |key: Key<'_>| store.record(&key.at(path.raw()))?.version();
-    Some(KeyVersions {
-        leader: of(Key::Leader),
-        sync: of(Key::Sync)?,
-        config: of(Key::Config)?,
-    })
-}
 
 /// Returns the command that writes `sync` again with the same value, unless it has changed. The key's
 /// new index makes the primary's compare-and-swap in flight fail (R5). Its version stays, so the

@@ -4,8 +4,9 @@
 use pysyncobj::{Value, command};
 
 use super::*;
-use crate::member::replication::early_release::tests::TestStore;
-use crate::member::replication::fencing::rewrite_sync;
+use crate::interventions::fast_failover::tests::TestStore;
+use crate::interventions::fencing::rewrite_sync;
+use crate::member::report::sync_results;
 
 const PATH: &str = "/service/orders";
 const ALONE: &str = r#"{"leader": "a", "sync_standby": null}"#;
@@ -138,7 +139,7 @@ fn check_ends_when_patroni_gives_up_its_standby_and_commits_complete() {
 
 #[test]
 fn proof_holds_for_one_version_of_the_key_and_outlasts_its_rewrite() {
-    let state = |store: &TestStore| results::conclusion(&store.0, PATH).map(|it| it.state);
+    let state = |store: &TestStore| sync_results::conclusion(&store.0, PATH).map(|it| it.state);
     let (mut store, subject) = cluster(PAIR, "4.1.5");
     assert_eq!(state(&store), None);
     for (member, result, expected) in [

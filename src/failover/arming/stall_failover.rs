@@ -1,4 +1,4 @@
-//! Decides when the leader key of a stalled primary is handed to its standby: S29 (handover).
+//! Decides when the leader key of a stalled primary is handed to its standby: S29 (stall failover).
 //!
 //! The rule: for `stall_timeout`, the write check has waited and no WAL was flushed, while the standby's
 //! disk worked throughout, and `sync`, confirmed before the stall, did not change.

@@ -1,5 +1,5 @@
 //! Runs the sync check, shares its results, and answers whether a first standby may be recorded: S30
-//! (proven synchronous standby). The decisions are made in `member::replication::sync_check`.
+//! (proven synchronous standby). The decisions are made in the parent module.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -8,13 +8,11 @@ use std::time::Duration;
 use event_listener::Event;
 use futures_lite::future::or;
 
-use super::Driver;
-use super::write_check::wall_seconds;
-use crate::member::Member;
-use crate::member::replication::sync_check::{Admission, SyncProgress, SyncSubject};
+use super::{Admission, SyncProgress, SyncSubject};
+use crate::interventions::Interventions;
 use crate::probe::Prober;
 use crate::probe::sync_check::{CommitBehaviour, SyncCheck};
-use crate::reactor::{Instant, Timer};
+use crate::reactor::{Instant, Timer, wall_seconds};
 use crate::util::limits::{ETCD3_WRITE_TIME_MAX, SYNC_SAMPLE_INTERVAL};
 
 /// The interval at which the `sync` keys are read while no check runs.
@@ -22,7 +20,7 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sync checks of one Raft group.
 #[derive(Default)]
-pub(super) struct SyncChecks {
+pub(in crate::interventions) struct SyncChecks {
     scopes: RefCell<Vec<ScopeCheck>>,
     /// Notified when a check has started outside the task that watches it.
     started: Event,
@@ -56,9 +54,9 @@ impl ScopeCheck {
     }
 }
 
-impl Driver {
+impl Interventions {
     /// Runs until the task is cancelled, and only while the sync check is enabled.
-    pub(super) async fn watch_sync(self: Rc<Self>, prober: Prober) {
+    pub(in crate::interventions) async fn watch_sync(self: Rc<Self>, prober: Prober) {
         loop {
             let started = self.sync_checks.started.listen();
             self.advance_sync_checks(&prober);
@@ -66,8 +64,13 @@ impl Driver {
                 let scopes = self.sync_checks.scopes.borrow();
                 let commands = scopes.iter().filter_map(|it| {
                     let result = it.progress.result.as_ref()?;
-                    self.ask(|member| {
-                        member.unshared_sync_result(&it.subject, result, wall_seconds())
+                    self.driver.ask(|member| {
+                        member.unshared_sync_result(
+                            &it.subject.path,
+                            it.subject.version,
+                            result,
+                            wall_seconds(),
+                        )
                     })
                 });
                 let commands: Vec<_> = commands.collect();
@@ -75,7 +78,12 @@ impl Driver {
             };
             for command in commands {
                 // A command that fails is repeated in the next round, with the result of that time.
-                if self.execute(command, ETCD3_WRITE_TIME_MAX).await.is_err() {
+                if self
+                    .driver
+                    .execute(command, ETCD3_WRITE_TIME_MAX)
+                    .await
+                    .is_err()
+                {
                     break;
                 }
             }
@@ -89,7 +97,7 @@ impl Driver {
     }
 
     /// Closes the sessions after the sync check was disabled.
-    pub(super) fn stop_sync_checks(&self) {
+    pub(in crate::interventions) fn stop_sync_checks(&self) {
         self.sync_checks.scopes.take();
     }
 
@@ -103,7 +111,11 @@ impl Driver {
                 .as_ref()
                 .filter(|it| it.subject.version == subject.version);
             let progress = progress.map(|it| it.progress.clone()).unwrap_or_else(|| {
-                SyncProgress::new(self.ask(|it| it.stored_sync_result(&subject)), now)
+                SyncProgress::new(
+                    self.driver
+                        .ask(|it| it.stored_sync_result(&subject.path, subject.version)),
+                    now,
+                )
             });
             let known = known.filter(|it| it.subject.host == subject.host);
             let mut check = ScopeCheck {
@@ -115,7 +127,9 @@ impl Driver {
             check
         };
         let scopes = self
-            .ask(Member::sync_subjects)
+            .driver
+            .view_store(|it| SyncSubject::all(it.store))
+            .unwrap_or_default()
             .into_iter()
             .map(advance)
             .collect();
@@ -124,17 +138,16 @@ impl Driver {
 
     /// Returns the prober if a first standby needs a proof.
     fn sync_prober(&self) -> Option<Prober> {
-        let prober = self.prober.borrow().clone();
-        prober.filter(Prober::requires_sync_check)
+        self.driver.prober().filter(Prober::requires_sync_check)
     }
 
     /// Returns `true` if [`Self::admits_sync`] may refuse a write.
-    pub fn guards_sync(&self) -> bool {
+    pub(crate) fn guards_sync(&self) -> bool {
         self.sync_prober().is_some()
     }
 
     /// Returns `false` if writing `value` into the `sync` key under `path` must fail for now. Never waits.
-    pub fn admits_sync(&self, path: &str, value: &str) -> bool {
+    pub(crate) fn admits_sync(&self, path: &str, value: &str) -> bool {
         let Some(prober) = self.sync_prober() else {
             return true;
         };
@@ -152,7 +165,7 @@ impl Driver {
         let admission = check.progress.admit(&check.behaviour(), Instant::now());
         check.advance(&prober, Instant::now());
         self.sync_checks.started.notify(1);
-        let name = &self.name;
+        let name = &self.driver.name;
         match &admission {
             Admission::Refuse if is_first => log::info!(
                 "{name}: sync check: the standby becomes synchronous once commits are seen to wait for it"

@@ -1,34 +1,34 @@
 //! Performs the I/O of fast failover: tests whether the primary is down, and deletes its leader key
-//! before the `ttl` expires (S26, early release). The decisions are made in
-//! `member::replication::early_release`.
+//! before the `ttl` expires (S26, fast failover). The decisions are made in
+//! the parent module.
 
 use std::rc::Rc;
-use std::time::{Duration, UNIX_EPOCH};
 
 use futures_lite::future::zip;
 use pysyncobj::address::Address;
 use pysyncobj::utility::UtilityRequest;
 
-use super::Driver;
+use super::{
+    ReleaseCommands, ReleaseStep, Suspicion, decide_release, may_complete_release, suspect_primary,
+};
 use crate::failover::arming::PrimaryWatch;
-use crate::member::Member;
-use crate::member::replication::early_release::{ReleaseCommands, ReleaseStep, Suspicion};
+use crate::interventions::Interventions;
+use crate::interventions::isolated_primary::IsolationTest;
 use crate::probe::Prober;
-use crate::reactor::{self, Instant, Timer};
+use crate::reactor::{Instant, Timer, wall_seconds};
 use crate::transport::reach::{PortState, stays};
-use crate::transport::utility_client::ask;
 use crate::util::bugs::{Bug, planted};
 use crate::util::format::ms;
-use crate::util::limits::{ETCD3_WRITE_TIME_MAX, FAILURE_TIMEOUT_MAX, REACH_REPLY_TIME_MAX};
+use crate::util::limits::ETCD3_WRITE_TIME_MAX;
 
-impl Driver {
+impl Interventions {
     /// Monitors the primary until the task is cancelled. Runs only while fast failover is enabled.
-    pub(super) async fn watch_primary(self: Rc<Self>, prober: Prober) {
+    pub(in crate::interventions) async fn watch_primary(self: Rc<Self>, prober: Prober) {
         loop {
-            if let Some(test) = self.ask(Member::suspect_isolation) {
+            if let Some(test) = self.driver.ask(IsolationTest::due) {
                 Box::pin(self.test_isolation(&test)).await;
             }
-            let wait = match self.ask(Member::suspect_primary) {
+            let wait = match self.driver.ask(|it| suspect_primary(it, Instant::now())) {
                 Ok(suspicion) => {
                     // Boxed to keep this mostly idle task small.
                     Box::pin(self.examine(&suspicion, &prober)).await;
@@ -46,11 +46,14 @@ impl Driver {
         }
         let confirmed = Instant::now();
         // A new assessment withdraws the plan if a server's tags have changed in the meantime.
-        self.assess(&prober.reports(&self.name), prober.fresh());
+        self.driver
+            .assess(&prober.reports(&self.driver.name), prober.fresh());
         loop {
-            let wall = reactor::wall_clock().duration_since(UNIX_EPOCH);
-            let wall = wall.unwrap_or_default().as_secs_f64();
-            match self.ask(|it| it.decide_release(suspicion, confirmed, wall)) {
+            let (now, wall) = (Instant::now(), wall_seconds());
+            match self
+                .driver
+                .ask(|it| decide_release(it, suspicion, confirmed, now, wall))
+            {
                 ReleaseStep::Abandon => return,
                 ReleaseStep::Wait(time) => drop(Timer::after(time).await),
                 ReleaseStep::Release(commands) => return self.release(suspicion, commands).await,
@@ -82,49 +85,32 @@ impl Driver {
                 }
                 let own = stays(PortState::Silent, &both, second);
                 let request = UtilityRequest::Reach(member.clone(), ms(second));
-                let (own, other) =
-                    zip(own, self.finds_no_response(&witness, request, second)).await;
+                let (own, other) = zip(
+                    own,
+                    self.driver.finds_no_response(&witness, request, second),
+                )
+                .await;
                 Some(own? && other)
             }
         }
     }
 
-    /// Sends `witness` a request to test a port for `time`. Returns `true` if the witness got no response.
-    pub(super) async fn finds_no_response(
-        &self,
-        witness: &Address,
-        request: UtilityRequest,
-        time: Duration,
-    ) -> bool {
-        let (lost, keys) = (request.outcome(false), self.ask(Member::keys));
-        let reply = ask(witness, &keys, request, time + REACH_REPLY_TIME_MAX).await;
-        reply.is_some_and(|reply| reply.as_str() == Some(&lost))
-    }
-
-    /// Serves a `reach` request. Returns whether the host of `member` responds within `time_ms`, or
-    /// `None` if that is unknown. Only one test runs at a time, and only against a member.
-    pub(super) async fn reaches(&self, member: &Address, time_ms: u64) -> Option<bool> {
-        let time = Duration::from_millis(time_ms);
-        let is_valid = time <= FAILURE_TIMEOUT_MAX && self.ask(|it| it.is_member(member));
-        let _turn = self.reach_test.try_acquire().filter(|_| is_valid)?;
-        let port = [(member.host(), member.port())];
-        let is_silent = Box::pin(stays(PortState::Silent, &port, time)).await?;
-        Some(!is_silent)
-    }
-
     async fn release(&self, suspicion: &Suspicion, commands: ReleaseCommands) {
         let plan = &suspicion.plan;
         let succeeds = async |command| {
-            let committed = self.commit(command, ETCD3_WRITE_TIME_MAX).await;
+            let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await;
             committed.is_ok_and(|it| it.changes > 0)
         };
         let rewrite =
             async { planted(Bug::ReleaseWithoutRewrite) || succeeds(commands.rewrite).await };
         let (_, is_fenced) = zip(succeeds(commands.record), rewrite).await;
         let is_released = is_fenced
-            && self.ask(|it| it.may_complete_release(plan))
+            && self
+                .driver
+                .view_store(|it| may_complete_release(it.store, plan))
+                == Some(true)
             && succeeds(commands.delete).await;
-        let (name, primary) = (&self.name, &plan.primary);
+        let (name, primary) = (&self.driver.name, &plan.primary);
         let (evidence, lasted) = (suspicion.cause().evidence(), suspicion.since.elapsed());
         let evidence = format!(
             "{} ({:.1} s)",

@@ -18,7 +18,6 @@
 
 use std::fmt;
 
-use super::request::Put;
 use crate::kv::{Record, Store};
 use crate::patroni::recovery::confirmed_primary;
 use crate::patroni::timelines::{LatestTimeline, last_timeline};
@@ -28,6 +27,9 @@ use crate::patroni::{
 use crate::raft::holders::LastHolder;
 use crate::util::bugs::{Bug, planted};
 use crate::util::text;
+
+pub mod held_key;
+pub mod replaced_group;
 
 /// The keys that only a leader writes.
 const WRITTEN_BY_LEADER: [Key<'_>; 4] = [Key::Status, Key::LeaderOptime, Key::Sync, Key::History];
@@ -97,15 +99,14 @@ pub struct ClusterKeys<'a> {
 }
 
 impl<'a> ClusterKeys<'a> {
-    /// Returns the keys beside the leader key that `put` claims.
-    pub fn new(store: &'a Store, put: &'a Put) -> Self {
+    /// Returns the keys beside the `leader_key` that the server `name` claims.
+    pub fn new(store: &'a Store, leader_key: &'a str, name: &'a str) -> Self {
         Self {
             store,
-            path: put
-                .key
+            path: leader_key
                 .strip_suffix(Key::Leader.suffix())
                 .unwrap_or_default(),
-            name: &put.value,
+            name,
         }
     }
 

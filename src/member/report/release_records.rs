@@ -20,7 +20,7 @@ fn key(stamp: f64) -> String {
 }
 
 /// Returns the command that records an attempt. `detection` is the duration of the failure until `wall`.
-pub(super) fn write(stamp: f64, cause: FailoverCause, detection: Duration, wall: f64) -> Arc<[u8]> {
+pub fn write(stamp: f64, cause: FailoverCause, detection: Duration, wall: f64) -> Arc<[u8]> {
     let record = NewRecord::new(cause.as_str())
         .time(Field::Created, wall - detection.as_secs_f64())
         .time(Field::Updated, wall)
@@ -29,7 +29,7 @@ pub(super) fn write(stamp: f64, cause: FailoverCause, detection: Duration, wall:
 }
 
 /// Returns how the primary failed and how long that took to detect, if an attempt has this `stamp`.
-pub(in crate::member) fn find(store: &Store, stamp: f64) -> Option<(FailoverCause, Duration)> {
+pub fn find(store: &Store, stamp: f64) -> Option<(FailoverCause, Duration)> {
     let record = store.record(&key(stamp))?;
     let cause = FailoverCause::named(record.value()?)?;
     let seconds = record.time(Field::Updated)? - record.time(Field::Created)?;
@@ -38,7 +38,7 @@ pub(in crate::member) fn find(store: &Store, stamp: f64) -> Option<(FailoverCaus
 }
 
 /// Returns the number of recent attempts, including those that failed because the key was renewed.
-pub(in crate::member) fn count(store: &Store) -> usize {
+pub fn count(store: &Store) -> usize {
     let keys = store.records();
     keys.filter(|(key, _)| key.starts_with(PREFIX)).count()
 }

@@ -13,9 +13,11 @@ use crate::patroni::{Config, Key, MemberKey, Sync};
 use crate::probe::sync_check::CommitBehaviour;
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
-use crate::util::limits::{SYNC_PROOF_AGE_MAX, SYNC_REFUSAL_TIME_MAX};
+use crate::util::limits::{SYNC_PROOF_AGE_MAX, SYNC_REFUSAL_TIME_MAX, WRITE_RESULTS_MAX};
 
-pub mod results;
+mod task;
+
+pub(super) use self::task::SyncChecks;
 
 /// The time in which the check normally succeeds. It is reported as pending only afterwards.
 const USUAL_TIME: Duration = Duration::from_secs(2);
@@ -39,6 +41,17 @@ pub struct SyncSubject {
 }
 
 impl SyncSubject {
+    /// Returns the subject for each `sync` key in the store.
+    fn all(store: &Store) -> Vec<Self> {
+        let keys = store.records().filter_map(|(key, _)| Key::parse(key));
+        let paths = keys
+            .filter(|(_, key)| *key == Key::Sync)
+            .take(WRITE_RESULTS_MAX);
+        paths
+            .filter_map(|(path, _)| Self::of(store, path))
+            .collect()
+    }
+
     /// Returns the subject for the `sync` key under `path`, if that key names a leader.
     pub fn of(store: &Store, path: &str) -> Option<Self> {
         let sync = Sync::parse(store.value(&Key::Sync.at(path))?)?;

@@ -8,20 +8,16 @@ use std::sync::Arc;
 use pysyncobj::address::Address;
 use pysyncobj::{Value, command};
 
-use super::SyncSubject;
+use super::write_results::{is_refresh_due, result_record};
 use crate::failover::{SyncResult, SyncState};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
-use crate::member::report::write_results::{is_refresh_due, result_record};
-use crate::patroni::{Key, Sync};
+use crate::patroni::{Key, SYNC_RESULTS, Sync};
 use crate::probe::printable_if_any;
-use crate::util::limits::WRITE_RESULTS_MAX;
-
-const PREFIX: &str = "/pg-witness/sync-check";
 
 /// Returns the key for the result of `observer`. The suffix keeps it from forming a key of Patroni's.
 fn key(path: &str, observer: &Address) -> String {
-    format!("{PREFIX}{path}/{observer}.result")
+    format!("{SYNC_RESULTS}{path}/{observer}.result")
 }
 
 /// Returns a stored result, and the version for which it holds.
@@ -37,7 +33,7 @@ fn decode(stored: Record<'_>) -> Option<(SyncResult, i64)> {
 pub fn conclusion(store: &Store, path: &str) -> Option<SyncResult> {
     let is_result = |key: &str| {
         let rest = key
-            .strip_prefix(PREFIX)
+            .strip_prefix(SYNC_RESULTS)
             .and_then(|it| it.strip_prefix(path));
         rest.and_then(|it| it.strip_prefix('/'))
             .is_some_and(|it| !it.contains('/'))
@@ -64,40 +60,29 @@ pub fn conclusion(store: &Store, path: &str) -> Option<SyncResult> {
 }
 
 impl Member {
-    /// Returns the subject for each `sync` key in the store.
-    pub(crate) fn sync_subjects(&self) -> Vec<SyncSubject> {
+    /// Returns the result that this member has stored for that `version` of the `sync` key.
+    pub(crate) fn stored_sync_result(&self, path: &str, version: i64) -> Option<SyncResult> {
         let store = &self.local.borrow().store;
-        let keys = store.records().filter_map(|(key, _)| Key::parse(key));
-        let paths = keys
-            .filter(|(_, key)| *key == Key::Sync)
-            .take(WRITE_RESULTS_MAX);
-        paths
-            .filter_map(|(path, _)| SyncSubject::of(store, path))
-            .collect()
-    }
-
-    /// Returns the result that this member has stored for `subject`.
-    pub(crate) fn stored_sync_result(&self, subject: &SyncSubject) -> Option<SyncResult> {
-        let store = &self.local.borrow().store;
-        let (result, version) = decode(store.record(&key(&subject.path, &self.me))?)?;
-        (version == subject.version).then_some(result)
+        let (result, of) = decode(store.record(&key(path, &self.me))?)?;
+        (of == version).then_some(result)
     }
 
     /// Returns the command that stores this member's `result`, unless the store is up to date. `wall`
     /// is the time in seconds since the Unix epoch.
     pub(crate) fn unshared_sync_result(
         &self,
-        subject: &SyncSubject,
+        path: &str,
+        version: i64,
         result: &SyncResult,
         wall: f64,
     ) -> Option<Arc<[u8]>> {
-        let key = key(&subject.path, &self.me);
-        let is_stored = self.stored_sync_result(subject).is_some_and(|it| {
+        let key = key(path, &self.me);
+        let is_stored = self.stored_sync_result(path, version).is_some_and(|it| {
             it.state == result.state && it.detail.is_some() == result.detail.is_some()
         });
         (!is_stored || is_refresh_due(self.local.borrow().store.record(&key), wall)).then(|| {
             let stored = result_record(result.state.as_str(), result.detail.as_deref(), wall)
-                .with(Field::SyncVersion, Value::Int(subject.version));
+                .with(Field::SyncVersion, Value::Int(version));
             command::set(&key.as_str().into(), &stored.build(), &[])
         })
     }

@@ -1,7 +1,7 @@
 //! Builds the commands that hand Patroni's leader key from a stalled primary to its standby: S29
-//! (handover). `failover::arming` decides when.
+//! (stall failover). `failover::arming` decides when.
 //!
-//! The steps are those of an early release, except that the key is overwritten instead of deleted. A
+//! The steps are those of fast failover, except that the key is overwritten instead of deleted. A
 //! live Patroni would take a deleted key back, and its standby would not race against a running
 //! primary. The commands are ordinary conditional writes, which every release applies alike.
 //!
@@ -14,14 +14,15 @@ use std::sync::Arc;
 use pysyncobj::ids::LogIndex;
 use pysyncobj::{Value, command};
 
-use super::fencing::{key_versions, rewrite_sync, unless_renewed};
-use super::release_records;
+use super::fencing::{rewrite_sync, unless_renewed};
 use crate::failover::FailoverCause;
-use crate::failover::arming::Handover;
+use crate::failover::arming::{Handover, KeyVersions};
 use crate::kv::{NewRecord, Store, unchanged_since};
-use crate::member::Member;
+use crate::member::report::release_records;
 use crate::patroni::Key;
 use crate::probe::write_check::StallCause;
+
+mod task;
 
 /// The Raft commands of one attempt. Their conditions come from one state of the store (R4).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,7 +49,7 @@ impl HandoverCommands {
     /// Returns `None` if a key has changed since the decision. `applied` is the last entry in `store`,
     /// and `wall` the time in seconds since the Unix epoch.
     fn new(store: &Store, applied: LogIndex, handover: &Handover, wall: f64) -> Option<Self> {
-        key_versions(store, &handover.path).filter(|it| *it == handover.versions)?;
+        KeyVersions::read(store, &handover.path).filter(|it| *it == handover.versions)?;
         let [leader_key, sync_key] = [Key::Leader, Key::Sync].map(|it| it.at(handover.path.raw()));
         // R7: the key expires unless the standby's Patroni puts it under its own lease.
         let standby = NewRecord::new(handover.standby.raw()).expiring(wall, handover.ttl);
@@ -67,18 +68,6 @@ impl HandoverCommands {
             transfer: command::set(&leader_key.as_str().into(), &standby.build(), &conditions),
             record: release_records::write(wall, cause(handover), handover.stall.proven, wall),
         })
-    }
-}
-
-impl Member {
-    /// Returns the commands for `handover`, or `None` if it is outdated.
-    pub(crate) fn handover_commands(
-        &self,
-        handover: &Handover,
-        wall: f64,
-    ) -> Option<HandoverCommands> {
-        let local = self.local.borrow();
-        HandoverCommands::new(&local.store, local.applied, handover, wall)
     }
 }
 

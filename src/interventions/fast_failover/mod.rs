@@ -1,5 +1,5 @@
 //! Decides when Patroni's leader key of a failed primary is deleted before its `ttl` expires, and
-//! builds the commands: S26 (early release). `failover::arming` checks the preconditions.
+//! builds the commands: S26 (fast failover). `failover::arming` checks the preconditions.
 //!
 //! Safety does not depend on the detection: a primary in synchronous mode cannot acknowledge a
 //! commit without its standby, and cannot drop the standby without writing `sync`. The release
@@ -24,14 +24,16 @@ use std::time::Duration;
 
 use pysyncobj::command;
 
-use super::fencing::{key_versions, rewrite_sync, unless_renewed};
-use super::release_records;
+use super::fencing::{rewrite_sync, unless_renewed};
 use crate::failover::FailoverCause;
-use crate::failover::arming::{PrimaryWatch, ReleasePlan};
+use crate::failover::arming::{KeyVersions, PrimaryWatch, ReleasePlan};
 use crate::kv::{Field, Store};
 use crate::member::Member;
+use crate::member::report::release_records;
 use crate::patroni::Key;
 use crate::reactor::Instant;
+
+mod task;
 
 /// How long to wait before checking again while the preconditions of fast failover are not met.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -164,81 +166,74 @@ impl ReleaseCommands {
     }
 }
 
-impl Member {
-    /// Returns the suspected failure if the primary appears to be down, or else how long to wait
-    /// before the next check.
-    pub(crate) fn suspect_primary(&self) -> Result<Suspicion, Duration> {
-        let plan = self.armed_plan().ok_or(IDLE_INTERVAL)?;
-        Suspicion::start(plan, self.primary_signs(plan), self.now)
-    }
+/// Returns the suspected failure if the primary appears to be down, or else how long to wait before the
+/// next check.
+fn suspect_primary(member: &Member, now: Instant) -> Result<Suspicion, Duration> {
+    let plan = member.armed_plan().ok_or(IDLE_INTERVAL)?;
+    Suspicion::start(plan, primary_signs(member, plan), now)
+}
 
-    /// Decides whether to release the leader key after the port probes confirmed the failure at
-    /// `confirmed`. `wall` is the wall-clock time in seconds since the epoch.
-    pub(crate) fn decide_release(
-        &self,
-        suspicion: &Suspicion,
-        confirmed: Instant,
-        wall: f64,
-    ) -> ReleaseStep<ReleaseCommands> {
-        if self.armed_plan() != Some(&suspicion.plan) {
-            return ReleaseStep::Abandon;
-        }
-        let signs = PrimarySigns {
-            renewal: self.renewal_age(&suspicion.plan),
-            ..self.primary_signs(&suspicion.plan)
-        };
-        match suspicion.decide(signs, confirmed, self.now) {
-            ReleaseStep::Abandon => ReleaseStep::Abandon,
-            ReleaseStep::Wait(time) => ReleaseStep::Wait(time),
-            ReleaseStep::Release(()) => {
-                let store = &self.local.borrow().store;
-                let commands = ReleaseCommands::new(store, suspicion, self.now, wall);
-                commands.map_or(ReleaseStep::Abandon, ReleaseStep::Release)
-            }
-        }
+/// Decides whether to release the leader key after the port probes confirmed the failure at
+/// `confirmed`. `wall` is `now` in seconds since the Unix epoch.
+fn decide_release(
+    member: &Member,
+    suspicion: &Suspicion,
+    confirmed: Instant,
+    now: Instant,
+    wall: f64,
+) -> ReleaseStep<ReleaseCommands> {
+    let plan = &suspicion.plan;
+    if member.armed_plan() != Some(plan) {
+        return ReleaseStep::Abandon;
     }
-
-    /// Returns `true` if the leader key may still be deleted: Patroni's configuration is unchanged
-    /// and no switchover is requested. This is checked again after our write of the `sync` key is
-    /// applied, because the local store may have been stale before.
-    pub(crate) fn may_complete_release(&self, plan: &ReleasePlan) -> bool {
-        let store = &self.local.borrow().store;
-        let request = store.value(&Key::Failover.at(plan.path.raw()));
-        key_versions(store, &plan.path).is_some_and(|it| it.config == plan.versions.config)
-            && request.is_none_or(|it| matches!(it.trim(), "" | "{}"))
-    }
-
-    /// Returns the parameters of fast failover if its preconditions were met at the last
-    /// evaluation, and Patroni's `leader`, `sync` and `config` keys have not changed since.
-    pub(super) fn armed_plan(&self) -> Option<&ReleasePlan> {
-        let plan = self.servers.history.arming.plan(self.now)?;
-        let versions = key_versions(&self.local.borrow().store, &plan.path);
-        (versions == Some(plan.versions)).then_some(plan)
-    }
-
-    /// Collects the indications that the primary is alive. Omits the age of its leader key
-    /// (`renewal`), which requires a scan of all keys.
-    fn primary_signs(&self, plan: &ReleasePlan) -> PrimarySigns {
-        let lost = match &plan.watch {
-            PrimaryWatch::Host { member, .. } => member.parse().ok(),
-            PrimaryWatch::Processes { .. } => None,
-        };
-        let link = lost.as_ref().and_then(|member| self.connection(member));
-        let leader = self.known_leader();
-        PrimarySigns {
-            link: link.and_then(|connection| connection.peer_silence()),
-            renewal: Duration::MAX,
-            has_watch: self.counts.etcd3.watches > 0,
-            has_leader: leader.is_some() && leader != lost,
+    let renewal = member.view_store(|it| renewal_age(it.store, plan, now));
+    let signs = PrimarySigns {
+        renewal: renewal.unwrap_or_default(),
+        ..primary_signs(member, plan)
+    };
+    match suspicion.decide(signs, confirmed, now) {
+        ReleaseStep::Abandon => ReleaseStep::Abandon,
+        ReleaseStep::Wait(time) => ReleaseStep::Wait(time),
+        ReleaseStep::Release(()) => {
+            let commands =
+                member.view_store(|it| ReleaseCommands::new(it.store, suspicion, now, wall));
+            commands
+                .flatten()
+                .map_or(ReleaseStep::Abandon, ReleaseStep::Release)
         }
     }
+}
 
-    fn renewal_age(&self, plan: &ReleasePlan) -> Duration {
-        let (key, local) = (Key::Leader.at(plan.path.raw()), self.local.borrow());
-        let mut keys = local.store.lifetimes(self.now, Duration::ZERO);
-        let leader = keys.find(|it| it.key.as_str() == Some(&key));
-        leader.map_or(Duration::ZERO, |it| it.age)
+/// Returns `true` if the leader key may still be deleted: Patroni's configuration is unchanged and no
+/// switchover is requested. This is checked again after our write of the `sync` key is applied, because
+/// the local store may have been stale before.
+fn may_complete_release(store: &Store, plan: &ReleasePlan) -> bool {
+    let request = store.value(&Key::Failover.at(plan.path.raw()));
+    KeyVersions::read(store, &plan.path).is_some_and(|it| it.config == plan.versions.config)
+        && request.is_none_or(|it| matches!(it.trim(), "" | "{}"))
+}
+
+/// Collects the indications that the primary is alive. Omits the age of its leader key (`renewal`), which
+/// requires a scan of all keys.
+fn primary_signs(member: &Member, plan: &ReleasePlan) -> PrimarySigns {
+    let lost = match &plan.watch {
+        PrimaryWatch::Host { member, .. } => member.parse().ok(),
+        PrimaryWatch::Processes { .. } => None,
+    };
+    let leader = member.known_leader();
+    PrimarySigns {
+        link: lost.as_ref().and_then(|it| member.peer_silence(it)),
+        renewal: Duration::MAX,
+        has_watch: member.has_watch(),
+        has_leader: leader.is_some() && leader != lost,
     }
+}
+
+fn renewal_age(store: &Store, plan: &ReleasePlan, now: Instant) -> Duration {
+    let key = Key::Leader.at(plan.path.raw());
+    let mut keys = store.lifetimes(now, Duration::ZERO);
+    let leader = keys.find(|it| it.key.as_str() == Some(&key));
+    leader.map_or(Duration::ZERO, |it| it.age)
 }
 
 #[cfg(test)]

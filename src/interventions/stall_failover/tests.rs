@@ -1,10 +1,10 @@
-//! The commands of a handover in every order with the primary's writes. S29 (handover).
+//! The commands of a handover in every order with the primary's writes. S29 (stall failover).
 
 use std::time::Duration;
 
 use super::*;
+use crate::interventions::fast_failover::tests::{TestStore, plan};
 use crate::kv::{SpeculativeStore, call_of};
-use crate::member::replication::early_release::tests::{TestStore, plan};
 use crate::probe::write_check::Stall;
 
 const STALLED: Duration = Duration::from_secs(10);

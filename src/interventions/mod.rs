@@ -1,0 +1,31 @@
+//! The rules by which pg-witness overrides Patroni. Without them, it would store Patroni's keys as etcd does.
+//!
+//! The table lists every way in which we move or withhold the leader key, or change what Patroni is told.
+//! All rules need `etcd3:`. `src/SAFETY.md` has the safety rules, and `util::bugs` the planted bugs.
+//!
+//! | rule | enabled by | acts when | effect | safety rule | planted bugs |
+//! |---|---|---|---|---|---|
+//! | [`fast_failover`] | `fast_failover` | the primary's host is unreachable, or its Patroni and PostgreSQL have exited | rewrites `sync`, and deletes the leader key | S26 | `release-without-rewrite`, `release-ignores-renewal`, `release-without-settling` |
+//! | [`isolated_primary`] | `fast_failover` | the primary's host reaches neither other host | refuses to renew Patroni's lease | S26 | none, because safety does not depend on it |
+//! | [`stall_failover`] | `stall_timeout` | the primary cannot commit for that time | rewrites `sync`, and writes the standby's name into the leader key | S29 | those of fast failover |
+//! | [`sync_check`] | `probe.sync_check` | Patroni names a first synchronous standby before commits wait for it | refuses that write of `sync` | S30 | `sync-without-proof` |
+//! | [`old_primary`] | always | a server that may lack commits claims the free leader key, or one that `recover` has not chosen | refuses the key | S27, S28 | `old-primary-retakes-key` |
+//! | [`old_primary::held_key`] | always | Patroni overwrites another server's leader key without a condition | refuses that write | S19 | none |
+//! | [`old_primary::replaced_group`] | always | the Raft group that has replaced ours has another primary | shows a free leader key, and refuses every write | S28 | none |
+//!
+//! Apart from these rules and Patroni's own writes, the leader key changes only when its `ttl` expires (S8), or
+//! when an operator runs `dcs delete` or `recover`.
+//!
+//! In each directory, `mod.rs` has the pure rule and `task.rs` any I/O. `api::etcd3` turns a refusal into
+//! etcd's response. `failover::arming` decides whether fast and stall failover are armed, and when a stall
+//! has lasted long enough, because the status reports both.
+
+mod fast_failover;
+mod fencing;
+mod isolated_primary;
+pub(crate) mod old_primary;
+mod stall_failover;
+mod sync_check;
+mod task;
+
+pub use self::task::Interventions;
