@@ -6,7 +6,7 @@
 use super::options::{
     ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CA_FILE, CERT_FILE, CLIENTS, CLUSTER, CONFIG,
     CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, CommandOption, DCS_ADDRESS, DCS_CLUSTER, EXISTING,
-    FAST_FAILOVER, FORCE, FORCE_DELETE, FORMAT, IF_EXISTS, JSON, KEY_FILE, LOG_FORMAT,
+    FAST_FAILOVER, FORCE, FORCE_DELETE, FOREGROUND, FORMAT, IF_EXISTS, JSON, KEY_FILE, LOG_FORMAT,
     MIGRATE_CONFIG, NAGIOS, ONLINE, OPERATOR_KEY, OS, OUTPUT, PASSWORD_FILE, POSTGRESQL, PRIMARY,
     RAFT_CONFIG, SHORT, STALL_FAILOVER, STATIC_ADDRESS, TEST, TLS, TOKEN_FILE, URL, VERBOSE, WATCH,
     WITNESS, WRITE, ignored,
@@ -377,6 +377,19 @@ pub const COMMANDS: &[CliCommand] = &[
              See pg-witness help maintenance.",
         ],
         options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "watch-shutdown",
+        summary: "Abort a shutdown that waits for a lost standby.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "Patroni runs this command as before_stop, so that an old primary can rejoin after a \
+             network partition. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
+            "The command never stops a server that is not already shutting down. See pg-witness help \
+             recovery.",
+        ],
+        options: &[FOREGROUND],
         exit_codes: &[],
     },
     CliCommand {

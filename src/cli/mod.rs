@@ -47,6 +47,7 @@ mod recover;
 mod reset;
 mod update;
 mod upload;
+mod watch_shutdown;
 
 /// What the command line asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -88,6 +89,8 @@ pub enum Invocation {
     Migrate(migrate::args::MigrateArgs),
     /// Prepare the stop of the Patroni that has this configuration.
     Checkpoint(PathBuf),
+    /// Watch the shutdown of that Patroni's server; in this process, if the flag is set.
+    WatchShutdown(PathBuf, bool),
     /// Write the files of a new cluster.
     NewCluster(new_cluster::args::NewCluster),
     /// Write the files of a cluster whose first server is the PostgreSQL on this host.
@@ -185,6 +188,9 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
+        Invocation::WatchShutdown(file, is_foreground) => {
+            watch_shutdown::main(&file, is_foreground)
+        }
         Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
         Invocation::ExistingServer(cluster) => new_cluster::main_with_existing(cluster),
         Invocation::Raft(order) => raft::main(&order, env),
@@ -312,6 +318,12 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "checkpoint" => {
             let file = arguments.word();
             Invocation::Checkpoint(file.map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into))
+        }
+        "watch-shutdown" => {
+            let file = arguments
+                .word()
+                .map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into);
+            Invocation::WatchShutdown(file, arguments.has(options::FOREGROUND))
         }
         "new-cluster" if arguments.has(options::EXISTING) => {
             Invocation::ExistingServer(new_cluster::args::parse(arguments)?)

@@ -212,6 +212,12 @@ pub(super) const DCS_ADDRESS: CommandOption = CommandOption {
 /// `--back`
 pub const BACK: CommandOption = flag("--back", "Switch from etcd3 back to raft.");
 
+/// `--foreground`
+pub const FOREGROUND: CommandOption = flag(
+    "--foreground",
+    "Wait instead of starting a background process.",
+);
+
 /// `--write`
 pub const WRITE: CommandOption = flag(
     "--write",

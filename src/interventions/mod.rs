@@ -14,7 +14,8 @@
 //! | [`old_primary::replaced_group`] | always | the Raft group that has replaced ours has another primary | shows a free leader key, and refuses every write | S28 | none |
 //!
 //! Apart from these rules and Patroni's own writes, the leader key changes only when its `ttl` expires (S8), or
-//! when an operator runs `dcs delete` or `recover`.
+//! when an operator runs `dcs delete` or `recover`. `cli::watch_shutdown` can abort a shutdown that Patroni has
+//! begun, but touches no key.
 //!
 //! In each directory, `mod.rs` has the pure rule and `task.rs` any I/O. `api::etcd3` turns a refusal into
 //! etcd's response. `failover::arming` decides whether fast and stall failover are armed, and when a stall

@@ -7,6 +7,8 @@ use std::fmt;
 pub struct PatroniRelease([u32; 3]);
 
 impl PatroniRelease {
+    /// Runs the script `before_stop`.
+    pub const BEFORE_STOP: Self = Self([3, 0, 3]);
     /// Writes `replication_state` into its member key.
     pub const REPLICATION_STATE: Self = Self([3, 0, 4]);
     /// Reports the flushed WAL position of a primary, instead of the written one.

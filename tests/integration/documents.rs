@@ -156,6 +156,7 @@ const PURE: &[&str] = &[
     "src/api/http/request/",
     "src/cli/checkpoint/plan.rs",
     "src/cli/new_cluster/",
+    "src/cli/watch_shutdown/rule.rs",
     "src/disk/format/",
     "src/disk/write_latency.rs",
     "src/transport/low_water.rs",

@@ -170,7 +170,7 @@ fn refuses_with_a_remedy() {
             "serve",
             "unknown command \"serve\"; the commands are run, check-config, status, history, \
              topology, members, health-check, alive, diagnose, notify, dcs, raft, appliance, \
-             update, new-cluster, migrate, checkpoint, recover, adopt, reset, completions, help (see --help)",
+             update, new-cluster, migrate, checkpoint, watch-shutdown, recover, adopt, reset, completions, help (see --help)",
         ),
         (
             "help troubleshoot",

@@ -242,6 +242,12 @@ pub enum LogState {
 }
 
 impl Raft {
+    /// Returns `true` if pg-witness runs on the servers, as Patroni's `etcd3:`.
+    pub fn serves_etcd3(&self) -> bool {
+        let mut versions = self.members.iter().filter_map(|it| it.version.as_deref());
+        versions.any(|it| it.ends_with(pysyncobj::utility::SERVES_ETCD3))
+    }
+
     /// Returns the code of the reason why this member does not vote.
     pub fn reason_code(&self) -> Option<&'static str> {
         let not_started = (self.state == RaftState::NotStarted).then_some("not-started");

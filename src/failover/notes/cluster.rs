@@ -65,7 +65,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
         );
     }
     of_primary(scope, &mut notes);
-    notes.extend(tuning::advice(scope));
+    notes.extend(tuning::advice(raft, scope));
     notes.extend(of_strict_mode(assessed));
     notes.extend(of_synchronous_commit(scope));
     notes.extend(of_old_releases(scope));

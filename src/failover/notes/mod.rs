@@ -85,6 +85,8 @@ codes! {
         WalKeepSize = "wal-keep-size",
         /// `primary_start_timeout` delays fast failover.
         PrimaryStartTimeout = "primary-start-timeout",
+        /// `before_stop` does not run `watch-shutdown`.
+        NoShutdownWatch = "no-shutdown-watch",
     }
 }
 

@@ -3,10 +3,9 @@
 
 use std::time::Duration;
 
-use crate::failover::{Level, Note, Remedy, Scope, Topic};
-use crate::patroni::SyncMode;
+use crate::failover::{Level, Note, Raft, Remedy, Scope, Topic};
 use crate::patroni::release::{PatroniRelease, has};
-use crate::patroni::settings::{FastFailoverSetting, SynchronousCommit};
+use crate::patroni::settings::FastFailoverSetting;
 use crate::util::format;
 
 /// Up to this `wal_sender_timeout`, a network partition stops writes for no longer than a failover.
@@ -21,7 +20,7 @@ const NO_LAG_LIMIT: u64 = 1 << 40;
 /// The first version of PostgreSQL that has `max_slot_wal_keep_size`.
 const LIMITS_SLOTS: u32 = 130_000;
 
-pub(super) fn advice(scope: &Scope) -> impl Iterator<Item = Note> {
+pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
     let rules = [
         wal_sender_timeout,
         lag_limit,
@@ -31,7 +30,8 @@ pub(super) fn advice(scope: &Scope) -> impl Iterator<Item = Note> {
     ];
     let is_known = !scope.config.is_unreadable;
     let rules = rules.into_iter().filter(move |_| is_known);
-    rules.filter_map(|rule| rule(scope))
+    let with_etcd3 = shutdown_watch(scope).filter(|_| is_known && raft.serves_etcd3());
+    rules.filter_map(|rule| rule(scope)).chain(with_etcd3)
 }
 
 fn note(topic: Topic, text: impl Into<String>, remedy: Remedy) -> Note {
@@ -39,17 +39,12 @@ fn note(topic: Topic, text: impl Into<String>, remedy: Remedy) -> Note {
     note.about(topic).with_remedy(remedy)
 }
 
-fn commits_wait(scope: &Scope) -> bool {
-    scope.config.synchronous_mode != SyncMode::Off
-        && scope.settings.synchronous_commit != SynchronousCommit::None
-}
-
 /// A partition between the servers causes no failover (S22), so synchronous commits wait until the
 /// primary disconnects its standby.
 fn wal_sender_timeout(scope: &Scope) -> Option<Note> {
     let timeout = scope.settings.wal_sender_timeout;
     let is_short = !timeout.is_zero() && timeout <= WAL_SENDER_TIMEOUT_MAX;
-    if !commits_wait(scope) || is_short {
+    if !scope.commits_wait() || is_short {
         return None;
     }
     let time = if timeout.is_zero() {
@@ -69,13 +64,13 @@ fn wal_sender_timeout(scope: &Scope) -> Option<Note> {
 /// The limit protects only commits that do not wait for the standby.
 fn lag_limit(scope: &Scope) -> Option<Note> {
     let limit = scope.config.maximum_lag_on_failover;
-    if commits_wait(scope) && limit < LAG_LIMIT_OF_BATCHES {
+    if scope.commits_wait() && limit < LAG_LIMIT_OF_BATCHES {
         let text = "A batch load can prevent a failover, because maximum_lag_on_failover also \
                     applies to the synchronous standby.";
         let action = scope.patronictl().set_lag_limit(NO_LAG_LIMIT);
         let remedy = Remedy::running("Run on a data node", action);
         Some(note(Topic::LagLimit, text, remedy))
-    } else if !commits_wait(scope) && limit >= NO_LAG_LIMIT {
+    } else if !scope.commits_wait() && limit >= NO_LAG_LIMIT {
         let text = "Commits do not wait for a standby, and maximum_lag_on_failover does not limit \
                     what a failover loses.";
         let action = scope.patronictl().reset_lag_limit();
@@ -124,7 +119,7 @@ fn wal_keep_size(scope: &Scope) -> Option<Note> {
 
 fn primary_start_timeout(scope: &Scope) -> Option<Note> {
     let is_fast = matches!(scope.config.fast_failover, FastFailoverSetting::On(_));
-    (is_fast && commits_wait(scope) && !scope.config.recovery.has_start_timeout).then(|| {
+    (is_fast && scope.commits_wait() && !scope.config.recovery.has_start_timeout).then(|| {
         let text = "After a crash of PostgreSQL, Patroni waits up to 300 s for crash recovery \
                     before it fails over (primary_start_timeout).";
         let action = scope.patronictl().skip_crash_recovery();
@@ -132,6 +127,23 @@ fn primary_start_timeout(scope: &Scope) -> Option<Note> {
             Topic::PrimaryStartTimeout,
             text,
             Remedy::running("Run on a data node", action),
+        )
+    })
+}
+
+fn shutdown_watch(scope: &Scope) -> Option<Note> {
+    let can_watch = has(
+        scope.primary_member()?.key.release,
+        PatroniRelease::BEFORE_STOP,
+    );
+    (can_watch && scope.commits_wait() && !scope.config.recovery.has_before_stop).then(|| {
+        let text = "After a network partition, a session with a temporary table can keep the old \
+                    primary from shutting down and rejoining.";
+        let advice = "When both servers have this version of pg-witness, run on a data node";
+        note(
+            Topic::NoShutdownWatch,
+            text,
+            Remedy::running(advice, scope.patronictl().watch_shutdown()),
         )
     })
 }

@@ -136,6 +136,19 @@ impl Patronictl<'_> {
         self.edit_config(&[["-s", "primary_start_timeout=0"]], [helps, costs])
     }
 
+    /// Lets an old primary finish its shutdown without its standby.
+    pub fn watch_shutdown(self) -> RemedyAction {
+        let helps = "An old primary must rejoin without an operator.";
+        let costs = "A shutdown that waits for a lost standby is aborted, which empties unlogged tables \
+                     and can lose asynchronous commits.";
+        let file = self.file.filter(|it| *it != DEFAULT_PATRONI_FILE);
+        let file = file
+            .map(|it| format!(" {}", shell_word(it)))
+            .unwrap_or_default();
+        let setting = format!("postgresql.before_stop=pg-witness watch-shutdown{file}");
+        self.edit_config(&[["-s", &shell_word(&setting)]], [helps, costs])
+    }
+
     /// Deletes the keys of a removed cluster. The command asks for confirmation.
     pub fn remove(self) -> RemedyAction {
         let kind = ActionKind([

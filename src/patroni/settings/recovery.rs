@@ -14,6 +14,8 @@ pub struct RecoverySettings {
     pub has_slots_ttl: bool,
     /// `true` if the operator has chosen a `primary_start_timeout`, under either of its names.
     pub has_start_timeout: bool,
+    /// `true` if `postgresql.before_stop` is set.
+    pub has_before_stop: bool,
 }
 
 impl RecoverySettings {
@@ -23,6 +25,7 @@ impl RecoverySettings {
         Self {
             uses_slots: truth(&postgresql, &["use_slots"]).unwrap_or(true),
             uses_rewind: truth(&postgresql, &["use_pg_rewind"]).unwrap_or(false),
+            has_before_stop: truth(&postgresql, &["before_stop"]).is_some(),
             has_slots_ttl: has("member_slots_ttl"),
             has_start_timeout: has("primary_start_timeout") || has("master_start_timeout"),
         }

@@ -92,7 +92,7 @@ def test_only_a_query_timeout_that_cancels_loses_commits(s, fault):
         stalls.await_reason(s, "armed")
     with fault(s, old):
         first_commit(s.proxied, new, clock.now())
-    await_that(lambda: s.addon(Production).abort_blocked_shutdowns() or s.well() is new, 150, s.describe)
+    await_that(lambda: s.well() is new, 150, s.describe)
     lost = Counter(write.client.rstrip("0123456789") for write in judgement.lost_writes(s))
     s.seen = dict(lost)
     assert "cancelling-direct" in lost, "the manual warns of a loss that no longer occurs"

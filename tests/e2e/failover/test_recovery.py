@@ -11,7 +11,6 @@ from framework.patroni.cluster import await_that
 from framework.patroni.host import DATABASE_DISK, SCOPE, STORE_DIR
 from framework.patroni.installation import HAPROXY_CONFIG
 from framework.patroni.options import LIGHT, RELEASES
-from framework.patroni.production import Production
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 
@@ -69,7 +68,6 @@ def test_sole_survivor(s, survivor, others, speed_limit):
     assert refused.returncode == 1 and "a quorum exists" in refused.stderr, refused
     survivor.store.restart()
     _await_well_after_restart(s)
-    s.addon(Production).monitoring.stop()
     for member in (s.witness, other):
         member.crash() if others == "return" else _lose_state(member)
     await_that(lambda: events.exists() and "writes-down" in events.read_text(), 90, lambda: _status(survivor)["writes"], every_s=1)
@@ -135,7 +133,6 @@ def test_witness_of_release_0_4_0_cannot_send_its_state(s):
 @scenario(production=True, **LIGHT)
 def test_reset_that_ends_the_quorum_is_undone(s):
     primary, standby, book = s.primary(), s.standby(), Runbook(s, PAGE, "Loss of quorum")
-    s.addon(Production).monitoring.stop()
     assert "warning" not in advice.while_stopped(book, s.witness, f"pg-witness reset {SCOPE}")
     await_that(s.witness.votes, 60, s.describe)
     standby.crash()
@@ -153,6 +150,8 @@ def test_reset_that_ends_the_quorum_is_undone(s):
 
 @scenario(production=True)
 def test_recovery_after_a_temporary_table_has_blocked_the_demotion(s):
+    """The cluster is an older one, without `watch-shutdown`."""
+    s.configure({"postgresql": {"before_stop": None}})
     primary, lost = s.primary(), (s.standby(), s.witness)
     book, abort = (Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "If PostgreSQL does not finish its shutdown"))
     session = await_that(lambda: s.query(primary, "SELECT pid FROM pg_stat_activity WHERE application_name = 'monitoring' "
@@ -253,7 +252,6 @@ def test_recovery_on_the_stale_standby_is_refused(s):
     """Both servers run, and only the standby's host has a Raft state. If it was the Raft leader, it has expired the
     primary's member key in that state."""
     primary, standby, book = s.primary(), s.standby(), Runbook(s, PAGE, "Loss of quorum")
-    s.addon(Production).monitoring.stop()
     with standby.machine.partitioned([primary.machine, s.witness.machine], "drop"):
         await_that(lambda: s.query(primary, "SHOW synchronous_standby_names") == "", 60, s.describe, every_s=1)
         s.application.await_writes(5)

@@ -3,7 +3,7 @@ distant witness. An empty database on a flat network hides the faults that these
 
 from typing import Any
 
-from framework import clock, paths
+from framework import paths
 
 from .cluster import await_that
 from .device import Device
@@ -12,7 +12,6 @@ from .host import STORE_DIR
 from .node import Node
 from .options import Addon
 from .parts import Program
-from .runbook import Runbook
 from .witness_machine import WitnessMachine
 
 ACCOUNT = "pg-witness"
@@ -21,7 +20,6 @@ CHECKPOINT_S = 60
 #: A tablespace on a slow device stands for the dirty buffers of a large server.
 SLOW_DISK, SLOW_BYTES_PER_S = "/var/lib/slow", 300_000
 
-_BLOCKED_S = 5
 _PAGE_BYTES = 8192
 #: A table with one row in each page.
 _PAGES = "CREATE TABLE {name} WITH (fillfactor = 10) {where} AS SELECT repeat('x', 700) AS line FROM generate_series(1, {pages})"
@@ -31,7 +29,7 @@ _UPDATES = "UPDATE stock SET line = line \\watch 30"
 
 
 class Production(Addon):
-    """`jdbc` writes besides the other applications, and `monitoring` fills a temporary table."""
+    """`jdbc` writes besides the other applications, and a monitoring session fills a temporary table."""
 
     def prepare_host(self, member: Node | WitnessMachine) -> None:
         if isinstance(member, Node):
@@ -55,15 +53,13 @@ class Production(Addon):
         s = self.cluster
         self.jdbc = JdbcApplication("jdbc", s)
         s.further_applications.append(self.jdbc)
-        self._blocked_since: dict[str, float] = {}
-        self.aborted_shutdowns = 0
 
     def start_clients(self) -> None:
         s = self.cluster
         # The checkpointer pauses for at most 0.1 s after each page.
         s.query(s.await_well(), f"SET ROLE {s.role}; " + _PAGES.format(name="stock", where="", pages=12 * CHECKPOINT_S))
         self._start_session("updates", _UPDATES)
-        self.monitoring = self._start_session("monitoring", _MONITORING)
+        self._start_session("monitoring", _MONITORING)
         self.jdbc.start()
         self.jdbc.await_writes(1)
 
@@ -84,15 +80,6 @@ class Production(Addon):
     def is_checkpointer_busy(self, node: Node) -> bool:
         return bool(self.cluster.query(
             node, "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'checkpointer' AND wait_event LIKE 'DataFile%'"))
-
-    def abort_blocked_shutdowns(self) -> None:
-        """Applies the manual's remedy where the monitoring session has blocked a demotion for `_BLOCKED_S`."""
-        for node in self.cluster.nodes.values():
-            if not (node.postgres.is_shutting_down() and node.postgres.find_child("waiting for")):
-                self._blocked_since.pop(node.name, None)
-            elif clock.now() > self._blocked_since.setdefault(node.name, clock.now()) + _BLOCKED_S:
-                Runbook(self.cluster, "recovery.md", "If PostgreSQL does not finish its shutdown", {"pg1": node}).run()
-                self.aborted_shutdowns += 1
 
     def _start_session(self, name: str, script: str) -> Program:
         """Runs a psql script on the primary, and again after each disconnection."""

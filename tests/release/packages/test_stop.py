@@ -1,4 +1,4 @@
-"""The stop of Patroni's unit, which runs `pg-witness checkpoint` first."""
+"""The stop of Patroni's unit, which runs `pg-witness checkpoint` first, and the shutdowns that `watch-shutdown` spares."""
 
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -20,6 +20,7 @@ from release.packages.test_readme import Machine
 pytestmark = pytest.mark.timeout(1200)
 
 CHECKPOINT_MAX_S = 60
+ABORTED = "aborted the shutdown"
 
 
 @pytest.fixture(scope="module")
@@ -135,3 +136,67 @@ def test_remedy_for_split_brain_ends_commits_without_a_checkpoint(d: Deployment)
     primary.type("systemctl start patroni")
     commits = [it.end for writer in d.writers.values() for it in writer.acknowledged() if it.server == primary.address and it.end < ended]
     assert max(commits) < began + 3
+
+
+def hold_temporary_table(primary: Machine) -> None:
+    primary.type("systemd-run --uid=postgres psql -c 'CREATE TEMPORARY TABLE scratch ()' -c 'SELECT pg_sleep(600)'")
+    wait([primary], lambda: primary.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"))
+
+
+def test_watch_spares_a_switchover(d: Deployment) -> None:
+    primary, standby = d.await_redundancy()
+    hold_temporary_table(primary)
+    began = clock.now()
+    primary.type("patronictl switchover --force")
+    d.await_promotion(standby)
+    wait([primary], lambda: "database system is shut down" in journal(primary, began))
+    assert "watch-shutdown` exited with 0" in journal(primary, began)
+    assert "immediate shutdown" not in journal(primary, began)
+
+
+def test_watch_spares_a_long_shutdown_checkpoint(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    hold_temporary_table(primary)
+    d.make_dirty(primary)
+    began = clock.now()
+    primary.type("systemctl kill --kill-whom=main patroni")
+    wait([primary], lambda: "database system is shut down" in journal(primary, began))
+    assert clock.now() - began > DIRTY_S / 2
+    assert "watch-shutdown` exited with 0" in journal(primary, began) and ABORTED not in journal(primary, began)
+    primary.type("systemctl restart patroni")
+
+
+def test_watch_spares_a_primary_that_got_no_signal(d: Deployment) -> None:
+    """Its Patroni has run the command and died, and commits wait for a standby that does not stream."""
+    primary, standby = d.await_redundancy()
+    before = started(primary)
+    standby.power_off()
+    primary.type("patronictl edit-config --force -q -s synchronous_mode_strict=true")
+    wait([primary], lambda: primary.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"))
+    primary.type("systemd-run --unit=watch --uid=postgres pg-witness watch-shutdown --foreground")
+    primary.type("kill -9 $(systemctl show --value -p MainPID patroni)")
+    wait([primary], lambda: primary("systemctl", "is-active", "watch", check=False).stdout == "inactive\n")
+    assert started(primary) == before
+    primary.type("patronictl edit-config --force -q -s synchronous_mode_strict=null")
+    standby.power_on()
+
+
+def test_watch_aborts_a_blocked_shutdown_only_after_a_busy_archiver(d: Deployment) -> None:
+    primary, _ = d.await_redundancy()
+    primary.sql("ALTER SYSTEM SET archive_mode = on")
+    primary.sql("ALTER SYSTEM SET archive_command = 'sleep 4; echo archived %f >&2'")
+    primary.type("patronictl restart orders --role primary --force")
+    _, standby = d.await_redundancy()
+    hold_temporary_table(primary)
+    began = clock.now()
+    for _ in range(6):
+        last = primary.sql("SELECT pg_walfile_name(pg_switch_wal()) FROM pg_logical_emit_message(false, '', '')")
+    primary.sql("ALTER SYSTEM RESET ALL")
+    receiver = standby.sql("SELECT pid FROM pg_stat_wal_receiver")
+    standby.type(f"kill -STOP {receiver}")
+    primary.type("systemctl kill --kill-whom=main patroni")
+    wait([primary], lambda: ABORTED in journal(primary, began))
+    standby.type(f"kill -CONT {receiver}")
+    log = journal(primary, began)
+    assert log.index("fast shutdown request") < log.index(f"archived {last}") < log.index(ABORTED)
+    primary.type("systemctl restart patroni")

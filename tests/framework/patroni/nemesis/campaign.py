@@ -10,7 +10,6 @@ from framework import clock
 from .. import history, judgement
 from ..cluster import Cluster, await_that
 from ..early_release import releases, state
-from ..production import Production
 from ..stalls import handovers
 from .injector import Injector
 from .schedule import Schedule
@@ -44,7 +43,7 @@ def _await_arming(s: Cluster) -> bool:
 
 
 def _check(s: Cluster) -> list[str]:
-    """Returns the violations. After the last repair, the only intervention is to abort a blocked shutdown."""
+    """Returns the violations. After the last repair, no operator intervenes."""
     violations, repaired = [], clock.now()
     try:
         _await_redundancy(s)
@@ -71,9 +70,6 @@ def _await_redundancy(s: Cluster) -> None:
         awaiting_restart = [node for node in s.nodes.values() if node.supervise()]
         if awaiting_restart:
             return False
-        for profile in (addon for addon in s.addons if isinstance(addon, Production)):
-            profile.abort_blocked_shutdowns()
-            s.seen["aborted_shutdowns"] = profile.aborted_shutdowns
         judgement.alive(s)
         return bool(s.well() and s.leadership() and all(member.votes() for member in s.members.values()))
 
