@@ -5,6 +5,7 @@ use std::rc::Rc;
 
 use super::election::voting::GivenVotes;
 use super::event::EngineState;
+use super::replication::from_memory::MemoryFollower;
 use super::state::InitialState;
 use super::{Member, RebuildReason};
 use crate::raft::engine::Role;
@@ -103,6 +104,8 @@ impl Member {
             }
             *before = local;
         }
+        // S31: from here on, the next engine takes every entry in the log for durable.
+        self.supervisor.memory = None;
         self.counts.reloads += 1;
         if diverged != saved {
             self.save_hard_state();
@@ -122,6 +125,10 @@ impl Member {
     /// Records a failure to reopen the state on disk. Only the first failure is logged, because the
     /// driver retries every second, possibly for days.
     pub(crate) fn on_not_reopened(&mut self, error: Rc<str>) {
+        if self.config.etcd3.is_some() && !self.is_recovering() {
+            let begin = || MemoryFollower::new(&self.local.borrow());
+            self.supervisor.memory.get_or_insert_with(begin);
+        }
         if self.supervisor.disk_error.replace(error).is_none() {
             self.report_no_vote();
         }

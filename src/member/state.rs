@@ -12,6 +12,7 @@ use pysyncobj::message::ApplyOutcome;
 use super::event::{EngineState, Ticket};
 use super::membership::placement::{KnownZones, Placement};
 use super::rebuild_reason::Reports;
+use super::replication::from_memory::MemoryFollower;
 use super::report::server_list::ServerList;
 use super::report::verdict_log::LoggedAnswers;
 use crate::disk::Stats;
@@ -74,6 +75,8 @@ pub(super) struct EngineSupervisor {
     pub(super) reports: Reports,
     /// The error from the last attempt to reopen the state on disk, if it failed.
     pub(super) disk_error: Option<Rc<str>>,
+    /// Present while the log in memory may be ahead of an unusable disk (S31, following from memory).
+    pub(super) memory: Option<MemoryFollower>,
     /// `true` once shutdown has been requested.
     pub(super) stopping: bool,
 }

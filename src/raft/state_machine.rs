@@ -1,5 +1,5 @@
 //! openraft's state machine, backed by `LocalState`. It applies committed entries in order and
-//! installs snapshots. Nothing else changes the contents of the key-value store.
+//! installs snapshots. While the engine runs, nothing else changes the contents of the key-value store.
 
 use std::io;
 use std::rc::Rc;

@@ -119,6 +119,8 @@ bugs! {
     ReportedLeaderIgnored = "reported-leader-ignored",
     /// The `sync` key names a standby without proof that commits wait for it (S30).
     SyncWithoutProof = "sync-without-proof",
+    /// A member whose disk refuses writes acknowledges the entries in its memory (S31).
+    MemoryAcknowledges = "memory-acknowledges",
     /// However long a witness follows its leader, its vote does not count.
     NeverAVoter = "never-a-voter",
     /// A witness answers its leader, and takes nothing from it.

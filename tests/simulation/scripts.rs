@@ -66,6 +66,12 @@ fn an_unwritable_disk_costs_no_link() {
     play(Script::UnwritableDisk, [1], |_| {});
 }
 
+/// S31
+#[test]
+fn member_without_a_disk_serves_its_patroni_and_is_no_part_of_a_quorum() {
+    play(Script::StoreWithoutDisk, [0], |_| {});
+}
+
 /// S8, H19
 #[test]
 fn a_wrong_clock_costs_no_key_and_keeps_none() {

@@ -47,6 +47,7 @@ INTEGRATION_TESTS = {
     "foreign-address-accepted": "a_voter_does_not_start_with_the_address_of_another_member",
     "partition-report-wins-vote": "who_wants_to_be_heard_asks_for_no_vote_that_could_be_given",
     "reported-leader-ignored": "witness_that_reaches_no_quorum_shows_the_leader_that_a_peer_reports",
+    "memory-acknowledges": "member_without_a_disk_applies_commits_and_promises_nothing",
     "never-a-voter": "a_first_node_and_the_witness_found_a_cluster",
     "never-catches-up": "a_vote_waits_for_its_sync",
 }
@@ -78,6 +79,7 @@ SIMULATIONS = {
     "release-ignores-renewal": ["--script=release-race"],
     "release-without-settling": ["--script=release-race"],
     "old-primary-retakes-key": ["--script=old-primary"],
+    "memory-acknowledges": ["--script=store-without-disk"],
     "old-member-admitted": ["--script=forced-recovery"],
     "recovery-keeps-sync": ["--script=forced-recovery"],
 }

@@ -96,6 +96,7 @@ impl Plan {
                     | PrimaryCannotConnect
                     | ReleaseRace
                     | OldPrimary
+                    | Script::StoreWithoutDisk
             )
         )
     }

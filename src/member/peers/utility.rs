@@ -45,6 +45,7 @@ impl Member {
         let local = self.local.borrow();
         let log = &local.log;
 
+        let progress = self.reported_progress();
         let partner = |address: Address| {
             let matched = self.leadership.as_ref().map(|leadership| {
                 let peer = Peer::Member(address.clone());
@@ -74,11 +75,11 @@ impl Member {
                 .keys()
                 .map(|id| (id.0.to_string(), true))
                 .collect(),
-            log_len: u64::try_from(log.len()).unwrap_or(u64::MAX),
-            last_applied: local.applied.get(),
-            commit_idx: log.commit().get(),
+            log_len: progress.length,
+            last_applied: progress.applied,
+            commit_idx: progress.commit,
             raft_term: self.term(),
-            leader_commit_idx: leader.is_some().then(|| log.commit().get()),
+            leader_commit_idx: leader.is_some().then_some(progress.commit),
             leader,
             uptime_s: self.since(self.started).as_secs(),
             self_code_version: 0,

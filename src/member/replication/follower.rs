@@ -68,6 +68,9 @@ impl Member {
             }
             return;
         }
+        if self.is_deposed_in_memory(peer, append.term) {
+            return;
+        }
         self.record_leader_contact(peer, append.term, connection.came_at());
         let applied = self.local.borrow().applied;
         self.apply_lag
@@ -152,13 +155,17 @@ impl Member {
             commit,
             ..
         } = incoming;
-        if !self.can_store_entries() {
+        let is_in_memory = self.supervisor.memory.is_some();
+        if !is_in_memory && !self.can_store_entries() {
             return self.reply_without_disk(from, connection);
         }
         let brings_entries = prev.filter(|_| !entries.is_empty());
         if let Some(overload) = brings_entries.and_then(|prev| self.overload(prev, entries)) {
             let reply = self.refuse_for_size(overload);
             return self.reply(from, connection, reply);
+        }
+        if is_in_memory {
+            return self.follow_from_memory(connection, incoming);
         }
         let (held, verdict) = (self.local.changes(), self.evaluate_append(incoming));
         self.peers.note_prev(from, prev.is_some(), self.now);

@@ -3,6 +3,7 @@
 //! The files in reading order, first those of the follower:
 //!
 //! * `follower`: handles appends and snapshots from the leader.
+//! * `from_memory`: handles appends while the disk refuses writes.
 //! * `reassembly`: joins entry fragments and snapshot chunks.
 //! * `replies`: sends the replies in order, once the entries are durable.
 //! * `heartbeat`: records contact with the leader; the fast path for repeated heartbeats.
@@ -26,6 +27,7 @@ pub(super) mod apply_lag;
 pub(crate) mod client;
 pub(super) mod expiry;
 mod follower;
+pub(super) mod from_memory;
 mod heartbeat;
 mod leader;
 pub(crate) mod leadership;

@@ -7,7 +7,7 @@ import pytest
 from framework import clock
 from framework.patroni import faults, stalls
 from framework.patroni.cluster import await_that
-from framework.patroni.early_release import Syslog
+from framework.patroni.early_release import Syslog, await_history
 from framework.patroni.options import STALLS
 from framework.patroni.parts import signal_all
 from framework.patroni.scenario import scenario
@@ -99,6 +99,14 @@ def test_write_check_reports_other_faults(s, speed_limit):
         # An application's commit crashes the server, unless the check writes first.
         _expect_report(s, speed_limit, primary, "primary-not-running|disk-error", "crashed|disk-error", f"power off {primary}")
     _await_commits(s)
+
+
+@scenario(**{**CHECKED, "fast_failover": True, "disks": "shared"}, raft_leader=["primary", "standby"])
+def test_patroni_releases_the_key_of_a_read_only_disk(s):
+    old, new = _await_commits(s), s.standby()
+    with faults.DISK_READ_ONLY(s, old):
+        assert await_history(s, s.witness, new)["cause"] == "released"
+        assert "no vote (disk-unusable)" in old.store.log.read_text()
 
 
 def _wal(s, primary, seconds):

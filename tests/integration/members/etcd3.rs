@@ -37,7 +37,7 @@ pub fn config(witness: &Running) -> Etcd3Config {
     config_at(&witness.address)
 }
 
-fn config_at(address: &Address) -> Etcd3Config {
+pub fn config_at(address: &Address) -> Etcd3Config {
     let host = address.host();
     Etcd3Config {
         listen: Bind {

@@ -13,6 +13,7 @@ mod etcd3;
 mod etcd3_leader_key;
 mod fake;
 mod forming;
+mod from_memory;
 mod generations;
 mod hostile;
 mod joining;

@@ -61,6 +61,8 @@ pub enum Script {
     WitnessReturns,
     /// The witness's disk cannot be written for minutes.
     UnwritableDisk,
+    /// The disk of a data node's member cannot be written.
+    StoreWithoutDisk,
     /// A data node that does not lead is away, and comes back.
     NodeReturns,
     /// The clock of a data node is wrong by an hour.
@@ -94,7 +96,7 @@ pub enum Script {
 impl Script {
     /// All of them.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -102,6 +104,7 @@ impl Script {
         Self::LeaderDies,
         Self::WitnessReturns,
         Self::UnwritableDisk,
+        Self::StoreWithoutDisk,
         Self::NodeReturns,
         Self::WrongClock,
         Self::PrimaryFails,
@@ -168,6 +171,7 @@ impl World {
             Script::LeaderDies => self.leader_dies(rows),
             Script::WitnessReturns => self.witness_returns(rows),
             Script::UnwritableDisk => self.unwritable_disk(rows),
+            Script::StoreWithoutDisk => self.store_without_disk(rows),
             Script::NodeReturns => self.node_returns(rows),
             Script::WrongClock => self.wrong_clock(rows),
             Script::PrimaryFails => self.primary_fails(rows),

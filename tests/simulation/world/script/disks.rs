@@ -1,9 +1,10 @@
-//! S23: a slow disk costs little, and one that cannot be written costs no link (S14).
+//! S23: a slow disk costs little, and one that cannot be written costs no link (S14) and no primary (S31).
 
 use std::time::Duration;
 
 use rand::RngExt as _;
 
+use super::releases::seconds;
 use super::{Measured, Role, Rows, WRITE_TIME_MAX, World};
 use crate::journal;
 use crate::oracle::{Violation, ensure};
@@ -111,6 +112,49 @@ impl World {
             time,
             witness_led: 0,
         })
+    }
+
+    /// The primary keeps its key through a member without a disk, also after an election. That member and
+    /// one other are no quorum. Measures the time from the repair to its vote.
+    pub(super) fn store_without_disk(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
+        let (leader, is_full) = (rows.pick(&Role::ALL), rows.pick(&[false, true]));
+        self.start_pair(false);
+        let roles = self.stage_pair(leader)?;
+        let row = self.begin_row(format!("full: {is_full}, Raft leader {leader:?}"));
+        let [victim, others @ ..] = roles.0;
+        let (pair, primary) = (self.registry.pair.clone(), self.members[victim].host());
+        let disk = self.members[victim].disk().unwrap();
+        if is_full {
+            disk.fill()
+        } else {
+            disk.fail()
+        }
+        self.pass(seconds(40))?;
+        for next in others {
+            self.await_leader(|now| now == next)?;
+            self.pass(seconds(40))?;
+            ensure(pair.holder() == Some(primary), || {
+                format!("S31: {row}: the primary has lost its key")
+            })?;
+        }
+
+        let commit = |world: &Self, n: usize| world.members[n].view().map_or(0, |it| it.commit);
+        let [follower, leader] = others;
+        self.stop(follower, true);
+        self.pass(seconds(1))?;
+        let before = commit(self, leader);
+        self.pass(seconds(15))?;
+        ensure(commit(self, leader) <= before, || {
+            format!("S31: {row}: an entry was committed with one disk")
+        })?;
+
+        self.mend(victim);
+        let time = self.time_until(seconds(60), |world| commit(world, victim) > before)?;
+        ensure(time < seconds(60), || {
+            format!("S31: {row}: the repaired member completes no quorum")
+        })?;
+        self.heal_pair(roles);
+        Ok(self.count_releases(row, time))
     }
 
     /// Measures the primary's longest wait for a write.
