@@ -96,6 +96,12 @@ groups:
         annotations:
           summary: "{{ $labels.scope }} has been paused for an hour"
 
+      - alert: PgWitnessProtectionLapsed
+        expr: pg_witness_patroni_protections_lapsed > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A protection of {{ $labels.scope }} cannot act; pg-witness status has the remedy"
+
       - alert: PgWitnessLinkDown
         expr: pg_witness_raft_member_connected == 0
         for: 5m

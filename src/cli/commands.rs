@@ -86,7 +86,7 @@ pub const COMMANDS: &[CliCommand] = &[
             WORD,
             "With --nagios, the worst cluster determines the exit status:",
             "    0   OK        a failover would work\n    \
-             1   WARNING   a failover is in progress or recent, or an outage has begun\n    \
+             1   WARNING   a current or recent failover, a new outage, or an alarm\n    \
              2   CRITICAL  no failover is possible, writes stay down, or no response\n    \
              3   UNKNOWN   the verdict is unknown, or an option or file is invalid",
         ],

@@ -15,7 +15,8 @@ impl Driver {
     /// Assesses the cluster with the probe `reports` of its PostgreSQL servers. A report older than
     /// `fresh` is stale.
     pub fn assess(&self, reports: &[MemberReport], fresh: Duration) -> Assessment {
-        self.tell(|it| it.assess(reports, fresh))
+        let requires_sync_check = self.prober().is_some_and(|it| it.requires_sync_check());
+        self.tell(|it| it.assess(reports, fresh, requires_sync_check))
     }
 
     /// Returns the one-word summary of this member's voting state.

@@ -1,10 +1,11 @@
 //! The result of [`evaluate`](super::evaluate()): the conclusions, with the facts that led to them.
 
 use super::arming::{FastFailover, StallFailover};
+use super::protections::Protections;
 use super::standbys::Standbys;
 use super::{
-    Candidacy, CheckName, CheckState, Condition, Note, Period, Raft, RaftState, Scope, Server,
-    Verdict, WatchedCertificate, Writes,
+    Candidacy, CheckName, CheckState, Condition, Findings, Level, Note, Period, Raft, RaftState,
+    Scope, Server, Verdict, WatchedCertificate, Writes,
 };
 
 /// The assessment of one Raft group and the PostgreSQL clusters whose keys it stores.
@@ -43,6 +44,10 @@ pub struct ScopeAssessment {
     pub fast_failover: FastFailover,
     /// The state of stall failover.
     pub stall_failover: StallFailover,
+    /// Whether each enabled protection can act.
+    pub protections: Protections,
+    /// The findings that this member shares.
+    pub findings: Findings,
     /// The candidacy of each standby, in the order of [`Scope::replicas`].
     pub candidacies: Vec<Candidacy>,
 }
@@ -66,6 +71,28 @@ impl Assessment {
     pub fn servers(&self) -> impl Iterator<Item = (&ScopeAssessment, &Server)> {
         let scopes = self.postgresql.iter();
         scopes.flat_map(|it| it.scope.members.iter().map(move |server| (it, server)))
+    }
+
+    /// Returns the first note that is an alarm.
+    pub fn alarm(&self) -> Option<&Note> {
+        self.notes.iter().find(|it| it.level == Level::Alarm)
+    }
+
+    /// Returns the alarms about protections that have lapsed.
+    pub fn lapses(&self) -> impl Iterator<Item = &Note> {
+        self.notes
+            .iter()
+            .filter(|it| it.is_about(super::Topic::ProtectionLapsed))
+    }
+
+    /// Returns `true` if every enabled protection is known to be able to act.
+    pub fn is_protected(&self) -> bool {
+        let mut existing = self
+            .postgresql
+            .iter()
+            .filter(|it| !it.scope.keys.abandoned)
+            .peekable();
+        existing.peek().is_some() && existing.all(|it| it.protections.are_able)
     }
 
     /// Returns `true` if a member runs the write check.

@@ -25,6 +25,7 @@ mod facts;
 mod history;
 mod notes;
 mod observations;
+pub mod protections;
 mod remedy;
 mod risk;
 pub(crate) mod safe_to_restart;
@@ -42,9 +43,9 @@ pub use self::checks::{AtRisk, Check, CheckName, CheckState};
 pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::evaluate;
 pub use self::facts::{
-    Counters, Disk, DiskFault, Etcd3Clients, Facts, LogState, Probe, Raft, RaftMember, RaftState,
-    RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
-    StoreClient, SyncResult, SyncState, WriteChecks, WriteObservation,
+    ArmingFinding, Counters, Disk, DiskFault, Etcd3Clients, Facts, Findings, LogState, Probe, Raft,
+    RaftMember, RaftState, RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server,
+    StoreCertificates, StoreClient, SyncResult, SyncState, WriteChecks, WriteObservation,
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};

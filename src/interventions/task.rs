@@ -1,6 +1,7 @@
-//! Starts and stops the task of each rule as the configuration changes.
+//! Starts and stops the task of each rule as the configuration changes, and shares their results.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::isolated_primary::IsolationSignal;
 use super::sync_check::SyncChecks;
@@ -8,6 +9,7 @@ use crate::driver::Driver;
 use crate::failover::Assessment;
 use crate::probe::Prober;
 use crate::reactor;
+use crate::util::limits::ETCD3_WRITE_TIME_MAX;
 use crate::util::logging::throttle::LogThrottles;
 
 /// The interventions of one cluster's member.
@@ -32,11 +34,17 @@ impl Interventions {
     /// Probes the cluster's servers and runs the enabled rules, until the future is dropped.
     pub async fn run(self: Rc<Self>, prober: Prober) {
         let (mut fast_failover, mut stall_failover, mut sync_check) = (None, None, None);
+        let mut sharing = None;
         let on_round = |assessment: Option<&Assessment>| {
             if !self.driver.serves_etcd3() {
                 return;
             }
             if let Some(cluster) = assessment {
+                let commands = self
+                    .driver
+                    .ask(|it| it.unshared_findings(cluster, reactor::wall_seconds()));
+                let this = self.clone();
+                sharing.replace(reactor::spawn(async move { this.share(commands).await }));
                 let is_enabled = cluster.postgresql.iter().any(|it| it.fast_failover.enabled);
                 run_while(is_enabled, &mut fast_failover, || {
                     self.clone().watch_primary(prober.clone())
@@ -53,6 +61,20 @@ impl Interventions {
             }
         };
         self.driver.keep_probed(&prober, on_round).await;
+    }
+
+    /// Writes results into the store. After a failure, the next round writes those of its own time.
+    pub(super) async fn share(&self, commands: Vec<Arc<[u8]>>) {
+        for command in commands {
+            if self
+                .driver
+                .execute(command, ETCD3_WRITE_TIME_MAX)
+                .await
+                .is_err()
+            {
+                break;
+            }
+        }
     }
 }
 

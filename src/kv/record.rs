@@ -33,6 +33,12 @@ pub enum Field {
     ObserverError,
     /// The version of the `sync` key for which the result of a sync check holds.
     SyncVersion,
+    /// A member's finding about fast failover: the state's code, a space, and the explanation.
+    FastFailover,
+    /// A member's finding about stall failover, in the same form.
+    StallFailover,
+    /// The primary whose commits a member has found not to wait for a standby.
+    AsynchronousPrimary,
 }
 
 impl Field {
@@ -49,6 +55,9 @@ impl Field {
             Self::Detail => "detail",
             Self::ObserverError => "observer_error",
             Self::SyncVersion => "sync_version",
+            Self::FastFailover => "fast_failover",
+            Self::StallFailover => "stall_failover",
+            Self::AsynchronousPrimary => "asynchronous_primary",
         }
     }
 }

@@ -9,8 +9,8 @@ pub const SYNC_RESULTS: &str = "/pg-witness/sync-check";
 /// The beginning of each key with a result of the write check.
 pub const WRITE_RESULTS: &str = "/pg-witness/write-check";
 
-/// Returns `true` for a result of our checks. No other key of ours contains a name that a user has
-/// chosen. The prefix alone would not do, because Patroni's namespace may be `/pg-witness`.
+/// Returns `true` for a result of our checks. No other key of ours has a component that a user has
+/// named. The prefix alone would not do, because Patroni's namespace may be `/pg-witness`.
 fn is_result(full: &str) -> bool {
     full.ends_with(".result") && (full.starts_with(SYNC_RESULTS) || full.starts_with(WRITE_RESULTS))
 }

@@ -32,7 +32,11 @@ pub fn exit_status(line: &str) -> u8 {
 pub fn status(overview: &Overview) -> String {
     let clusters = overview.clusters.iter();
     let answers = clusters.map(|it| (&*it.cluster, &it.failover, &it.writes));
-    let mut line = line(&overview.worst(), &answers.collect::<Vec<_>>());
+    let alarm = overview
+        .clusters
+        .iter()
+        .find_map(|it| Some((&*it.cluster, &*it.alarm()?.text)));
+    let mut line = line(&overview.worst(), alarm, &answers.collect::<Vec<_>>());
     if let [only] = &overview.clusters[..] {
         let members = only.raft.members.len();
         line += &format!(" members_reachable={};;;0;{members}", only.raft.reachable);
@@ -56,27 +60,38 @@ pub fn status(overview: &Overview) -> String {
 pub fn summary(summary: &Summary) -> String {
     let clusters = || summary.clusters.iter();
     let answers = clusters().map(|it| (&*it.cluster, &it.failover, &it.writes));
-    line(&summary.worst(), &answers.collect::<Vec<_>>())
+    let alarm = clusters().find_map(|it| Some((&*it.cluster, it.alarm.as_deref()?)));
+    line(&summary.worst(), alarm, &answers.collect::<Vec<_>>())
         + &additions(clusters().map(|it| (&it.failover, &it.writes)))
 }
 
 /// An outage is WARNING until the deadline for a failover, and CRITICAL after it.
-fn state(answer: FailoverAnswer, outage: Option<Level>) -> &'static str {
+fn state(answer: FailoverAnswer, outage: Option<Level>, has_alarm: bool) -> &'static str {
     let [ok, warning, critical, unknown] = STATES;
     match (answer, outage) {
         (FailoverAnswer::No, _) | (_, Some(Level::Alarm)) => critical,
         (FailoverAnswer::UnderWay, _) | (_, Some(_)) => warning,
         (FailoverAnswer::Unknown, None) => unknown,
+        (FailoverAnswer::Yes, None) if has_alarm => warning,
         (FailoverAnswer::Yes, None) => ok,
     }
 }
 
-fn line(worst: &Verdict, clusters: &[(&str, &Verdict, &Writes)]) -> String {
+/// `alarm` has the name of a cluster, and the text of its first alarm.
+fn line(
+    worst: &Verdict,
+    alarm: Option<(&str, &str)>,
+    clusters: &[(&str, &Verdict, &Writes)],
+) -> String {
     let outages = clusters
         .iter()
         .filter(|(.., writes)| writes.level.is_some());
     let outage = outages.max_by_key(|(.., writes)| (writes.level, writes.since_ms));
-    let state = state(worst.answer, outage.and_then(|(.., writes)| writes.level));
+    let state = state(
+        worst.answer,
+        outage.and_then(|(.., writes)| writes.level),
+        alarm.is_some(),
+    );
     let duration = |ms: Option<u64>| {
         ms.map(|ms| format!(" (for {})", seconds(ms)))
             .unwrap_or_default()
@@ -106,6 +121,9 @@ fn line(worst: &Verdict, clusters: &[(&str, &Verdict, &Writes)]) -> String {
             writes.sentence,
             duration(writes.since_ms)
         );
+    }
+    if let Some((name, alarm)) = alarm.filter(|_| worst.answer == FailoverAnswer::Yes) {
+        sentence += &format!(" Alarm for {name}: {alarm}");
     }
     let ready = clusters
         .iter()

@@ -117,6 +117,7 @@ const IMPURE: &[&str] = &[
     "src/interventions/stall_failover/task.rs",
     "src/interventions/sync_check/task.rs",
     "src/interventions/task.rs",
+    "src/member/report/verdict_log.rs",
     "src/net/endpoint.rs",
     "src/net/http/mod.rs",
     "src/net/http/proxy.rs",

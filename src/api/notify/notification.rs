@@ -20,6 +20,10 @@ pub enum NotificationEvent {
     CertificateExpiring,
     /// No certificate does so any more.
     CertificateRenewed,
+    /// An enabled protection has been unable to act for five minutes.
+    ProtectionLapsed,
+    /// Every enabled protection can act again.
+    ProtectionRestored,
     /// Another server has become the primary.
     Failover,
     /// The Raft leader lacks committed entries.
@@ -44,6 +48,8 @@ impl NotificationEvent {
         Self::WritesResumed,
         Self::CertificateExpiring,
         Self::CertificateRenewed,
+        Self::ProtectionLapsed,
+        Self::ProtectionRestored,
         Self::Failover,
         Self::Diverged,
         Self::UpdateOffered,
@@ -58,6 +64,7 @@ impl NotificationEvent {
         (Self::FailoverImpossible, Self::FailoverPossible),
         (Self::WritesDown, Self::WritesResumed),
         (Self::CertificateExpiring, Self::CertificateRenewed),
+        (Self::ProtectionLapsed, Self::ProtectionRestored),
     ];
 
     /// Returns the event for which [`Self::as_str`] returns `name`.
@@ -74,6 +81,8 @@ impl NotificationEvent {
             Self::WritesResumed => "writes-resumed",
             Self::CertificateExpiring => "certificate-expiring",
             Self::CertificateRenewed => "certificate-renewed",
+            Self::ProtectionLapsed => "protection-lapsed",
+            Self::ProtectionRestored => "protection-restored",
             Self::Failover => "failover",
             Self::Diverged => "diverged",
             Self::UpdateOffered => "update-offered",
@@ -110,6 +119,7 @@ impl NotificationEvent {
             Self::FailoverImpossible
                 | Self::WritesDown
                 | Self::CertificateExpiring
+                | Self::ProtectionLapsed
                 | Self::Failover
                 | Self::Diverged
                 | Self::UpdateRefused

@@ -175,11 +175,9 @@ impl NotifierState {
             };
             let mut notifications = self.watch.borrow_mut().observe(state, moment);
             if member.is_some() {
-                notifications.extend(
-                    self.watch
-                        .borrow_mut()
-                        .observe_certificates(state, &cluster, moment),
-                );
+                let mut watch = self.watch.borrow_mut();
+                notifications.extend(watch.observe_certificates(state, &cluster, moment));
+                notifications.extend(watch.observe_protections(state, &cluster, moment));
             }
             let reported = self.watch.borrow().reported(name);
             self.dispatcher.report(&outbox, &reported, notifications);

@@ -40,7 +40,9 @@ pub(super) fn check<'a>(
     let stores = runs(|version| version.ends_with(SERVES_ETCD3)).count();
     let witness = runs(is_of_witness).next();
     let witness = witness.filter(|_| stores == 2 && raft.members.len() == 3);
-    let why = if stores == 3 {
+    let why = if raft.members.len() > 3 {
+        "the Raft group has more than three members"
+    } else if stores == 3 {
         "all three members serve etcd3; remove the witness from Patroni's etcd3.hosts, and then its own section etcd3"
     } else {
         "it needs pg-witness with etcd3 on both servers, and one witness"

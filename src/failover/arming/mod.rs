@@ -20,6 +20,7 @@ use crate::util::format::{capital, ms, seconds};
 use crate::util::limits::ARMED_GRACE_TIME;
 
 mod guards;
+pub(super) mod shared;
 pub(super) mod stall_failover;
 
 pub use self::stall_failover::{Handover, StallFailover};
@@ -95,6 +96,9 @@ pub struct FastFailover {
     pub expected_ms: u64,
     /// The state as a sentence, with the time if a failover would work.
     pub sentence: String,
+    /// The clause that explains why it is not armed.
+    #[serde(skip)]
+    pub obstacle: String,
 }
 
 /// The log entries that last wrote the keys on which a release depends.
@@ -193,11 +197,17 @@ impl Arming {
         now: Instant,
     ) -> FastFailover {
         let armed = match &scope.config.fast_failover {
-            FastFailoverSetting::On(timeout) => self
-                .arm(raft, scope, verdict, is_alone, *timeout, now)
-                .map(|()| *timeout),
+            FastFailoverSetting::On(timeout) => {
+                let own = self.arm(raft, scope, verdict, is_alone, *timeout, now);
+                // The primary's member has a plan of its own, so it reports its own obstacle.
+                let is_open =
+                    verdict.answer == FailoverAnswer::Yes && (own.is_ok() || raft.etcd3.is_none());
+                let found = shared::of_standby(raft, scope).filter(|_| is_open);
+                shared::reported(own, found.and_then(|it| it.fast_failover.as_ref()))
+                    .map(|()| *timeout)
+            }
             FastFailoverSetting::Off => Err((ArmingState::Off, String::new())),
-            FastFailoverSetting::Invalid(_) => Err((ArmingState::Invalid, String::new())),
+            FastFailoverSetting::Invalid(why) => Err((ArmingState::Invalid, why.to_string())),
         };
         let enabled = matches!(scope.config.fast_failover, FastFailoverSetting::On(_));
         if !enabled && matches!(scope.config.stall_timeout, StallTimeout::On(_)) {
@@ -228,6 +238,7 @@ impl Arming {
             } else {
                 capital(&state)
             },
+            obstacle: armed.err().map(|(_, why)| why).unwrap_or_default(),
         }
     }
 
@@ -316,7 +327,7 @@ impl Arming {
         }
         let (primary, standby) = (&primary.name, &standby.name);
         let why =
-            format!("{primary} has not confirmed to this host that commits wait for {standby}");
+            format!("the REST API of {primary} has not confirmed that commits wait for {standby}");
         Err((ArmingState::Unconfirmed, why))
     }
 }

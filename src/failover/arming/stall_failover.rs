@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::guards::{self, ServerPair};
-use super::{Arming, ArmingState, Disarmed, KeyVersions};
+use super::{Arming, ArmingState, Disarmed, KeyVersions, shared};
 use crate::failover::standbys::Standbys;
 use crate::failover::{CheckName, CheckState, Level, Note, Raft, Scope, Server, Topic};
 use crate::patroni::Name;
@@ -38,6 +38,9 @@ pub struct StallFailover {
     pub timeout_ms: Option<u64>,
     /// The state as a sentence.
     pub sentence: String,
+    /// The clause that explains why it is not armed.
+    #[serde(skip)]
+    pub obstacle: String,
     /// The handover that this member must carry out now.
     #[serde(skip)]
     pub due: Option<Handover>,
@@ -82,13 +85,13 @@ impl Arming {
         now: Instant,
     ) -> StallFailover {
         let StallTimeout::On(timeout) = scope.config.stall_timeout else {
-            let is_off = scope.config.stall_timeout == StallTimeout::Off;
+            let (reason, obstacle) = match &scope.config.stall_timeout {
+                StallTimeout::Invalid(why) => (ArmingState::Invalid, why.to_string()),
+                _ => (ArmingState::Off, String::new()),
+            };
             return StallFailover {
-                reason: if is_off {
-                    ArmingState::Off
-                } else {
-                    ArmingState::Invalid
-                },
+                reason,
+                obstacle,
                 sentence: "Off.".into(),
                 ..StallFailover::default()
             };
@@ -103,22 +106,25 @@ impl Arming {
             Ok(pair)
         });
         let decision = armed.as_ref().map(|pair| due(raft, scope, pair, timeout));
-        let (reason, sentence) = match &decision {
-            Ok(Ok(_)) => {
+        let found = shared::of_standby(raft, scope).and_then(|it| it.stall_failover.as_ref());
+        let reported = shared::reported(armed.as_ref().map(drop).map_err(Clone::clone), found);
+        let (reason, sentence) = match (&reported, &decision) {
+            (Ok(()), Ok(Ok(_)) | Err(_)) => {
                 let time = seconds(ms(timeout));
                 let sentence =
                     format!("Armed: a primary that cannot commit for {time} is replaced.");
                 (ArmingState::Armed, sentence)
             }
-            Ok(Err(why)) => (
+            (Ok(()), Ok(Err(why))) => (
                 ArmingState::Armed,
                 format!("Armed, but it does not act now, because {why}."),
             ),
-            Err((reason, why)) => (*reason, format!("Not armed, because {why}.")),
+            (Err((reason, why)), _) => (*reason, format!("Not armed, because {why}.")),
         };
         StallFailover {
             enabled: true,
-            armed: armed.is_ok(),
+            armed: reported.is_ok(),
+            obstacle: reported.err().map(|(_, why)| why).unwrap_or_default(),
             reason,
             timeout_ms: Some(ms(timeout)),
             sentence,

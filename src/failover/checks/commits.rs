@@ -91,7 +91,7 @@ pub fn objection(scope: &Scope, standbys: Standbys<'_>, primary: &str) -> Option
 /// Returns the remedy for a setting that a server does not have from the dynamic configuration.
 pub fn local_setting(server: impl std::fmt::Display) -> Remedy {
     let advice = format!(
-        "Unless that is intended, remove the setting from postgresql.auto.conf and from Patroni's file on {server}"
+        "Unless that is intended, remove the setting on {server}, where pg_settings.sourcefile shows its file. It can be in postgresql.auto.conf, in Patroni's file, or in postgresql.base.conf and the files that it includes"
     );
     Remedy::new(&advice, None)
 }

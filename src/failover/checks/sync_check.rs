@@ -1,8 +1,9 @@
 //! Interprets the sync check: whether commits on the primary wait as the `sync` key says.
 
+use crate::failover::protections::login_advice;
 use crate::failover::writes::Basis;
 use crate::failover::{
-    Diagnosis, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
+    Diagnosis, Facts, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
 };
 
 /// Returns the fault of a standby for which commits are not yet proven to wait.
@@ -71,7 +72,30 @@ pub fn note(scope: &Scope) -> Option<Note> {
          wait for it.",
         primary.name
     );
-    let advice = "Check the role, its password and pg_hba.conf; see pg-witness help sync-check";
+    let advice = format!("{}; see pg-witness help sync-check", login_advice(why));
     let note = Note::new(Level::Warning, text).about(Topic::SyncCheckUnusable);
-    Some(note.with_remedy(Remedy::new(advice, None)))
+    Some(note.with_remedy(Remedy::from(advice)))
+}
+
+/// Returns the advice for a cluster that could use the check. The witness knows only whether any member runs it.
+pub fn advice(facts: &Facts, scope: &Scope) -> Option<Note> {
+    let is_off = if facts.raft.etcd3.is_some() {
+        !facts.requires_sync_check
+    } else {
+        facts.raft.serves_etcd3() && scope.sync_check.is_none()
+    };
+    let is_usable = scope
+        .primary_member()?
+        .key
+        .release?
+        .corrects_standby_names()
+        && scope.replicas().any(|it| scope.has_every_commit(it));
+    (is_off && is_usable).then(|| {
+        let text = "Without the sync check, a failover can lose commits if the standby became \
+                    synchronous during a busy checkpoint.";
+        let remedy = Remedy::from("Set it up on both servers: see pg-witness help sync-check");
+        Note::new(Level::Advice, text)
+            .about(Topic::NoSyncCheck)
+            .with_remedy(remedy)
+    })
 }

@@ -1,5 +1,6 @@
 //! Interprets the write check: whether the primary accepts writes, and whether a standby's disk works.
 
+use crate::failover::protections::login_advice;
 use crate::failover::writes::Basis;
 use crate::failover::{
     Level, Note, Remedy, Scope, ScopeAssessment, Server, Topic, Writes, WritesReason,
@@ -154,17 +155,19 @@ pub fn note(assessed: &ScopeAssessment) -> Option<Note> {
     let (text, advice) = if is_rejected(&assessed.scope, primary) {
         (
             format!("The write check cannot run on {name}{}.", detail(primary)),
-            "Check the role, its password and pg_hba.conf; see pg-witness help write-check",
+            login_advice(&detail(primary)),
         )
     } else {
         let error = reports.find_map(|it| it.report.observer_error.as_ref())?;
         (
             format!("The write check cannot see what a commit on {name} waits for ({error})."),
-            "Let its role execute pg_stat_get_activity; see pg-witness help write-check",
+            "Let its role execute pg_stat_get_activity",
         )
     };
     let note = Note::new(Level::Warning, text).about(Topic::WriteCheckUnusable);
-    Some(note.with_remedy(Remedy::new(advice, None)))
+    Some(note.with_remedy(Remedy::from(format!(
+        "{advice}; see pg-witness help write-check"
+    ))))
 }
 
 /// Returns `true` if the server runs, and the check cannot use it.

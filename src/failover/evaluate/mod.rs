@@ -21,7 +21,7 @@ use super::standbys::Standbys;
 use super::{
     Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Note, Raft, RefusalCause,
     Scope, ScopeAssessment, Verdict, VerdictReason, WatchedCertificate, Writes, arming,
-    certificates,
+    certificates, protections,
 };
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -47,8 +47,9 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     let answers = &mut history.answers;
     answers.retain(|path| *path == whole_group || exists(path));
     history.outages.retain(exists);
+    history.lapses.retain(exists);
     facts.notes.extend(certificates::notes(&watched, &failover));
-    let notes = all_notes(facts.notes, &facts.raft, &postgresql, &failover);
+    let notes = all_notes(&facts, &postgresql, &failover);
     Assessment {
         certificates: watched,
         cluster: facts.cluster,
@@ -79,7 +80,7 @@ fn assess(
     let verdict = certificates::apply(verdict, watched, &scope, standbys);
     let failover = history.answers.give(path, verdict, deadline, now);
     let writes = writes::evaluate(raft, &scope, standbys);
-    ScopeAssessment {
+    let mut assessed = ScopeAssessment {
         writes: history.outages.give(path, writes, deadline, now),
         fast_failover: history
             .arming
@@ -90,16 +91,16 @@ fn assess(
         failover,
         candidacies,
         scope,
-    }
+        ..ScopeAssessment::default()
+    };
+    assessed.findings = protections::findings(facts, &assessed);
+    assessed.protections = history.lapses.observe(raft, &assessed, now);
+    assessed
 }
 
 /// Adds the notes about the group and its clusters to those of the member, the most severe first.
-fn all_notes(
-    mut all: Vec<Note>,
-    raft: &Raft,
-    postgresql: &[ScopeAssessment],
-    verdict: &Verdict,
-) -> Vec<Note> {
+fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -> Vec<Note> {
+    let (mut all, raft) = (facts.notes.clone(), &facts.raft);
     all.extend(notes::of_disks(raft));
     all.extend(notes::of_store(raft));
     all.extend(notes::of_pysyncobj(raft));
@@ -109,6 +110,8 @@ fn all_notes(
         notes.extend(arming::stall_failover::note(&assessed.scope));
         notes.extend(write_check::note(assessed));
         notes.extend(sync_check::note(&assessed.scope));
+        notes.extend(sync_check::advice(facts, &assessed.scope));
+        notes.extend(assessed.protections.notes());
         if verdict.reason != VerdictReason::PrimaryReverted {
             notes.extend(reverted::note(&assessed.scope));
         }

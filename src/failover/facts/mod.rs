@@ -2,6 +2,7 @@
 
 mod certificates;
 mod disk;
+mod findings;
 mod links;
 mod probe;
 mod raft;
@@ -13,6 +14,7 @@ mod write_check;
 
 pub use self::certificates::{StoreCertificates, StoreClient};
 pub use self::disk::DiskFault;
+pub use self::findings::{ArmingFinding, Findings};
 pub(super) use self::links::Failed;
 pub use self::probe::Probe;
 pub use self::raft::{
@@ -38,6 +40,8 @@ pub struct Facts {
     pub stores: Vec<(String, StoreCertificates)>,
     /// The PostgreSQL clusters.
     pub postgresql: Vec<Scope>,
+    /// Whether `probe.sync_check` is on for this member.
+    pub requires_sync_check: bool,
     /// The problems that the member has found in itself and in its connections.
     pub notes: Vec<Note>,
     /// The remedy, if another process listens on the `etcd3` port.

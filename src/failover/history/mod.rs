@@ -11,6 +11,7 @@ pub use self::record::{Failover, FailoverCause, Loss, LossKind, Trigger};
 use self::verdict_age::{LastAnswers, Outages};
 use super::arming::Arming;
 use super::observations::Observations;
+use super::protections::LapseTimers;
 
 /// The state that [`evaluate`](super::evaluate()) keeps of one Raft group.
 #[derive(Debug, Default)]
@@ -20,6 +21,7 @@ pub struct History {
     /// The state of fast failover, which is armed only in a group with one PostgreSQL cluster.
     pub arming: Arming,
     pub(super) answers: LastAnswers,
+    pub(super) lapses: LapseTimers,
     pub(super) outages: Outages,
     pub(super) periods: Periods,
 }

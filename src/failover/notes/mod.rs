@@ -69,6 +69,10 @@ codes! {
         WriteCheckUnusable = "write-check-unusable",
         /// The sync check cannot log in, or cannot run its statements.
         SyncCheckUnusable = "sync-check-unusable",
+        /// The cluster could use the sync check, and does not.
+        NoSyncCheck = "no-sync-check",
+        /// An enabled protection has been unable to act for five minutes.
+        ProtectionLapsed = "protection-lapsed",
         /// The primary has lost WAL that it had reported.
         PrimaryReverted = "primary-reverted",
         /// `wal_sender_timeout` is long.
@@ -163,6 +167,14 @@ impl Note {
     pub fn with_remedy(mut self, remedy: impl Into<Option<Remedy>>) -> Self {
         self.remedy = remedy.into();
         self
+    }
+
+    /// Returns the text followed by the remedy, which may end with a command.
+    pub fn with_next_step(&self) -> String {
+        match &self.remedy {
+            Some(remedy) => format!("{} {remedy}", self.text),
+            None => self.text.clone(),
+        }
     }
 
     /// Returns `true` if the note is of this kind.

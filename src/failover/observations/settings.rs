@@ -1,5 +1,6 @@
 //! Determines each server's settings: those that the probe's login has read, and otherwise those of the
-//! dynamic configuration. Only the login sees `ALTER SYSTEM` and a server's own files.
+//! dynamic configuration. Only the login sees `ALTER SYSTEM` and a server's own files, so a host without
+//! one takes the primary's `synchronous_commit` from the findings of the others.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use super::SETTLING_TIME;
 use crate::failover::Scope;
 use crate::patroni::Name;
+use crate::patroni::settings::SynchronousCommit;
 use crate::util::json::Object;
 
 /// The settings that were last read from each server, as JSON. They are kept while the server is down,
@@ -41,8 +43,17 @@ impl ProbedSettings {
             self.0.insert(member.name.clone(), json);
         }
         let writer = scope.sync_in_force().map(|sync| &sync.leader);
-        let name = scope.primary().or(writer);
-        if let Some(primary) = scope.members.iter().find(|it| Some(&it.name) == name) {
+        let name = scope.primary().or(writer).cloned();
+        if let Some(primary) = scope
+            .members
+            .iter_mut()
+            .find(|it| Some(&it.name) == name.as_ref())
+        {
+            let mut shared = scope.shared.iter();
+            if !primary.are_settings_probed && shared.any(|(_, it)| it.asynchronous_primary == name)
+            {
+                primary.settings.synchronous_commit = SynchronousCommit::None;
+            }
             scope.settings = primary.settings.clone();
         }
     }

@@ -136,6 +136,21 @@ impl Patronictl<'_> {
         self.edit_config(&[["-s", "primary_start_timeout=0"]], [helps, costs])
     }
 
+    /// Turns off fast failover, stall failover, or both.
+    pub fn turn_off(self, fast_failover: bool, stall_failover: bool) -> RemedyAction {
+        let helps = "The cluster cannot meet the requirements of the option.";
+        let costs = "The option stays off when its requirements are met again.";
+        let changes = [
+            fast_failover.then_some(["-s", "pg_witness.fast_failover=null"]),
+            fast_failover.then_some(["-s", "pg_witness.failure_timeout=null"]),
+            stall_failover.then_some(["-s", "pg_witness.stall_timeout=null"]),
+        ];
+        self.edit_config(
+            &Vec::from_iter(changes.into_iter().flatten()),
+            [helps, costs],
+        )
+    }
+
     /// Lets an old primary finish its shutdown without its standby.
     pub fn watch_shutdown(self) -> RemedyAction {
         let helps = "An old primary must rejoin without an operator.";

@@ -19,6 +19,7 @@ mod fast_failover;
 mod notes;
 mod progress;
 mod promises;
+mod protections;
 mod several_scopes;
 mod tuning;
 mod what_if;
@@ -273,6 +274,7 @@ impl Case {
             cluster: "orders".into(),
             raft: self.raft,
             postgresql,
+            requires_sync_check: true,
             ..Facts::default()
         }
     }

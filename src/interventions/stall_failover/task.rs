@@ -31,20 +31,10 @@ impl Interventions {
         loop {
             Timer::after(WRITE_SAMPLE_INTERVAL).await;
             let reports = prober.reports(&self.driver.name);
-            for command in self
+            let commands = self
                 .driver
-                .ask(|it| it.unshared_write_results(&reports, wall_seconds()))
-            {
-                // A command that fails is repeated in the next round, with the result of that time.
-                if self
-                    .driver
-                    .execute(command, ETCD3_WRITE_TIME_MAX)
-                    .await
-                    .is_err()
-                {
-                    break;
-                }
-            }
+                .ask(|it| it.unshared_write_results(&reports, wall_seconds()));
+            self.share(commands).await;
         }
     }
 

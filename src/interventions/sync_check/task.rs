@@ -13,7 +13,7 @@ use crate::interventions::Interventions;
 use crate::probe::Prober;
 use crate::probe::sync_check::{CommitBehaviour, SyncCheck};
 use crate::reactor::{Instant, Timer, wall_seconds};
-use crate::util::limits::{ETCD3_WRITE_TIME_MAX, SYNC_SAMPLE_INTERVAL};
+use crate::util::limits::SYNC_SAMPLE_INTERVAL;
 
 /// The interval at which the `sync` keys are read while no check runs.
 const IDLE_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,17 +76,7 @@ impl Interventions {
                 let commands: Vec<_> = commands.collect();
                 (commands, scopes.iter().any(|it| it.running.is_some()))
             };
-            for command in commands {
-                // A command that fails is repeated in the next round, with the result of that time.
-                if self
-                    .driver
-                    .execute(command, ETCD3_WRITE_TIME_MAX)
-                    .await
-                    .is_err()
-                {
-                    break;
-                }
-            }
+            self.share(commands).await;
             let interval = if is_running {
                 SYNC_SAMPLE_INTERVAL
             } else {

@@ -13,7 +13,7 @@
 //! * `names`: maps Raft addresses to Patroni member names.
 //! * `server_list`: caches the PostgreSQL servers in the key-value store.
 //! * `failovers`: tracks the primaries, logs changes of primary, and schedules saving them.
-//! * `release_records`, `sync_results`, `write_results`: the keys through which the members share the
+//! * `release_records`, `shared_findings`, `sync_results`, `write_results`: the keys through which the members share the
 //!   results of `interventions` and of the checks.
 
 mod concern_note;
@@ -26,6 +26,7 @@ mod overview;
 mod recovery_step;
 pub(crate) mod release_records;
 pub(crate) mod server_list;
+mod shared_findings;
 pub(crate) mod store_certificates;
 pub(crate) mod store_port;
 pub(super) mod store_use;

@@ -6,7 +6,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use pysyncobj::address::Address;
 use pysyncobj::utility::NodeState;
 
-use super::{release_records, sync_results};
+use super::{release_records, shared_findings, sync_results};
 use crate::failover::arming::{KeyVersions, ReleasePlan};
 use crate::failover::{
     Assessment, Concern, Counters, Disk, DiskFault, Facts, Level, LogState, Note, Outlook, Probe,
@@ -25,7 +25,12 @@ use crate::util::format::{capital, ms, shown, us};
 impl Member {
     /// Assesses the cluster, which also updates the history of observations and the plan of fast
     /// failover. A result in `reports` that is older than `fresh` is stale.
-    pub(crate) fn assess(&mut self, reports: &[MemberReport], fresh: Duration) -> Assessment {
+    pub(crate) fn assess(
+        &mut self,
+        reports: &[MemberReport],
+        fresh: Duration,
+        requires_sync_check: bool,
+    ) -> Assessment {
         let facts = Facts {
             cluster: self.name.to_string(),
             raft: self.raft(),
@@ -33,6 +38,7 @@ impl Member {
             stores: self.store_certificates(),
             postgresql: self.postgresql(reports, fresh),
             notes: self.advice().into_iter().chain(self.concerns()).collect(),
+            requires_sync_check,
             store_port_taken: self.store_port_remedy(),
         };
         let assessment = evaluate(facts, &mut self.servers.history, self.now);
@@ -336,6 +342,7 @@ impl Member {
             }
             let (path, ttl) = (scope.path.raw(), scope.config.ttl());
             scope.sync_check = sync_results::conclusion(&local.store, path);
+            scope.shared = shared_findings::read(&local.store, path, &observers);
             let too_soon = local.server_expiries.too_soon(path, ttl, now);
             scope.expires_too_soon = too_soon.map(Name::from);
             for member in &mut scope.members {

@@ -1,4 +1,4 @@
-//! Logs each change of the failover verdict and of the answer about writes.
+//! Logs each change of the failover verdict and of the answer about writes, and each lapse of a protection.
 
 use crate::failover::{Assessment, FailoverAnswer, VerdictReason, WritesAnswer, WritesReason};
 
@@ -9,9 +9,24 @@ pub(in crate::member) struct LoggedAnswers {
     writes: Option<(WritesAnswer, WritesReason)>,
     /// Whether the verdict has been Yes. Before that the cluster is starting, which is no warning.
     was_ready: bool,
+    /// The number of alarms about protections that were logged since all could act.
+    lapsed: usize,
 }
 
 impl LoggedAnswers {
+    fn log_lapses(&mut self, assessment: &Assessment) {
+        let name = &assessment.cluster;
+        let lapsed = assessment.lapses().count();
+        if lapsed > self.lapsed {
+            self.lapsed = lapsed;
+            for note in assessment.lapses() {
+                log::error!("{name}: a protection has lapsed: {}", note.with_next_step());
+            }
+        } else if assessment.is_protected() && std::mem::take(&mut self.lapsed) > 0 {
+            log::info!("{name}: every enabled protection can act again");
+        }
+    }
+
     /// Logs the answers of `assessment` that differ from the last ones, or have another reason.
     pub(super) fn log_changes(&mut self, assessment: &Assessment) {
         let (name, verdict, writes) = (
@@ -19,6 +34,7 @@ impl LoggedAnswers {
             &assessment.failover,
             &assessment.writes,
         );
+        self.log_lapses(assessment);
         self.was_ready |= verdict.answer == FailoverAnswer::Yes;
         let level = |is_bad: bool| {
             if is_bad && self.was_ready {

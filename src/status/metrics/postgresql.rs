@@ -54,6 +54,11 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
         |s| Some(u8::from(s.stall_failover.armed).to_string()).filter(|_| s.stall_failover.enabled),
     ),
     (
+        "pg_witness_patroni_protections_lapsed",
+        "The number of enabled protections that have been unable to act for five minutes.",
+        |s| Some(s.protections.lapsed().to_string()),
+    ),
+    (
         "pg_witness_patroni_at_risk_bytes",
         "Reported WAL that an asynchronous failover could lose now.",
         |s| Some(s.failover.at_risk?.bytes.to_string()),

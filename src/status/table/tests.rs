@@ -108,6 +108,8 @@ fn healthy() -> Assessment {
         writes: Writes::on(&"pg1".into()),
         raft,
         postgresql: vec![ScopeAssessment {
+            findings: Default::default(),
+            protections: Default::default(),
             stall_failover: Default::default(),
             failover: Verdict::new(FailoverAnswer::Yes, VerdictReason::Ready, sentence),
             writes: Writes::on(&"pg1".into()),

@@ -2,7 +2,7 @@
 
 use super::layout::{Style, TABLE_WIDTH, WIDTH, paragraph};
 use super::notes::remedy;
-use crate::failover::{Assessment, FailoverAnswer, Level, Verdict, WritesAnswer};
+use crate::failover::{Assessment, FailoverAnswer, Verdict, WritesAnswer};
 use crate::util::format::seconds;
 
 /// The words that mark a Yes for which a check could not be made.
@@ -53,11 +53,23 @@ pub(super) fn text(cluster: &Assessment, position: TimePosition, style: Style) -
         out.push(if is_appended { ' ' } else { '\n' });
         out += &time;
     }
-    if let [scope] = cluster.postgresql.as_slice()
-        && scope.stall_failover.enabled
-    {
-        let sentence = format!("Stall failover: {}", scope.stall_failover.sentence);
-        out = out + "\n" + &paragraph(WIDTH, "", &sentence, "");
+    let is_alone = cluster.postgresql.len() == 1;
+    for assessed in &cluster.postgresql {
+        let (fast, stall) = (&assessed.fast_failover, &assessed.stall_failover);
+        let of = if is_alone {
+            ""
+        } else {
+            &format!(" of {}", assessed.scope.title())
+        };
+        let lines = [
+            (fast.enabled && !is_alone).then(|| format!("Failover time{of}: {}", fast.sentence)),
+            stall
+                .enabled
+                .then(|| format!("Stall failover{of}: {}", stall.sentence)),
+        ];
+        for line in lines.into_iter().flatten() {
+            out = out + "\n" + &paragraph(WIDTH, "", &line, "");
+        }
     }
     out + "\n"
 }
@@ -78,7 +90,7 @@ pub(super) fn short(cluster: &Assessment, style: Style) -> String {
     let first = format!("{}{mark}", headline(cluster));
     let outage = aside(outage_ms(cluster), false);
     let second = format!("Writes: {}{outage}", writes.sentence);
-    let alarm = cluster.notes.iter().find(|it| it.level == Level::Alarm);
+    let alarm = cluster.alarm();
     let alarm = alarm.filter(|_| verdict.answer == FailoverAnswer::Yes);
     let alarm = alarm.map(|it| style.level(Some(it.level), &format!(" Alarm: {}", it.text)));
     format!(

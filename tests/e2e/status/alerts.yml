@@ -119,6 +119,19 @@ tests:
             exp_annotations:
               summary: "The disk of w:8272 takes 1s for an fsync"
 
+  - name: a protection lapses, and is restored
+    interval: 1m
+    input_series:
+      - {series: 'pg_witness_patroni_protections_lapsed{cluster="main", scope="orders"}', values: "0 2 0"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PgWitnessProtectionLapsed
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main, scope: orders}
+            exp_annotations:
+              summary: "A protection of orders cannot act; pg-witness status has the remedy"
+      - {eval_time: 2m, alertname: PgWitnessProtectionLapsed}
+
   - name: the certificate of a Patroni expires, and is renewed
     interval: 1m
     input_series:

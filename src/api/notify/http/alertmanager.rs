@@ -84,6 +84,9 @@ pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'st
         NotificationEvent::CertificateExpiring | NotificationEvent::CertificateRenewed => {
             ("PgWitnessWatchedCertificateExpires", "warning")
         }
+        NotificationEvent::ProtectionLapsed | NotificationEvent::ProtectionRestored => {
+            ("PgWitnessProtectionLapsed", "warning")
+        }
         NotificationEvent::Failover => ("PgWitnessFailover", "warning"),
         NotificationEvent::Diverged => ("PgWitnessDiverged", "warning"),
         NotificationEvent::UpdateOffered => ("PgWitnessUpdateOffered", "info"),

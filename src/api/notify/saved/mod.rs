@@ -24,9 +24,10 @@ const FILE: &str = "notifications";
 const NEW_FILE: &str = "notifications.new";
 
 /// The marker file of each kind of problem.
-const MARKERS: [(NotificationEvent, &str); 3] = [
+const MARKERS: [(NotificationEvent, &str); 4] = [
     (NotificationEvent::FailoverImpossible, "notified"),
     (NotificationEvent::WritesDown, "notified-writes"),
+    (NotificationEvent::ProtectionLapsed, "notified-protections"),
     (
         NotificationEvent::CertificateExpiring,
         "notified-certificates",

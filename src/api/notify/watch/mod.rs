@@ -18,7 +18,9 @@ use self::problem::{ProblemState, ProblemWatch};
 use self::wording::Wording;
 use super::notification::{Notification, NotificationEvent};
 use crate::appliance::update::events::UpdateEvent;
-use crate::failover::{Assessment, Failover, FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
+use crate::failover::{
+    Assessment, Failover, FailoverAnswer, Level, Note, Verdict, Writes, WritesAnswer,
+};
 use crate::reactor::Instant;
 use crate::util::limits::NOTIFICATION_AGE_MAX;
 
@@ -100,6 +102,9 @@ struct ClusterWatch {
     failover: ProblemWatch,
     writes: ProblemWatch,
     certificates: CertificatesWatch,
+    protections: ProblemWatch,
+    /// The last alarms about lapsed protections, with their remedies.
+    lapses: Vec<String>,
     /// The number of the last known change of primary. Those before the first look are not
     /// reported.
     last_failover: Option<u64>,
@@ -181,6 +186,9 @@ impl ClustersWatch {
         watch
             .writes
             .recall(since(NotificationEvent::WritesDown), now);
+        watch
+            .protections
+            .recall(since(NotificationEvent::ProtectionLapsed), now);
         let certificates = since(NotificationEvent::CertificateExpiring);
         watch.certificates.problem.recall(certificates, now);
         watch.certificates.recalled = certificates.map(|_| now);
@@ -197,6 +205,7 @@ impl ClustersWatch {
         let problems = [
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
+            (NotificationEvent::ProtectionLapsed, &watch.protections),
             (
                 NotificationEvent::CertificateExpiring,
                 &watch.certificates.problem,
@@ -268,6 +277,30 @@ impl ClustersWatch {
         Some(wording.certificates(change, &watch.due))
     }
 
+    /// Returns the notification about a cluster's protections, if one is due. A lapse that another fault
+    /// or a restart has hidden is not resolved.
+    pub fn observe_protections(
+        &mut self,
+        state: ClusterState<'_>,
+        cluster: &Assessment,
+        moment: BothClocks,
+    ) -> Option<Notification> {
+        let watch = self.clusters.get_mut(state.name)?;
+        let problem = match cluster.lapses().next() {
+            Some(_) => ProblemState::Overdue(Duration::ZERO),
+            None if cluster.is_protected() => ProblemState::Absent,
+            None => return None,
+        };
+        watch.lapses = cluster.lapses().map(Note::with_next_step).collect();
+        let change = watch.protections.observe(problem, self.after, moment)?;
+        let wording = Wording {
+            witness: &self.witness,
+            state,
+            moment,
+        };
+        Some(wording.protections(change, &watch.lapses))
+    }
+
     /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
     /// alerts only in memory, and expects its clients to send them again.
     pub fn refresh(&mut self, state: ClusterState<'_>, moment: BothClocks) -> Vec<Notification> {
@@ -285,7 +318,9 @@ impl ClustersWatch {
             .level
             .and_then(|_| watch.writes.refresh(moment.now));
         let certificates = watch.certificates.problem.refresh(moment.now);
+        let protections = watch.protections.refresh(moment.now);
         let lasting = [
+            protections.map(|it| wording.protections(it, &watch.lapses)),
             certificates.map(|it| wording.certificates(it, &watch.certificates.due)),
             verdict.map(|it| wording.verdict(it)),
             writes.map(|it| wording.writes(it)),

@@ -120,6 +120,22 @@ impl Wording<'_> {
         )
     }
 
+    /// Returns a notification about lapsed protections. It quotes one alarm, because that may end with a command.
+    pub(super) fn protections(&self, change: ProblemChange, lapses: &[String]) -> Notification {
+        let (title, text) = match lapses {
+            [] => (
+                "no protection is lapsed any more",
+                "Every enabled protection can act.".into(),
+            ),
+            [only] => ("a protection has lapsed", only.clone()),
+            [first, ..] => (
+                "several protections have lapsed",
+                format!("The status command lists them all. {first}"),
+            ),
+        };
+        self.problem(NotificationEvent::ProtectionLapsed, change, title, text)
+    }
+
     fn problem(
         &self,
         problem: NotificationEvent,

@@ -32,10 +32,16 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
             ),
             None => "Patroni starts and stops PostgreSQL. Disable whatever starts it now.".into(),
         },
-        format!(
-            "Commits wait for {}, once it has copied the database.",
-            second.name
-        ),
+        match server.setting("synchronous_commit") {
+            value @ ("off" | "local") => format!(
+                "WARNING: synchronous_commit stays {value}, so commits do not wait for {}, and a failover can lose them.",
+                second.name
+            ),
+            _ => format!(
+                "Commits wait for {}, once it has copied the database.",
+                second.name
+            ),
+        },
         format!("The roles {REPLICATION_ROLE}, {REWIND_ROLE} and {WRITE_CHECK_ROLE} are created."),
         format!(
             "postgresql.conf becomes postgresql.base.conf. The {} records of pg_hba.conf move into Patroni's configuration.",

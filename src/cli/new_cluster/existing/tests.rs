@@ -175,3 +175,9 @@ fn both_patronis_get_a_statistics_directory_that_is_outside_the_data_directory()
         }
     }
 }
+
+#[test]
+fn plan_does_not_claim_that_asynchronous_commits_wait() {
+    let plan = instructions::text(&cluster("setting|synchronous_commit|off"));
+    assert!(plan.contains("synchronous_commit stays off") && !plan.contains("Commits wait"));
+}

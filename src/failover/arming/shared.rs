@@ -1,0 +1,51 @@
+//! Makes all hosts report the state that the standby's member has found, because that member acts. Only
+//! the report changes: no member acts on another's finding.
+
+use super::{ArmingState, Disarmed};
+use crate::failover::{ArmingFinding, Findings, Raft, RaftMember, Scope};
+
+impl ArmingState {
+    /// Returns `true` if the state can depend on this host's probes, and not only on the DCS.
+    pub(in crate::failover) fn is_observed_locally(self) -> bool {
+        matches!(
+            self,
+            Self::Unconfirmed | Self::Checks | Self::NotEligible | Self::NoWriteCheck
+        )
+    }
+}
+
+fn members_on_standbys<'a>(
+    raft: &'a Raft,
+    scope: &'a Scope,
+) -> impl Iterator<Item = &'a RaftMember> {
+    let places = scope
+        .replicas()
+        .filter(|it| !it.gone)
+        .flat_map(|it| raft.members_of(scope, it));
+    places.filter_map(|at| raft.members.get(at))
+}
+
+/// Returns `true` if this member runs on the host of a standby.
+pub(in crate::failover) fn is_on_standby(raft: &Raft, scope: &Scope) -> bool {
+    members_on_standbys(raft, scope).any(|it| it.this)
+}
+
+/// Returns the findings of the member on the standby's host, unless that is this member.
+pub(in crate::failover) fn of_standby<'a>(raft: &Raft, scope: &'a Scope) -> Option<&'a Findings> {
+    let is_meant = |address: &str| members_on_standbys(raft, scope).any(|it| it.address == address);
+    let (_, findings) = scope.shared.iter().find(|(address, _)| is_meant(address))?;
+    (!is_on_standby(raft, scope)).then_some(findings)
+}
+
+/// Returns the state to report. A reason that is in the DCS stays, because it is newer than the finding.
+pub(super) fn reported(
+    own: Result<(), Disarmed>,
+    shared: Option<&ArmingFinding>,
+) -> Result<(), Disarmed> {
+    match (own, shared) {
+        (Err(own), _) if !own.0.is_observed_locally() => Err(own),
+        (own, None) => own,
+        (_, Some((ArmingState::Armed, _))) => Ok(()),
+        (_, Some((reason, why))) => Err((*reason, why.to_string())),
+    }
+}

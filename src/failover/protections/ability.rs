@@ -1,0 +1,202 @@
+//! Decides whether each protection can act now, and names the remedy if it cannot.
+
+use super::Protection;
+use crate::failover::arming::{ArmingState, shared};
+use crate::failover::{
+    Diagnosis, Facts, FailoverAnswer, Findings, Raft, Remedy, Scope, ScopeAssessment, Server,
+    SyncState,
+};
+use crate::patroni::State;
+use crate::patroni::settings::SynchronousCommit;
+use crate::probe::printable_if_any;
+use crate::probe::write_check::WriteState;
+
+/// The beginning of the obstacle that an upgrade of Patroni removes.
+const OLD_PATRONI: &str = "it needs Patroni 3.3.7, or 4.0.6 or later";
+const UPGRADE_PATRONI: &str = "Upgrade Patroni, the standby first: see pg-witness help upgrading";
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Ability {
+    /// The protection can act, or is turned off.
+    Able,
+    /// The obstacle passes automatically or has an alarm of its own, or this host cannot know.
+    Undecided,
+    Unable(Diagnosis),
+}
+
+pub(super) fn of_each(raft: &Raft, assessed: &ScopeAssessment) -> [(Protection, Ability); 4] {
+    let (scope, fast, stall) = (
+        &assessed.scope,
+        &assessed.fast_failover,
+        &assessed.stall_failover,
+    );
+    let write_check = of_write_check(scope);
+    let stall_failover = match (stall.reason, &write_check) {
+        (ArmingState::NoWriteCheck, Ability::Unable(why)) => Ability::Unable(why.clone()),
+        _ => of_arming(raft, assessed, stall.reason, &stall.obstacle),
+    };
+    let is_steady = assessed.failover.answer == FailoverAnswer::Yes
+        && assessed.writes.level.is_none()
+        && scope.keys.requested.is_none()
+        && !scope.sync_state().is_some_and(SyncState::doubts_standby)
+        && scope
+            .members
+            .iter()
+            .all(|it| it.key.state != State::CreatingReplica);
+    [
+        (
+            Protection::FastFailover,
+            of_arming(raft, assessed, fast.reason, &fast.obstacle),
+        ),
+        (Protection::StallFailover, stall_failover),
+        (Protection::SyncCheck, of_sync_check(assessed)),
+        (Protection::WriteCheck, write_check),
+    ]
+    .map(|(it, ability)| {
+        (
+            it,
+            if is_steady {
+                ability
+            } else {
+                Ability::Undecided
+            },
+        )
+    })
+}
+
+fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &str) -> Ability {
+    use ArmingState as S;
+    let scope = &assessed.scope;
+    let is_known = shared::is_on_standby(raft, scope)
+        || shared::of_standby(raft, scope).is_some_and(|it| {
+            let mut states = it.fast_failover.iter().chain(&it.stall_failover);
+            states.any(|(found, _)| *found == state)
+        });
+    let advice = match state {
+        S::Armed | S::Off => return Ability::Able,
+        S::Paused | S::Switchover | S::NoPrimary | S::Settling | S::Repeated => {
+            return Ability::Undecided;
+        }
+        _ if state.is_observed_locally() && !is_known => return Ability::Undecided,
+        S::Invalid => "Correct the setting with patronictl edit-config",
+        S::SeveralClusters => "Give each cluster its own Raft group",
+        S::NotTwoServers => "Run any further replica without Patroni",
+        S::OldPatroni => UPGRADE_PATRONI,
+        S::Asynchronous | S::NoSynchronousStandby => {
+            "Turn synchronous_mode and synchronous_commit on"
+        }
+        S::UnknownHosts => "Use each server's own address in Patroni's connect_address",
+        S::NoWriteCheck => {
+            "Set up the write check on both servers: see pg-witness help write-check"
+        }
+        S::Unconfirmed | S::Checks | S::NotEligible => {
+            "Correct the check that has not passed; the status on the standby lists it with -v"
+        }
+        S::NeedsEtcd3 | S::Citus | S::StandbyCluster => {
+            "See the requirements in pg-witness help fast-failover"
+        }
+    };
+    let [fast, stall] = [
+        assessed.fast_failover.reason,
+        assessed.stall_failover.reason,
+    ];
+    let action = scope.patronictl().turn_off(fast == state, stall == state);
+    let advice = format!("{advice}. To accept this state instead, run on a data node");
+    Ability::Unable(Diagnosis::new(why, Remedy::running(&advice, action)))
+}
+
+fn of_sync_check(assessed: &ScopeAssessment) -> Ability {
+    let shared = assessed.scope.shared.iter().map(|(_, it)| it);
+    let mut all = [&assessed.findings].into_iter().chain(shared);
+    let obstacle = all.find_map(|it| it.sync_check_obstacle.as_deref());
+    obstacle.map_or(Ability::Able, unable_check)
+}
+
+fn of_write_check(scope: &Scope) -> Ability {
+    let primary = scope
+        .primary_member()
+        .filter(|_| !scope.config.standby_cluster);
+    match primary.and_then(|it| Some((&it.name, &it.write_checks.conclusion()?.report))) {
+        Some((name, report)) if report.state == WriteState::Untested => {
+            let error = report.detail.as_deref().unwrap_or_default();
+            unable_check(&format!("the check fails on {name}: {error}"))
+        }
+        _ => Ability::Able,
+    }
+}
+
+fn unable_check(why: &str) -> Ability {
+    let advice = if why.starts_with(OLD_PATRONI) {
+        UPGRADE_PATRONI.into()
+    } else {
+        format!("{}; see pg-witness help sync-check", login_advice(why))
+    };
+    let advice =
+        format!("{advice}. To accept this state instead, turn the check off in the section probe");
+    Ability::Unable(Diagnosis::new(why, advice))
+}
+
+/// Returns the remedy for a check's `error`, which may come from another member as text.
+pub(in crate::failover) fn login_advice(error: &str) -> &'static str {
+    if error.contains("probe.allow") {
+        "Add the servers' addresses to probe.allow"
+    } else {
+        "Check the role, its password and pg_hba.conf"
+    }
+}
+
+/// Returns what this member has found, and the others cannot see.
+pub(in crate::failover) fn findings(facts: &Facts, assessed: &ScopeAssessment) -> Findings {
+    let (raft, scope) = (&facts.raft, &assessed.scope);
+    if raft.etcd3.is_none() || raft.store_outdated {
+        return Findings::default();
+    }
+    let arming = |is_enabled: bool, state, why: &str| {
+        (is_enabled && shared::is_on_standby(raft, scope))
+            .then(|| (state, printable_if_any(why).unwrap_or_default()))
+    };
+    let (fast, stall) = (&assessed.fast_failover, &assessed.stall_failover);
+    let writer = scope.sync_in_force().and_then(|sync| {
+        scope
+            .members
+            .iter()
+            .find(|it| sync.leader.is_like(&it.name))
+    });
+    let is_asynchronous = |it: &&Server| {
+        it.are_settings_probed && it.settings.synchronous_commit == SynchronousCommit::None
+    };
+    let obstacle = sync_check_obstacle(raft, scope).filter(|_| facts.requires_sync_check);
+    Findings {
+        fast_failover: arming(fast.enabled, fast.reason, &fast.obstacle),
+        stall_failover: arming(stall.enabled, stall.reason, &stall.obstacle),
+        sync_check_obstacle: obstacle.as_deref().and_then(printable_if_any),
+        asynchronous_primary: writer.filter(is_asynchronous).map(|it| it.name.clone()),
+    }
+}
+
+/// The check runs only after a change of `sync`, so the probe's login stands in for it until then. This
+/// member needs that login on its own server, whenever that is the primary.
+fn sync_check_obstacle(raft: &Raft, scope: &Scope) -> Option<String> {
+    let (_, primary) = scope.sync_in_force().zip(scope.primary_member())?;
+    let this = raft.members.iter().find(|it| it.this)?;
+    let own = scope
+        .members
+        .iter()
+        .find(|it| this.is_on(it))
+        .unwrap_or(primary);
+    if own
+        .key
+        .release
+        .is_some_and(|it| !it.corrects_standby_names())
+    {
+        return Some(format!("{OLD_PATRONI}, on {}", own.name));
+    }
+    let probe = own.probe.as_ref().filter(|_| own.accepts_connections());
+    let rejection = probe.and_then(|it| Some((own, it.login_failure.as_deref()?)));
+    let result = scope
+        .sync_check
+        .as_ref()
+        .filter(|it| it.state == SyncState::Unusable);
+    let (server, error) = rejection.or_else(|| Some((primary, result?.detail.as_deref()?)))?;
+    Some(format!("the check fails on {}: {error}", server.name))
+}

@@ -1,0 +1,157 @@
+//! When a protection that cannot act is an alarm, and what the hosts tell each other.
+
+use super::fast_failover::{Timeline, VERSIONS};
+use super::*;
+use crate::failover::arming::ArmingState;
+
+const STANDBY: usize = 1;
+const WITNESS: usize = 2;
+
+/// Assesses a cluster every ten seconds of `seconds`, and returns the last result.
+fn during(
+    timeline: &mut Timeline,
+    seconds: std::ops::RangeInclusive<u64>,
+    change: Change,
+) -> Assessment {
+    let all = Vec::from_iter(seconds.step_by(10).map(|at| timeline.assess(at, change)));
+    all.into_iter().next_back().unwrap()
+}
+
+fn alarms(cluster: &Assessment) -> Vec<String> {
+    cluster.lapses().map(Note::with_next_step).collect()
+}
+
+fn third_server(case: &mut Case) {
+    case.set("members/c", replica("").replace("10.0.0.2", "10.0.0.3"));
+}
+
+fn no_rest_api(case: &mut Case) {
+    case.probes[0].1.rest_api = None;
+}
+
+fn share(scope: &mut Scope, change: fn(&mut Findings)) {
+    let mut findings = Findings::default();
+    change(&mut findings);
+    (scope.key_versions, scope.shared) = (Some(VERSIONS), vec![("10.0.0.2:5010".into(), findings)]);
+}
+
+#[test]
+fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
+    let rows: [(usize, Change, &str); 7] = [
+        (WITNESS, third_server, "exactly two servers"),
+        (STANDBY, no_rest_api, "has not confirmed"),
+        (
+            WITNESS,
+            |it| it.config(r#""pg_witness": {"fast_failover": 7}"#),
+            "Correct the setting",
+        ),
+        (
+            WITNESS,
+            |it| it.config(r#""pg_witness": {"fast_failover": true, "stall_timeout": 10}"#),
+            "Fast failover and stall failover cannot act",
+        ),
+        (
+            STANDBY,
+            |it| it.probes[1].1.login_failure = Some("not in probe.allow".into()),
+            "Add the servers' addresses",
+        ),
+        (
+            WITNESS,
+            |it| {
+                it.remembered =
+                    |scope| share(scope, |it| it.sync_check_obstacle = Some("no role".into()))
+            },
+            "The sync check cannot act, because no role",
+        ),
+        (
+            WITNESS,
+            |it| {
+                it.remembered = |scope| {
+                    share(scope, |it| {
+                        it.fast_failover = Some((ArmingState::Checks, "b is blind".into()))
+                    })
+                }
+            },
+            "because b is blind",
+        ),
+    ];
+    for (this, change, words) in rows {
+        let mut timeline = Timeline::new(this);
+        assert_eq!(alarms(&during(&mut timeline, 0..=290, change)), [""; 0]);
+        let cluster = during(&mut timeline, 300..=340, change);
+        let found = alarms(&cluster);
+        assert!(
+            found.len() == 1 && found[0].contains(words),
+            "{words}: {found:?}"
+        );
+        assert!(!found[0].contains("synchronous_mode=false"));
+        assert_eq!(cluster.failover.answer, FailoverAnswer::Yes);
+        assert_eq!(cluster.condition.state, ServiceState::Impaired);
+        assert!(during(&mut timeline, 350..=400, |_| ()).is_protected());
+    }
+}
+
+#[test]
+fn planned_work_other_faults_and_an_older_members_silence_raise_no_alarm() {
+    let changes: [Change; 7] = [
+        |it| it.config(r#""pause": true, "pg_witness": {"fast_failover": true}"#),
+        |it| it.set("failover", r#"{"leader": "a"}"#),
+        |it| {
+            it.set(
+                "members/c",
+                replica("").replace("running", "creating replica"),
+            )
+        },
+        |it| it.remove("members/b"),
+        |it| it.remembered = |scope| scope.sync_check = Some(SyncState::Pending.into()),
+        |it| {
+            it.remembered = |scope| (scope.key_versions, scope.early_releases) = (Some(VERSIONS), 3)
+        },
+        no_rest_api,
+    ];
+    for (row, change) in changes.into_iter().enumerate() {
+        let cluster = during(&mut Timeline::new(WITNESS), 0..=600, change);
+        assert!(
+            alarms(&cluster).is_empty() && !cluster.is_protected(),
+            "{row}"
+        );
+    }
+}
+
+#[test]
+fn switchover_stops_the_clock_without_resetting_it() {
+    let mut timeline = Timeline::new(WITNESS);
+    during(&mut timeline, 0..=200, third_server);
+    during(&mut timeline, 210..=500, |it| {
+        it.set("failover", r#"{"leader": "a"}"#)
+    });
+    assert!(alarms(&during(&mut timeline, 510..=600, third_server)).is_empty());
+    assert_eq!(alarms(&timeline.assess(610, third_server)).len(), 1);
+}
+
+#[test]
+fn witness_without_the_rest_api_reports_that_the_standby_is_armed() {
+    let cluster = during(&mut Timeline::new(WITNESS), 0..=30, |case| {
+        no_rest_api(case);
+        case.remembered = |scope| {
+            share(scope, |it| {
+                it.fast_failover = Some((ArmingState::Armed, "".into()))
+            })
+        };
+    });
+    assert!(cluster.postgresql[0].fast_failover.armed);
+}
+
+#[test]
+fn witness_learns_that_commits_do_not_wait() {
+    let cluster = Timeline::new(WITNESS).assess(0, |case| {
+        case.remembered = |scope| share(scope, |it| it.asynchronous_primary = Some("a".into()));
+    });
+    assert!(!cluster.failover.sentence.contains("in sync"));
+    assert!(
+        cluster
+            .notes
+            .iter()
+            .any(|it| it.is_about(Topic::SynchronousCommitOff))
+    );
+}

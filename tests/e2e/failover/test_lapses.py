@@ -1,0 +1,66 @@
+"""Every host reports a protection that cannot act, and the printed remedies end the alarm."""
+
+import re
+
+from framework.patroni import faults
+from framework.patroni.cluster import await_that
+from framework.patroni.early_release import Syslog, await_history, await_reason, hosts
+from framework.patroni.options import LIGHT
+from framework.patroni.scenario import scenario
+from framework.patroni.trouble import page
+from framework.patroni.witness_log import said
+
+LAPSE_S = 300
+RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True, "addons": (Syslog,)}
+
+
+def await_nagios(s, status, words, limit_s):
+    def results():
+        return [it.host.shell("pg-witness status --nagios", check=False) for it in hosts(s)]
+
+    await_that(lambda: all(it.returncode == status and words in it.stdout for it in results()), limit_s, results, every_s=5)
+
+
+def await_alarm(s, words):
+    await_nagios(s, 1, words, LAPSE_S + 120)
+    for member in hosts(s):
+        assert "Yes. Running with a problem" in member.host.shell("pg-witness status").stdout
+        assert re.search(r"^pg_witness_patroni_protections_lapsed\S* [1-4]$", page(s, "metrics", member), re.MULTILINE)
+    await_that(lambda: "protection-lapsed" in s.addon(Syslog).notifications(), 30, "the notification")
+
+
+def await_end(s):
+    await_nagios(s, 0, "PG-WITNESS OK", 120)
+    await_that(lambda: said(s.witness.log, "can act again"), 120, "the end of the lapse")
+    assert s.addon(Syslog).notifications().count("protection-lapsed") == 1
+    assert len(said(s.witness.log, "^a protection has lapsed")) == 1
+
+
+@scenario(**RECOMMENDED)
+def test_role_that_cannot_log_in_is_one_alarm(s):
+    primary = s.primary()
+    await_reason(s, "armed")
+    s.query(primary, "ALTER ROLE write_check NOLOGIN")
+    s.query(primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'write_check'")
+    await_alarm(s, "Stall failover, the sync check and the write check cannot act")
+    await_reason(s, "armed")
+    s.query(primary, "ALTER ROLE write_check LOGIN")
+    await_end(s)
+
+
+@scenario(**RECOMMENDED, ends_degraded=True)
+def test_asynchronous_commits_are_reported_on_every_host(s):
+    old, new = s.primary(), s.standby()
+    s.query(old, "ALTER SYSTEM SET synchronous_commit = off")
+    s.query(old, "SELECT pg_reload_conf()")
+    await_alarm(s, "Fast failover and stall failover cannot act")
+    status = s.witness.host.shell("pg-witness status").stdout
+    new.host.shell(re.search(r"patronictl .*pg_witness.*", status)[0])
+    await_end(s)
+
+    def pages():
+        return [" ".join(page(s, "status.txt", it).split()) for it in hosts(s)]
+
+    await_that(lambda: all("(synchronous_commit)" in it and "in sync" not in it for it in pages()), 60, pages, every_s=1)
+    with faults.PATRONI_STOPPED(s, old):
+        assert await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
