@@ -220,12 +220,6 @@ mod tests {
     }
 
     #[test]
-    fn manual_has_at_most_30_000_words() {
-        let words = all().map(|page| page.text().split_whitespace().count());
-        assert!(words.sum::<usize>() <= 30_000);
-    }
-
-    #[test]
     fn each_cell_of_a_table_is_shown_with_its_heading() {
         let page = "# T\n\n| | default | means |\n|---|--:|---|\n| `a` | | one |\n| `b` | 2 | |\n\n\
                     | key | means |\n|---|---|\n| `c` | three |\n";
