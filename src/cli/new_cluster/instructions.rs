@@ -21,6 +21,16 @@ snapshot, causes a failover, and the write check keeps an idle cluster writing W
 help stall-failover.
 ";
 
+const FAST_FAILOVER_GAIN: &str = "
+Fast failover is off. With --fast-failover, a power cut of the primary stops writes for about 5 s
+instead of 23 s. See pg-witness help fast-failover.
+";
+
+const STALL_FAILOVER_GAIN: &str = "
+Stall failover is off. With --stall-failover, a hung disk of the primary stops writes for about 13 s
+instead of until its repair. See pg-witness help stall-failover.
+";
+
 const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which interrupts all sessions. Until then, the
 standby may be unable to connect, and this server cannot be rewound after a failover";
 
@@ -45,12 +55,16 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     if let Some(server) = &cluster.existing {
         text += &existing::report::text(cluster, server);
     }
-    if cluster.fast_failover {
-        text += FAST_FAILOVER_PRICE;
-    }
-    if cluster.stall_failover {
-        text += STALL_FAILOVER_PRICE;
-    }
+    text += if cluster.fast_failover {
+        FAST_FAILOVER_PRICE
+    } else {
+        FAST_FAILOVER_GAIN
+    };
+    text += if cluster.stall_failover {
+        STALL_FAILOVER_PRICE
+    } else {
+        STALL_FAILOVER_GAIN
+    };
     text += &connections(cluster);
     if cluster.tls {
         let heading = "Each host's subdirectory needs ca.crt, server.crt and server.key. Put your own there,\n\

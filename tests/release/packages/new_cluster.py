@@ -96,8 +96,8 @@ def query(client: Machine, url: str, statement: str) -> str:
 
 
 def generate(case: Case, directory: Path) -> str:
-    """Runs the README's command, and returns its output."""
-    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*)", (ROOT / "README.md").read_text())
+    """Runs the README's command with the options of `case`, and returns its output."""
+    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*) --fast-failover --stall-failover$", (ROOT / "README.md").read_text())
     return subprocess.check_output([case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()], cwd=directory, text=True)
 
 
