@@ -10,7 +10,7 @@ use crate::config::Config;
 /// What the process needs besides its clusters, in MiB: it may receive a message of the largest size.
 const OF_PROCESS: usize = 80;
 
-/// What a cluster needs, in MiB, once openraft has used all places of its queues.
+/// The memory that one cluster may need, in MiB.
 const OF_CLUSTER: usize = 2;
 
 /// The lowest limit of a control group and those above it, in bytes, and which of them has it. None:
