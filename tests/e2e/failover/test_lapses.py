@@ -1,11 +1,22 @@
 """Every host reports a protection that cannot act, and the printed remedies end the alarm."""
 
+import itertools
 import re
+from collections import Counter
 
-from framework.patroni import faults
+from framework import clock
+from framework.patroni import faults, judgement
 from framework.patroni.cluster import await_that
-from framework.patroni.early_release import Syslog, await_history, await_reason, hosts
+from framework.patroni.early_release import (
+    Syslog,
+    await_history,
+    await_reason,
+    hosts,
+    state,
+)
+from framework.patroni.host import SCOPE
 from framework.patroni.options import LIGHT
+from framework.patroni.production import Production
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import page
 from framework.patroni.witness_log import said
@@ -64,3 +75,46 @@ def test_asynchronous_commits_are_reported_on_every_host(s):
     await_that(lambda: all("(synchronous_commit)" in it and "in sync" not in it for it in pages()), 60, pages, every_s=1)
     with faults.PATRONI_STOPPED(s, old):
         assert await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
+
+
+def pause(s):
+    s.patronictl("pause", "--wait")
+    s.endure(LAPSE_S + 30)
+    s.patronictl("resume", "--wait")
+
+
+def reboot(member):
+    member.stop()
+    member.start()
+
+
+#: A restart of pg-witness resets its timers, so those come last.
+PLANNED_WORK = [
+    lambda s: s.endure(LAPSE_S),
+    lambda s: s.switch_over(s.primary(), s.standby()),
+    lambda s: s.patronictl("restart", "--force", SCOPE, s.standby().name, limit_s=180),
+    lambda s: s.patronictl("edit-config", "--force", "-p", "work_mem=8MB"),
+    lambda s: s.patronictl("reinit", "--force", "--wait", SCOPE, s.standby().name, limit_s=300),
+    pause,
+    lambda s: s.addon(Production).begin_busy_checkpoint(s.primary(), seconds=30),
+    lambda s: reboot(s.standby()),
+    lambda s: reboot(s.witness),
+    lambda s: reboot(s.primary()),
+]
+
+
+@scenario(**RECOMMENDED, production=True, tier="benchmark")
+def test_load_and_planned_work_raise_no_alarm(s, soak_s):
+    reasons = Counter()
+    s.seen = {"operations": 0, "reasons": reasons}
+    s.batches.start()
+    for work in itertools.takewhile(lambda _: clock.now() < s.began + soak_s, itertools.cycle(PLANNED_WORK)):
+        work(s)
+        s.await_well(300)
+        s.endure(60)
+        s.seen["operations"] += 1
+        reasons[state(s, s.other(s.await_well(300))).get("reason")] += 1
+        assert not [line.text for member in hosts(s) for line in said(member.store.log, "^a protection has lapsed")]
+    s.batches.stop()
+    s.seen |= {"minutes": round((clock.now() - s.began) / 60), "batches": len(s.batches.acknowledged())}
+    assert reasons["armed"] and not judgement.lost_writes(s)
