@@ -268,6 +268,15 @@ fn is_tagged(json: &Object<'_>, tag: &str, priority: Option<i64>) -> bool {
     truth(json, &["tags", tag]).unwrap_or(priority.is_some_and(|it| it <= 0))
 }
 
+/// Returns `true` if the tags in a member key or in a response of the REST API exclude a promotion.
+pub fn has_nofailover(json: &Object<'_>) -> bool {
+    is_tagged(
+        json,
+        "nofailover",
+        integer(json, &["tags", "failover_priority"]),
+    )
+}
+
 /// Returns the host of an `api_url`.
 pub fn api_host(url: &str) -> Option<String> {
     host_and_port(&format!("postgres://{}", url.split_once("://")?.1)).0

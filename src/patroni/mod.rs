@@ -26,6 +26,8 @@ pub mod timelines;
 pub use self::cluster::{Cluster, ClusterState, KeyLife, Requested, StoreRow, clusters};
 pub use self::config::{Config, SyncMode, is_bound_by_sync, is_paused};
 pub use self::key::{Key, SYNC_RESULTS, WRITE_RESULTS, leader_path, namespace_of, scope_of, title};
-pub use self::member::{Member, MemberKey, ReportedRole, State, api_host, host_and_port};
+pub use self::member::{
+    Member, MemberKey, ReportedRole, State, api_host, has_nofailover, host_and_port,
+};
 pub use self::name::Name;
 pub use self::sync::Sync;

@@ -56,6 +56,8 @@ pub struct ServerRecord {
     pub conn_url: Option<String>,
     /// The URL of Patroni's REST API.
     pub api_url: Option<String>,
+    /// Whether a tag excludes the server from promotion.
+    pub nofailover: Option<bool>,
 }
 
 type Values<'a> = BTreeMap<Key<'a>, &'a str>;
@@ -174,6 +176,7 @@ impl ServerRecord {
             lsn: key.lsn(),
             conn_url: key.conn_url(),
             api_url: key.api_url(),
+            nofailover: Object::parse(value).as_ref().map(super::has_nofailover),
         }
     }
 }

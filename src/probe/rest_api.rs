@@ -11,6 +11,7 @@ use std::rc::Rc;
 use super::transport::Protection;
 use crate::net::http::ClientResponse;
 use crate::patroni::conn_url::{self, Host};
+use crate::patroni::has_nofailover;
 use crate::reactor::Instant;
 use crate::util::json::Object;
 use crate::util::limits::{STATUS_MEMBERS_MAX, STATUS_TEXT_MAX};
@@ -29,6 +30,10 @@ pub struct PatroniAnswer {
     pub is_primary: bool,
     /// Whether Patroni requires a watchdog that it cannot use. It then takes no leader key.
     pub watchdog_failed: bool,
+    /// Whether a tag excludes the server from promotion.
+    pub nofailover: bool,
+    /// Whether a primary without a DCS has contacted this Patroni within the last `ttl`.
+    pub is_failsafe_active: bool,
     /// Patroni's name of the server, in releases that report it.
     pub name: Option<String>,
     /// Patroni's `scope`.
@@ -168,6 +173,8 @@ pub fn answer(
         is_running,
         is_stopped: !is_running && state != "unknown",
         is_primary: is_running && matches!(text("role").as_deref(), Some("primary" | "master")),
+        nofailover: has_nofailover(&json),
+        is_failsafe_active: json.get(&["failsafe_mode_is_active"]).unwrap_or(false),
         watchdog_failed: json.get(&["watchdog_failed"]).unwrap_or(false),
         name: identity("name"),
         scope: identity("scope"),

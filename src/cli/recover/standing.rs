@@ -78,7 +78,7 @@ pub(super) struct Standing {
     /// The server's name, as it is displayed.
     pub name: String,
     pub answer: Answer,
-    /// The reasons for doubt, if the answer is unknown.
+    /// The reasons for doubt, and the obstacles to its promotion.
     pub warnings: Vec<String>,
 }
 
@@ -101,6 +101,15 @@ impl Standing {
         if matches!(answer, Answer::Unknown(_)) {
             let doubts = others.iter().map(|it| doubt(choice, &chosen, it));
             warnings.extend(doubts.flatten());
+        }
+        let recorded = || cluster.servers.get(&choice.primary)?.nofailover;
+        let reported = reports
+            .get(cluster, &choice.primary)
+            .map(|it| it.nofailover);
+        if reported.or_else(recorded) == Some(true) {
+            warnings.push(format!(
+                "Patroni does not promote {name} while it has the tag nofailover or a failover_priority of 0. After the recovery, the status prints the command that removes the tag."
+            ));
         }
         let here = local.name_in(cluster).filter(|it| *it != choice.primary);
         if let Some(here) = here.filter(|_| reports.get(cluster, &choice.primary).is_none()) {

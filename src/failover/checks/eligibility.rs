@@ -5,7 +5,7 @@
 use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
 use super::{CheckFinding, sync_check};
 use crate::failover::standbys::{Standby, Standbys};
-use crate::failover::{CheckName, Diagnosis, Raft, Scope, Server, SyncState};
+use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server, SyncState};
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::{State, SyncMode};
 use crate::util::format::{bytes, ms, setting_size};
@@ -27,7 +27,7 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
             Silence::Absent(fault) => CheckFinding::failed(NAME, name, fault),
             Silence::Unheard(obstacle) => CheckFinding::prevented(NAME, &subject, &obstacle),
         }
-    } else if let Some(fault) = local_bar(member).or_else(|| election_bar(scope, member)) {
+    } else if let Some(fault) = local_bar(scope, member).or_else(|| election_bar(scope, member)) {
         CheckFinding::failed(NAME, name, fault)
     } else if member.rest_api().is_none() {
         let subject = format!("the watchdog of {name}");
@@ -45,7 +45,7 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
 }
 
 /// Returns the obstacle in the server itself, if there is one.
-fn local_bar(member: &Server) -> Option<Diagnosis> {
+pub fn local_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
     let name = &member.name;
     let logs = format!("If this lasts, check the logs of Patroni and PostgreSQL on {name}");
     let start = format!("Start Patroni on {name}; if it is running, check its log");
@@ -56,9 +56,9 @@ fn local_bar(member: &Server) -> Option<Diagnosis> {
         ),
         State::Running | State::Streaming if member.key.nofailover => Diagnosis::new(
             "is excluded from promotion by the tag nofailover or failover_priority",
-            format!(
-                "If {name} should take over, remove the tag nofailover or raise failover_priority in its \
-                 Patroni configuration, and reload Patroni"
+            Remedy::running(
+                &format!("If {name} should take over, remove the tag. Run on {name}"),
+                scope.patronictl().allow_promotion(&name.to_string()),
             ),
         ),
         State::Running | State::Streaming => return None,

@@ -12,6 +12,7 @@ pub(super) mod commits;
 pub(super) mod eligibility;
 pub(super) mod liveness;
 pub(super) mod quorum;
+pub(super) mod rejoining;
 pub(super) mod replication;
 pub(super) mod reverted;
 pub(super) mod standby;

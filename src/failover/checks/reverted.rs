@@ -55,6 +55,11 @@ pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
     is_so() == Some(true)
 }
 
+/// Returns `true` if the standby may have commits that the primary has lost.
+pub fn may_have_only_copy(scope: &Scope, standby: &Server) -> bool {
+    scope.reverted.is_some() || is_left_behind(scope, standby)
+}
+
 /// Returns the alarm.
 pub fn note(scope: &Scope) -> Option<Note> {
     let why = diagnosis(scope)?;

@@ -28,7 +28,7 @@ pub fn namesake(server: &Server) -> Option<Diagnosis> {
 pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let (own, theirs) = server.key.timeline.zip(scope.timeline())?;
     let name = &server.name;
-    let advice = if scope.reverted.is_some() || reverted::is_left_behind(scope, server) {
+    let advice = if reverted::may_have_only_copy(scope, server) {
         format!(
             "Copy the data directory of {name}, which may have commits that the primary lacks. Then see \
              pg-witness help recovery"

@@ -1,6 +1,8 @@
 //! Runs the checks that concern a single standby, and decides which standbys are ready.
 
-use crate::failover::checks::{CheckFinding, commits, eligibility, liveness, replication};
+use crate::failover::checks::{
+    CheckFinding, commits, eligibility, liveness, rejoining, replication,
+};
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{CheckName, CheckState, Diagnosis, Raft, Scope, Server};
 
@@ -14,7 +16,12 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
             replication::replay(scope, server),
             commits::durability(scope, server),
         ];
-        conclude(findings)
+        let mut candidacy = conclude(findings);
+        // That cause explains whichever check has failed first.
+        candidacy.fault = candidacy
+            .fault
+            .map(|it| rejoining::obstacle(scope, server).unwrap_or(it));
+        candidacy
     };
     let candidacies: Vec<_> = scope.replicas().map(alone).collect();
     let standbys = Standbys::new(scope, &candidacies);

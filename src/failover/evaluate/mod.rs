@@ -15,8 +15,8 @@ mod writes;
 
 use std::time::Duration;
 
-use super::checks::{quorum, reverted, sync_check, write_check};
-use super::notes::cluster as notes;
+use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
+use super::notes::{cluster as notes, zones};
 use super::standbys::Standbys;
 use super::{
     Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Note, Raft, RefusalCause,
@@ -111,6 +111,8 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(write_check::note(assessed));
         notes.extend(sync_check::note(&assessed.scope));
         notes.extend(sync_check::advice(facts, &assessed.scope));
+        notes.extend(zones::note(&assessed.scope, &facts.member_zones));
+        notes.extend(rejoining::notes(&assessed.scope, &assessed.failover));
         notes.extend(assessed.protections.notes());
         if verdict.reason != VerdictReason::PrimaryReverted {
             notes.extend(reverted::note(&assessed.scope));

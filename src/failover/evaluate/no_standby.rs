@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::candidates::nobody;
-use crate::failover::checks::{eligibility, standby};
+use crate::failover::checks::{eligibility, rejoining, standby};
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{
     CheckName, Diagnosis, FailoverAnswer, Scope, Server, Verdict, VerdictReason,
@@ -33,7 +33,10 @@ pub(super) fn failed_over(scope: &Scope, standbys: Standbys<'_>, primary: &str) 
             && !server.stale
             && Duration::from_millis(stalled.min(since)) > scope.config.failover_time()
     };
-    if scope.replicas().any(is_broken) {
+    if scope
+        .replicas()
+        .any(|it| is_broken(it) || rejoining::obstacle(scope, it).is_some())
+    {
         return None;
     }
     let unreturned = || Diagnosis::new("has not returned", format!("Start Patroni on {former}"));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::candidates::nobody;
-use crate::failover::checks::eligibility::{is_listed, may_race};
+use crate::failover::checks::eligibility::{is_listed, local_bar, may_race};
 use crate::failover::checks::write_check;
 use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason};
@@ -104,7 +104,11 @@ impl Vacancy {
         } else {
             (", but", ", then")
         };
+        let followed = followed_without_key(scope);
         if names.is_empty() {
+            if let Some(verdict) = followed {
+                return verdict;
+            }
             let why = recovery(scope, standbys, &format!("{cause}{before}{but}"));
             let no = Verdict::no(reason, &why);
             if standbys.any(|it| it.unknown || it.is_promoted) {
@@ -120,6 +124,8 @@ impl Vacancy {
             );
             let advice = format!("Check the status on {names}");
             Verdict::unknown(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice))
+        } else if let Some(verdict) = followed {
+            verdict
         } else {
             let why = format!("{cause}, and {names} does not take over.");
             let advice = format!(
@@ -136,16 +142,46 @@ impl Vacancy {
 fn awaited_primary(scope: &Scope, cause: &str) -> Option<Verdict> {
     let name = scope.keys.awaited_primary.as_ref()?;
     let why = format!("{cause}, and recover allows only {name} to become one.");
-    let advice = format!(
-        "Start Patroni on {name}, and follow the status there. To choose another server, run patronictl failover --candidate NAME"
-    );
-    let no = Verdict::no(VerdictReason::NoPrimary, &Diagnosis::new(&why, advice));
-    let is_present = scope.members.iter().any(|it| it.name == *name && !it.stale);
-    Some(if is_present {
-        Verdict::not_now(VerdictReason::NoPrimary, &Diagnosis::without_remedy(why)).if_overdue(no)
+    let no = |why: &Diagnosis| Verdict::no(VerdictReason::NoPrimary, why);
+    let otherwise = "To choose another server, run patronictl failover --candidate NAME";
+    let Some(server) = scope
+        .members
+        .iter()
+        .find(|it| it.name == *name && !it.stale)
+    else {
+        let advice = format!("Start Patroni on {name}, and follow the status there. {otherwise}");
+        return Some(no(&Diagnosis::new(why, advice)));
+    };
+    let fault = local_bar(scope, server).map(|it| it.within(|it| format!("{why} {name} {it}.")));
+    let advice = format!("Check Patroni's log on {name}. {otherwise}");
+    let overdue = no(&fault.unwrap_or_else(|| Diagnosis::new(&why, advice)));
+    Some(if server.key.nofailover {
+        overdue
     } else {
-        no
+        Verdict::not_now(VerdictReason::NoPrimary, &Diagnosis::without_remedy(why))
+            .if_overdue(overdue)
     })
+}
+
+/// Returns the verdict if a standby shows that `failsafe_mode` keeps a primary that this host cannot
+/// reach. A forced failover would then cause split brain.
+fn followed_without_key(scope: &Scope) -> Option<Verdict> {
+    let follows = |it: &&Server| {
+        let by_rest_api = it.rest_api().map(|it| it.is_failsafe_active);
+        !it.stale
+            && !it.key.says_primary()
+            && by_rest_api.unwrap_or(it.key.replicates == Some(true))
+    };
+    let may_be_kept = scope.config.failsafe_mode && scope.primary().is_none();
+    let name = &scope.replicas().find(follows).filter(|_| may_be_kept)?.name;
+    let why = format!(
+        "No server holds the leader key, but {name} still follows a primary, which failsafe_mode may keep running."
+    );
+    let advice = "Check pg-witness on that primary, and the network to it";
+    Some(Verdict::unknown(
+        VerdictReason::FailsafePrimary,
+        &Diagnosis::new(why, advice),
+    ))
 }
 
 fn without_dcs(primary: &Server) -> Verdict {
@@ -193,10 +229,11 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
         let principal = standbys
             .principal()
             .filter(|it| former.is_none_or(|former| former.name != it.server.name));
-        let other = principal
-            .and(unready.remedy())
-            .map(|it| format!(". {}", it.advice));
-        return Diagnosis::new(cause, restart + &other.unwrap_or_default());
+        let other = principal.and(unready.remedy()).map(|it| Remedy {
+            advice: format!("{restart}. {}", it.advice),
+            action: it.action.clone(),
+        });
+        return Diagnosis::new(cause, other.unwrap_or_else(|| restart.into()));
     };
     let loss = match scope
         .keys

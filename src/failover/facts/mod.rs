@@ -12,6 +12,8 @@ mod server;
 mod sync_check;
 mod write_check;
 
+use std::collections::BTreeMap;
+
 pub use self::certificates::{StoreCertificates, StoreClient};
 pub use self::disk::DiskFault;
 pub use self::findings::{ArmingFinding, Findings};
@@ -40,6 +42,8 @@ pub struct Facts {
     pub stores: Vec<(String, StoreCertificates)>,
     /// The PostgreSQL clusters.
     pub postgresql: Vec<Scope>,
+    /// The configured zones of the servers, by name.
+    pub member_zones: BTreeMap<String, String>,
     /// Whether `probe.sync_check` is on for this member.
     pub requires_sync_check: bool,
     /// The problems that the member has found in itself and in its connections.

@@ -2,6 +2,7 @@
 
 pub(super) mod cluster;
 mod tuning;
+pub(super) mod zones;
 
 use serde::{Serialize, Serializer};
 
@@ -45,6 +46,10 @@ codes! {
         OldPatroni = "old-patroni",
         /// Commits do not wait for the synchronous standby.
         SynchronousCommitOff = "synchronous-commit-off",
+        /// Commits wait only for standbys in the primary's zone.
+        SynchronousZone = "synchronous-zone",
+        /// A standby needs a new copy of the database.
+        CannotRejoin = "cannot-rejoin",
         /// The certificate of a REST API is not verified.
         RestApiUnverified = "rest-api-unverified",
         /// A certificate expires within 30 days.

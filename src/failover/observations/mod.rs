@@ -18,6 +18,7 @@ mod raft_logs;
 mod replication;
 mod senders;
 mod settings;
+mod starts;
 mod wal;
 
 /// The duration of a probe, and the time in which PostgreSQL reloads its settings.

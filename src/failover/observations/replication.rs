@@ -28,6 +28,8 @@ pub struct Replication {
     pub at_risk: Option<AtRisk>,
     /// The time since the tag `nosync` appeared, if the standby was observed without it before.
     pub nosync_ms: Option<u64>,
+    /// The time for which its starts have kept failing.
+    pub failing_to_start_ms: Option<u64>,
     /// The lag that it has had repeatedly under the current load, in bytes.
     pub recurring_lag_bytes: u64,
 }

@@ -15,6 +15,7 @@ use super::ago;
 use super::bursts::BurstHistory;
 use super::progress::{Lead, PositionHistory, Sample};
 use super::senders::SenderHistory;
+use super::starts::FailedStarts;
 use crate::failover::{AtRisk, Receiving, Replaying, Scope, Server};
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -58,6 +59,7 @@ struct ServerHistory {
     rest_api_ahead: Lead,
     sender: SenderHistory,
     bursts: BurstHistory,
+    starts: FailedStarts,
     /// The server's state when it last did not hold the leader key.
     as_standby: FormerStandby,
 }
@@ -164,6 +166,10 @@ impl ServerHistory {
         } else {
             self.untagged = Some(source.now);
         }
+        let failing =
+            self.starts
+                .observe(&member.key.state, scope.config.failover_time(), source.now);
+        member.wal.failing_to_start_ms = failing.map(ms);
         member.wal.receiving = match member.key.lsn {
             Some(position) => self.receive(member, position, source),
             None => Receiving::Unknown("it reports no WAL position"),

@@ -80,7 +80,9 @@ fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &
         _ if state.is_observed_locally() && !is_known => return Ability::Undecided,
         S::Invalid => "Correct the setting with patronictl edit-config",
         S::SeveralClusters => "Give each cluster its own Raft group",
-        S::NotTwoServers => "Run any further replica without Patroni",
+        S::NotTwoServers => {
+            "Run any further replica without Patroni: see pg-witness help read-replicas"
+        }
         S::OldPatroni => UPGRADE_PATRONI,
         S::Asynchronous | S::NoSynchronousStandby => {
             "Turn synchronous_mode and synchronous_commit on"

@@ -38,6 +38,39 @@ impl Patronictl<'_> {
         )
     }
 
+    /// Replaces the data directory of a standby by a copy of the primary.
+    pub fn reinit(self, standby: &str) -> RemedyAction {
+        let kind = ActionKind([
+            "patronictl reinit",
+            "The standby cannot follow the primary with its present data.",
+            "The standby's data directory is deleted, with any commit that only it has.",
+        ]);
+        kind.action(&[&self.name(), standby], self.for_server("reinit", standby))
+    }
+
+    /// Removes the tags that exclude a server from promotion. The command must run on that server.
+    pub fn allow_promotion(self, server: &str) -> RemedyAction {
+        const EDIT: &str =
+            r"s/(nofailover: *)[^ ,}]+/\1false/; s/(failover_priority: *)(0|-[0-9]+)/\11/";
+        let kind = ActionKind([
+            "patronictl reload",
+            "A tag keeps a server from becoming the primary.",
+            "Patroni may promote that server, at once if there is no primary.",
+        ]);
+        let file = shell_word(self.file.unwrap_or(DEFAULT_PATRONI_FILE));
+        let reload = self.for_server("reload", server);
+        let command = format!("sed -Ei --follow-symlinks '{EDIT}' {file} && {reload}");
+        kind.action(&[&self.name(), server], command)
+    }
+
+    /// Makes each commit wait for `count` standbys.
+    pub fn set_synchronous_count(self, count: usize) -> RemedyAction {
+        let helps = "A failover must work after the failure of the primary's zone.";
+        let costs = "Each commit waits for the round trip to another zone.";
+        let setting = format!("synchronous_node_count={count}");
+        self.edit_config(&[["-s", &setting]], [helps, costs])
+    }
+
     /// Allows a standby that is not in sync to be promoted, in releases without a forced failover.
     pub fn end_synchronous_mode(self) -> RemedyAction {
         let helps = "The primary will not return soon, and no standby is in sync.";
@@ -204,6 +237,12 @@ impl Patronictl<'_> {
             self.program(),
             name.unwrap_or_default()
         )
+    }
+
+    /// These commands require the cluster's name before the server's.
+    fn for_server(self, verb: &str, server: &str) -> String {
+        let (name, server) = (shell_word(&self.name()), shell_word(server));
+        format!("{} {verb} --force -- {name} {server}", self.program())
     }
 
     fn program(self) -> String {

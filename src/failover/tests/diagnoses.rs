@@ -170,19 +170,7 @@ fn condition_distinguishes_healthy_without_redundancy_and_down() {
     fn failed_over(scope: &mut Scope) {
         lose_key(scope, 1, 23);
         (scope.previous_primary, scope.primary_since_ms) = (Some("b".into()), Some(19_000));
-        scope.failovers.push(Failover {
-            number: 2,
-            scope: "orders".into(),
-            path: "/service/orders".into(),
-            from: Some("b".into()),
-            to: "a".into(),
-            timeline: Some(3),
-            at: std::time::UNIX_EPOCH,
-            without_ms: Some(4_000),
-            cause: FailoverCause::Expired,
-            trigger: None,
-            loss: Loss::default(),
-        });
+        scope.failovers.push(failover_to_a(Some(3)));
     }
     let rows: [(Change, &str); 7] = [
         (|_| (), "Healthy."),

@@ -20,7 +20,9 @@ mod notes;
 mod progress;
 mod promises;
 mod protections;
+mod rejoining;
 mod several_scopes;
+mod third_server;
 mod tuning;
 mod what_if;
 mod write_check;
@@ -332,4 +334,20 @@ pub(crate) fn hung_promotion(case: &mut Case) {
 
 fn risks(cluster: &Assessment) -> Risks {
     super::what_if::foresee(&cluster.raft, &cluster.postgresql[0])
+}
+
+fn failover_to_a(timeline: Option<u64>) -> Failover {
+    Failover {
+        number: 2,
+        scope: "orders".into(),
+        path: "/service/orders".into(),
+        from: Some("b".into()),
+        to: "a".into(),
+        timeline,
+        at: std::time::UNIX_EPOCH,
+        without_ms: Some(4_000),
+        cause: FailoverCause::Expired,
+        trigger: None,
+        loss: Loss::default(),
+    }
 }

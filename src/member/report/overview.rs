@@ -38,6 +38,7 @@ impl Member {
             stores: self.store_certificates(),
             postgresql: self.postgresql(reports, fresh),
             notes: self.advice().into_iter().chain(self.concerns()).collect(),
+            member_zones: self.config.placement.member_zones.clone(),
             requires_sync_check,
             store_port_taken: self.store_port_remedy(),
         };

@@ -18,7 +18,7 @@ from framework.patroni.node import REST_PORT, STORE_PORT, Node
 from framework.patroni.options import OLDEST, Addon
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
-from framework.patroni.trouble import NOTICE_S, cluster, offers, page
+from framework.patroni.trouble import NOTICE_S, cluster, offers, page, paste
 from framework.process import Process
 
 AS_NOBODY = "setpriv --reuid nobody --regid nogroup --clear-groups"
@@ -330,7 +330,8 @@ def test_slots_keep_wal_up_to_their_limit(s: Cluster) -> None:
     await_that(lambda: "has already been removed" in standby.log.read_text(), 60, s.describe)
     await_that(lambda: cluster(s)["failover"]["answer"] == "no", NOTICE_S, lambda: page(s, "status.txt"), every_s=1)
     assert marker.exists()
-    s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
+    paste(s, "patronictl reinit")
+    s.await_well()
     await_yes(s)
     assert slots()[standby.name] == "reserved" and not marker.exists()
 

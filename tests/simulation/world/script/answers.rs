@@ -162,6 +162,20 @@ impl World {
                 "-s",
                 "synchronous_mode_strict=false",
             ] => ha.is_strict.set(false),
+            [
+                "sed",
+                ..,
+                "patronictl",
+                "reload",
+                "--force",
+                "--",
+                "orders",
+                name,
+            ] => {
+                let mut hosts = self.servers().map(|n| self.members[n].host());
+                let host = hosts.find(|it| ha::name(*it) == name).ok_or(command)?;
+                ha.server(host).nofailover = false;
+            }
             // The model promotes any standby that may race, so a forced failover adds nothing.
             ["patronictl", "failover", "orders", "--force", _] if self.primary().is_none() => {}
             _ => return Err(format!("it offers {command}")),
