@@ -46,6 +46,7 @@ const OPERATE: &[ManualPage] = pages![
     "monitoring",
     "notifications",
     "maintenance",
+    "read-replicas",
     "upgrading",
     "recovery",
     "troubleshooting"

@@ -28,17 +28,22 @@ def dynamic_configuration(s):
     return json.loads(dcs(s.witness, "get config"))
 
 
-def prepare_new_data_node(s, new, primary):
-    """The section of that name."""
-    def copy(path):
-        text = primary.host.path(path).read_text()
-        return text.replace(primary.name, new.name).replace(primary.machine.address, new.machine.address)
+def copy(path, new, primary):
+    text = primary.host.path(path).read_text()
+    return text.replace(primary.name, new.name).replace(primary.machine.address, new.machine.address)
 
-    patroni = yaml.safe_load(copy(PATRONI_CONFIG))
+
+def copy_patronis_file(new, primary):
+    patroni = yaml.safe_load(copy(PATRONI_CONFIG, new, primary))
     del patroni["bootstrap"]
     new.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
+
+
+def prepare_new_data_node(s, new, primary):
+    """The section of that name."""
+    copy_patronis_file(new, primary)
     if new.store:
-        new.host.install(WITNESS_CONFIG, copy(WITNESS_CONFIG), new.account)
+        new.host.install(WITNESS_CONFIG, copy(WITNESS_CONFIG, new, primary), new.account)
     for member in s.members.values():
         partners = [other.raft_address for other in s.members.values() if other is not member]
         program = member.store

@@ -1,0 +1,128 @@
+"""A third server: the manual's read replicas, executed from its own lines, and the note about zones."""
+
+import json
+
+import pytest
+from framework import clock, paths
+from framework.patroni import faults, stalls
+from framework.patroni.cluster import await_that
+from framework.patroni.early_release import await_reason, releases
+from framework.patroni.host import SCOPE
+from framework.patroni.options import LIGHT
+from framework.patroni.runbook import CommandFailed, Runbook, blocks
+from framework.patroni.scenario import scenario
+from framework.patroni.trial import await_yes
+from framework.patroni.trouble import cluster, page, paste
+
+from .test_lapses import RECOMMENDED, await_alarm
+from .test_runbooks import NEW_ADDRESS, copy_patronis_file
+
+
+class Replica:
+    """A third host, which the cluster's own checks do not know."""
+
+    def __init__(self, s):
+        self.s, self.node = s, s.add_server("pg3", 14)
+        del s.nodes["pg3"]
+        # Debian's tools must not find or leave anything on the machine that runs the test.
+        self.node.host.shell("rm -rf /etc/postgresql/*; mount -t tmpfs tmpfs /var/log")
+        self.hosts = {"pg1": s.primary(), "pg2": s.standby(), "pg3": self.node}
+
+    def book(self, heading, file="read-replicas.md"):
+        words = {NEW_ADDRESS: self.node.machine.address, "VERSION": str(paths.POSTGRES_MAJOR), "REPLICA_PASSWORD": "5f3a" * 12}
+        return Runbook(self.s, file, heading, self.hosts, words)
+
+    def sql(self, query, check=True):
+        return self.node.host.shell(f'runuser -l postgres -c "psql -Atc \'{query}\' {self.s.database}"', check).stdout.strip()
+
+    def await_current(self):
+        self.s.application.await_writes(1)
+        last = self.s.application.acknowledged()[-1]
+        await_that(lambda: f"{last.client}|{last.id}" in self.sql("SELECT client, id FROM writes", check=False).split(), 150,
+                   "the replica to have the last commit", every_s=2)
+
+    def copy_again(self):
+        lines = blocks("read-replicas.md", "A replica without Patroni")[-1].lines
+        return self.node.host.shell("\n".join(lines).replace("VERSION", str(paths.POSTGRES_MAJOR)), check=False).returncode == 0
+
+    def start_with_patroni(self):
+        self.book("Adding a data node", "maintenance.md").run(through=2)
+        book = self.book("A replica with Patroni")
+        book.run(through=2)
+        await_yes(self.s)
+        copy_patronis_file(self.node, self.s.primary())
+        book.run()
+        self.await_current()
+
+    def lose_main_site(self, heading):
+        self.await_current()
+        for member in self.s.members.values():
+            member.crash()
+        self.book(heading).run()
+        self.sql("CREATE TABLE after_the_disaster ()")
+
+
+@scenario(**RECOMMENDED, ends_degraded=True)
+def test_replica_without_patroni(s):
+    old, replica = s.primary(), Replica(s)
+    replica.book("A replica without Patroni").run()
+    replica.await_current()
+    await_reason(s, "armed")
+    stalls.await_reason(s, "armed")
+    began = clock.now()
+    with faults.POWER_CUT(s, old):
+        new = s.await_failover(old, limit_s=12)
+        replica.await_current()
+        s.seen = {"follows_s": round(clock.now() - began)}
+    assert releases(s, began)
+
+    # Only the replica receives the last WAL of this primary.
+    s.await_well()
+    await_reason(s, "armed")
+    with new.machine.partitioned([old.machine, s.witness.machine, s.outside], "drop"):
+        s.await_promotion(old)
+    await_that(lambda: replica.node.host.shell("grep -r 'forked off' /var/log", check=False).stdout, 150, s.describe, every_s=2)
+    await_that(replica.copy_again, 60, s.describe, every_s=2)
+    s.await_well()
+
+    wrong_host = replica.book("Promoting it")
+    wrong_host.hosts["pg3"] = s.standby()
+    with pytest.raises(CommandFailed, match="does not exist"):
+        wrong_host.run()
+    replica.lose_main_site("Promoting it")
+    assert not replica.copy_again()
+    replica.sql("TABLE after_the_disaster")
+    replica.sql("DROP ROLE write_check")
+    replica.node.host.shell(f"cd /var/lib && pg-witness new-cluster next pg3={replica.node.machine.address} pg4=10.0.5.1 witness=10.0.6.1 --existing")
+
+
+@scenario(**RECOMMENDED, ends_degraded=True)
+def test_replica_with_patroni(s):
+    old, replica = s.primary(), Replica(s)
+    replica.start_with_patroni()
+    assert len(s.member_set(s.witness)) == 3
+    await_alarm(s, "it needs exactly two servers")
+    with faults.UNPLUGGED(s, replica.node):
+        old.crash()
+        s.await_failover(old)
+    replica.lose_main_site("Promoting it without a DCS")
+
+
+@scenario(**LIGHT, ends_degraded=True)
+def test_commits_that_stay_in_one_zone(s):
+    replica = Replica(s)
+    replica.start_with_patroni()
+    for node in replica.hosts.values():
+        node.edit(tags={"zone": "west" if node is replica.node else "east"})
+    s.patronictl("reload", "--force", SCOPE)
+
+    def are_noted():
+        return {"synchronous-zone" in json.dumps(cluster(s, it)["notes"]) for it in s.members.values()}
+
+    await_that(lambda: are_noted() == {True}, 60, lambda: page(s, "status.txt"), every_s=1)
+    paste(s, "patronictl edit-config")
+    await_that(lambda: are_noted() == {False}, 60, lambda: page(s, "status.txt"), every_s=1)
+    for node in s.nodes.values():
+        node.patroni.kill()
+        node.postgres.kill()
+    await_that(lambda: replica.sql("SELECT pg_is_in_recovery()") == "f", 90, s.describe, every_s=2)
