@@ -41,6 +41,7 @@ mod warnings;
 
 pub use appliance::addressing::Addressing;
 pub use appliance::card::{BOOT, CONFIG_DIRECTORY};
+pub use appliance::mistakes::CardMistake;
 pub use appliance::update::UpdateConfig;
 pub use appliance::wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};
 pub use appliance::{ApplianceConfig, Ntp};

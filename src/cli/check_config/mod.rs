@@ -9,8 +9,8 @@ use super::commands;
 use super::output::print;
 use crate::appliance::host;
 use crate::config::{
-    self, Channel, ClusterConfig, Config, ConfigError, ConfigSource, Env, HttpConfig, NotifyConfig,
-    NotifyTarget, PlacementConfig, ProbeConfig, VotePolicy, etcd_leftovers, shown,
+    self, CardMistake, Channel, ClusterConfig, Config, ConfigError, ConfigSource, Env, HttpConfig,
+    NotifyConfig, NotifyTarget, PlacementConfig, ProbeConfig, VotePolicy, etcd_leftovers, shown,
 };
 use crate::failover::Concern;
 use crate::net::tls::{CertificateCheck, TlsClient, TlsServerFiles};
@@ -46,11 +46,13 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     })
 }
 
-/// Prints the report and the state of the certificate files, and then tests online if that is wanted.
+/// Prints the report, an appliance's mistakes and the state of the certificate files, and then tests online if that is wanted.
 pub fn main(config: &Config, is_online: bool) -> ExitCode {
-    let files = tls::files(config);
-    let mut is_good = files.iter().all(|it| it.is_good);
-    let lines: String = files.iter().map(check::CheckResult::line).collect();
+    let mistakes = CardMistake::all(config).into_iter();
+    let mistakes = mistakes.map(|it| check::CheckResult::bad(it.to_string()));
+    let results = Vec::from_iter(mistakes.chain(tls::files(config)));
+    let mut is_good = results.iter().all(|it| it.is_good);
+    let lines: String = results.iter().map(check::CheckResult::line).collect();
     let end = if is_good { "\nok\n" } else { "" };
     let gap = if lines.is_empty() { "" } else { "\n" };
     print(&format!("{}{gap}{lines}{end}", report(config)));

@@ -16,6 +16,7 @@ use crate::util::limits::{HOST_BYTES_MAX, SERVERS_MAX};
 
 pub(super) mod addressing;
 pub(super) mod card;
+pub(super) mod mistakes;
 pub(super) mod salvage;
 pub(super) mod update;
 pub(super) mod wireguard;

@@ -14,6 +14,9 @@ const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
 /// The quotation marks with which word processors replace `"`.
 pub(in crate::config) const CURLY_QUOTES: [char; 3] = ['“', '”', '„'];
 
+const ZERO_WIDTH_SPACES: [char; 3] = ['\u{200b}', '\u{2060}', '\u{feff}'];
+
+const INVISIBLE: &str = "not JSON: an invisible character, such as a no-break space from a web page; replace it by an ordinary space";
 const CURLY_QUOTE: &str =
     "not JSON: a curly quote; write \" instead, and turn off the editor's smart quotes";
 const NO_VALUE: &str = "not JSON: the file ends where a value is expected";
@@ -174,7 +177,7 @@ impl<'a> JsonText<'a> {
         }
     }
 
-    /// Skips white space, and refuses a comment or a curly quote.
+    /// Skips white space, and refuses a comment, a curly quote or an invisible character.
     fn trim(&mut self) -> Result<(), ConfigError> {
         self.rest = self.rest.trim_start_matches(BLANKS);
         if ["#", "//", "/*"].iter().any(|it| self.rest.starts_with(it)) {
@@ -182,6 +185,12 @@ impl<'a> JsonText<'a> {
         }
         if self.rest.starts_with(CURLY_QUOTES) {
             return Err(self.refuse(CURLY_QUOTE));
+        }
+        if self
+            .rest
+            .starts_with(|it: char| it.is_whitespace() || ZERO_WIDTH_SPACES.contains(&it))
+        {
+            return Err(self.refuse(INVISIBLE));
         }
         Ok(())
     }
