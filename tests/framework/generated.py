@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import tempfile
 import textwrap
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -40,6 +41,22 @@ def follow_first_steps(output: str, directory: Path) -> list[list[str]]:
     blocks = [textwrap.dedent(block).splitlines() for block in re.findall(r"\n\n((?:    \S.*\n)+)", output)]
     subprocess.run(["sh", "-ec", "\n".join(blocks[0])], cwd=directory, check=True, capture_output=True)
     return blocks
+
+
+def shell(script: str, directory: Path) -> subprocess.CompletedProcess[str]:
+    """Runs commands in `directory`, with pg-witness on the PATH."""
+    with tempfile.TemporaryDirectory() as programs:
+        Path(programs, "pg-witness").symlink_to(os.path.abspath(pg_witness()))
+        return subprocess.run(["sh", "-ec", script], cwd=directory, env={"PATH": f"{programs}:/usr/bin:/bin"},
+                              capture_output=True, text=True, check=False)
+
+
+def prepare_card(command: str, directory: Path, image: Path, card: Path) -> None:
+    """Runs the printed `command` of an appliance with `image` as the download, and writes its result to `card`."""
+    shutil.copyfile(image, directory / command.split()[-1])
+    done = shell(command, directory)
+    assert done.returncode == 0, done
+    shutil.move(done.stdout.partition(" is ready")[0], card)
 
 
 class Host:

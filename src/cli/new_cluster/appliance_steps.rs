@@ -2,12 +2,12 @@
 
 use super::args::{NewCluster, NewHost};
 use super::platform::StaticAddress;
+use super::script;
 use super::text::block;
 use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
-use crate::config::Commands;
 
-/// The recommended appliance image, once it is unpacked.
-const IMAGE: &str = "pg-witness-pi-lts.img";
+/// The recommended appliance image.
+pub(super) const IMAGE: &str = "pg-witness-pi-lts.img.xz";
 
 /// Returns the steps from the generated directory to a running appliance.
 pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> String {
@@ -25,22 +25,25 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
          release's minisign.pub to the list appliance.update_keys in {directory}/pg-witness.json.\n\
          This is optional, and downloads nothing; see pg-witness help appliance-updates.\n"
     );
-    let heading = format!(
-        "For {name} ({address}), run these commands here as root. They erase the SD card /dev/sdX; unmount it first.\n\
-         The image is for a Raspberry Pi 4 (recommended) or 3; pg-witness help appliance lists the others"
-    );
-    let commands = [
-        Commands::check_for_an_appliance(&format!("{directory}/pg-witness.json")),
-        format!("xz -dkf {IMAGE}.xz && dd if={IMAGE} of=/dev/sdX bs=4M conv=fsync"),
-        format!(
-            "udevadm settle && mount -L PGWITNESS /mnt && cp {directory}/* /mnt/ && umount /mnt"
-        ),
-    ];
-    text += &block(&heading, &commands);
-    text += "\nInsert the card, connect the network cable, and power on.\n";
     if network.is_none() {
-        text += "Reserve the address in your DHCP server; the appliance's console shows its MAC address.\n";
+        text += &format!(
+            "\nThe appliance uses DHCP. After its first boot, reserve {address} for the MAC address that your\n\
+             router lists, and restart it. With --static-address, one boot is enough.\n"
+        );
     }
+    let heading = format!(
+        "For {name} ({address}), download the image for a Raspberry Pi 4 or 3; pg-witness help appliance says\n\
+         from where, and lists the others. Then prepare a copy of it here"
+    );
+    text += &block(
+        &heading,
+        &[format!("sh {directory}/{} {IMAGE}", script::NAME)],
+    );
+    text += &format!(
+        "\nWrite {directory}.img to an SD card, on any computer. In Raspberry Pi Imager, choose \"Use custom\".\n\
+         On Linux, this erases the card /dev/sdX: dd if={directory}.img of=/dev/sdX bs=4M conv=fsync\n\
+         Insert the card, connect the network cable, and power on.\n"
+    );
     if cluster.tls {
         text += "The appliance needs an NTP server to verify certificates.\n";
     }

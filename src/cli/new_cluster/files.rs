@@ -27,8 +27,8 @@ pub(super) fn all(
         if cluster.tls {
             add("token", format!("{}\n", *secrets.status_token));
         }
-        if let Some(script) = script::text(cluster, host) {
-            add(script::NAME, script);
+        add(script::NAME, script::text(cluster, host));
+        if cluster.is_server(host) || !matches!(cluster.platform, Platform::Appliance(_)) {
             add("functions.sh", script::FUNCTIONS.into());
         }
         if let Some(server) = cluster

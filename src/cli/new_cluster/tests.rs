@@ -121,7 +121,7 @@ fn printed_commands_and_scripts_are_valid_shell_on_every_os() {
         for script in cluster
             .hosts()
             .into_iter()
-            .filter_map(|it| script::text(&cluster, it))
+            .map(|it| script::text(&cluster, it))
         {
             assert_valid_shell(&script);
         }
@@ -134,8 +134,11 @@ fn platform_changes_the_steps_and_no_configuration() {
         let of = |more| ordered(&format!("{ORDERS} {options} {more}")).unwrap();
         assert_eq!(of("--witness package"), of(""));
         for (option, step) in [
-            ("--witness appliance", "cp orders/witness/* "),
-            ("--witness appliance", "xz -dkf pg-witness-pi-lts.img.xz "),
+            (
+                "--witness appliance",
+                "sh orders/witness/install.sh pg-witness-pi-lts.img.xz",
+            ),
+            ("--witness appliance", "dd if=orders/witness.img "),
             ("--witness appliance", "appliance.update_keys in orders/"),
             ("--witness container", "with Docker"),
         ] {

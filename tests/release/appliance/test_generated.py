@@ -1,12 +1,9 @@
 """The witness's directory from `new-cluster`, copied to the card without an edit."""
 
-import os
 import re
-import subprocess
 
 import pytest
 from framework import generated
-from framework.paths import pg_witness
 from framework.process import await_that
 
 from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, on
@@ -29,10 +26,8 @@ def behind_a_router(wired):
 @on("virt", cluster="wired")
 def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_path):
     witness, (machines, addresses) = wired.witness, behind_a_router(wired)
-    *_, (check, _flash, copy), _status = generated.generate(tmp_path, *STATIC)
-    subprocess.run(check.replace(" pg-witness ", f" {os.path.abspath(pg_witness())} "), shell=True, cwd=tmp_path, check=True)
-    for file in tmp_path.glob(re.search(r"cp (\S+)", copy)[1]):
-        insert(witness.image, file.name, file.read_text())
+    *_, (command,), _status = generated.generate(tmp_path, *STATIC)
+    generated.prepare_card(command, tmp_path, witness.image, witness.image)
 
     with generated.servers(machines, tmp_path, addresses) as (pg1, pg2):
         witness.start()

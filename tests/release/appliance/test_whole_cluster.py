@@ -1,10 +1,9 @@
 """The appliance as the witness of two real Patroni nodes, set up by the steps that `new-cluster` prints."""
 
 import json
-import re
-import shutil
 
 import pytest
+from framework import generated
 from framework.patroni import advice
 from framework.patroni.cluster import Cluster
 from framework.patroni.named import (
@@ -18,7 +17,7 @@ from framework.patroni.trouble import page
 from framework.patroni.witness_machine import WitnessMachine
 from framework.process import await_that
 
-from release.appliance.guest import BOOT_LIMIT_S, Wire, insert, virt
+from release.appliance.guest import BOOT_LIMIT_S, Wire, virt
 from release.appliance.test_remote import assert_refused, renew_certificate
 
 pytestmark = pytest.mark.timeout(3600)
@@ -45,12 +44,9 @@ class WithAppliance(HostNames):
 
     def flash(self, image):
         s = self.cluster
-        check, _flash, copy = self.steps_of_witness
+        (command,) = self.steps_of_witness
         (s.generated / "witness/hosts").write_text(self.hosts_file())
-        s.outside.run("env", "-C", s.folder, "PATH=/usr/local/bin:/usr/bin", "sh", "-c", check, capture_output=True)
-        shutil.copyfile(image, s.witness.image)
-        for file in s.folder.glob(re.search(r"cp (\S+)", copy)[1]):
-            insert(s.witness.image, file.name, file.read_text())
+        generated.prepare_card(command, s.folder, image, s.witness.image)
 
 
 def test_failovers_and_remote_changes(card):
@@ -77,7 +73,8 @@ def test_failovers_and_remote_changes(card):
 
         standby, _ = advice.recover_from_the_witness(s)
         await_that(lambda: "appliance reset" in page(s, "status.json"), BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
-        assert pg_witness(s, "appliance", "reset", "witness").returncode == 0
+        done = pg_witness(s, "appliance", "reset", "witness")
+        assert done.returncode == 0 and "warning" not in done.stderr, done
         await_that(s.witness.votes, BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
         standby.start()
         s.await_well(BOOT_LIMIT_S)

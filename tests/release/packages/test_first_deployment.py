@@ -11,8 +11,9 @@ from framework import clock
 from framework.network import Network
 from framework.paths import ROOT
 from framework.process import Process, await_that
+from kit.card import compress
 
-from release.appliance.guest import BOOT_LIMIT_S, insert, virt
+from release.appliance.guest import BOOT_LIMIT_S, virt
 from release.packages.deployment import APPLICATION_HOST, Deployment
 from release.packages.new_cluster import HOSTS, Case, fresh_hosts, wait
 from release.packages.test_distant_witness import (
@@ -91,16 +92,15 @@ def test_existing_server_with_an_appliance_behind_nat_survives_a_power_cut(sites
     pg1.type("apt install ./pg-witness_*.deb")
     (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
     output = pg1.type(f"{command.replace(THIRD, TUNNEL_ADDRESS)} --witness appliance --fast-failover --stall-failover")
-    _watchdog, (on_pg2,), (check, _flash, _copy), (on_pg1,), (restart,), _status = commands(output)
+    _watchdog, (on_pg2,), (prepare,), (on_pg1,), (restart,), _status = commands(output)
 
     keys = create_keys(d.servers)
     pg1.engine("cp", "pg1:/root/orders", d.folder)
     add_tunnel(d.folder / "orders/witness/pg-witness.json", keys)
     pg1.put(d.folder / "orders/witness/pg-witness.json", "/root/orders/witness/")
-    pg1.type(check)
-    shutil.copyfile(card("pi-lts"), appliance.card)
-    for file in (d.folder / "orders/witness").iterdir():
-        insert(appliance.card, file.name, file.read_text())
+    pg1.put(compress(shutil.copyfile(card("pi-lts"), d.folder / "pg-witness-pi-lts.img")), "/root/")
+    pg1.fetch(prepare)
+    pg1.engine("cp", "pg1:/root/orders/witness.img", appliance.card)
     appliance.power_on()
     keys["WITNESS_PUBLIC_KEY"] = appliance.await_console(r"public key of this board is (\S{44})")[1]
     for number, server in enumerate(d.servers, 1):

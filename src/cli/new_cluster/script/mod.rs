@@ -1,6 +1,7 @@
 //! The install script of each host. Pure. A script checks before it changes anything, stops at the
 //! first error, can be run again, and never deletes data or replaces a configuration.
 
+use super::appliance_steps::IMAGE;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
@@ -12,7 +13,7 @@ mod server;
 
 pub(super) const NAME: &str = "install.sh";
 
-/// The shell functions that every script reads.
+/// The shell functions that the scripts read, except that of an appliance.
 pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
 
 /// The user of the container image.
@@ -24,13 +25,13 @@ const CERTIFICATES: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
 /// A comment and its commands.
 struct Step(&'static str, Vec<String>);
 
-/// Returns `None` for an appliance, which has no shell.
-pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> Option<String> {
+/// Returns the script of `host`. That of an appliance runs on another host, and prepares its image.
+pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
     let steps = match cluster.platform {
         _ if cluster.is_server(host) => server::steps(cluster, host),
         Platform::Package => package_witness(cluster),
         Platform::Container => container_witness(cluster),
-        Platform::Appliance(_) => return None,
+        Platform::Appliance(_) => return appliance(),
     };
     let (name, scope) = (&host.name, &cluster.name);
     let mut text = format!(
@@ -45,11 +46,14 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> Option<String> {
         text += &format!("\n# {comment}\n{}\n", commands.join("\n"));
     }
     let status = Commands::status_of_the_package();
-    Some(
-        text + &format!(
-            "\necho '{name} is installed. When all hosts are, run on a server: {status}'\n"
-        ),
-    )
+    text + &format!("\necho '{name} is installed. When all hosts are, run on a server: {status}'\n")
+}
+
+fn appliance() -> String {
+    let check = Commands::check_for_an_appliance(r#""$directory/pg-witness.json""#);
+    include_str!("appliance.sh.in")
+        .replace("@IMAGE@", IMAGE)
+        .replace("@CHECK@", &check)
 }
 
 fn package_witness(cluster: &NewCluster) -> Vec<Step> {

@@ -8,7 +8,7 @@ use crate::cli::new_cluster::write;
 /// their output.
 fn run_script(words: &str, word: &str, prelude: &str) -> String {
     let cluster = ordered(words).unwrap();
-    let text = text(&cluster, &cluster.servers[0]).unwrap();
+    let text = text(&cluster, &cluster.servers[0]);
     let commands = Vec::from_iter(text.lines().filter(|it| it.contains(word))).join("\n");
     let mut shell = std::process::Command::new("sh");
     let output = shell
