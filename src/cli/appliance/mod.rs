@@ -147,7 +147,7 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
         Action::Adopt => exchange.send(&port, Operation::Adopt(name)).await,
         _ => {
             let receipt = exchange.send(&port, Operation::Reset(name)).await?;
-            if let Some(harm) = harm_of_reset(&status) {
+            if let Some(harm) = harm_of_reset(&status, &port).await {
                 complain(&format_args!(
                     "warning: {harm}. An appliance cannot undo a reset. Start the other members, or run pg-witness recover on the server that is to be the primary; with raft:, see pg-witness help recovery"
                 ));
@@ -158,16 +158,30 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
 }
 
 /// Returns the harm of resetting the member that has reported `status`, if there is any.
-fn harm_of_reset(status: &StatusReply) -> Option<&'static str> {
+async fn harm_of_reset(status: &StatusReply, port: &Port) -> Option<&'static str> {
     if is_needed_for_quorum(status) {
         return Some(
             "the Raft group has no quorum without this appliance, so Patroni may demote the primary",
         );
     }
     let is_alone = status.partners.iter().all(|it| !it.connected);
-    (status.has_vote && is_alone).then_some(
+    (status.has_vote && is_alone && !has_other_voter(status, port).await).then_some(
         "this may have been the last copy of the Raft state, because the appliance reaches no other member",
     )
+}
+
+/// After `recover`, a server has a state although it does not connect to the appliance.
+async fn has_other_voter(status: &StatusReply, port: &Port) -> bool {
+    for partner in &status.partners {
+        let other = Port {
+            address: partner.address.clone(),
+            keys: port.keys.clone(),
+        };
+        if other.status().await.is_ok_and(|it| it.has_vote) {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns `true` if the group has a quorum with this voter, but none without it.
