@@ -3,6 +3,7 @@
 //! and `http` shows them. Files, because PID 1 and the witness are two processes and
 //! the witness may be restarted.
 //!
+//! * `age`: notes an old OS image;
 //! * [`start`]: why the board has started;
 //! * [`wear`]: what was written to its card.
 
@@ -10,9 +11,11 @@ use std::io::{self, Read as _};
 use std::path::Path;
 use std::time::{Duration, UNIX_EPOCH};
 
+use crate::reactor;
 use crate::util::limits::{BOARD_EVENTS_MAX, EVENT_CHARS_MAX, NOTE_CHARS_MAX, NOTES_MAX};
 use crate::util::logging::ring::KeptEvent;
 
+mod age;
 pub mod start;
 pub mod wear;
 
@@ -22,6 +25,10 @@ pub const NOTES: &str = "/run/appliance/notes";
 /// PID 1's last events, one per line: `NUMBER MILLISECONDS TIMES LEVEL TEXT`, with the
 /// time since the epoch. The file exists only on a card.
 pub const EVENTS: &str = "/run/appliance/events";
+
+/// Begins the notification in which the witness tells PID 1 why it does not vote. An older PID 1
+/// ignores it.
+pub const OBSTACLE: &str = "PG_WITNESS_OBSTACLE=";
 
 /// Longest line of [`EVENTS`] without its text, in bytes: three numbers and a level.
 const EVENT_HEAD_BYTES: usize = 80;
@@ -108,9 +115,18 @@ pub fn factory_reset() -> String {
     )
 }
 
-/// PID 1's current notes; empty if there is no such file or no problem.
+/// Returns PID 1's current notes, and one about an old OS image. Any other host has none.
 pub fn notes() -> Vec<String> {
-    read_notes(Path::new(NOTES))
+    let mut notes = read_notes(Path::new(NOTES));
+    if is_board() {
+        let kernel = rustix::system::uname();
+        notes.extend(age::note(
+            &kernel.version().to_string_lossy(),
+            &notes,
+            reactor::wall_clock(),
+        ));
+    }
+    notes
 }
 
 /// PID 1's last events, oldest first; empty if there is no such file.
