@@ -94,6 +94,15 @@ impl RunningClusters {
         states.min().unwrap_or(VoteState::Stuck(None))
     }
 
+    /// Returns the cause and the remedy of that state, unless the witness does what it should.
+    pub fn main_obstacle(&self) -> Option<String> {
+        let worst = self
+            .members()
+            .into_iter()
+            .min_by_key(|it| it.vote_state())?;
+        (worst.vote_state() < VoteState::Following).then(|| worst.main_obstacle())?
+    }
+
     /// Starts every cluster. One that cannot start does not hold up the others.
     ///
     /// # Errors

@@ -151,6 +151,7 @@ async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> V
     let pause = asked.clamp(WATCH_PAUSE_MIN, limits::ENGINE_CHECK_PERIOD);
     let mut stopped = Duration::ZERO;
     let mut told = None;
+    let is_board = host::is_board();
     loop {
         let stalled = clusters.progress.stalled();
         if stalled.is_empty() {
@@ -162,6 +163,9 @@ async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> V
                 }
                 state
             });
+            if is_board && let Some(obstacle) = clusters.main_obstacle() {
+                notify.send(&format!("{}{obstacle}", host::OBSTACLE));
+            }
         } else {
             if stopped.is_zero() {
                 log::error!("{}", no_progress(&stalled));

@@ -24,6 +24,11 @@ impl Driver {
         self.ask(Member::vote_state)
     }
 
+    /// Returns the first problem to solve, with its remedy, unless this member votes and has a leader.
+    pub fn main_obstacle(&self) -> Option<String> {
+        self.ask(Member::main_obstacle)
+    }
+
     /// On an appliance, logs the problems that prevent voting, with their remedies, so that they
     /// appear on the console.
     pub fn show_problems(&self) {

@@ -13,7 +13,7 @@ use super::power::EndRequest;
 use super::remote::Remote;
 use super::update::Updates;
 use super::{CHECK_PERIOD, FILE, Machine, mounts, page, wireguard};
-use crate::setup_lints;
+use crate::setup_lints::{self, CardLints};
 
 /// How long a board may take to detect its card. Then it sets up a network without its
 /// configuration, for the page, and has to restart once the card is there: with a slower disk again
@@ -85,8 +85,8 @@ impl Machine {
 
     fn start_services(&mut self, config: &Config) {
         logging::set_level(config.log.level);
-        let self_addrs = setup_lints::self_addrs(&config.clusters);
-        self.services.expect(self_addrs);
+        self.lints = CardLints::of(config);
+        self.services.expect(self.lints.self_addrs.clone());
         self.services
             .start(config.appliance.clone().unwrap_or_default());
         if let Some(http) = &config.http {

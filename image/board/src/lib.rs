@@ -92,8 +92,9 @@ use oops::OopsRestart;
 use page::Page;
 use power::{EndRequest, Power};
 use remote::Remote;
-use report::Report;
+use report::ReportSchedule;
 use services::Services;
+use setup_lints::CardLints;
 use system::BootedSystem;
 use update::Updates;
 use watchdog::{FeedPolicy, Watchdog};
@@ -153,7 +154,8 @@ struct Machine {
     /// The settings of `page`. They are the defaults until a valid configuration is read.
     page_config: HttpConfig,
     display: Display,
-    report: Report,
+    report: ReportSchedule,
+    lints: CardLints,
     power: Power,
     drivers: Drivers,
     buttons: bool,
@@ -198,7 +200,8 @@ impl Machine {
             page: None,
             page_config: config::appliance::page(),
             display: Display::default(),
-            report: Report::default(),
+            report: ReportSchedule::default(),
+            lints: CardLints::default(),
             power,
             drivers: Drivers::default(),
             buttons: false,
@@ -239,7 +242,7 @@ impl Machine {
         self.feed(now);
         let state = BoardState::new(self.witness.state(), &self.notes);
         self.display.show(state);
-        self.report.update(state, now - self.started, &self.notes);
+        self.update_report(state, now - self.started);
         self.events.renew();
         let pause = match self.stage {
             Stage::Running => TICK.min(self.next_check.saturating_duration_since(now)),
@@ -364,9 +367,18 @@ impl Machine {
             self.next_check = now + TICK / 20;
             return;
         }
+        self.start_witness(now);
+    }
+
+    fn start_witness(&mut self, now: Instant) {
+        let lost = self.mounted.as_ref().is_some_and(Mounted::has_lost_state);
+        let own = self.services.ipv4().map(|it| it.address);
+        if let Some(mistake) = self.lints.impersonation(own).filter(|_| !lost) {
+            self.notes.say(Topic::Witness, mistake.to_string());
+            return self.show_page();
+        }
         // The witness needs the page's port.
         self.page = None;
-        let lost = self.mounted.as_ref().is_some_and(Mounted::has_lost_state);
         if let Err(error) = self.witness.start(&self.config_file, lost, now) {
             self.notes.say(Topic::Witness, notes::no_witness(&error));
             self.show_page();

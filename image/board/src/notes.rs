@@ -67,7 +67,7 @@ pub const NO_DATA: &str = "The data partition cannot be used, so the witness is 
 pub const RECREATED: &str = "The data partition was damaged and has been recreated";
 
 /// No network interface was found.
-pub const NO_INTERFACE: &str = "Waiting for a network interface.";
+pub const NO_INTERFACE: &str = "Waiting for a network interface. Connect a supported Ethernet adapter; Wi-Fi is not supported.";
 
 /// No carrier.
 pub const NO_LINK: &str = "No link on the network interface: check the cable and the switch.";
@@ -87,7 +87,10 @@ pub const NO_WATCHDOG: &str =
 
 /// Returns the note for an interface without a DHCP lease.
 pub fn no_lease(mac: Mac) -> String {
-    format!("{NO_LEASE} The MAC address is {}.", hardware_address(mac))
+    let mac = hardware_address(mac);
+    format!(
+        "{NO_LEASE} The MAC address is {mac}. Check the DHCP server, or set \"address\" and \"gateway\" in the section \"appliance\" of pg-witness.json."
+    )
 }
 
 /// The note for an invalid configuration.
@@ -173,7 +176,7 @@ fn listed(disks: &[ImagedDisk]) -> String {
 /// The note for a recreated data partition.
 pub fn recreated(count: u32) -> String {
     format!(
-        "{RECREATED} (times so far: {count}). The witness lost its state and votes again once it has caught up with a leader. Replace the card when you can."
+        "{RECREATED} (times so far: {count}). The witness lost its state and votes again once it has caught up with a leader. Unless you have formatted that partition, as Windows offers to do, replace the card soon."
     )
 }
 
@@ -224,9 +227,13 @@ impl Notes {
         self.lock().contains_key(&topic)
     }
 
-    /// Returns the current notes in the order of their topics.
-    pub fn sentences(&self) -> Vec<String> {
-        in_order(&self.lock())
+    /// Returns the current notes with their topics, in any order.
+    pub fn all(&self) -> Vec<(Topic, String)> {
+        let notes = self.lock();
+        notes
+            .iter()
+            .map(|(topic, it)| (*topic, it.clone()))
+            .collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, NotesByTopic> {

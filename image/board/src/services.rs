@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use pg_witness::config::{ApplianceConfig, shown};
 
 use super::background::spawn;
-use super::network::{self, KnownNetwork};
+use super::network::{self, KnownNetwork, WantedAddress};
 use super::notes::Notes;
 use super::{clock, mdns};
 
@@ -46,6 +46,11 @@ impl Services {
     pub fn expect(&self, self_addrs: Vec<Ipv4Addr>) {
         // The configuration is taken once.
         let _ = self.known.self_addrs.set(self_addrs);
+    }
+
+    /// Returns the IPv4 address that was set last.
+    pub fn ipv4(&self) -> Option<WantedAddress> {
+        *self.known.ipv4.lock().ok()?
     }
 
     /// Sets the host name and starts the threads, unless they run.

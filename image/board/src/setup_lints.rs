@@ -1,14 +1,48 @@
-//! Finds two slips of whoever has set the card up, which leave its configuration valid or untouched:
-//! a file that an editor has named wrongly, and the `self_addr` of another board. Each is only a note:
-//! a guess must never cost a vote.
+//! Finds mistakes on a card whose configuration is valid or untouched, such as a file that an editor
+//! has named wrongly. A guess must never cost a vote, so none stops a card that has run before.
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use pg_witness::config::ClusterConfig;
+use pg_witness::config::{CardMistake, ClusterConfig, Config};
+use pg_witness::disk::relocation::location_on_appliance;
 
 use super::FILE;
+
+/// The findings in the configuration of this boot.
+#[derive(Default)]
+pub struct CardLints {
+    /// The settings with which the appliance cannot do its job.
+    pub mistakes: Vec<CardMistake>,
+    /// The addresses at which the servers expect it.
+    pub self_addrs: Vec<Ipv4Addr>,
+    data_dirs: Vec<PathBuf>,
+}
+
+impl CardLints {
+    /// Checks a configuration.
+    pub fn of(config: &Config) -> Self {
+        let stored = |it: &ClusterConfig| {
+            location_on_appliance(&it.data_dir).unwrap_or_else(|| it.data_dir.clone())
+        };
+        Self {
+            mistakes: CardMistake::all(config),
+            self_addrs: self_addrs(&config.clusters),
+            data_dirs: config.clusters.iter().map(stored).collect(),
+        }
+    }
+
+    /// Returns the mistake if a card without state, whose address is `own`, has a server's file. Its
+    /// witness must not start: if it connected first, the server would take itself for the duplicate.
+    pub fn impersonation(&self, own: Option<Ipv4Addr>) -> Option<&CardMistake> {
+        let is_foreign = |host: &str| host.parse().is_ok_and(|it: Ipv4Addr| Some(it) != own);
+        let mut mistakes = self.mistakes.iter();
+        let found =
+            mistakes.find(|it| matches!(it, CardMistake::ServersFile(host) if is_foreign(host)));
+        found.filter(|_| !self.data_dirs.iter().any(|it| it.exists()))
+    }
+}
 
 /// A file in this folder that may be meant as the configuration.
 pub fn misnamed_file(folder: &Path) -> Option<String> {
@@ -26,7 +60,7 @@ fn is_misnamed(name: &str) -> bool {
 }
 
 /// The addresses that the board must have itself. With `bind_addr` one may be translated (NAT).
-pub fn self_addrs(clusters: &[ClusterConfig]) -> Vec<Ipv4Addr> {
+fn self_addrs(clusters: &[ClusterConfig]) -> Vec<Ipv4Addr> {
     let direct = clusters.iter().filter(|it| it.bind_addr.is_none());
     let addresses = direct.filter_map(|it| it.self_addr.host().parse().ok());
     addresses.collect()

@@ -21,7 +21,7 @@ const PLACE: &str = "PG_WITNESS_SYSTEM";
 const ON_TRIAL: &str = "PG_WITNESS_TRIAL";
 
 /// The number of the partition for a Raspberry Pi's second system.
-const RESERVE: u64 = 3;
+pub(crate) const RESERVE: u64 = 3;
 
 /// So much of a system is written at a time. The witness, which has its state on the same disk, must
 /// not wait for all of it.

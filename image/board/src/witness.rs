@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use pg_witness::appliance::host;
 use pg_witness::appliance::update::{self, Version};
 use pg_witness::config::ON_A_BOARD;
 use pg_witness::failover::VoteState;
@@ -58,6 +59,8 @@ pub struct WitnessProcess {
     update_message: Option<UpdateMessage>,
     /// What it has said last that it does.
     state: Option<VoteState>,
+    /// The reason that it last gave for not voting, with the remedy.
+    obstacle: Option<String>,
     /// For its notifications; none before its first start.
     news: Option<UnixDatagram>,
     running: Option<(Pid, Instant)>,
@@ -75,6 +78,7 @@ impl WitnessProcess {
             program: None,
             update_message: None,
             state: None,
+            obstacle: None,
             news: None,
             running: None,
             log: None,
@@ -102,6 +106,11 @@ impl WitnessProcess {
     /// What the witness does, if it runs and has said so.
     pub fn state(&self) -> Option<VoteState> {
         self.state
+    }
+
+    /// Returns why the witness does not vote, if it runs and has said so.
+    pub fn obstacle(&self) -> Option<&str> {
+        self.state.and(self.obstacle.as_deref())
     }
 
     /// How often the process has ended soon after its start, one time after the other.
@@ -203,7 +212,7 @@ impl WitnessProcess {
 
     /// Waits up to `limit` for a notification.
     pub fn listen(&mut self, limit: Duration) {
-        let mut bytes = [0; 512];
+        let mut bytes = [0; 2048];
         let is_ready = |news: &&UnixDatagram| news.set_read_timeout(Some(limit)).is_ok();
         let Some(news) = self.news.as_ref().filter(is_ready) else {
             std::thread::sleep(limit);
@@ -216,6 +225,9 @@ impl WitnessProcess {
         if self.running.is_some() && is_heartbeat(news) {
             self.policy = FeedPolicy::Progress(Instant::now());
             self.state = state(news);
+        }
+        if let Some(text) = news.strip_prefix(host::OBSTACLE.as_bytes()) {
+            self.obstacle = Some(String::from_utf8_lossy(text).into());
         }
         self.update_message = update_message(news).or(self.update_message.take());
     }

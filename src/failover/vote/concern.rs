@@ -47,6 +47,8 @@ pub enum Concern {
     OldMember,
     /// A partner's address leads to this witness itself.
     OwnAddress,
+    /// The host at a partner's address runs with this server's `self_addr`.
+    CopiedConfiguration,
     /// The port for Patroni's `etcd3:` cannot be opened.
     StorePortUnusable,
     /// A Patroni sends requests of etcd's v2 API to that port.
@@ -81,6 +83,7 @@ impl Concern {
             Self::NotListed => "not-listed",
             Self::OldMember => "old-member",
             Self::OwnAddress => "own-address",
+            Self::CopiedConfiguration => "copied-configuration",
             Self::StorePortUnusable => "store-port-unusable",
             Self::StoreV2Client => "store-v2-client",
             Self::StoreGrpcClient => "store-grpc-client",
@@ -96,6 +99,7 @@ impl Concern {
             | Self::NotDialled
             | Self::OldMember
             | Self::OwnAddress
+            | Self::CopiedConfiguration
             | Self::StorePortUnusable => Level::Alarm,
             Self::PasswordMismatch
             | Self::NotListed
@@ -125,6 +129,11 @@ impl Concern {
             Self::NotDialled => uptime >= REDIAL_TIME_MAX,
             _ => false,
         }
+    }
+
+    /// Returns `true` if it explains a missing Raft connection, whether or not it can end by itself.
+    pub fn prevents_connection(self) -> bool {
+        self.hinders(Duration::MAX) || self == Self::Unresolved
     }
 
     /// A sentence. `about`: the port and the error; what became of which connection;
@@ -187,6 +196,9 @@ impl Concern {
             Self::OwnAddress => format!(
                 "The partner {about} is {subject} itself: its configuration may be a data node's."
             ),
+            Self::CopiedConfiguration => {
+                format!("The host at {about} runs with a copy of this server's configuration.")
+            }
             Self::StoreUnused => format!("No Patroni is connected to the etcd3 store at {about}."),
             Self::VolatileState => format!(
                 "The Raft state in {about} is in RAM. A reboot erases it, and {subject} then cannot vote until the other members are up."
@@ -245,6 +257,12 @@ impl Concern {
             }
             Self::PortUnusable => {
                 "Stop the process that uses the port, or correct bind_addr; pg-witness retries every second"
+            }
+            Self::CopiedConfiguration => {
+                "Give that host the pg-witness.json from its own directory, and restart it"
+            }
+            Self::PasswordMismatch if is_board => {
+                "pg-witness.json on the SD card has a wrong password, or belongs to another cluster. Replace it by this cluster's file for the witness"
             }
             Self::PasswordMismatch => {
                 "Set the same raft password on all nodes, and restart those that were changed"

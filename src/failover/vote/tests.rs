@@ -183,7 +183,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 22] = [
+const CONCERNS: [(Concern, [bool; 2]); 23] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -201,6 +201,7 @@ const CONCERNS: [(Concern, [bool; 2]); 22] = [
     (Concern::NotDialled, [false, true]),
     (Concern::NotListed, [true, true]),
     (Concern::OwnAddress, [true, true]),
+    (Concern::CopiedConfiguration, [false, false]),
     (Concern::StorePortUnusable, [false, false]),
     (Concern::StoreV2Client, [false, false]),
     (Concern::StoreGrpcClient, [false, false]),

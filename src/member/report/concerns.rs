@@ -67,7 +67,7 @@ impl Member {
         }
     }
 
-    fn concerns_among(&self, is_wanted: &dyn Fn(Concern) -> bool) -> Vec<Note> {
+    pub(super) fn concerns_among(&self, is_wanted: &dyn Fn(Concern) -> bool) -> Vec<Note> {
         let mut notes = Vec::new();
         let mut add = |concern: Concern, about: &str, peer: Option<&Address>| {
             notes.extend(is_wanted(concern).then(|| self.note(concern, about, peer)));
@@ -101,8 +101,15 @@ impl Member {
         for peer in self.old_members() {
             add(Concern::OldMember, peer.as_str(), None);
         }
+        // If another member accepts this server under its address, the other host has the wrong file.
+        let is_accepted = self.links.values().any(|it| it.connection.is_some());
+        let same_address = if is_accepted && self.config.etcd3.is_some() {
+            Concern::CopiedConfiguration
+        } else {
+            Concern::OwnAddress
+        };
         for peer in self.own_addresses() {
-            add(Concern::OwnAddress, peer.as_str(), None);
+            add(same_address, peer.as_str(), None);
         }
         for (peer, link) in &self.links {
             if link.report.is_unresolved && link.connection.is_none() {

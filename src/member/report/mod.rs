@@ -6,6 +6,7 @@
 //! * `no_vote`: explains why this member does not vote, and selects the remedy.
 //! * `recovery_step`: the remedies for a new cluster and for a group that omits this member.
 //! * `concerns`: collects the other problems that the status reports.
+//! * `main_obstacle`: selects the problem with which an appliance's report begins.
 //! * `concern_note`: formats such a problem as a status note or a log message.
 //! * `store_port`, `store_use`: detect problems between Patroni and the `etcd3` service.
 //! * `store_certificates`: keeps the certificates at the `etcd3` ports.
@@ -19,6 +20,7 @@
 mod concern_note;
 mod concerns;
 mod failovers;
+mod main_obstacle;
 mod names;
 mod no_quorum;
 mod no_vote;

@@ -68,7 +68,7 @@ def test_a_card_that_does_not_vote_leaves_a_report(booted):
 
     report = extract(witness.image, "report.txt")
     print(report.decode().rstrip())
-    assert b"One minute after its last boot" in report and booted.a.address.encode() in report
+    assert booted.a.address.encode() in report.splitlines()[2]
     assert booted.password.encode() not in report
     assert witness.image.read_bytes()[:len(before)] == before.replace(empty, report), "only the file's sectors may change"
 

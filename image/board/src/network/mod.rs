@@ -19,6 +19,8 @@ use super::ports::{HomePort, Interface, STEADY_TIME, interfaces, linked_ports};
 
 mod ipv4;
 
+pub use self::ipv4::WantedAddress;
+
 /// Maximum interval between two checks for an interface.
 const CHECK_PERIOD: Duration = Duration::from_secs(1);
 
@@ -37,6 +39,8 @@ pub struct KnownNetwork {
     pub is_settled: AtomicBool,
     /// The addresses at which the data nodes look for this board.
     pub self_addrs: OnceLock<Vec<Ipv4Addr>>,
+    /// The IPv4 address that was set last.
+    pub ipv4: Mutex<Option<WantedAddress>>,
 }
 
 /// Enables all interfaces, before the configuration has been read: their links take seconds to

@@ -42,10 +42,13 @@ pub(super) struct PortIpv4 {
 
 /// A static or leased address.
 #[derive(Debug, Clone, Copy)]
-struct WantedAddress {
-    address: Ipv4Addr,
-    prefix: u8,
-    gateway: Option<Ipv4Addr>,
+pub struct WantedAddress {
+    /// The address.
+    pub address: Ipv4Addr,
+    /// The length of its network's prefix.
+    pub prefix: u8,
+    /// The router to other networks.
+    pub gateway: Option<Ipv4Addr>,
 }
 
 impl PortIpv4 {
@@ -217,6 +220,11 @@ impl NetworkTask {
                     "no other host uses this appliance's IP address",
                 );
                 self.compare_self_addrs(wanted, notes);
+                *self
+                    .known
+                    .ipv4
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner) = Some(wanted);
                 let lease = ipv4.dhcp.as_ref().and_then(|dhcp| dhcp.lease.as_ref());
                 let used = self.use_address(port, wanted, lease);
                 ipv4.is_set = used.is_ok();
