@@ -22,8 +22,9 @@ from .system import Kernel, System
 COMMAND_LINE = ("panic=10 loglevel=4 transparent_hugepage=never cryptomgr.notests "
                 "initcall_blacklist=jent_mod_init rdinit=/init")
 
-#: The screen, the serial line of a Pi 5, and that of the others, which qemu has too.
-PI_CONSOLES = "console=tty0 console=ttyAMA10,115200 console=ttyS1,115200"
+#: The screen, the serial line of a Pi 5, and that of the others, which qemu has too. `earlycon` uses the line
+#: that the device tree names, so that a panic is visible before the kernel has started the serial driver.
+PI_CONSOLES = "earlycon console=tty0 console=ttyAMA10,115200 console=ttyS1,115200"
 
 PI_TREES = """bcm2837-rpi-3-b bcm2837-rpi-3-b-plus bcm2837-rpi-3-a-plus bcm2837-rpi-cm3-io3
     bcm2837-rpi-zero-2-w bcm2711-rpi-4-b bcm2711-rpi-400 bcm2711-rpi-cm4-io""".split()

@@ -17,6 +17,7 @@ from framework.process import Process, await_that
 
 from kit import ova
 from kit.loaders import COMMAND_LINE
+from release.appliance import recent_qemu
 
 #: The host as the guest sees it, and as everybody here calls all three members.
 HOST = "10.0.2.2"
@@ -226,8 +227,40 @@ def zero2w(*given):
     return raspi3b(*given, tree="bcm2837-rpi-zero-2-w.dtb")
 
 
+#: The arguments of `fdtput` that remove from the Pi 4's device tree what QEMU lacks.
+PI4_CHANGES = [
+    # The card's regulators need the firmware.
+    "-d /emmc2bus/mmc@7e340000 vqmmc-supply vmmc-supply",
+    # The HDMI block.
+    *(f"-ts /soc/{node} status disabled"
+      for node in ("clock@7ef00000", "interrupt-controller@7ef00100", "i2c@7ef04500", "i2c@7ef09500")),
+    # The kernel locks up when it enables the mini UART's interrupt, so the console moves to the PL011.
+    "-r /soc/serial@7e201000/bluetooth", "-ts /soc/serial@7e215040 status disabled", "-ts /chosen stdout-path serial0:115200n8",
+    # Instead of Ethernet and PCIe, there is a USB adapter at the controller that a Compute Module 4 uses.
+    "-ts /soc/usb@7e980000 dr_mode host", "-ts / compatible raspberrypi,4-compute-module brcm,bcm2711",
+]
+
+
+def raspi4b(image, drive, folder, words, is_adapted=True):
+    """A Raspberry Pi 4 with the image as its card, from U-Boot on. Unless it is adapted, it has the image's device tree and
+    serial console, and the kernel panics at the missing HDMI block."""
+    os.truncate(image, 256 << 20)
+    tree = folder / "bcm2711-rpi-4-b.dtb"
+    for name in ("u-boot.bin", tree.name):
+        (folder / name).write_bytes(extract(image, name))
+    for option, *arguments in map(str.split, PI4_CHANGES if is_adapted else PI4_CHANGES[:1]):
+        subprocess.run(["fdtput", option, tree, *arguments], check=True)
+    line = command_line(image, "console=ttyAMA0,115200") if is_adapted else extract(image, "cmdline.txt").decode().strip()
+    return [*recent_qemu.command(), "-M", "raspi4b", "-accel", "tcg,thread=single", "-kernel", folder / "u-boot.bin", "-dtb", tree,
+            "-append", f"{line} PG_WITNESS_WATCHDOG=off {words}",
+            "-drive", f"file={drive},format=raw,if=none,id=card", "-device", "sd-card,drive=card,bus=/generic-sdhci/sd-bus",
+            "-device", "usb-net,netdev=net", *([] if is_adapted else ["-serial", "null"]), "-serial", "stdio"]
+
+
 BOARDS = {"x86": ("x86", x86), "intel": ("x86", intel), "virt": ("pi", virt), "raspi3b": ("pi", raspi3b),
           "zero2w": ("pi", zero2w), "raspi3b, lts": ("pi-lts", raspi3b),
+          "virt, lts": ("pi-lts", virt), "raspi4b": ("pi-lts", raspi4b),
+          "raspi4b, panics": ("pi-lts", functools.partial(raspi4b, is_adapted=False)),
           "raspi3b, usb": ("pi", functools.partial(raspi3b, usb=True)),
           # To time its start.
           "raspi3b, parallel cores": ("pi", functools.partial(raspi3b, threads="multi")),
@@ -266,10 +299,9 @@ class Guest(Witness):
 
     def start(self, words="", once=False):
         _, board = BOARDS[self.board]
-        # Before the device that is at its other end.
         argv = board(self.image, self.drive or self.image, self.folder, words)
         self.process = Process(
-            [argv[0], "-netdev", (self.link or self.cluster.link).netdev, *argv[1:], *self.more, "-display", "none",
+            [*argv, "-netdev", (self.link or self.cluster.link).netdev, *self.more, "-display", "none",
              "-monitor", f"unix:{self._monitor},server=on,wait=off", *(["-no-reboot"] if once else [])],
             self.log, self.machine)
 

@@ -1,15 +1,17 @@
-"""A time server that is a day ahead: whoever believes it shows it."""
+"""A time server that is a day ahead, or as many as its argument says: whoever believes it shows it."""
 
 import socket
 import struct
+import sys
 import time
 
 DAY_S = 86_400
+DAYS = int(sys.argv[1]) if sys.argv[1:] else 1
 NTP_TO_UNIX_S = 2_208_988_800
 
 
 def timestamp():
-    seconds, fraction = divmod(time.time() + DAY_S + NTP_TO_UNIX_S, 1)
+    seconds, fraction = divmod(time.time() + DAYS * DAY_S + NTP_TO_UNIX_S, 1)
     return struct.pack("!II", int(seconds), int(fraction * 2**32))
 
 
