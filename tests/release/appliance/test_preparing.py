@@ -42,6 +42,8 @@ def test_copy_has_the_configuration_and_is_private(home, card, before):
     ("xz -0c download | head -c 1000000 > part; mv part download", "download it again"),
     (f"{PREPARE}; mv orders/witness.img download", "already has a configuration"),
     ("cp orders/operator.key orders/witness", "operator.key must not be on the card"),
+    ("cp orders/operator.key orders/witness/saved", "contains the operator's key"),
+    ("touch orders/witness.img.partial-killed; echo > download", "is not an appliance image"),
     ("truncate -s 70M orders/witness/large", "cannot add"),
     (f"cp orders/pg1/pg-witness.json {FILE}", "is the file of a database server"),
     (f"sed -i 's/\"gateway[^,]*,//' {FILE}", "has no gateway"),
