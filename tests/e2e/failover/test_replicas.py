@@ -26,6 +26,7 @@ class Replica:
         del s.nodes["pg3"]
         # Debian's tools must not find or leave anything on the machine that runs the test.
         self.node.host.shell("rm -rf /etc/postgresql/*; mount -t tmpfs tmpfs /var/log")
+        self.port = 5432
         self.hosts = {"pg1": s.primary(), "pg2": s.standby(), "pg3": self.node}
 
     def book(self, heading, file="read-replicas.md"):
@@ -33,7 +34,7 @@ class Replica:
         return Runbook(self.s, file, heading, self.hosts, words)
 
     def sql(self, query, check=True):
-        return self.node.host.shell(f'runuser -l postgres -c "psql -Atc \'{query}\' {self.s.database}"', check).stdout.strip()
+        return self.node.host.shell(f'runuser -l postgres -c "psql -p {self.port} -Atc \'{query}\' {self.s.database}"', check).stdout.strip()
 
     def await_current(self):
         self.s.application.await_writes(1)
@@ -65,6 +66,9 @@ class Replica:
 @scenario(**RECOMMENDED, ends_degraded=True)
 def test_replica_without_patroni(s):
     old, replica = s.primary(), Replica(s)
+    # The package creates this instance.
+    replica.node.host.shell(f"pg_createcluster --start {paths.POSTGRES_MAJOR} main")
+    replica.port = 5433
     replica.book("A replica without Patroni").run()
     replica.await_current()
     await_reason(s, "armed")
@@ -93,13 +97,19 @@ def test_replica_without_patroni(s):
     assert not replica.copy_again()
     replica.sql("TABLE after_the_disaster")
     replica.sql("DROP ROLE write_check")
-    replica.node.host.shell(f"cd /var/lib && pg-witness new-cluster next pg3={replica.node.machine.address} pg4=10.0.5.1 witness=10.0.6.1 --existing")
+    plan = replica.node.host.shell(f"cd /var/lib && PGPORT={replica.port} pg-witness new-cluster next pg3={replica.node.machine.address} "
+                                   "pg4=10.0.5.1 witness=10.0.6.1 --existing")
+    assert "/replica is unchanged" in plan.stdout
 
 
 @scenario(**RECOMMENDED, ends_degraded=True)
 def test_replica_with_patroni(s):
     old, replica = s.primary(), Replica(s)
     replica.start_with_patroni()
+    wrong_host = replica.book("Promoting it without a DCS")
+    wrong_host.hosts["pg3"] = s.standby()
+    with pytest.raises(CommandFailed, match="grep"):
+        wrong_host.run()
     assert len(s.member_set(s.witness)) == 3
     await_alarm(s, "it needs exactly two servers")
     with faults.UNPLUGGED(s, replica.node):
