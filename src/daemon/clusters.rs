@@ -94,7 +94,7 @@ impl RunningClusters {
         states.min().unwrap_or(VoteState::Stuck(None))
     }
 
-    /// Returns the cause and the remedy of that state, unless the witness does what it should.
+    /// Returns the cause and the remedy for the worst cluster, unless the witness votes or abstains there.
     pub fn main_obstacle(&self) -> Option<String> {
         let worst = self
             .members()

@@ -30,7 +30,7 @@ impl CardMistake {
     }
 
     /// Returns the mistake in one cluster, if there is one.
-    pub fn of(card: &ApplianceConfig, cluster: &ClusterConfig) -> Option<Self> {
+    fn of(card: &ApplianceConfig, cluster: &ClusterConfig) -> Option<Self> {
         servers_file(card, cluster).or_else(|| no_gateway(card, cluster))
     }
 }

@@ -17,7 +17,7 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
             commits::durability(scope, server),
         ];
         let mut candidacy = conclude(findings);
-        // That cause explains whichever check has failed first.
+        // A failed rewind or missing WAL is more specific than the check that it makes fail.
         candidacy.fault = candidacy
             .fault
             .map(|it| rejoining::obstacle(scope, server).unwrap_or(it));

@@ -11,7 +11,7 @@ use crate::reactor::Instant;
 pub(super) struct FailedStarts(Option<(Instant, Instant)>);
 
 impl FailedStarts {
-    /// Returns the time between them. A series ends after `gap` without a failure.
+    /// Returns the time from the first failure to the last. A series ends after `gap` without a failure.
     pub(super) fn observe(
         &mut self,
         state: &State,

@@ -262,7 +262,7 @@ impl Concern {
                 "Give that host the pg-witness.json from its own directory, and restart it"
             }
             Self::PasswordMismatch if is_board => {
-                "pg-witness.json on the SD card has a wrong password, or belongs to another cluster. Replace it by this cluster's file for the witness"
+                "If no server accepts this appliance, pg-witness.json on its SD card has a wrong password, or belongs to another cluster. Replace it by this cluster's file for the witness. Otherwise correct the password on the host that is named"
             }
             Self::PasswordMismatch => {
                 "Set the same raft password on all nodes, and restart those that were changed"
