@@ -191,7 +191,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::WatchShutdown(file, is_foreground) => {
             watch_shutdown::main(&file, is_foreground)
         }
-        Invocation::NewCluster(cluster) => new_cluster::main(&cluster),
+        Invocation::NewCluster(cluster) => new_cluster::main(cluster),
         Invocation::ExistingServer(cluster) => new_cluster::main_with_existing(cluster),
         Invocation::Raft(order) => raft::main(&order, env),
         Invocation::Dcs(args) => dcs::main(&args, env),

@@ -237,7 +237,7 @@ pub(super) const OS_NAMES: [&str; 4] = ["debian-12", "debian-13", "ubuntu-24.04"
 
 pub(super) const OS: CommandOption = flag(
     "--os",
-    "Write for this operating system. The default is debian-12.",
+    "Write for this operating system. The default is that of this host if it is one of the servers, and otherwise debian-12.",
 )
 .takes(OptionValue::OneOf(&OS_NAMES));
 

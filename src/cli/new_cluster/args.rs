@@ -27,6 +27,8 @@ pub struct NewCluster {
     pub(super) os: &'static Distribution,
     /// The major version.
     pub(super) postgresql: u8,
+    /// The values of `--os` and `--postgresql`, where they were given.
+    pub(super) requested: (Option<&'static Distribution>, Option<u8>),
     pub(super) tls: bool,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
@@ -81,7 +83,8 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
              pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
         ));
     };
-    let os = Distribution::named(arguments.text(OS)?.as_deref());
+    let os_name = arguments.text(OS)?;
+    let os = Distribution::named(os_name.as_deref());
     let version = arguments.text(POSTGRESQL)?;
     let (name, servers) = (name(cluster)?, [host(first)?, host(second)?]);
     let witness = witness_host(witness)?;
@@ -90,15 +93,15 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
             "--existing reads the operating system and the version from this server; remove --os and --postgresql",
         ));
     }
+    let version = version.as_deref().map(major_version).transpose()?;
     let cluster = NewCluster {
         name,
         servers,
         platform: platform(arguments, &witness)?,
         witness,
         os,
-        postgresql: version
-            .as_deref()
-            .map_or(Ok(os.postgresql), major_version)?,
+        postgresql: version.unwrap_or(os.postgresql),
+        requested: (os_name.map(|_| os), version),
         tls: arguments.has(TLS),
         fast_failover: arguments.has(FAST_FAILOVER),
         stall_failover: arguments.has(STALL_FAILOVER),

@@ -1,5 +1,5 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! This file and `existing::inspect` do the I/O; the other submodules are pure.
+//! This file, `this_host` and `existing::inspect` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -7,13 +7,11 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use self::args::NewCluster;
-use self::existing::{ExistingServer, inspect};
-use self::os::Distribution;
+use self::existing::inspect;
 use self::platform::Platform;
 use self::secrets::{ClusterSecrets, RolePassword};
 use super::appliance::directory::new_key;
 use super::failure::Failure;
-use super::options::OS_NAMES;
 use super::output::{print, write_private};
 use super::password;
 use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
@@ -31,29 +29,22 @@ mod ports;
 mod script;
 mod secrets;
 mod text;
+mod this_host;
 
 /// Writes the cluster's directory into the current one.
-pub(super) fn main(cluster: &NewCluster) -> Result<(), Failure> {
-    write(cluster, Path::new(&cluster.name))?;
-    print(&instructions::text(cluster));
-    Ok(())
+pub(super) fn main(cluster: NewCluster) -> Result<(), Failure> {
+    generate(&this_host::with_own_system(cluster))
 }
 
 /// Does the same with the PostgreSQL server on this host as the first server.
 pub(super) fn main_with_existing(cluster: NewCluster) -> Result<(), Failure> {
-    main(&with_existing(cluster).map_err(Failure::Failed)?)
+    generate(&this_host::with_own_database(cluster).map_err(Failure::Failed)?)
 }
 
-fn with_existing(cluster: NewCluster) -> Result<NewCluster, String> {
-    let os = Distribution::of_host(&inspect::read("/etc/os-release")?);
-    let os = os.ok_or_else(|| format!("--existing supports only {}", OS_NAMES.join(", ")))?;
-    let server = ExistingServer::new(&inspect::facts()?)?;
-    Ok(NewCluster {
-        os,
-        postgresql: server.version,
-        existing: Some(Box::new(server)),
-        ..cluster
-    })
+fn generate(cluster: &NewCluster) -> Result<(), Failure> {
+    write(cluster, Path::new(&cluster.name))?;
+    print(&instructions::text(cluster));
+    Ok(())
 }
 
 /// Creates `directory` with all files and fresh passwords, or nothing.

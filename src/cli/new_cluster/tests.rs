@@ -295,7 +295,7 @@ fn os_release_identifies_the_system_and_its_rebuilds() {
         ("ID=debian\n", None),
     ] {
         assert_eq!(
-            Distribution::of_host(text).map(|it| it.title),
+            os::Distribution::of_host(text).map(|it| it.title),
             expected,
             "{text}"
         );

@@ -67,7 +67,9 @@ def checkpoint(server):
 
 
 def inspect(server):
-    command = [paths.pg_witness(), "new-cluster", "orders", "pg1=10.0.1.1", "pg2=10.0.2.1", "witness=10.0.3.9", "--existing"]
+    """Runs in a network namespace that has the first server's address. The Unix socket is reachable from there."""
+    command = ["unshare", "--net", "sh", "-ec", 'ip link set lo up; ip address add 10.0.1.1/32 dev lo; exec "$@"', "sh",
+               paths.pg_witness(), "new-cluster", "orders", "pg1=10.0.1.1", "pg2=10.0.2.1", "witness=10.0.3.9", "--existing"]
     variables = {**os.environ, "PGHOST": "/tmp", "PGPORT": str(server.port)}
     done = subprocess.run(command, cwd=server.log.parent, env=variables, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr

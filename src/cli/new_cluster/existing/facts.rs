@@ -6,7 +6,7 @@ pub(super) const SERVER_QUERY: &str = include_str!("facts.sql");
 /// The query for each database.
 pub(super) const DATABASE_QUERY: &str = "SELECT 'extension', extname, '', '' FROM pg_extension";
 
-/// The rows of the queries, each with its kind and three values, and two files of the host.
+/// The rows of the queries, each with its kind and three values, and the findings on the host.
 #[derive(Debug, Default)]
 pub(in crate::cli::new_cluster) struct Facts {
     rows: Vec<[String; 4]>,
@@ -14,6 +14,10 @@ pub(in crate::cli::new_cluster) struct Facts {
     pub(in crate::cli::new_cluster) pg_hba: String,
     /// The text of the postmaster's `/proc/PID/cgroup`.
     pub(in crate::cli::new_cluster) cgroup: String,
+    /// PostgreSQL's complaint about its configuration files, which may have changed since it read them.
+    pub(super) configuration_error: Option<String>,
+    /// A file or directory that must belong to `postgres`, and does not.
+    pub(super) foreign_file: Option<String>,
 }
 
 impl Facts {
@@ -35,6 +39,14 @@ impl Facts {
     pub(super) fn names(&self, kind: &str) -> impl Iterator<Item = &str> {
         let names = self.rows(kind).map(|[name, ..]| name);
         names.filter(|it| !it.is_empty())
+    }
+
+    /// Returns the names of the settings that `ALTER SYSTEM` has set.
+    pub(super) fn altered(&self) -> impl Iterator<Item = &str> {
+        let rows = self
+            .rows("file")
+            .filter(|[file, ..]| file.ends_with("/postgresql.auto.conf"));
+        rows.map(|[_, name, _]| name)
     }
 
     /// Returns an empty text for a setting that this version lacks.

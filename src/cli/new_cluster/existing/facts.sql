@@ -18,3 +18,7 @@ UNION ALL SELECT 'locale', setting, '', '' FROM pg_settings WHERE name LIKE 'lc\
 UNION ALL SELECT 'tablespace', pg_tablespace_location(oid), '', '' FROM pg_tablespace
 UNION ALL SELECT 'role', rolname::text, '', '' FROM pg_roles
 UNION ALL SELECT 'receiver', application_name, '', '' FROM pg_stat_replication
+UNION ALL SELECT 'hba_error', line_number::text, error, '' FROM pg_hba_file_rules WHERE type IS NULL
+UNION ALL SELECT 'local', usename || ' in ' || datname, '', '' FROM pg_stat_activity
+    WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+        AND (client_addr IS NULL OR client_addr <<= '127.0.0.0/8' OR client_addr = '::1')

@@ -22,7 +22,40 @@ pub(in crate::cli::new_cluster) fn facts() -> Result<Facts, String> {
     ))?;
     let pid = lock_file.lines().next().unwrap_or_default();
     facts.cgroup = read(&format!("/proc/{pid}/cgroup"))?;
+    facts.configuration_error = parse_configuration(&facts).err();
+    facts.foreign_file = foreign_file(&facts)?;
     Ok(facts)
+}
+
+/// Lets PostgreSQL read its files as at a start. With `-C`, it only prints a setting.
+fn parse_configuration(facts: &Facts) -> Result<String, String> {
+    let mut postgres = as_postgres(&format!("{}/postgres", facts.setting("bindir")));
+    postgres.args(["-C", "port", "-D", facts.setting("data_directory")]);
+    run(postgres.arg(format!("--config-file={}", facts.setting("config_file"))))
+}
+
+/// Patroni rewrites `pg_hba.conf` and renames a file beside it. `pg_rewind` rewrites the data directory.
+fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
+    let hba_file = Path::new(facts.setting("hba_file"));
+    let mut unowned = Command::new("find");
+    unowned
+        .arg("-H")
+        .arg(hba_file)
+        .arg(facts.setting("data_directory"));
+    unowned.args("-ignore_readdir_race ! -type l ! -user postgres -printf %p -quit".split(' '));
+    let mut unwritable = as_postgres("find");
+    unwritable.arg("-H").args(hba_file.parent());
+    unwritable.args("-maxdepth 0 ! -writable -printf %p".split(' '));
+    let found = [run(&mut unwritable)?, run(&mut unowned)?];
+    Ok(found.into_iter().find(|it| !it.is_empty()))
+}
+
+fn as_postgres(program: &str) -> Command {
+    let mut command = Command::new("runuser");
+    command
+        .args(["-u", "postgres", "--", program])
+        .current_dir("/");
+    command
 }
 
 /// Saves the configuration files that a base backup omits in `directory`, with their owners.
@@ -50,9 +83,8 @@ fn psql(database: &str, query: &str) -> Result<String, String> {
     if !rustix::process::geteuid().is_root() {
         return Err("--existing reads PostgreSQL's files; run this command as root".into());
     }
-    let mut psql = Command::new("runuser");
-    psql.args(["-u", "postgres", "--", "psql", "-XAtwz0", "-c", query])
-        .current_dir("/")
+    let mut psql = as_postgres("psql");
+    psql.args(["-XAtwz0", "-c", query])
         .env_remove("PGPASSWORD")
         .env("PGPASSFILE", "/nonexistent")
         .env("PGUSER", "postgres")

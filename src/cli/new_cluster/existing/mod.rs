@@ -7,13 +7,13 @@ use std::path::Path;
 
 use self::facts::Facts;
 use super::address::HostAddress;
-use super::os::POSTGRESQL_VERSIONS;
 use super::secrets::{ClusterSecrets, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::util::text::{escaped, is_harmful};
 
 pub(super) mod facts;
 pub(super) mod inspect;
+mod obstacles;
 pub(super) mod report;
 
 /// The new roles do not have the usual names, which the server may already use.
@@ -44,14 +44,6 @@ const PATH_SETTINGS: [&str; 6] = [
     "log_directory",
 ];
 
-/// Patroni cannot override these if `ALTER SYSTEM` has set them.
-const MANAGED_SETTINGS: [&str; 4] = [
-    "synchronous_standby_names",
-    "wal_sender_timeout",
-    "wal_keep_size",
-    "primary_conninfo",
-];
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ExistingServer {
     pub(super) version: u8,
@@ -62,7 +54,7 @@ pub(super) struct ExistingServer {
     pub(super) bin_dir: String,
     /// The systemd service that starts PostgreSQL.
     pub(super) unit: Option<String>,
-    /// The lines of `pg_hba.conf`, without comments.
+    /// The records of `pg_hba.conf`, each on one line.
     pub(super) pg_hba: Vec<String>,
     /// The configuration files and directories outside the data directory.
     pub(super) outside_configuration: BTreeSet<String>,
@@ -74,19 +66,23 @@ pub(super) struct ExistingServer {
     slots: Vec<[String; 3]>,
     /// The names of the connected replication clients.
     receivers: BTreeSet<String>,
+    /// The sessions of applications on this host, each as a role and a database.
+    local_sessions: BTreeSet<String>,
+    /// The names of the settings that `ALTER SYSTEM` has set.
+    altered: BTreeSet<String>,
     /// The name and value of each setting.
     settings: Vec<(String, String)>,
 }
 
 impl ExistingServer {
     /// Returns the reason and the remedy if Patroni cannot take over this server.
-    pub(super) fn new(facts: &Facts) -> Result<Self, String> {
+    pub(super) fn new(facts: &Facts, has_tls: bool) -> Result<Self, String> {
         let version = u8::try_from(facts.number("server_version_num") / 10_000).unwrap_or_default();
         let config_file = facts.setting("config_file");
         let config_dir = config_file
             .strip_suffix("/postgresql.conf")
             .unwrap_or_default();
-        if let Some(why) = obstacle(facts, version, config_dir) {
+        if let Some(why) = obstacles::first(facts, version, config_dir, has_tls) {
             return Err(escaped(&why));
         }
         let data_dir = facts.setting("data_directory");
@@ -103,12 +99,6 @@ impl ExistingServer {
         let names = |kind| BTreeSet::from_iter(facts.names(kind).map(String::from));
         let mut tablespaces = names("tablespace");
         tablespaces.retain(|it| required_paths.contains(it));
-        let lines = facts
-            .pg_hba
-            .trim_start_matches('\u{feff}')
-            .lines()
-            .map(str::trim);
-        let records = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
         Ok(Self {
             version,
             port: facts.setting("port").parse().unwrap_or_default(),
@@ -117,7 +107,7 @@ impl ExistingServer {
             config_dir: config_dir.into(),
             bin_dir: facts.setting("bindir").into(),
             unit: facts.unit().map(Into::into),
-            pg_hba: records.map(|it| it.replace('\t', " ")).collect(),
+            pg_hba: hba_records(&facts.pg_hba),
             outside_configuration: outside,
             required_paths,
             tablespaces,
@@ -127,6 +117,8 @@ impl ExistingServer {
                 .map(|row| row.map(String::from))
                 .collect(),
             receivers: names("receiver"),
+            local_sessions: names("local"),
+            altered: facts.altered().map(String::from).collect(),
             settings: facts
                 .rows("setting")
                 .map(|[name, value, _]| (name.into(), value.into()))
@@ -260,37 +252,18 @@ impl ExistingServer {
     }
 }
 
-fn obstacle(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
-    let (oldest, newest) = POSTGRESQL_VERSIONS.into_inner();
-    let is_altered = |[file, name, _]: &[&str; 3]| {
-        file.ends_with("/postgresql.auto.conf") && MANAGED_SETTINGS.contains(name)
+/// Like PostgreSQL, this joins continued lines before it looks for comments. A tab becomes a space, for
+/// the readers of Patroni's configuration, unless it could be part of a quoted name.
+fn hba_records(text: &str) -> Vec<String> {
+    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
+    let joined = text.replace("\\\n", "");
+    let lines = joined.lines().map(str::trim_ascii);
+    let records = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
+    let readable = |record: &str| {
+        let (plain, rest) = record.split_at(record.find('"').unwrap_or(record.len()));
+        plain.replace('\t', " ") + rest
     };
-    let is_taken = |role: &&str| [REPLICATION_ROLE, REWIND_ROLE, WRITE_CHECK_ROLE].contains(role);
-    Some(if !POSTGRESQL_VERSIONS.contains(&version) {
-        format!(
-            "PostgreSQL {version} is not supported; upgrade it to a version from {oldest} to {newest}"
-        )
-    } else if facts.setting("in_recovery") != "false" {
-        "this server is a standby; run the command on the primary".into()
-    } else if facts
-        .names("file")
-        .any(|it| it.ends_with("/postgresql.base.conf"))
-    {
-        "Patroni already manages this server; see pg-witness help migrating".into()
-    } else if config_dir.is_empty()
-        || facts.setting("hba_file") != format!("{config_dir}/pg_hba.conf")
-    {
-        "Patroni needs postgresql.conf and pg_hba.conf under these names in one directory; correct config_file or hba_file".into()
-    } else if !facts.setting("synchronous_standby_names").is_empty() {
-        "synchronous_standby_names is set, but Patroni must control it; remove that setting".into()
-    } else if let Some([_, name, _]) = facts.rows("file").find(is_altered) {
-        format!(
-            "ALTER SYSTEM has set {name}, which Patroni must control; run ALTER SYSTEM RESET {name}"
-        )
-    } else {
-        let role = facts.names("role").find(is_taken)?;
-        format!("the role {role} exists, and the cluster needs that name; drop or rename the role")
-    })
+    records.map(readable).collect()
 }
 
 fn required_paths(facts: &Facts) -> BTreeSet<String> {

@@ -1,6 +1,8 @@
 //! Tells the operator what the scripts will change on an existing server, and what they cannot carry
 //! over. Pure.
 
+use std::collections::BTreeSet;
+
 use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
@@ -16,10 +18,12 @@ pub(in crate::cli::new_cluster) fn text(cluster: &NewCluster, server: &ExistingS
     };
     format!(
         "\nThe database in {} is unchanged. The script for {first} changes it as follows:\n{}\
-         \nThese are not carried over to {second}:\n{}",
+         \nThese are not carried over to {second}:\n{}\
+         \nThe operation of {first} changes too:\n{}",
         escaped(&server.data_dir),
         list(changes(cluster, server)),
         list(omissions(server)),
+        list(operation(cluster, server)),
     )
 }
 
@@ -108,4 +112,25 @@ fn omissions(server: &ExistingServer) -> Vec<String> {
         format!("The replication client {name}, which must follow the primary itself.")
     }));
     lines
+}
+
+fn operation(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
+    let [first, _] = &cluster.servers;
+    let target = format!("{} {}", cluster.name, first.name);
+    let listed = |names: &BTreeSet<String>| {
+        (!names.is_empty()).then(|| Vec::from_iter(names.iter().map(String::as_str)).join(", "))
+    };
+    let lines = [
+        Some("After any restart of Patroni, this server can be the read-only standby. Applications must then follow the primary: see pg-witness help clients.".into()),
+        listed(&server.local_sessions).map(|it| {
+            format!("WARNING: these sessions are local, and do not follow the primary: {it}. An application on this host also fails with it.")
+        }),
+        server.unit.as_ref().map(|_| {
+            format!("systemctl reload, restart and stop postgresql will do nothing. Use patronictl reload {target}, patronictl restart {target} and systemctl stop patroni.")
+        }),
+        listed(&server.altered).map(|it| {
+            format!("These settings of ALTER SYSTEM override patronictl edit-config, until you reset them on both servers: {it}.")
+        }),
+    ];
+    lines.into_iter().flatten().collect()
 }

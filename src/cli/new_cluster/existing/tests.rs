@@ -44,7 +44,7 @@ fn inspected(changes: &str) -> Result<ExistingServer, String> {
     }
     facts.pg_hba = "\u{feff}# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
     facts.cgroup = "0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n".into();
-    ExistingServer::new(&facts)
+    ExistingServer::new(&facts, false)
 }
 
 fn cluster(changes: &str) -> NewCluster {
@@ -107,6 +107,7 @@ fn report_names_each_change_and_each_omission() {
         "The slot cdc is kept, but a failover can skip its changes",
         "The slot barman is kept.",
         "The replication client barman",
+        "Use patronictl reload orders pg1",
     ] {
         assert!(text.contains(part), "{part}: {text}");
     }

@@ -1,0 +1,100 @@
+//! Decides whether a server can be converted. Each refusal names its remedy. Pure.
+
+use super::facts::Facts;
+use super::{REPLICATION_ROLE, REWIND_ROLE};
+use crate::cli::new_cluster::os::POSTGRESQL_VERSIONS;
+use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
+use crate::util::text::shell_word;
+
+/// Patroni cannot override these if `ALTER SYSTEM` has set them.
+const MANAGED_SETTINGS: [&str; 4] = [
+    "synchronous_standby_names",
+    "wal_sender_timeout",
+    "wal_keep_size",
+    "primary_conninfo",
+];
+
+/// With `--tls`, each server has its own values of these.
+const CERTIFICATE_SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
+
+/// Returns the first reason against the conversion.
+pub(super) fn first(facts: &Facts, version: u8, config_dir: &str, has_tls: bool) -> Option<String> {
+    against_patroni(facts, version, config_dir)
+        .or_else(|| against_restart(facts, config_dir))
+        .or_else(|| against_standby(facts, has_tls))
+}
+
+/// Returns the reason why Patroni cannot manage this server.
+fn against_patroni(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
+    let (oldest, newest) = POSTGRESQL_VERSIONS.into_inner();
+    let is_taken = |role: &&str| [REPLICATION_ROLE, REWIND_ROLE, WRITE_CHECK_ROLE].contains(role);
+    Some(if !POSTGRESQL_VERSIONS.contains(&version) {
+        format!(
+            "PostgreSQL {version} is not supported; upgrade it to a version from {oldest} to {newest}"
+        )
+    } else if facts.setting("in_recovery") != "false" {
+        "this server is a standby; run the command on the primary".into()
+    } else if facts
+        .names("file")
+        .any(|it| it.ends_with("/postgresql.base.conf"))
+    {
+        "Patroni already manages this server; see pg-witness help migrating".into()
+    } else if config_dir.is_empty()
+        || facts.setting("hba_file") != format!("{config_dir}/pg_hba.conf")
+    {
+        "Patroni needs postgresql.conf and pg_hba.conf under these names in one directory; correct config_file or hba_file".into()
+    } else if !facts.setting("synchronous_standby_names").is_empty() {
+        "synchronous_standby_names is set, but Patroni must control it; remove that setting".into()
+    } else if let Some(name) = facts.altered().find(|it| MANAGED_SETTINGS.contains(it)) {
+        format!(
+            "ALTER SYSTEM has set {name}, which Patroni must control; run ALTER SYSTEM RESET {name}"
+        )
+    } else {
+        let role = facts.names("role").find(is_taken)?;
+        format!("the role {role} exists, and the cluster needs that name; drop or rename the role")
+    })
+}
+
+/// Returns the reason why the server would not work after its first restart under Patroni.
+fn against_restart(facts: &Facts, config_dir: &str) -> Option<String> {
+    let ident_file = format!("{config_dir}/pg_ident.conf");
+    Some(if let Some(error) = &facts.configuration_error {
+        format!("PostgreSQL would not start again with its present files; correct them: {error}")
+    } else if let Some([line, error, _]) = facts.rows("hba_error").next() {
+        format!(
+            "PostgreSQL would not start again; correct line {line} of pg_hba.conf, or of a file that it includes: {error}"
+        )
+    } else if let Some(path) = &facts.foreign_file {
+        let data_dir = format!("{}/", facts.setting("data_directory"));
+        let remedy = if path.starts_with(&data_dir) {
+            format!("run chown -R postgres: {}", shell_word(&data_dir))
+        } else {
+            format!(
+                "if only PostgreSQL uses it, run chown postgres: {}",
+                shell_word(path)
+            )
+        };
+        format!(
+            "Patroni or pg_rewind must be able to change {path}, which does not belong to postgres; {remedy}"
+        )
+    } else if facts.setting("ident_file") != ident_file {
+        format!(
+            "Patroni sets ident_file to {ident_file}; move the file there, remove that setting, and restart PostgreSQL"
+        )
+    } else {
+        return None;
+    })
+}
+
+/// Returns the reason why a server could not start or rejoin as the standby.
+fn against_standby(facts: &Facts, has_tls: bool) -> Option<String> {
+    if facts.setting("full_page_writes") == "off" {
+        return Some("full_page_writes is off, so this server could not be rewound after a failover; accept the additional WAL, and run ALTER SYSTEM SET full_page_writes = on and SELECT pg_reload_conf()".into());
+    }
+    let name = facts
+        .altered()
+        .find(|it| has_tls && CERTIFICATE_SETTINGS.contains(it))?;
+    Some(format!(
+        "ALTER SYSTEM has set {name}, which would override the certificates of --tls; move the setting into postgresql.conf, and run ALTER SYSTEM RESET {name}"
+    ))
+}
