@@ -393,6 +393,19 @@ pub const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "env",
+        summary: "Print this server's paths as shell variables.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "    eval \"$(pg-witness env)\"",
+            "The manual's commands use the variables PGDATA, PGCONF, PGBIN, PGHOST and PGPORT. They \
+             come from Patroni's configuration FILE, by default /etc/patroni/config.yml, so nothing \
+             needs to be running. See pg-witness help recovery.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "recover",
         summary: "Rebuild an etcd3 Raft group that has lost its quorum.",
         forms: &[

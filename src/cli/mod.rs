@@ -45,6 +45,7 @@ mod query;
 mod raft;
 mod recover;
 mod reset;
+mod server_env;
 mod update;
 mod upload;
 mod watch_shutdown;
@@ -89,6 +90,8 @@ pub enum Invocation {
     Migrate(migrate::args::MigrateArgs),
     /// Prepare the stop of the Patroni that has this configuration.
     Checkpoint(PathBuf),
+    /// Print the variables that describe the server in this Patroni configuration.
+    ServerEnv(PathBuf),
     /// Watch the shutdown of that Patroni's server; in this process, if the flag is set.
     WatchShutdown(PathBuf, bool),
     /// Write the files of a new cluster.
@@ -188,6 +191,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
+        Invocation::ServerEnv(file) => server_env::main(&file),
         Invocation::WatchShutdown(file, is_foreground) => {
             watch_shutdown::main(&file, is_foreground)
         }
@@ -315,15 +319,10 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "update" => Invocation::Update(update::order(arguments)?),
         "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
-        "checkpoint" => {
-            let file = arguments.word();
-            Invocation::Checkpoint(file.map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into))
-        }
+        "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
+        "env" => Invocation::ServerEnv(patroni_file(arguments)),
         "watch-shutdown" => {
-            let file = arguments
-                .word()
-                .map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into);
-            Invocation::WatchShutdown(file, arguments.has(options::FOREGROUND))
+            Invocation::WatchShutdown(patroni_file(arguments), arguments.has(options::FOREGROUND))
         }
         "new-cluster" if arguments.has(options::EXISTING) => {
             Invocation::ExistingServer(new_cluster::args::parse(arguments)?)
@@ -416,6 +415,11 @@ fn look_arguments(arguments: &mut Arguments) -> Result<QueryArgs, UsageError> {
         tls: tls_arguments(arguments)?,
         config: arguments.config(),
     })
+}
+
+fn patroni_file(arguments: &mut Arguments) -> PathBuf {
+    let file = arguments.word();
+    file.map_or(config::DEFAULT_PATRONI_FILE.into(), Into::into)
 }
 
 fn tls_arguments(arguments: &mut Arguments) -> Result<query::TlsArguments, UsageError> {

@@ -10,6 +10,7 @@ use crate::net::Endpoint;
 use crate::net::tls::TlsClient;
 use crate::util::secret::Secret;
 
+const POSTGRESQL_PORT: u16 = 5432;
 const REST_API_PORT: u16 = 8008;
 
 /// The server that a Patroni configuration describes.
@@ -44,6 +45,12 @@ pub struct PatroniAccess {
     pub data_dir: PathBuf,
     /// The directory of PostgreSQL's programs. It is empty if they are in `PATH`.
     pub bin_dir: PathBuf,
+    /// The directory of `postgresql.conf`.
+    pub config_dir: PathBuf,
+    /// The first directory of the Unix socket, if the file names one.
+    pub socket: Option<String>,
+    /// PostgreSQL's port.
+    pub port: u16,
     /// The name of the superuser, if the file has it.
     pub superuser: Option<String>,
     /// The superuser's password, if the file has it.
@@ -74,8 +81,16 @@ impl PatroniAccess {
         let postgresql = |key| text(&file, &["postgresql", key]);
         let superuser = |key| text(&file, &["postgresql", "authentication", "superuser", key]);
         let data_dir = postgresql("data_dir").ok_or_else(|| missing("postgresql", "data_dir"))?;
+        let sockets = text(
+            &file,
+            &["postgresql", "parameters", "unix_socket_directories"],
+        );
+        let port = postgresql("listen").and_then(|it| it.rsplit_once(':')?.1.parse().ok());
         Ok(Self {
             rest_api,
+            config_dir: postgresql("config_dir").unwrap_or(data_dir).into(),
+            socket: sockets.and_then(|it| Some(it.split(',').next()?.trim().into())),
+            port: port.unwrap_or(POSTGRESQL_PORT),
             data_dir: data_dir.into(),
             bin_dir: postgresql("bin_dir").unwrap_or_default().into(),
             superuser: superuser("username").map(Into::into),
