@@ -155,7 +155,7 @@ def test_runbook_major_upgrade(s):
     old_settings, old_id = s.query(primary, settings), dcs(s.witness, "get initialize")
     book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version",
                    words={"/usr/lib/postgresql/18/bin": str(majors()[18])})
-    book.run(through=4)
+    book.run(through=6)
     book.follow_link("recovery.md", "Resetting the system ID")
     book.run()
     book.report()
@@ -191,7 +191,7 @@ def test_runbook_restore(s, backup):
         await_that(lambda: target.patroni.died, 90, s.describe)
         assert f"system ID mismatch, node {target.name} belongs to a different cluster" in target.log.read_text()
     else:
-        target.host.shell(f"mv /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
+        target.host.shell(f"mv -T /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
                           f"{pg_ctl} start && {pg_ctl} stop")
 
     book.follow_link("recovery.md", "Resetting the system ID")

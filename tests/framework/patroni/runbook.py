@@ -20,7 +20,7 @@ from itertools import groupby, pairwise
 from framework import clock, paths
 
 from .cluster import Cluster, await_that
-from .host import SCOPE
+from .host import PATRONI_CONFIG, SCOPE
 from .node import Node
 from .parts import Program
 from .witness_machine import WitnessMachine
@@ -71,6 +71,17 @@ def blocks(page: str, heading: str) -> list[Block]:
     return found
 
 
+def sets_variables(page: str) -> bool:
+    """Returns True if the page tells its reader to set the variables."""
+    return "#setting-the-variables" in (paths.ROOT / "src/manual" / page).read_text()
+
+
+def with_variables(script: str) -> str:
+    """Precedes `script` by the manual's command for the variables, as a reader has run it in each server's shell."""
+    (command,) = blocks("recovery.md", "Setting the variables")[0].lines
+    return f"[ ! -e {PATRONI_CONFIG} ] || {command}\n{script}"
+
+
 class Runbook:
     """`hosts` maps the manual's host names to members, by default `pg1` to the primary and `pg2` to the standby.
     `words` maps further words of the manual, such as a new address, to their replacements. Both can change
@@ -80,11 +91,12 @@ class Runbook:
                  hosts: Mapping[str, Node | WitnessMachine] | None = None, words: Mapping[str, str] | None = None) -> None:
         self._cluster = cluster
         self.hosts = dict(hosts or {"pg1": cluster.primary(), "pg2": cluster.standby(), "witness": cluster.witness})
-        self.words = {"orders": SCOPE, "/usr/lib/postgresql/15/bin": str(paths.POSTGRES_BIN),
+        self.words = {"orders": SCOPE,
                       **{address: self.hosts[name].machine.address
                          for name, address in EXAMPLE_ADDRESSES.items() if name in self.hosts},
                       **(words or {})}
         self._setup = "etcd3" if any(node.store for node in cluster.nodes.values()) else "raft"
+        self._has_variables = False
         self._pending = self._blocks(page, heading)
         #: The units that `systemd-run` has started.
         self._transient: dict[str, Program] = {}
@@ -148,6 +160,7 @@ class Runbook:
         return figures
 
     def _blocks(self, page: str, heading: str) -> list[Block]:
+        self._has_variables |= sets_variables(page)
         return [block for block in blocks(page, heading) if block.setup in (None, self._setup)]
 
     def _run_block(self, block: Block) -> str:
@@ -177,7 +190,7 @@ class Runbook:
                     self._systemd(member, *shlex.split(line, comments=True))
                 continue
             script = "\n".join(group)
-            done = member.host.shell(f"set -e\n{script}", check=False)
+            done = member.host.shell(f"set -e\n{with_variables(script) if self._has_variables else script}", check=False)
             output += done.stdout + done.stderr
             if done.returncode != 0:
                 raise CommandFailed(f"on {member}, exit status {done.returncode}: {'; '.join(script.splitlines())}\n{output}")

@@ -5,14 +5,14 @@ import re
 import subprocess
 from collections.abc import Container, Iterator
 from functools import reduce
-from itertools import pairwise, product
+from itertools import pairwise
 from pathlib import Path
 
 from framework import clock
 from framework.paths import ROOT
 from framework.patroni.application import TABLE, Application
 from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
-from framework.patroni.runbook import blocks
+from framework.patroni.runbook import blocks, sets_variables, with_variables
 from framework.process import Process, await_that
 
 from release.packages.engine import Engine
@@ -155,22 +155,26 @@ class Deployment:
         return acknowledged - {(client, int(id_)) for client, id_ in (row.split("|") for row in rows)}
 
     def follow(self, heading: str, hosts: dict[str, Machine], words: dict[str, str] | None = None,
-               steps: Container[int] | None = None, page: str = "maintenance.md") -> None:
+               steps: Container[int] | None = None, page: str = "maintenance.md") -> str:
         """Runs a runbook of the manual, in the format of `runbook.py`. `hosts` maps its roles to hosts, and `words`
-        its placeholders to values."""
+        its placeholders to values. Returns the output."""
+        output = ""
         for block in blocks(page, heading):
-            if steps is None or block.step in steps:
-                for role, line in product(block.hosts, block.lines):
-                    self._type(hosts[role], reduce(lambda text, word: text.replace(*word), (words or {}).items(), line), block.is_repeated)
+            if (steps is None or block.step in steps) and block.setup != "raft":
+                script = reduce(lambda text, word: text.replace(*word), (words or {}).items(), "\n".join(block.lines))
+                script = "set -e\n" + (with_variables(script) if sets_variables(page) else script)
+                output += "".join(self._type(hosts[role], script, block.is_repeated) for role in block.hosts)
+        return output
 
-    def _type(self, host: Machine, line: str, is_repeated: bool) -> None:
+    def _type(self, host: Machine, script: str, is_repeated: bool) -> str:
         if is_repeated:
-            wait(self.members, lambda: host("sh", "-c", line, check=False).returncode == 0)
-        elif line == "systemctl reboot":
+            wait(self.members, lambda: host("sh", "-c", script, check=False).returncode == 0)
+            return ""
+        output = host.type(script.removesuffix("systemctl reboot"))
+        if script.endswith("systemctl reboot"):
             host.power_off()
             host.power_on()
-        else:
-            host.type(line)
+        return output
 
 
 def journal(host: Machine, since: float) -> str:
