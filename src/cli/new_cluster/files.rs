@@ -37,6 +37,7 @@ pub(super) fn all(
             .filter(|_| cluster.has_database(host))
         {
             add("roles.sql", server.roles_sql(secrets));
+            add("takeover.sh", script::TAKEOVER.into());
         }
         if cluster.is_server(host) {
             add("patroni.yml", patroni::text(cluster, host, secrets));

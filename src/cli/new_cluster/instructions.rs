@@ -31,8 +31,13 @@ Stall failover is off. With --stall-failover, a hung disk of the primary stops w
 instead of until its repair. See pg-witness help stall-failover.
 ";
 
-const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which interrupts all sessions. Until then, the
+const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which interrupts all sessions. Until then, a
 standby may be unable to connect, and this server cannot be rewound after a failover";
+
+const APPLICATIONS: &str = "
+Now let every application follow the primary, because the standby can take over after the next step.
+For those on this host, see pg-witness help local-applications, and for others pg-witness help clients.
+";
 
 const WATCHDOG: &str = "Optional, first on each server: a watchdog resets the primary's host if Patroni hangs for 15 s.
 Without it, libpq and JDBC can stay on a former primary whose Patroni hangs";
@@ -97,14 +102,7 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     if cluster.existing.is_none() {
         text += &[run_script(first, ""), run_script(second, ""), witness].concat();
     } else {
-        text += &[run_script(second, ""), witness].concat();
-        let heading = format!("Last, here on {}. The database keeps running", first.name);
-        text += &block(
-            &heading,
-            &[format!("sh {name}/{}/{}", first.name, script::NAME)],
-        );
-        let restart = format!("patronictl restart {name} {} --force", first.name);
-        text += &block(RESTART, &[restart]);
+        text += &conversion(cluster, &witness);
     }
     let status = Commands::status_of_the_package();
     text += &block(
@@ -120,6 +118,36 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     text + &format!(
         "\nTo connect applications, directly or with {name}/haproxy.cfg, see pg-witness help clients.\n"
     )
+}
+
+/// Returns the steps for an existing server. `witness` has those of the witness.
+fn conversion(cluster: &NewCluster, witness: &str) -> String {
+    let (scope, [first, second]) = (&cluster.name, &cluster.servers);
+    let on_second = format!("sh {}/{}", second.name, script::NAME);
+    [
+        &block(
+            &format!(
+                "On {} ({}), check and prepare the host",
+                second.name, second.address
+            ),
+            &[format!("{on_second} {}", script::PREPARE)],
+        ),
+        witness,
+        &block(
+            &format!("Here on {}. The database keeps running", first.name),
+            &[format!("sh {scope}/{}/{}", first.name, script::NAME)],
+        ),
+        &block(
+            RESTART,
+            &[format!("patronictl restart {scope} {} --force", first.name)],
+        ),
+        APPLICATIONS,
+        &block(
+            &format!("On {}, start the standby", second.name),
+            &[on_second],
+        ),
+    ]
+    .concat()
 }
 
 /// Says which host must be able to connect to which. The member with the greater address dials.

@@ -54,7 +54,8 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         Failure::Failed(match error.kind() {
             ErrorKind::AlreadyExists => format!(
                 "{directory} already exists and is never overwritten; run this command in another \
-                 directory"
+                 directory. {}",
+                script::STARTING_OVER
             ),
             _ => format!("cannot write {directory}: {error}"),
         })

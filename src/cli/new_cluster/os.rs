@@ -82,7 +82,11 @@ impl Distribution {
             let found = os_release.lines().find_map(|it| it.strip_prefix(key));
             found.unwrap_or_default().trim_matches(['"', '\''])
         };
-        let ids = Vec::from_iter(value("ID_LIKE=").split(' ').chain([value("ID=")]));
+        // Oracle Linux is a rebuild of RHEL, but its ID_LIKE names only Fedora.
+        let id = Some(value("ID="))
+            .filter(|it| *it != "ol")
+            .unwrap_or("rhel");
+        let ids = Vec::from_iter(value("ID_LIKE=").split(' ').chain([id]));
         let version = format!("{}.", value("VERSION_ID="));
         DISTRIBUTIONS.iter().find(|it| {
             ids.contains(&it.release.0) && version.starts_with(&format!("{}.", it.release.1))

@@ -56,6 +56,10 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         },
         database = server.address.with_port(port),
         directories = directories(cluster),
+        wal_dir = existing
+            .and_then(|it| it.wal_dir.as_ref())
+            .map(|it| format!(", waldir: {}", yaml_text(it)))
+            .unwrap_or_default(),
         home = cluster.os.postgres_home(),
         sockets = existing.map_or("/run/postgresql".into(), ExistingServer::sockets_yaml),
         statistics = existing
@@ -112,18 +116,15 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         check_role = WRITE_CHECK_ROLE,
         check_verifier = secrets.write_check.verifier,
     );
-    let kept = |name, default: &str| {
-        let value = existing.and_then(|it| it.kept_size(name));
-        value.unwrap_or_else(|| default.into())
-    };
+    let size = |mb: Option<i64>, default: &str| mb.map_or(default.into(), |it| format!("{it}MB"));
     let records = pg_hba(cluster).into_iter();
     format!(
         include_str!("bootstrap.yml.in"),
         initdb = only_if(existing.is_none(), &initdb),
         failover_options = failover_options(cluster),
         slots = existing.map(ExistingServer::slots_yaml).unwrap_or_default(),
-        wal_keep_size = kept("wal_keep_size", "1GB"),
-        slot_limit = kept("max_slot_wal_keep_size", "4GB"),
+        wal_keep_size = size(existing.map(|it| it.wal_keep_mb), "1GB"),
+        slot_limit = size(existing.and_then(ExistingServer::slot_limit_mb), "4GB"),
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         carried_over = existing
             .map(ExistingServer::parameters_yaml)

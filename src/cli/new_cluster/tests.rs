@@ -292,6 +292,10 @@ fn os_release_identifies_the_system_and_its_rebuilds() {
             Some("RHEL 9"),
         ),
         ("ID=debian\nVERSION_ID=\"120\"\n", None),
+        (
+            "ID=\"ol\"\nID_LIKE=\"fedora\"\nVERSION_ID=\"9.5\"\n",
+            Some("RHEL 9"),
+        ),
         ("ID=debian\n", None),
     ] {
         assert_eq!(

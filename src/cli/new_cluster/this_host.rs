@@ -30,7 +30,7 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
         ));
     }
     let os = system().ok_or_else(|| format!("--existing supports only {}", OS_NAMES.join(", ")))?;
-    let server = ExistingServer::new(&inspect::facts()?, cluster.tls)?;
+    let server = ExistingServer::new(&inspect::facts(&[])?, cluster.tls)?;
     Ok(NewCluster {
         os,
         postgresql: server.version,

@@ -268,7 +268,7 @@ fn probe_against_key(assessed: &ScopeAssessment, member: &Server, notes: &mut Ve
     let answer = probe.outcome();
     if is_closed_to_us(member) {
         let text = format!(
-            "PostgreSQL on {name} is running, but the probe fails ({answer}). A firewall may block {} for this host.",
+            "PostgreSQL on {name} is running, but the probe fails ({answer}). A firewall may block {} for this host, or listen_addresses may lack that address until a pending restart.",
             probe.target
         );
         let is_alone = scope.members.len() == 1 || !scope.members.iter().all(is_closed_to_us);

@@ -43,6 +43,10 @@ def plan(host, options="--existing", hosts="pg1=HERE pg2=10.0.2.1 witness=10.0.3
     return host.shell(f"cd /var/lib; rm -rf orders; pg-witness new-cluster orders {hosts} {options}", check=False)
 
 
+def move_wal(target):
+    return f"pg_ctlcluster {INSTANCE} stop; mv $(realpath {DATA}/pg_wal) {target}; ln -sfT {target} {DATA}/pg_wal; pg_ctlcluster {INSTANCE} start"
+
+
 #: The command that makes each variation, words of its refusal, and the remedy if the refusal has no command.
 REFUSED = {
     "pg_hba.conf of root": (f"chown root {ETC}/pg_hba.conf", "pg_hba.conf", None),
@@ -52,6 +56,9 @@ REFUSED = {
     "altered certificate": (sql("ALTER SYSTEM SET ssl_key_file = 'a.key'"), "override the certificates", None),
     "invalid setting": (f"echo 'work_mem = much' > {ETC}/conf.d/a.conf", "work_mem", f"rm {ETC}/conf.d/a.conf"),
     "invalid record": (f"sed -i '1i host all' {ETC}/pg_hba.conf", "line 1 of pg_hba.conf", f"sed -i 1d {ETC}/pg_hba.conf"),
+    "pg_wal in a directory of root": (move_wal("/var/lib/wal"), "move the WAL into a subdirectory", move_wal("/var/lib/postgresql/wal")),
+    "no room for WAL": (f"pg_conftool {INSTANCE} set max_wal_size 20GB; {RESTART}", "lower max_wal_size",
+                        f"pg_conftool {INSTANCE} set max_wal_size 2GB; {RESTART}"),
     "ident_file": (f"mv {ETC}/pg_ident.conf /etc; pg_conftool {INSTANCE} set ident_file /etc/pg_ident.conf; {RESTART}", "move the file there",
                    f"mv /etc/pg_ident.conf {ETC}; pg_conftool {INSTANCE} remove ident_file; {RESTART}"),
 }

@@ -1,28 +1,18 @@
 """`new-cluster --existing`: a database under load becomes a cluster by the printed steps, fails over, and returns to one server."""
 
-import re
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from itertools import chain
 from pathlib import Path
 
 import pytest
 from framework import clock
-from framework.paths import ROOT
 from framework.process import await_that
 
-from release.packages.deployment import APPLICATION_HOST, Deployment
-from release.packages.new_cluster import (
-    HOSTS,
-    LIMIT_S,
-    PASSWORD,
-    Case,
-    fresh_hosts,
-    recipe,
-    wait,
-)
-from release.packages.test_readme import Machine, commands
+from release.packages.conversion import PAGE, empty_hosts, generate
+from release.packages.deployment import Deployment
+from release.packages.new_cluster import LIMIT_S, PASSWORD, Case, recipe, wait
+from release.packages.test_readme import Machine
 
 pytestmark = pytest.mark.timeout(1800)
 
@@ -62,14 +52,11 @@ LAYOUTS = {
 
 
 @pytest.fixture
-def d(engine, layout: Layout, tmp_path: Path) -> Iterator[Deployment]:
-    case = Case(layout.release)
-    with fresh_hosts(engine, case, {**HOSTS, "app": APPLICATION_HOST}) as hosts:
-        made = Deployment(case, hosts, tmp_path)
+def d(engine, layout: Layout, today: Path, tmp_path: Path) -> Iterator[Deployment]:
+    with empty_hosts(engine, Case(layout.release), today, tmp_path) as made:
         for server in made.servers:
             server.port = layout.port
         yield made
-        made.stop_writers()
 
 
 def create_database(d: Deployment, layout: Layout) -> None:
@@ -116,26 +103,6 @@ def started(server: Machine) -> str:
     return server.sql("SELECT pg_postmaster_start_time()")
 
 
-def generate(d: Deployment, layout: Layout, package: Path) -> list[str]:
-    """Runs the manual's command. Returns the printed commands for `pg2`, the witness, `pg1` and the restart."""
-    pg1, pg2, witness = d.members
-    for host in d.members:
-        host.put(package, "/root/")
-    pg1.type("apt install ./pg-witness_*.deb")
-    before = fingerprint(pg1, layout), started(pg1)
-    (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
-    output = pg1.type(f"PGPORT={layout.port} {command} --fast-failover {layout.options}")
-    print(output)
-    assert (fingerprint(pg1, layout), started(pg1)) == before
-    *certificates, _watchdog, (on_pg2,), (on_witness,), (on_pg1,), (restart,), _status = commands(output)
-    for line in chain(*certificates):
-        pg1.type(line)
-    pg1.engine("cp", "pg1:/root/orders", d.folder)
-    for host in (pg2, witness):
-        host.put(d.folder / "orders" / host.name, "/root/")
-    return [on_pg2, on_witness, on_pg1, restart]
-
-
 def check_refusal_after_a_clock_step(d: Deployment, layout: Layout, on_pg1: str) -> None:
     """A container cannot have its own clock, so the start time in `postmaster.pid` moves instead."""
     pg1 = d.servers[0]
@@ -149,7 +116,7 @@ def check_refusal_after_a_clock_step(d: Deployment, layout: Layout, on_pg1: str)
 
 
 def install(d: Deployment, layout: Layout, on_pg2: str, on_witness: str, on_pg1: str) -> None:
-    """Runs the printed scripts, first while their requirements are not met."""
+    """Runs the printed scripts, first while their requirements are not met. The standby starts before the primary's script."""
     pg1, pg2, witness = d.members
     before = fingerprint(pg1, layout)
     pg1.type(f"touch {layout.directory}/pg_hba.conf")
@@ -184,21 +151,22 @@ def check_intact(server: Machine) -> None:
 
 
 @pytest.mark.parametrize("layout", LAYOUTS.values(), ids=LAYOUTS)
-def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: Layout, today: Path) -> None:
+def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: Layout) -> None:
     pg1, pg2 = d.servers
     create_database(d, layout)
     original, began = fingerprint(pg1, layout), clock.now()
-    on_pg2, on_witness, on_pg1, restart = generate(d, layout, today)
-    assert not d.errors(began)
-    check_refusal_after_a_clock_step(d, layout, on_pg1)
+    first_start = started(pg1)
+    plan = generate(d, layout.options)
+    assert (fingerprint(pg1, layout), started(pg1)) == (original, first_start) and not d.errors(began)
+    check_refusal_after_a_clock_step(d, layout, plan.on_pg1)
     first_start, began = started(pg1), clock.now()
-    install(d, layout, on_pg2, on_witness, on_pg1)
+    install(d, layout, plan.on_pg2, plan.on_witness, plan.on_pg1)
     assert d.await_redundancy()[0] is pg1
     assert started(pg1) == first_start and not d.errors(began)
     print(f"the installation interrupted commits for {d.gaps(began)}")
 
     began = clock.now()
-    pg1.type(restart)
+    pg1.type(plan.restart)
     wait(d.members, lambda: pg2.sql("SELECT 1 FROM pg_replication_slots WHERE slot_name = 'cdc'"))
     assert d.await_redundancy("fast failover is armed")[0] is pg1
     assert "Pending" not in pg1.type("patronictl list")
@@ -214,16 +182,15 @@ def test_running_database_becomes_a_cluster_and_returns(d: Deployment, layout: L
     pg1.power_on()
     assert d.await_redundancy()[0] is pg2 and not d.lost_commits()
 
-    words = {"postgresql@15-main": layout.unit, "/etc/postgresql/15/main": layout.directory, "psql": f"psql -p {layout.port}"}
     for wrong in d.servers:
         with pytest.raises(AssertionError):
-            d.follow("Returning to a single server", {"PRIMARY": wrong}, words, [1], "existing-server.md")
+            d.follow("Returning to a single server", {"PRIMARY": wrong}, steps=[1], page=PAGE)
     leave_unconsumed_change(pg2, pg1)
     pg2.type("patronictl switchover --force")
     assert d.await_redundancy()[0] is pg1
     pg1.type("touch /srv/slow-start")
     began = clock.now()
-    d.follow("Returning to a single server", {"PRIMARY": pg1, "STANDBY": pg2}, words, page="existing-server.md")
+    d.follow("Returning to a single server", {"PRIMARY": pg1, "STANDBY": pg2}, steps=range(6), page=PAGE)
     print(f"the return interrupted commits for {d.gaps(began)}")
     pg1.power_off()
     pg1.power_on()

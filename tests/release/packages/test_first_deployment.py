@@ -92,7 +92,7 @@ def test_existing_server_with_an_appliance_behind_nat_survives_a_power_cut(sites
     pg1.type("apt install ./pg-witness_*.deb")
     (command,) = re.findall(r"(?m)^ +(pg-witness new-cluster .*)", (ROOT / "src/manual/existing-server.md").read_text())
     output = pg1.type(f"{command.replace(THIRD, TUNNEL_ADDRESS)} --witness appliance --fast-failover --stall-failover")
-    _watchdog, (on_pg2,), (prepare,), (on_pg1,), (restart,), _status = commands(output)
+    _watchdog, (check_pg2,), (prepare,), (on_pg1,), (restart,), (on_pg2,), _status = commands(output)
 
     keys = create_keys(d.servers)
     pg1.engine("cp", "pg1:/root/orders", d.folder)
@@ -108,8 +108,9 @@ def test_existing_server_with_an_appliance_behind_nat_survives_a_power_cut(sites
         start_tunnel(server, keys)
 
     pg2.put(d.folder / "orders/pg2", "/root/")
-    pg2.type(on_pg2)
+    pg2.type(check_pg2)
     pg1.type(on_pg1)
+    pg2.type(on_pg2)
     assert d.await_redundancy()[0] is pg1 and not d.errors(began)
     print(f"the installation interrupted commits for {d.gaps(began)}")
     began = clock.now()

@@ -114,7 +114,7 @@ class Machine(Debian):
         with self._uplink():
             done = subprocess.run(
                 ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--pid", "--net", "sh", "-c", f"cd /root && {line}"],
-                env={**ways, "PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",
+                env={**ways, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",
                      "PIP_CERT": "/root/authorities.crt"},
                 stdin=subprocess.DEVNULL, capture_output=True, text=True, umask=0o022)
         assert (done.returncode == 0) == check, f"{line}: {done.stdout[-2000:]}{done.stderr[-3000:]}"
@@ -122,7 +122,7 @@ class Machine(Debian):
 
     def type(self, line: str) -> str:
         """Runs a line of the instructions."""
-        is_download = re.search(r"^apt |\bpip install |/install.sh$", line)
+        is_download = re.search(r"(?m)^apt |\bpip install |/install.sh( --prepare)?$", line)
         return self.fetch(line) if is_download else self("sh", "-c", f"cd /root && {line}").stdout
 
     def sql(self, statement: str, database: str = "postgres") -> str:

@@ -1,10 +1,14 @@
 //! The facts that `inspect` has read from a running server. Pure.
 
+use std::collections::BTreeSet;
+use std::path::Path;
+
 /// The query for the whole server.
 pub(super) const SERVER_QUERY: &str = include_str!("facts.sql");
 
 /// The query for each database.
-pub(super) const DATABASE_QUERY: &str = "SELECT 'extension', extname, '', '' FROM pg_extension";
+pub(super) const DATABASE_QUERY: &str = "SELECT 'extension', extname, '', '' FROM pg_extension \
+    UNION SELECT 'library', probin, '', '' FROM pg_proc WHERE oid >= 16384 AND probin <> ''";
 
 /// The rows of the queries, each with its kind and three values, and the findings on the host.
 #[derive(Debug, Default)]
@@ -18,6 +22,14 @@ pub(in crate::cli::new_cluster) struct Facts {
     pub(super) configuration_error: Option<String>,
     /// A file or directory that must belong to `postgres`, and does not.
     pub(super) foreign_file: Option<String>,
+    /// The directory to which `pg_wal` links.
+    pub(super) wal_dir: Option<String>,
+    /// The free space on the disk of `pg_wal`.
+    pub(super) wal_free_mb: Option<i64>,
+    /// `true` if `data_directory` is a symbolic link.
+    pub(super) is_data_linked: bool,
+    /// The files and directories that the configuration files include.
+    pub(super) included: BTreeSet<String>,
 }
 
 impl Facts {
@@ -57,6 +69,18 @@ impl Facts {
 
     pub(super) fn number(&self, name: &str) -> i64 {
         self.setting(name).parse().unwrap_or_default()
+    }
+
+    /// Returns the directory in which Patroni deletes and creates a separate `pg_wal`.
+    pub(super) fn wal_parent(&self) -> Option<&str> {
+        Path::new(self.wal_dir.as_ref()?).parent()?.to_str()
+    }
+
+    /// Returns the `wal_keep_size` with which `pg_rewind` finds the last common checkpoint.
+    pub(super) fn wal_keep_mb(&self) -> i64 {
+        self.number("wal_keep_size")
+            .max(self.number("max_wal_size"))
+            .max(1024)
     }
 
     /// Returns the systemd service that runs the postmaster.

@@ -4,7 +4,7 @@ libraries AS (
     SELECT btrim(regexp_split_to_table(setting, ','), ' "') AS name FROM pg_settings
     WHERE name IN ('shared_preload_libraries', 'session_preload_libraries', 'archive_library')
     UNION SELECT plugin::text FROM pg_replication_slots)
-SELECT 'setting', name, setting, '' FROM pg_settings
+SELECT 'setting', name, setting, source FROM pg_settings
 UNION ALL SELECT 'setting', name, setting, '' FROM config
 UNION ALL SELECT 'setting', 'system_identifier', system_identifier::text, '' FROM pg_control_system()
 UNION ALL SELECT 'setting', 'in_recovery', pg_is_in_recovery()::text, ''
@@ -12,6 +12,7 @@ UNION ALL SELECT 'file', sourcefile, name, '' FROM pg_file_settings
 UNION ALL SELECT 'library', name, '', '' FROM libraries WHERE name <> ''
 UNION ALL SELECT 'slot', slot_name::text, coalesce(database::text, ''), coalesce(plugin::text, '')
     FROM pg_replication_slots WHERE NOT temporary
+UNION ALL SELECT 'failover_slot', slot_name::text, '', '' FROM pg_replication_slots slot WHERE to_jsonb(slot) ->> 'failover' = 'true'
 UNION ALL SELECT 'database', datname::text, '', '' FROM pg_database WHERE datallowconn AND datconnlimit <> -2
 UNION ALL SELECT 'locale', unnest(ARRAY[datcollate::text, datctype::text]), '', '' FROM pg_database
 UNION ALL SELECT 'locale', setting, '', '' FROM pg_settings WHERE name LIKE 'lc\_%'

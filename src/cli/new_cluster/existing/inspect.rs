@@ -1,20 +1,36 @@
 //! Reads the PostgreSQL server on this host, with `psql` and read-only sessions.
 
+use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
-use super::{CONFIGURATION_ARCHIVE, ExistingServer};
+use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
 use crate::util::text::escaped;
 
-pub(in crate::cli::new_cluster) fn facts() -> Result<Facts, String> {
+/// Prints a row `access` for each of its arguments that `postgres` can use.
+const ACCESS_SCRIPT: &str = r#"for path; do
+    if [ -d "$path" ]; then test=-w; else test=-x; fi
+    [ $test "$path" ] || test=-r
+    [ ! $test "$path" ] || printf 'access\0%s\0%s\0\0' "$path" $test
+done"#;
+
+/// `variables` select the server, in addition to those of this process.
+pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<Facts, String> {
     let mut facts = Facts::default();
-    facts.add(&psql("postgres", SERVER_QUERY)?);
+    facts.add(&psql(variables, "postgres", SERVER_QUERY)?);
     let databases = Vec::from_iter(facts.names("database").map(String::from));
     for database in databases {
-        facts.add(&psql(&database, DATABASE_QUERY)?);
+        facts.add(&psql(variables, &database, DATABASE_QUERY)?);
     }
+    inspect_disks(&mut facts);
+    facts.included = included(&facts);
+    let mut access = as_postgres("sh");
+    access
+        .args(["-c", ACCESS_SCRIPT, "sh"])
+        .args(references::used(&facts));
+    facts.add(&run(&mut access)?);
     facts.pg_hba = read(facts.setting("hba_file"))?;
     let lock_file = read(&format!(
         "{}/postmaster.pid",
@@ -25,6 +41,41 @@ pub(in crate::cli::new_cluster) fn facts() -> Result<Facts, String> {
     facts.configuration_error = parse_configuration(&facts).err();
     facts.foreign_file = foreign_file(&facts)?;
     Ok(facts)
+}
+
+fn inspect_disks(facts: &mut Facts) {
+    let data_dir = PathBuf::from(facts.setting("data_directory"));
+    let wal = data_dir.join("pg_wal");
+    let target = fs::canonicalize(&wal).ok().filter(|_| wal.is_symlink());
+    let disk = rustix::fs::statvfs(&wal).ok();
+    let free_bytes = disk.map(|it| it.f_bavail.saturating_mul(it.f_frsize));
+    facts.wal_dir = target.map(|it| it.display().to_string());
+    facts.wal_free_mb = free_bytes.and_then(|it| (it >> 20).try_into().ok());
+    facts.is_data_linked = data_dir.is_symlink();
+}
+
+/// Follows the includes of the three main files. PostgreSQL's views omit empty files and lists of names.
+fn included(facts: &Facts) -> BTreeSet<String> {
+    let main_files = ["config_file", "hba_file", "ident_file"];
+    let mut pending = Vec::from(main_files.map(|it| PathBuf::from(facts.setting(it))));
+    let mut found = BTreeSet::new();
+    while let Some(path) = pending.pop() {
+        let name = path.display().to_string();
+        if !(path.is_file() || path.is_dir()) || !found.insert(name.clone()) {
+            continue;
+        }
+        pending.extend(references::included(
+            &path,
+            &read(&name).unwrap_or_default(),
+        ));
+        let files = fs::read_dir(&path)
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|it| it.path());
+        pending.extend(files.filter(|it| it.extension().is_some_and(|it| it == "conf")));
+    }
+    found
 }
 
 /// Lets PostgreSQL read its files as at a start. With `-C`, it only prints a setting.
@@ -68,7 +119,8 @@ pub(in crate::cli::new_cluster) fn archive_configuration(
     }
     let mut tar = Command::new("tar");
     // A link, for example to a file of a configuration management, could dangle on the other server.
-    tar.arg("-chPf").arg(directory.join(CONFIGURATION_ARCHIVE));
+    tar.args(["--hard-dereference", "-chPf"])
+        .arg(directory.join(CONFIGURATION_ARCHIVE));
     run(tar.args(&server.outside_configuration)).map(drop)
 }
 
@@ -79,12 +131,13 @@ pub(in crate::cli::new_cluster) fn read(file: &str) -> Result<String, String> {
 }
 
 /// Connects as Patroni will: as `postgres`, over the Unix socket, and without a password.
-fn psql(database: &str, query: &str) -> Result<String, String> {
+fn psql(variables: &[(&str, &str)], database: &str, query: &str) -> Result<String, String> {
     if !rustix::process::geteuid().is_root() {
-        return Err("--existing reads PostgreSQL's files; run this command as root".into());
+        return Err("this command reads PostgreSQL's files; run it as root".into());
     }
     let mut psql = as_postgres("psql");
     psql.args(["-XAtwz0", "-c", query])
+        .envs(variables.iter().copied())
         .env_remove("PGPASSWORD")
         .env("PGPASSFILE", "/nonexistent")
         .env("PGUSER", "postgres")
@@ -104,7 +157,7 @@ fn psql(database: &str, query: &str) -> Result<String, String> {
 fn run(command: &mut Command) -> Result<String, String> {
     let name = command.get_program().display().to_string();
     let output = command.stdin(Stdio::null()).output();
-    let output = output.map_err(|error| format!("cannot run {name}: {error}"))?;
+    let output = output.map_err(|error| format!("cannot run {name}; is it installed? {error}"))?;
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into());
     }

@@ -2,7 +2,7 @@
 //! for `inspect`. The data and the configuration files stay in place. Patroni gets only what it would
 //! otherwise override or drop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use self::facts::Facts;
@@ -14,6 +14,7 @@ use crate::util::text::{escaped, is_harmful};
 pub(super) mod facts;
 pub(super) mod inspect;
 mod obstacles;
+pub(super) mod references;
 pub(super) mod report;
 
 /// The new roles do not have the usual names, which the server may already use.
@@ -34,16 +35,6 @@ const NUMBERS: [(&str, i64, i64); 6] = [
     ("max_wal_senders", 3, 3),
 ];
 
-/// The settings that name a file or directory. A relative one is in the data directory.
-const PATH_SETTINGS: [&str; 6] = [
-    "ssl_cert_file",
-    "ssl_key_file",
-    "ssl_ca_file",
-    "ssl_crl_file",
-    "ssl_dh_params_file",
-    "log_directory",
-];
-
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct ExistingServer {
     pub(super) version: u8,
@@ -52,14 +43,21 @@ pub(super) struct ExistingServer {
     pub(super) data_dir: String,
     pub(super) config_dir: String,
     pub(super) bin_dir: String,
+    /// The directory to which `pg_wal` links.
+    pub(super) wal_dir: Option<String>,
+    /// The cluster's `wal_keep_size`.
+    pub(super) wal_keep_mb: i64,
+    /// `true` if `data_dir` is a symbolic link.
+    is_data_linked: bool,
     /// The systemd service that starts PostgreSQL.
     pub(super) unit: Option<String>,
     /// The records of `pg_hba.conf`, each on one line.
     pub(super) pg_hba: Vec<String>,
     /// The configuration files and directories outside the data directory.
     pub(super) outside_configuration: BTreeSet<String>,
-    /// The further files and directories that the second server needs.
-    pub(super) required_paths: BTreeSet<String>,
+    /// The further files and directories that the second server needs, each with the operator of `test`
+    /// that must hold for `postgres`.
+    pub(super) required_paths: BTreeMap<String, String>,
     pub(super) tablespaces: BTreeSet<String>,
     pub(super) locales: BTreeSet<String>,
     /// The name, database and plugin of each slot. A physical slot has only a name.
@@ -77,37 +75,49 @@ pub(super) struct ExistingServer {
 impl ExistingServer {
     /// Returns the reason and the remedy if Patroni cannot take over this server.
     pub(super) fn new(facts: &Facts, has_tls: bool) -> Result<Self, String> {
-        let version = u8::try_from(facts.number("server_version_num") / 10_000).unwrap_or_default();
-        let config_file = facts.setting("config_file");
-        let config_dir = config_file
-            .strip_suffix("/postgresql.conf")
-            .unwrap_or_default();
-        if let Some(why) = obstacles::first(facts, version, config_dir, has_tls) {
-            return Err(escaped(&why));
+        let server = Self::describe(facts);
+        match obstacles::first(facts, server.version, &server.config_dir, has_tls) {
+            Some(why) => Err(escaped(&why)),
+            None => Ok(server),
         }
+    }
+
+    /// Describes a server, whether or not Patroni already manages it.
+    pub(super) fn describe(facts: &Facts) -> Self {
+        let version = u8::try_from(facts.number("server_version_num") / 10_000).unwrap_or_default();
+        let config_dir = facts
+            .setting("config_file")
+            .strip_suffix("/postgresql.conf");
+        let config_dir = config_dir.unwrap_or_default();
         let data_dir = facts.setting("data_directory");
         let is_in = |path: &str, directory: &str| Path::new(path).starts_with(directory);
-        let included = facts.names("file").chain([facts.setting("ident_file")]);
+        let included = facts
+            .names("file")
+            .chain(facts.included.iter().map(String::as_str));
         let outside = included
             .filter(|it| !is_in(it, config_dir))
             .chain([config_dir]);
         let outside =
             BTreeSet::from_iter(outside.filter(|it| !is_in(it, data_dir)).map(String::from));
-        let mut required_paths = required_paths(facts);
-        required_paths
-            .retain(|it| it.starts_with('/') && !is_in(it, data_dir) && !is_in(it, config_dir));
+        let used = facts.rows("access");
+        let used = used.filter(|[it, ..]| !is_in(it, data_dir) && !is_in(it, config_dir));
+        let required_paths =
+            BTreeMap::from_iter(used.map(|[path, test, _]| (path.into(), test.into())));
         let names = |kind| BTreeSet::from_iter(facts.names(kind).map(String::from));
         let mut tablespaces = names("tablespace");
-        tablespaces.retain(|it| required_paths.contains(it));
-        Ok(Self {
+        tablespaces.retain(|it| required_paths.contains_key(it));
+        Self {
             version,
+            wal_dir: facts.wal_dir.clone(),
+            wal_keep_mb: facts.wal_keep_mb(),
+            is_data_linked: facts.is_data_linked,
             port: facts.setting("port").parse().unwrap_or_default(),
             system_id: facts.number("system_identifier"),
             data_dir: data_dir.into(),
             config_dir: config_dir.into(),
             bin_dir: facts.setting("bindir").into(),
             unit: facts.unit().map(Into::into),
-            pg_hba: hba_records(&facts.pg_hba),
+            pg_hba: references::records(&facts.pg_hba),
             outside_configuration: outside,
             required_paths,
             tablespaces,
@@ -123,7 +133,7 @@ impl ExistingServer {
                 .rows("setting")
                 .map(|[name, value, _]| (name.into(), value.into()))
                 .collect(),
-        })
+        }
     }
 
     fn setting(&self, name: &str) -> &str {
@@ -161,11 +171,9 @@ impl ExistingServer {
         addresses.join(",")
     }
 
-    /// Returns the server's value of `wal_keep_size` or `max_slot_wal_keep_size`, if it is to stay.
-    pub(super) fn kept_size(&self, name: &str) -> Option<String> {
-        let least_mb = if name == "wal_keep_size" { 1024 } else { 0 };
-        let size_mb = self.number(name);
-        (size_mb >= least_mb).then(|| format!("{size_mb}MB"))
+    /// Returns `max_slot_wal_keep_size`, unless that is unlimited.
+    pub(super) fn slot_limit_mb(&self) -> Option<i64> {
+        Some(self.number("max_slot_wal_keep_size")).filter(|it| *it >= 0)
     }
 
     /// Returns the values for the settings that Patroni would otherwise reset to its defaults.
@@ -250,39 +258,6 @@ impl ExistingServer {
             self.number("wal_sender_timeout")
         )
     }
-}
-
-/// Like PostgreSQL, this joins continued lines before it looks for comments. A tab becomes a space, for
-/// the readers of Patroni's configuration, unless it could be part of a quoted name.
-fn hba_records(text: &str) -> Vec<String> {
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n") + "\n";
-    let joined = text.replace("\\\n", "");
-    let lines = joined.lines().map(str::trim_ascii);
-    let records = lines.filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let readable = |record: &str| {
-        let (plain, rest) = record.split_at(record.find('"').unwrap_or(record.len()));
-        plain.replace('\t', " ") + rest
-    };
-    records.map(readable).collect()
-}
-
-fn required_paths(facts: &Facts) -> BTreeSet<String> {
-    let (shared, libraries) = (facts.setting("sharedir"), facts.setting("pkglibdir"));
-    let mut paths = BTreeSet::from([format!("{}/postgres", facts.setting("bindir"))]);
-    paths.extend(
-        facts
-            .names("extension")
-            .map(|it| format!("{shared}/extension/{it}.control")),
-    );
-    paths.extend(facts.names("library").map(|name| {
-        let name = name.trim_start_matches("$libdir/").trim_end_matches(".so");
-        format!("{}.so", Path::new(libraries).join(name).display())
-    }));
-    paths.extend(facts.names("tablespace").map(String::from));
-    paths.extend(PATH_SETTINGS.map(|it| facts.setting(it).to_owned()));
-    let sockets = facts.setting("unix_socket_directories").split(',');
-    paths.extend(sockets.map(|it| it.trim().to_owned()));
-    paths
 }
 
 /// Returns `text` as a double-quoted YAML scalar.

@@ -22,6 +22,7 @@ pub(super) fn first(facts: &Facts, version: u8, config_dir: &str, has_tls: bool)
     against_patroni(facts, version, config_dir)
         .or_else(|| against_restart(facts, config_dir))
         .or_else(|| against_standby(facts, has_tls))
+        .or_else(|| against_wal_disk(facts))
 }
 
 /// Returns the reason why Patroni cannot manage this server.
@@ -48,6 +49,10 @@ fn against_patroni(facts: &Facts, version: u8, config_dir: &str) -> Option<Strin
     } else if let Some(name) = facts.altered().find(|it| MANAGED_SETTINGS.contains(it)) {
         format!(
             "ALTER SYSTEM has set {name}, which Patroni must control; run ALTER SYSTEM RESET {name}"
+        )
+    } else if let Some(slot) = facts.names("failover_slot").next() {
+        format!(
+            "the slot {slot} has failover = true, which needs settings that this command does not apply; see pg-witness help logical-replication"
         )
     } else {
         let role = facts.names("role").find(is_taken)?;
@@ -96,5 +101,24 @@ fn against_standby(facts: &Facts, has_tls: bool) -> Option<String> {
         .find(|it| has_tls && CERTIFICATE_SETTINGS.contains(it))?;
     Some(format!(
         "ALTER SYSTEM has set {name}, which would override the certificates of --tls; move the setting into postgresql.conf, and run ALTER SYSTEM RESET {name}"
+    ))
+}
+
+/// Returns the reason why the disk of `pg_wal` does not suit the cluster.
+fn against_wal_disk(facts: &Facts) -> Option<String> {
+    let is_writable = |path| facts.rows("access").any(|it| it == [path, "-w", ""]);
+    if let Some(parent) = facts.wal_parent().filter(|it| !is_writable(*it)) {
+        return Some(format!(
+            "pg_wal links to a directory in {parent}, where postgres could not create it again for a new copy of the database; \
+             stop PostgreSQL, move the WAL into a subdirectory of a directory that belongs to postgres, and correct the link"
+        ));
+    }
+    let needed_mb = facts
+        .wal_keep_mb()
+        .saturating_sub(facts.number("wal_keep_size"));
+    let free_mb = facts.wal_free_mb.filter(|it| *it < needed_mb)?;
+    Some(format!(
+        "pg_rewind needs a wal_keep_size of max_wal_size, and of at least 1GB. That takes {needed_mb} MB more, but the disk of pg_wal \
+         has {free_mb} MB free; enlarge the disk, or lower max_wal_size"
     ))
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
 use crate::cli::new_cluster::args::NewCluster;
+use crate::cli::new_cluster::ports::REST_API_PORT;
 use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
 use crate::util::text::escaped;
 
@@ -32,7 +33,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
     let mut lines = vec![
         match &server.unit {
             Some(unit) => format!(
-                "Patroni replaces {unit}. After the restart, PostgreSQL's standard error goes to Patroni's journal."
+                "Patroni replaces {unit}. After the restart, PostgreSQL's standard error goes to Patroni's journal. If you gave that unit variables, limits or a RuntimeDirectory, give them to patroni.service on both servers."
             ),
             None => "Patroni starts and stops PostgreSQL. Disable whatever starts it now.".into(),
         },
@@ -72,10 +73,13 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         ));
     }
     lines.push("wal_sender_timeout becomes 4s, except for logical replication. Keepalives end a dead session after 20 s.".into());
-    if server.kept_size("wal_keep_size").is_none() {
-        lines.push("wal_keep_size becomes 1GB.".into());
+    if server.wal_keep_mb != server.number("wal_keep_size") {
+        lines.push(format!(
+            "wal_keep_size becomes {}MB, which each server keeps on its disk for pg_rewind.",
+            server.wal_keep_mb
+        ));
     }
-    if server.kept_size("max_slot_wal_keep_size").is_none() {
+    if server.slot_limit_mb().is_none() {
         lines
             .push("A slot that retains more WAL than a quarter of the disk is invalidated.".into());
     }
@@ -93,7 +97,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         if plugin.is_empty() {
             format!("The slot {name} is kept.")
         } else {
-            format!("The slot {name} is kept, but a failover can skip its changes: see pg-witness help failover.")
+            format!("The slot {name} is kept, but a failover can skip its changes: see pg-witness help logical-replication.")
         }
     }));
     lines
@@ -101,12 +105,13 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
 
 fn omissions(server: &ExistingServer) -> Vec<String> {
     let mut lines = vec![
-        "Extensions, libraries, locales, certificates and tablespace directories. Its script reports those that it lacks.".into(),
-        "Scheduled jobs, backup tools, a separate disk for pg_wal, and the rows of unlogged tables.".into(),
+        "Extensions, libraries, locales, and the files, directories and programs that settings name. Its script reports those that it lacks.".into(),
+        "Scheduled jobs, backup tools, mounts, system accounts, and the rows of unlogged tables.".into(),
+        format!("Firewall rules. Admit your applications and proxies to ports {} and {REST_API_PORT} of both servers; with firewalld, --clients does that.", server.port),
         "Changes to the configuration files from now on, and slots that are created later.".into(),
     ];
     if server.setting("archive_mode") != "off" {
-        lines.push("The programs, directories and credentials that archiving needs. Its settings are copied.".into());
+        lines.push("The archiver's own configuration and credentials. Both servers must reach the same archive: see pg-witness help backups.".into());
     }
     lines.extend(server.receivers.iter().map(|name| {
         format!("The replication client {name}, which must follow the primary itself.")
@@ -121,12 +126,15 @@ fn operation(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         (!names.is_empty()).then(|| Vec::from_iter(names.iter().map(String::as_str)).join(", "))
     };
     let lines = [
-        Some("After any restart of Patroni, this server can be the read-only standby. Applications must then follow the primary: see pg-witness help clients.".into()),
+        Some("After any restart of Patroni, this server can be the read-only standby. Applications must then follow the primary.".into()),
         listed(&server.local_sessions).map(|it| {
-            format!("WARNING: these sessions are local, and do not follow the primary: {it}. An application on this host also fails with it.")
+            format!("WARNING: these sessions are local, and do not follow the primary: {it}. Even with a proxy, an application on this host fails with the host.")
         }),
         server.unit.as_ref().map(|_| {
             format!("systemctl reload, restart and stop postgresql will do nothing. Use patronictl reload {target}, patronictl restart {target} and systemctl stop patroni.")
+        }),
+        server.is_data_linked.then(|| {
+            "WARNING: the data directory is a symbolic link, which patronictl reinit would replace by a directory on the link's own disk. To prevent that, set data_directory to its target, restart PostgreSQL, and repeat this command.".into()
         }),
         listed(&server.altered).map(|it| {
             format!("These settings of ALTER SYSTEM override patronictl edit-config, until you reset them on both servers: {it}.")

@@ -1,5 +1,6 @@
 use super::*;
 use crate::cli::new_cluster::args::NewCluster;
+use crate::cli::new_cluster::os::Distribution;
 use crate::cli::new_cluster::tests::{assert_valid_shell, ordered};
 use crate::cli::new_cluster::{files, instructions};
 use crate::config::PatroniAccess;
@@ -15,12 +16,13 @@ setting|data_directory|/var/lib/postgresql/15/main
 setting|config_file|/etc/postgresql/15/main/postgresql.conf
 setting|hba_file|/etc/postgresql/15/main/pg_hba.conf
 setting|ident_file|/etc/postgresql/15/main/pg_ident.conf
-setting|unix_socket_directories|/var/run/postgresql
+setting|unix_socket_directories|/var/run/postgresql|default
 setting|bindir|/usr/bin
 setting|sharedir|/usr/share
 setting|pkglibdir|/usr/lib
 setting|log_directory|log
-setting|ssl_cert_file|/etc/ssl/db.crt
+setting|ssl_cert_file|/etc/ssl/db.crt|configuration file
+setting|external_pid_file|/run/main.pid|configuration file
 setting|max_connections|300
 setting|wal_level|logical
 setting|wal_keep_size|2048
@@ -44,6 +46,10 @@ fn inspected(changes: &str) -> Result<ExistingServer, String> {
     }
     facts.pg_hba = "\u{feff}# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
     facts.cgroup = "0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n".into();
+    for path in references::used(&facts) {
+        facts.add(&format!("access\0{path}\0-r\0\0"));
+    }
+    facts.wal_free_mb = Some(3000);
     ExistingServer::new(&facts, false)
 }
 
@@ -93,7 +99,7 @@ fn second_server_cannot_create_a_database_and_checks_what_it_needs() {
         "/usr/share/extension/postgis.control",
         "/var/run/postgresql",
     ];
-    assert_eq!(Vec::from_iter(server.required_paths), required);
+    assert_eq!(Vec::from_iter(server.required_paths.keys()), required);
     let copied = ["/etc/postgresql/15/main", "/etc/tuning.conf"];
     assert_eq!(Vec::from_iter(server.outside_configuration), copied);
 }
@@ -127,6 +133,8 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
             "file|/data/postgresql.auto.conf|wal_sender_timeout",
             "RESET wal_sender_timeout",
         ),
+        ("failover_slot|cdc", "help logical-replication"),
+        ("setting|max_wal_size|8192", "takes 6144 MB more"),
         ("role|write_check", "rename the role"),
     ] {
         let error = inspected(change).unwrap_err();
@@ -181,4 +189,19 @@ fn both_patronis_get_a_statistics_directory_that_is_outside_the_data_directory()
 fn plan_does_not_claim_that_asynchronous_commits_wait() {
     let plan = instructions::text(&cluster("setting|synchronous_commit|off"));
     assert!(plan.contains("synchronous_commit stays off") && !plan.contains("Commits wait"));
+}
+
+#[test]
+fn second_server_gets_postgresql_from_the_same_source_on_rhel() {
+    for (bin_dir, command) in [
+        ("/usr/bin", "dnf module enable -y postgresql:15"),
+        ("/usr/pgsql-15/bin", "dnf install -y postgresql15-server"),
+    ] {
+        let cluster = NewCluster {
+            os: Distribution::named(Some("rhel-9")),
+            ..cluster(&format!("setting|bindir|{bin_dir}"))
+        };
+        assert!(file(&cluster, "pg2/install.sh").contains(command));
+        assert!(!file(&cluster, "pg1/install.sh").contains(command));
+    }
 }

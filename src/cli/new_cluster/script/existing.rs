@@ -1,14 +1,11 @@
 //! The further steps of the two servers' scripts if the first has a database. Pure. None of them
 //! restarts that database.
 
-use super::Step;
+use super::{PREPARE, STARTING_OVER, Step};
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::existing::{CONFIGURATION_ARCHIVE, ExistingServer};
 use crate::config::DEFAULT_PATRONI_FILE;
 use crate::util::text::shell_word;
-
-/// The copy of the configuration with which the manual undoes the installation.
-const BACKUP: &str = "/etc/patroni/before-patroni.tar";
 
 /// How long the first server waits for the Raft group.
 const QUORUM_WAIT_S: u32 = 60;
@@ -23,28 +20,15 @@ pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String
     else {
         return Vec::new();
     };
-    let (socket, port) = (shell_word(server.socket()), server.port);
-    vec![
-        format!(
-            "sql() {{ runuser -u postgres -- env -C / psql -XAtq -v ON_ERROR_STOP=1 -h {socket} -p {port} -d postgres \"$@\"; }}"
-        ),
-        format!(
-            "[ \"$(sql -c 'SELECT system_identifier FROM pg_control_system()')\" = {} ] ||\n    \
-             refuse 'the database that new-cluster has read is not running here; start it'",
-            server.system_id
-        ),
-        format!(
-            "[ -e {DEFAULT_PATRONI_FILE} ] || [ -z \"$(find {} -newer patroni.yml)\" ] ||\n    \
-             refuse \"pg_hba.conf has changed; make the same change in the list pg_hba of $PWD/patroni.yml\"",
-            shell_word(&format!("{}/pg_hba.conf", server.config_dir))
-        ),
-        format!(
-            "[ -e {DEFAULT_PATRONI_FILE} ] || has_recorded_start_time {} ||\n    \
-             refuse 'Patroni would not recognize the running PostgreSQL: the clock has been set since its start,' \\\n        \
-             'or a wrapper script delayed that start. Restart PostgreSQL without a delay, and run this script again'",
-            shell_word(&format!("{}/postmaster.pid", server.data_dir))
-        ),
-    ]
+    vec![format!(
+        include_str!("check_database.sh.in"),
+        config_dir = shell_word(&server.config_dir),
+        data_dir = shell_word(&server.data_dir),
+        unit = shell_word(server.unit.as_deref().unwrap_or_default()),
+        socket = shell_word(server.socket()),
+        port = server.port,
+        system_id = server.system_id,
+    )]
 }
 
 /// Returns the steps before and after the start of pg-witness.
@@ -52,20 +36,23 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> (Vec<Step>, Vec<Ste
     match cluster.existing.as_deref() {
         None => (Vec::new(), Vec::new()),
         Some(server) if cluster.has_database(host) => (Vec::new(), hand_over(server)),
-        Some(server) => (vec![check_requirements(server)], vec![copy_layout(server)]),
+        Some(server) => (
+            vec![check_requirements(server)],
+            vec![copy_layout(server), end_preparation(host)],
+        ),
     }
 }
 
 fn hand_over(server: &ExistingServer) -> Vec<Step> {
     let quorum = vec![format!(
-        "timeout {QUORUM_WAIT_S} sh -c 'until pg-witness dcs list >/dev/null 2>&1; do sleep 1; done' ||\n    \
-         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again'"
+        "await {QUORUM_WAIT_S} pg-witness dcs list ||\n    \
+         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again. {STARTING_OVER}'"
     )];
-    let directory = shell_word(&server.config_dir);
     let mut commands = vec![
-        format!("if [ ! -e {DEFAULT_PATRONI_FILE} ]; then"),
-        format!("    (umask 077; tar -cPf backup.tar {directory}/*.conf)"),
-        format!("    add root backup.tar {BACKUP}"),
+        "if $is_first_run; then".into(),
+        "    is_uninitialized || refuse 'the DCS already has a cluster, whose primary would overwrite this database; see pg-witness help starting-over'".into(),
+        r#"    (umask 077; tar -cPf backup.tar "$config_dir"/*.conf)"#.into(),
+        r#"    add root backup.tar "$backup""#.into(),
         "    sql -1 -f - < roles.sql".into(),
         "fi".into(),
     ];
@@ -83,14 +70,9 @@ fn hand_over(server: &ExistingServer) -> Vec<Step> {
 }
 
 fn check_requirements(server: &ExistingServer) -> Step {
-    let paths = server
-        .required_paths
-        .iter()
-        .map(|it| format!(" \\\n    {}", shell_word(it)));
-    let mut checks = vec![format!(
-        "require_present 'Install those extensions, copy those files or create those directories, and run this script again'{}",
-        String::from_iter(paths)
-    )];
+    let paths = server.required_paths.iter();
+    let paths = paths.map(|(path, test)| format!(" \\\n    {test} {}", shell_word(path)));
+    let mut checks = vec![format!("require_access{}", String::from_iter(paths))];
     checks.extend(server.locales.iter().map(|locale| {
         let locale = shell_word(locale);
         format!("[ -z \"$(env LC_ALL={locale} locale 2>&1 >/dev/null)\" ] || refuse install the locale {locale}")
@@ -102,21 +84,51 @@ fn check_requirements(server: &ExistingServer) -> Step {
              is_installed || require_absent 'A tablespace must be empty here' {directory}/*"
         )
     }));
+    checks.extend(server.wal_dir.iter().map(|it| {
+        format!(
+            "is_installed || require_absent 'The directory for pg_wal must be empty here' {}/*",
+            shell_word(it)
+        )
+    }));
     Step("Check that this server can run the database.", checks)
 }
 
 fn copy_layout(server: &ExistingServer) -> Step {
-    let mut commands = vec![format!(
-        "install -d -o postgres -g postgres -m 700 {}",
-        shell_word(&server.data_dir)
-    )];
+    let [data, config, bin] =
+        [&server.data_dir, &server.config_dir, &server.bin_dir].map(|it| shell_word(it));
+    let mut commands = vec![
+        // Where it can, postgres creates the parents, so that Patroni can rename the data directory.
+        format!("as_postgres mkdir -p -m 700 {data} 2>/dev/null || true"),
+        format!("install -d -o postgres -g postgres -m 700 {data}"),
+    ];
     if !server.outside_configuration.is_empty() {
-        commands.push(format!("tar -xPf {CONFIGURATION_ARCHIVE} --skip-old-files"));
+        commands.push(format!(
+            "[ -e {DEFAULT_PATRONI_FILE} ] || unpack {CONFIGURATION_ARCHIVE}"
+        ));
+    }
+    if server.outside_configuration.contains(&server.config_dir) {
+        commands.push(format!(
+            "as_postgres {bin}/postgres -C port -D {data} --config-file={config}/postgresql.conf >/dev/null ||\n    \
+             refuse 'PostgreSQL rejects its configuration on this host; correct that, and run this script again'"
+        ));
     }
     commands.extend(disable_own_unit(server));
     Step(
         "Create the first server's directories and configuration.",
         commands,
+    )
+}
+
+fn end_preparation(host: &NewHost) -> Step {
+    let command = format!(
+        "case ${{1:-}} in\n    '') ;;\n    \
+         {PREPARE}) echo '{} is prepared. To start the standby, run this script again without {PREPARE}.'; exit ;;\n    \
+         *) refuse \"$1: the only option is {PREPARE}\" ;;\nesac",
+        host.name
+    );
+    Step(
+        "Once Patroni runs here, this server can become the primary.",
+        vec![command],
     )
 }
 
@@ -127,10 +139,9 @@ fn disable_own_unit(server: &ExistingServer) -> Vec<String> {
     };
     let directory = shell_word(&format!("/etc/systemd/system/{unit}.d"));
     vec![
-        format!("mkdir -p {directory}"),
         format!(
-            "printf '%s\\n' '[Unit]' 'ConditionPathExists=!{DEFAULT_PATRONI_FILE}' Before=patroni.service \\\n    \
-             '[Service]' ExecStop= ExecStopPost= Restart=no > {directory}/patroni.conf"
+            "write {directory}/patroni.conf '[Unit]' 'ConditionPathExists=!{DEFAULT_PATRONI_FILE}' \\\n    \
+             Before=patroni.service '[Service]' ExecStop= ExecStopPost= Restart=no"
         ),
         "systemctl daemon-reload".into(),
     ]

@@ -7,9 +7,22 @@ refuse() {
     exit 1
 }
 
+as_postgres() { runuser -u postgres -- env -C / "$@"; }
+
+# await SECONDS COMMAND...: repeats COMMAND until it succeeds.
+await() {
+    deadline=$(($(date +%s) + $1))
+    shift
+    until "$@" >/dev/null 2>&1; do
+        [ "$(date +%s)" -lt "$deadline" ] || return 1
+        sleep 1
+    done
+}
+
 # is_system ID VERSION
 is_system() (
     . /etc/os-release
+    [ "$ID" != ol ] || ID=rhel
     case " $ID ${ID_LIKE:-} ${VERSION_ID:-}." in *" $1 "*"$2".*) ;; *) false ;; esac
 )
 
@@ -29,6 +42,16 @@ has_address() {
 require_reverse_lookup() {
     getent hosts "$(lookup "$1")" | awk '{print $2}' | grep -qixF "$1" ||
         refuse "$1 has no forward and reverse lookup; add it to /etc/hosts"
+}
+
+# require_source OWN PEER: pg_hba.conf on PEER admits only the address OWN, but the kernel can prefer another.
+require_source() {
+    route=$(ip -o route get "$2" 2>/dev/null | grep -oE '(via \S+ )?dev \S+|src \S+' | xargs)
+    case $route in
+        *" src $1") ;;
+        *" src "*) refuse "this host reaches $2 from ${route##* } instead of $1. Add this route, and also add it to the" \
+            "network configuration: ip route replace $2 ${route% *} $1" ;;
+    esac
 }
 
 # Sets $package to the file of the pg-witness package, or to its name if it is installed.
@@ -63,6 +86,18 @@ require_present() {
     [ -z "$missing" ] || refuse "this host lacks$missing. $remedy"
 }
 
+# require_access TEST PATH...: for each pair, test must succeed for postgres.
+require_access() {
+    missing=
+    while [ $# != 0 ]; do
+        case $1 in -w) verb='write to' ;; -x) verb=run ;; *) verb=read ;; esac
+        as_postgres test "$1" "$2" || missing="$missing, $verb $2"
+        shift 2
+    done
+    [ -z "$missing" ] || refuse "postgres must be able to${missing#,}. Install those extensions and programs, copy those" \
+        'files or create those directories as on the primary, and run this script again'
+}
+
 require_free_ports() {
     for port; do
         ! grep -qs ":$(printf %04X "$port") 0*:0000 0A" /proc/net/tcp /proc/net/tcp6 ||
@@ -70,17 +105,61 @@ require_free_ports() {
     done
 }
 
-# has_recorded_start_time PID_FILE: Patroni's test of a postmaster that it has not started itself. If the
-# test fails, Patroni regards the running server as crashed. Setting the clock moves btime.
-has_recorded_start_time() {
-    ticks=$(sed 's/.*) //' "/proc/$(sed -n 1p "$1")/stat" | cut -d ' ' -f 20)
-    awk -v ticks="$ticks" -v hz="$(getconf CLK_TCK)" -v recorded="$(sed -n 3p "$1")" \
-        '$1 == "btime" { error = $2 + ticks / hz - recorded; exit (error > 3 || error < -3) }' /proc/stat
+# create TARGET COMMAND...: runs COMMAND with a temporary name as its last argument, and renames that to TARGET.
+# A full disk or an interruption therefore leaves no partial TARGET.
+create() {
+    target=$1
+    shift
+    rm -rf "$target.partial"
+    mkdir -p "$(dirname "$target")" && "$@" "$target.partial" &&
+        find "$target.partial" -exec sync {} + && mv -T "$target.partial" "$target" && return
+    rm -rf "$target.partial"
+    refuse "cannot write $target; correct that, and run this script again"
 }
 
 # add OWNER FILE TARGET: installs a private file. An existing one may have been edited, so it is kept.
-# The copy is renamed into place, so an interrupted run leaves no partial TARGET.
-add() { [ -e "$3" ] || { install -D -o "$1" -m 600 "$2" "$3.new" && mv "$3.new" "$3"; }; }
+add() { [ -e "$3" ] || create "$3" install -o "$1" -m 600 "$2"; }
+
+# write TARGET LINE...: creates or replaces a public file.
+write() {
+    file=$1
+    shift
+    printf '%s\n' "$@" | create "$file" install -m 644 /dev/stdin
+}
+
+# unpack ARCHIVE: installs each file and directory that this host lacks.
+unpack() {
+    rm -rf unpacked
+    mkdir -m 700 unpacked
+    tar -xPf "$1" --transform 's|^|unpacked|'
+    tar -tPf "$1" --quoting-style=literal | while IFS= read -r path; do
+        [ -e "$path" ] || create "${path%/}" cp -aT "unpacked$path"
+        [ -d "$path" ] || cmp -s "unpacked$path" "$path" || printf 'Note: %s is kept, although it differs on the primary.\n' "$path"
+    done
+    rm -r unpacked
+}
+
+# Exempts Patroni's copy of the database from the cluster's short wal_sender_timeout. A variable in Patroni's
+# unit would exempt the standby too.
+wrap_base_backup() {
+    write /etc/patroni/pg_basebackup '#!/bin/sh' '# Lets the copy of the database pause for five minutes.' \
+        'eval "$(pg-witness env)"' 'PGOPTIONS="-c wal_sender_timeout=5min" exec "$PGBIN/pg_basebackup" "$@"'
+    chmod +x /etc/patroni/pg_basebackup
+    grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
+}
+
+has_patroni_exited() { [ "$(systemctl show -p MainPID --value patroni)" = 0 ]; }
+
+is_patroni_member() { ! has_patroni_exited && pg-witness dcs get "members/$1"; }
+
+# await_patroni NAME: waits until Patroni has registered in the DCS, which needs a quorum.
+await_patroni() {
+    if await 10 pg-witness dcs list; then
+        await 90 is_patroni_member "$1" || refuse 'Patroni does not run; see journalctl -u patroni, and run this script again'
+    else
+        echo 'Note: Patroni cannot start yet, because the DCS has no quorum until a second host is installed.'
+    fi
+}
 
 # admit SOURCE PORT...: opens ports if firewalld runs.
 admit() {

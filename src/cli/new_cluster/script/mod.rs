@@ -1,6 +1,7 @@
 //! The install script of each host. Pure. A script checks before it changes anything, stops at the
 //! first error, can be run again, and never deletes data or replaces a configuration.
 
+use super::address::HostAddress;
 use super::appliance_steps::IMAGE;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
@@ -15,6 +16,16 @@ pub(super) const NAME: &str = "install.sh";
 
 /// The shell functions that the scripts read, except that of an appliance.
 pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
+
+/// The further functions for the server that has the database.
+pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
+
+/// The argument with which the second server's script does everything except start Patroni.
+pub(super) const PREPARE: &str = "--prepare";
+
+/// The end of each refusal that a mistake in the first command can cause.
+pub(super) const STARTING_OVER: &str =
+    "After a mistake in new-cluster, see pg-witness help starting-over";
 
 /// The user of the container image.
 const CONTAINER_USER: &str = "65532";
@@ -83,6 +94,7 @@ fn container_witness(cluster: &NewCluster) -> Vec<Step> {
          --log-opt max-size=10m --log-opt max-file=3 \\\n    \
          -v pg-witness:/var/lib/pg-witness -v {CONFIG_DIRECTORY}:{CONFIG_DIRECTORY}:ro \"pg-witness:{version}-$architecture\""
     ));
+    start.push("await 60 docker exec pg-witness /pg-witness alive || refuse 'the witness does not run; see docker logs pg-witness'".into());
     vec![
         check_witness(cluster),
         Step("Load the image.", load),
@@ -97,7 +109,7 @@ fn check_witness(cluster: &NewCluster) -> Step {
     let mut checks = Vec::new();
     for NewHost { name, address, .. } in &cluster.servers {
         checks.push(format!(
-            "! has_address {address} || refuse 'this host is {name}; run the script of that name'"
+            "! has_address {address} || refuse 'this host is {name}; run the script of that name. {STARTING_OVER}'"
         ));
     }
     // The address can be that of a router which forwards the port.
@@ -129,7 +141,9 @@ fn check_first_run(
         ));
         own += &format!(" {CONFIG_DIRECTORY}/*.crt {CONFIG_DIRECTORY}/token");
     }
-    checks.push(format!("    require_absent '{remedy}' \\\n        {own}"));
+    checks.push(format!(
+        "    require_absent '{remedy}. {STARTING_OVER}' \\\n        {own}"
+    ));
     checks.extend(more.iter().map(|it| format!("    {it}")));
     checks.push(format!(
         "    require_free_ports {}",
@@ -156,14 +170,17 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
         ));
     }
     let ports = port_list(cluster, &[&[host.raft_port], ports].concat());
-    commands.extend(cluster.partners(host).map(|NewHost { address, .. }| {
-        if address.is_name() {
-            format!("admit \"$(lookup {address})\" {ports}")
-        } else {
-            format!("admit {address} {ports}")
-        }
-    }));
+    let partners = cluster.partners(host);
+    commands.extend(partners.map(|it| format!("admit {} {ports}", ip_word(&it.address))));
     commands
+}
+
+/// Returns a shell word that expands to the IP address.
+fn ip_word(address: &HostAddress) -> String {
+    match address {
+        HostAddress::Ip(ip) => ip.to_string(),
+        HostAddress::Name(name) => format!("\"$(lookup {name})\""),
+    }
 }
 
 #[cfg(test)]

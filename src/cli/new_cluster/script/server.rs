@@ -1,6 +1,8 @@
 //! The steps of a server's install script. Pure.
 
-use super::{CERTIFICATES, Step, check_first_run, configure, existing, packages};
+use super::{
+    CERTIFICATES, STARTING_OVER, Step, check_first_run, configure, existing, ip_word, packages,
+};
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
 use crate::config::DEFAULT_PATRONI_FILE;
@@ -25,7 +27,7 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
     steps.extend(before);
     steps.push(Step("Start the DCS.", witness));
     steps.extend(after);
-    steps.push(Step("Start Patroni.", start_patroni(cluster)));
+    steps.push(Step("Start Patroni.", start_patroni(cluster, host)));
     steps
 }
 
@@ -36,9 +38,11 @@ fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         None => "generate them again with the right --os",
     };
     let mut checks = vec![
-        format!("is_system {id} {version} || refuse 'these files are for {title}; {remedy}'"),
         format!(
-            "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}'",
+            "is_system {id} {version} || refuse 'these files are for {title}; {remedy}. {STARTING_OVER}'"
+        ),
+        format!(
+            "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}. {STARTING_OVER}'",
             host.name
         ),
     ];
@@ -46,15 +50,19 @@ fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     checks.extend(named.map(|it| format!("require_reverse_lookup {}", it.address)));
     checks.push("find_package".into());
     let remedy = "It belongs to another cluster, which this script never replaces";
-    let mut absent = vec![format!(
-        "require_absent '{remedy}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
+    let mut first_run = vec![format!(
+        "require_absent '{remedy}. {STARTING_OVER}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
     )];
+    let peers = cluster
+        .partners(host)
+        .filter(|it| cluster.is_server(it) && !address.is_name());
+    first_run.extend(peers.map(|it| format!("require_source {address} {}", ip_word(&it.address))));
     let mut ports = vec![host.raft_port, ETCD3_PORT, REST_API_PORT];
     if !cluster.has_database(host) {
-        absent.push(check_no_data(cluster));
+        first_run.push(check_no_data(cluster));
         ports.push(cluster.postgresql_port());
     }
-    checks.extend(check_first_run(cluster, remedy, &absent, &ports));
+    checks.extend(check_first_run(cluster, remedy, &first_run, &ports));
     checks.extend(existing::check_database(cluster, host));
     checks
 }
@@ -74,7 +82,7 @@ fn check_no_data(cluster: &NewCluster) -> String {
     format!("require_absent '{remedy}' \\\n        {home}/*/PG_VERSION {home}/*/*/PG_VERSION{own}")
 }
 
-fn start_patroni(cluster: &NewCluster) -> Vec<String> {
+fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = Vec::new();
     if cluster.tls {
         let files = CERTIFICATES.join(" ");
@@ -83,7 +91,7 @@ fn start_patroni(cluster: &NewCluster) -> Vec<String> {
         ));
     }
     let existing = cluster.existing.as_ref();
-    if existing.is_none_or(|it| it.kept_size("max_slot_wal_keep_size").is_none()) {
+    if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
         let directory = existing.map_or(cluster.os.postgres_home(), |it| &it.data_dir);
         commands.extend([
             format!(
@@ -94,7 +102,13 @@ fn start_patroni(cluster: &NewCluster) -> Vec<String> {
                 .into(),
         ]);
     }
+    let goal = if cluster.has_database(host) {
+        "takeover"
+    } else {
+        "patroni"
+    };
     commands.extend([
+        "wrap_base_backup".into(),
         format!("add postgres patroni.yml {DEFAULT_PATRONI_FILE}"),
         // Unlike an environment variable, patronictl's default file also works under sudo and cron.
         format!(
@@ -102,6 +116,7 @@ fn start_patroni(cluster: &NewCluster) -> Vec<String> {
              ln -sb {DEFAULT_PATRONI_FILE} .config/patroni/patronictl.yaml'\ndone"
         ),
         "systemctl enable --now patroni".into(),
+        format!("await_{goal} {}", host.name),
     ]);
     commands
 }

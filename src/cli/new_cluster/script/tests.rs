@@ -1,6 +1,6 @@
 use std::fs;
 
-use super::{FUNCTIONS, text};
+use super::{FUNCTIONS, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
 use crate::cli::new_cluster::write;
 
@@ -13,7 +13,7 @@ fn run_script(words: &str, word: &str, prelude: &str) -> String {
     let mut shell = std::process::Command::new("sh");
     let output = shell
         .arg("-euc")
-        .arg([FUNCTIONS, prelude, &commands].join("\n"));
+        .arg([FUNCTIONS, TAKEOVER, prelude, &commands].join("\n"));
     let output = output.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     String::from_utf8(output.stdout).unwrap()
@@ -101,4 +101,17 @@ fn interrupted_copy_is_repeated_and_an_installed_file_is_kept() {
         here.path().display()
     );
     assert_eq!(run_script(ORDERS, "no line", &prelude), "whole\nedited\n");
+}
+
+#[test]
+fn interrupted_unpacking_leaves_no_file_and_is_repeated() {
+    let here = tempfile::tempdir().unwrap();
+    // The copy ends as on a full disk.
+    let prelude = format!(
+        r#"cd '{}'; mkdir -p 'etc/a b'; echo whole > 'etc/a b/file'; tar -cPf tar "$PWD/etc/a b"; rm -r etc/*
+        set +e; (set -e; cp() {{ (ulimit -f 0; command cp "$@"); }}; unpack tar); echo $?; set -e
+        ls etc; unpack tar; cat etc/*/file"#,
+        here.path().display()
+    );
+    assert_eq!(run_script(ORDERS, "no line", &prelude), "1\nwhole\n");
 }

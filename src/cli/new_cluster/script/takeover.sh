@@ -1,0 +1,52 @@
+# Written by pg-witness new-cluster. The functions with which install.sh leaves a running PostgreSQL to Patroni.
+# They use its function sql, and its variables is_first_run, config_dir and unit.
+config=/etc/patroni/config.yml
+backup=/etc/patroni/before-patroni.tar
+
+# has_recorded_start_time PID_FILE: Patroni's test of a postmaster that it has not started itself. If the
+# test fails, Patroni regards the running server as crashed. Setting the clock moves btime.
+has_recorded_start_time() {
+    ticks=$(sed 's/.*) //' "/proc/$(sed -n 1p "$1")/stat" | cut -d ' ' -f 20)
+    awk -v ticks="$ticks" -v hz="$(getconf CLK_TCK)" -v recorded="$(sed -n 3p "$1")" \
+        '$1 == "btime" { error = $2 + ticks / hz - recorded; exit (error > 3 || error < -3) }' /proc/stat
+}
+
+# Succeeds if the DCS has a quorum, and no Patroni has ever managed a database in it.
+is_uninitialized() { system_id=$(pg-witness dcs get --if-exists initialize) && [ -z "$system_id" ]; }
+
+has_taken_over() { is_patroni_member "$1" && pg-witness dcs get leader; }
+
+# Fails unless Patroni has exited without ever managing the database, and cannot start again. systemctl stop
+# could meet a Patroni that has just started, which would stop PostgreSQL.
+withdraw_patroni() {
+    await 20 has_patroni_exited && is_uninitialized && mv $config $config.failed || return
+    await 20 has_patroni_exited && is_uninitialized && systemctl disable --now patroni && return
+    mv $config.failed $config
+    false
+}
+
+restore_own_unit() {
+    tar -xPf $backup
+    rm -f "$config_dir/postgresql.base.conf" $config.failed $backup
+    if [ -n "$unit" ]; then
+        rm "/etc/systemd/system/$unit.d/patroni.conf"
+        systemctl daemon-reload
+        systemctl start "$unit"
+    fi
+    await 60 sql -c 'SELECT pg_reload_conf()' || refuse 'Patroni has failed, and the configuration is restored. Start PostgreSQL'
+    sql -c 'ALTER ROLE ALL RESET wal_sender_timeout' -c 'DROP OWNED BY patroni_rewind, write_check' \
+        -c 'DROP ROLE patroni_replication, patroni_rewind, write_check'
+}
+
+# await_takeover NAME. After any takeover, the other server can be the primary, and PostgreSQL's own unit would
+# start a second one.
+await_takeover() {
+    await 60 has_taken_over "$1" && return
+    if "$is_first_run" && withdraw_patroni; then
+        restore_own_unit
+        refuse 'Patroni has failed, so PostgreSQL runs as before. Correct the cause that journalctl -u patroni shows,' \
+            'and run this script again'
+    fi
+    refuse 'Patroni does not manage PostgreSQL; see journalctl -u patroni. Do not start PostgreSQL yourself, because the' \
+        'other server may be the primary. To return to a single server, see pg-witness help existing-server'
+}
