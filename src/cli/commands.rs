@@ -347,6 +347,22 @@ pub const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "replace-host",
+        summary: "Write the files of a host that replaces a lost one.",
+        forms: &[("NAME[=HOST]", "")],
+        details: &[
+            "    pg-witness replace-host pg2=10.0.4.1",
+            "Run the command as root on a surviving server of a cluster from new-cluster. NAME is the \
+             lost server's name in Patroni, or the word witness. Without HOST, the new host has the \
+             old address.",
+            "The command creates the directory CLUSTER-NAME, prints the further steps, and changes \
+             nothing else. It fails while the old host responds, while no surviving server is the \
+             primary, and without a quorum. See pg-witness help replace-a-host.",
+        ],
+        options: &[WITNESS, STATIC_ADDRESS],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "migrate",
         summary: "Switch this server's Patroni from raft to etcd3, or back.",
         forms: &[("FILE", "")],

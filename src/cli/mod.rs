@@ -98,6 +98,8 @@ pub enum Invocation {
     NewCluster(new_cluster::args::NewCluster),
     /// Write the files of a cluster whose first server is the PostgreSQL on this host.
     ExistingServer(new_cluster::args::NewCluster),
+    /// Write the files of a host that replaces a lost one.
+    ReplaceHost(new_cluster::replacement::args::ReplaceArgs),
     /// Print what the running witness knows.
     Look(View, QueryArgs),
     /// Write a bundle for a support case.
@@ -197,6 +199,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         }
         Invocation::NewCluster(cluster) => new_cluster::main(cluster),
         Invocation::ExistingServer(cluster) => new_cluster::main_with_existing(cluster),
+        Invocation::ReplaceHost(args) => new_cluster::replace_host(&args, env),
         Invocation::Raft(order) => raft::main(&order, env),
         Invocation::Dcs(args) => dcs::main(&args, env),
         Invocation::Appliance(args) => appliance::main(&args, env),
@@ -328,6 +331,9 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
             Invocation::ExistingServer(new_cluster::args::parse(arguments)?)
         }
         "new-cluster" => Invocation::NewCluster(new_cluster::args::parse(arguments)?),
+        "replace-host" => {
+            Invocation::ReplaceHost(new_cluster::replacement::args::parse(arguments)?)
+        }
         "adopt" => {
             let cluster = arguments.cluster()?;
             if !arguments.has(options::ACCEPT_LOSS) {

@@ -149,7 +149,7 @@ async fn carry_out(
 }
 
 /// Returns the Raft leader and its current store. Tries once more if the leader fails meanwhile.
-async fn read(group: &Group<'_>, nodes: &[Address]) -> Result<(Address, Store), String> {
+pub(super) async fn read(group: &Group<'_>, nodes: &[Address]) -> Result<(Address, Store), String> {
     let (leader, _) = group.leader(nodes).await?;
     if let Ok(store) = group.commit(&leader, command::noop()).await {
         return Ok((leader, store));

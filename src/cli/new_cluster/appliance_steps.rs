@@ -12,7 +12,7 @@ pub(super) const IMAGE: &str = "pg-witness-pi-lts.img.xz";
 /// Returns the steps from the generated directory to a running appliance.
 pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> String {
     let NewHost { name, address, .. } = &cluster.witness;
-    let directory = format!("{}/{name}", cluster.name);
+    let directory = format!("{}/{name}", cluster.directory());
     let mut text = String::new();
     if cluster.hosts().iter().any(|it| it.address.is_name()) {
         text += &format!(
@@ -51,7 +51,7 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
         text += &format!(
             "Keep {directory} and {}/{OPERATOR_KEY_FILE}. To change the appliance later, edit that directory and\n\
              run pg-witness appliance configure {directory}\n",
-            cluster.name
+            cluster.directory()
         );
     }
     text

@@ -19,7 +19,7 @@ const NAME_BYTES_MAX: usize = 63;
 /// Two servers and their witness.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewCluster {
-    /// Patroni's `scope`, and the name of the directory.
+    /// Patroni's `scope`.
     pub(super) name: String,
     pub(super) servers: [NewHost; 2],
     pub(super) witness: NewHost,
@@ -36,6 +36,8 @@ pub struct NewCluster {
     pub(super) clients: Vec<Subnet>,
     /// The database that already runs on the first server.
     pub(super) existing: Option<Box<ExistingServer>>,
+    /// With `replace-host`, the lost host. The host with the same name replaces it.
+    pub(super) replaced: Option<NewHost>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +48,39 @@ pub(super) struct NewHost {
     pub(super) raft_port: u16,
 }
 
+impl NewHost {
+    pub(super) fn raft_address(&self) -> String {
+        format!("{}:{}", self.address, self.raft_port)
+    }
+}
+
 impl NewCluster {
+    /// Returns the name of the generated directory.
+    pub(super) fn directory(&self) -> String {
+        match &self.replaced {
+            Some(old) => format!("{}-{}", self.name, old.name),
+            None => self.name.clone(),
+        }
+    }
+
+    /// Returns the lost host, if its replacement has another address.
+    pub(super) fn moved(&self) -> Option<&NewHost> {
+        self.replaced
+            .as_ref()
+            .filter(|old| !self.hosts().contains(old))
+    }
+
+    /// Fails if two of the hosts cannot be in one cluster.
+    pub(super) fn check_hosts(&self) -> Result<(), String> {
+        let [first, second, witness] = self.hosts();
+        for (one, other) in [(first, second), (first, witness), (second, witness)] {
+            if let Some(why) = conflict(one, other) {
+                return Err(format!("{} and {} {why}", one.name, other.name));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the servers, and then the witness.
     pub(super) fn hosts(&self) -> [&NewHost; 3] {
         let [first, second] = &self.servers;
@@ -97,7 +131,7 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
     let cluster = NewCluster {
         name,
         servers,
-        platform: platform(arguments, &witness)?,
+        platform: PlatformOptions::parse(arguments)?.platform(&witness)?,
         witness,
         os,
         postgresql: version.unwrap_or(os.postgresql),
@@ -107,16 +141,9 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         stall_failover: arguments.has(STALL_FAILOVER),
         clients: clients(arguments.text(CLIENTS)?.as_deref())?,
         existing: None,
+        replaced: None,
     };
-    let [first, second, witness] = cluster.hosts();
-    for (one, other) in [(first, second), (first, witness), (second, witness)] {
-        if let Some(why) = conflict(one, other) {
-            return Err(UsageError::new(format!(
-                "{} and {} {why}",
-                one.name, other.name
-            )));
-        }
-    }
+    cluster.check_hosts().map_err(UsageError::new)?;
     if cluster.servers.iter().any(|it| it.name == "witness") {
         return Err(refused(
             "witness",
@@ -126,18 +153,30 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
     Ok(cluster)
 }
 
-fn platform(arguments: &mut Arguments, witness: &NewHost) -> Result<Platform, UsageError> {
-    let address = arguments.text(STATIC_ADDRESS)?;
-    match (arguments.text(WITNESS)?.as_deref(), address) {
-        (None | Some("appliance"), Some(text)) => StaticAddress::parse(&text, &witness.address)
-            .map(|it| Platform::Appliance(Some(it)))
-            .map_err(|why| refused(&text, &why)),
-        (_, Some(_)) => Err(UsageError::new(
-            "--static-address applies only to --witness appliance",
-        )),
-        (Some("appliance"), None) => Ok(Platform::Appliance(None)),
-        (Some("container"), None) => Ok(Platform::Container),
-        (_, None) => Ok(Platform::Package),
+/// The values of `--witness` and `--static-address`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct PlatformOptions(Option<String>, Option<String>);
+
+impl PlatformOptions {
+    pub(super) fn parse(arguments: &mut Arguments) -> Result<Self, UsageError> {
+        Ok(Self(
+            arguments.text(WITNESS)?,
+            arguments.text(STATIC_ADDRESS)?,
+        ))
+    }
+
+    pub(super) fn platform(&self, witness: &NewHost) -> Result<Platform, UsageError> {
+        match (self.0.as_deref(), &self.1) {
+            (None | Some("appliance"), Some(text)) => StaticAddress::parse(text, &witness.address)
+                .map(|it| Platform::Appliance(Some(it)))
+                .map_err(|why| refused(text, &why)),
+            (_, Some(_)) => Err(UsageError::new(
+                "--static-address applies only to --witness appliance",
+            )),
+            (Some("appliance"), None) => Ok(Platform::Appliance(None)),
+            (Some("container"), None) => Ok(Platform::Container),
+            (_, None) => Ok(Platform::Package),
+        }
     }
 }
 
@@ -145,7 +184,7 @@ fn refused(word: &str, why: &str) -> UsageError {
     UsageError::new(format!("\"{}\": {why}", shown(word)))
 }
 
-fn name(word: &str) -> Result<String, UsageError> {
+pub(super) fn name(word: &str) -> Result<String, UsageError> {
     let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
     let is_name = word.starts_with(is_plain)
         && word.chars().all(|c| is_plain(c) || c == '-' || c == '_')
@@ -174,7 +213,7 @@ fn major_version(word: &str) -> Result<u8, UsageError> {
 }
 
 /// Parses `NAME=HOST`.
-fn host(word: &str) -> Result<NewHost, UsageError> {
+pub(super) fn host(word: &str) -> Result<NewHost, UsageError> {
     let why = "write NAME=HOST, such as pg1=10.0.1.1 or pg1=pg1.example.org";
     let (called, address) = word.split_once('=').ok_or_else(|| refused(word, why))?;
     Ok(NewHost {
@@ -185,7 +224,7 @@ fn host(word: &str) -> Result<NewHost, UsageError> {
 }
 
 /// Parses `NAME=HOST[:PORT]`. A witness of several clusters needs a port for each.
-fn witness_host(word: &str) -> Result<NewHost, UsageError> {
+pub(super) fn witness_host(word: &str) -> Result<NewHost, UsageError> {
     let has_port = |(rest, _): &(&str, &str)| rest.ends_with(']') || !rest.contains(':');
     let Some((rest, port)) = word.rsplit_once(':').filter(has_port) else {
         return host(word);

@@ -13,51 +13,68 @@ use crate::config::{DEFAULT_PATRONI_FILE, Etcd3Section};
 /// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
 pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");
 
-/// Returns every file, with its path in the cluster's directory.
-pub(super) fn all(
-    cluster: &NewCluster,
-    secrets: &ClusterSecrets,
-) -> Vec<(String, Zeroizing<String>)> {
+/// A path in the generated directory, and the file's text.
+pub(super) type File = (String, Zeroizing<String>);
+
+/// Returns every file of a new cluster.
+pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
     let mut files = vec![("haproxy.cfg".into(), haproxy(cluster).into())];
     for host in cluster.hosts() {
-        let mut add = |file: &str, text: String| {
-            files.push((format!("{}/{file}", host.name), text.into()));
-        };
-        add("pg-witness.json", pg_witness(cluster, host, secrets));
+        files.push(file(
+            host,
+            "pg-witness.json",
+            pg_witness(cluster, host, secrets),
+        ));
         if cluster.tls {
-            add("token", format!("{}\n", *secrets.status_token));
+            files.push(file(host, "token", format!("{}\n", *secrets.status_token)));
         }
-        add(script::NAME, script::text(cluster, host));
-        if cluster.is_server(host) || !matches!(cluster.platform, Platform::Appliance(_)) {
-            add("functions.sh", script::FUNCTIONS.into());
-        }
-        if let Some(server) = cluster
-            .existing
-            .as_ref()
-            .filter(|_| cluster.has_database(host))
+        if let Some(server) = &cluster.existing
+            && cluster.has_database(host)
         {
-            add("roles.sql", server.roles_sql(secrets));
-            add("takeover.sh", script::TAKEOVER.into());
+            files.push(file(host, "roles.sql", server.roles_sql(secrets)));
         }
         if cluster.is_server(host) {
-            add("patroni.yml", patroni::text(cluster, host, secrets));
-            if cluster.os.has_safe_patroni {
-                add("patroni-unit.conf", UNIT_SETTINGS.into());
-            } else {
-                let unit = format!(
-                    include_str!("patroni.service.in"),
-                    config = DEFAULT_PATRONI_FILE,
-                    settings = UNIT_SETTINGS,
-                );
-                add("patroni.service", unit);
-            }
+            files.push(file(
+                host,
+                "patroni.yml",
+                patroni::text(cluster, host, secrets),
+            ));
         }
+        files.extend(installer(cluster, host));
     }
     files
 }
 
-fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {
-    let address = |host: &NewHost| format!("\"{}:{}\"", host.address, host.raft_port);
+pub(super) fn file(host: &NewHost, name: &str, text: impl Into<String>) -> File {
+    (format!("{}/{name}", host.name), text.into().into())
+}
+
+/// Returns the install script of `host`, its functions, and Patroni's unit.
+pub(super) fn installer(cluster: &NewCluster, host: &NewHost) -> Vec<File> {
+    let mut files = vec![file(host, script::NAME, script::text(cluster, host))];
+    if cluster.is_server(host) || !matches!(cluster.platform, Platform::Appliance(_)) {
+        files.push(file(host, "functions.sh", script::FUNCTIONS));
+    }
+    if cluster.has_database(host) {
+        files.push(file(host, "takeover.sh", script::TAKEOVER));
+    }
+    if cluster.is_server(host) {
+        files.push(if cluster.os.has_safe_patroni {
+            file(host, "patroni-unit.conf", UNIT_SETTINGS)
+        } else {
+            let unit = format!(
+                include_str!("patroni.service.in"),
+                config = DEFAULT_PATRONI_FILE,
+                settings = UNIT_SETTINGS,
+            );
+            file(host, "patroni.service", unit)
+        });
+    }
+    files
+}
+
+pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &ClusterSecrets) -> String {
+    let address = |host: &NewHost| format!("\"{}\"", host.raft_address());
     let partners: Vec<_> = cluster.partners(host).map(address).collect();
     let etcd3 = Zeroizing::new(Etcd3Section::new(&secrets.etcd3).json());
     let etcd3 = Zeroizing::new(format!(",\n      {}", *etcd3));

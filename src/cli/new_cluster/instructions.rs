@@ -9,6 +9,8 @@ use crate::config::Commands;
 
 const DROP_INS: &str = "/etc/systemd/system/patroni.service.d";
 
+const REQUEST: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";
+
 const FAST_FAILOVER_PRICE: &str = "
 Fast failover is on. The price: an interruption of the primary of about 3 s causes a failover,
 commits that do not wait for the standby can be lost, and a partitioned former primary can serve
@@ -87,23 +89,10 @@ pub(super) fn text(cluster: &NewCluster) -> String {
          as root. A script checks the host first, and can be run again.\n"
     );
     text += &block(WATCHDOG, &enable_watchdog());
-    let run_script = |host: &NewHost, with: &str| {
-        let heading = format!("On {} ({}){with}", host.name, host.address);
-        block(&heading, &[format!("sh {}/{}", host.name, script::NAME)])
+    text += &match cluster.existing {
+        Some(_) => conversion(cluster),
+        None => cluster.hosts().map(|it| installation(cluster, it)).concat(),
     };
-    let witness = match &cluster.platform {
-        Platform::Package => run_script(&cluster.witness, ""),
-        Platform::Appliance(network) => appliance_steps::text(cluster, network.as_ref()),
-        Platform::Container => {
-            run_script(&cluster.witness, ", with Docker and the container image")
-        }
-    };
-    let [first, second] = &cluster.servers;
-    if cluster.existing.is_none() {
-        text += &[run_script(first, ""), run_script(second, ""), witness].concat();
-    } else {
-        text += &conversion(cluster, &witness);
-    }
     let status = Commands::status_of_the_package();
     text += &block(
         &format!("Then on {any_host}, until it reports Yes"),
@@ -120,8 +109,20 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     )
 }
 
-/// Returns the steps for an existing server. `witness` has those of the witness.
-fn conversion(cluster: &NewCluster, witness: &str) -> String {
+/// Returns the steps that install an empty host.
+pub(super) fn installation(cluster: &NewCluster, host: &NewHost) -> String {
+    let with = match &cluster.platform {
+        _ if cluster.is_server(host) => "",
+        Platform::Package => "",
+        Platform::Container => ", with Docker and the container image",
+        Platform::Appliance(network) => return appliance_steps::text(cluster, network.as_ref()),
+    };
+    let heading = format!("On {} ({}){with}", host.name, host.address);
+    block(&heading, &[format!("sh {}/{}", host.name, script::NAME)])
+}
+
+/// Returns the steps for an existing server.
+fn conversion(cluster: &NewCluster) -> String {
     let (scope, [first, second]) = (&cluster.name, &cluster.servers);
     let on_second = format!("sh {}/{}", second.name, script::NAME);
     [
@@ -132,7 +133,7 @@ fn conversion(cluster: &NewCluster, witness: &str) -> String {
             ),
             &[format!("{on_second} {}", script::PREPARE)],
         ),
-        witness,
+        &installation(cluster, &cluster.witness),
         &block(
             &format!("Here on {}. The database keeps running", first.name),
             &[format!("sh {scope}/{}/{}", first.name, script::NAME)],
@@ -152,11 +153,10 @@ fn conversion(cluster: &NewCluster, witness: &str) -> String {
 
 /// Says which host must be able to connect to which. The member with the greater address dials.
 fn connections(cluster: &NewCluster) -> String {
-    let raft_address = |host: &NewHost| format!("{}:{}", host.address, host.raft_port);
     let witness = &cluster.witness;
     let raft = cluster.servers.each_ref().map(|server| {
         let mut pair = [server, witness];
-        pair.sort_by_key(|it| raft_address(it));
+        pair.sort_by_key(|it| it.raft_address());
         let [to, from] = pair;
         format!(
             "{} must reach port {} of {}",
@@ -173,23 +173,33 @@ fn connections(cluster: &NewCluster) -> String {
 
 fn create_certificates(cluster: &NewCluster) -> Vec<String> {
     let scope = &cluster.name;
-    let request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -noenc";
     // Python 3.13 rejects a CA without keyUsage.
     let mut commands = vec![format!(
-        "{request} -days 3650 -subj '/O={scope}/CN=Cluster CA' -addext keyUsage=critical,keyCertSign \
+        "{REQUEST} -days 3650 -subj '/O={scope}/CN=Cluster CA' -addext keyUsage=critical,keyCertSign \
          -keyout {scope}/ca.key -out {scope}/ca.crt"
     )];
-    for NewHost { name, address, .. } in cluster.hosts() {
-        let kind = if address.is_name() { "DNS" } else { "IP" };
-        commands.push(format!(
-            "{request} -days 825 -subj /CN={name} -addext subjectAltName={kind}:{address} \
-             -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth \
-             -CA {scope}/ca.crt -CAkey {scope}/ca.key \
-             -keyout {scope}/{name}/server.key -out {scope}/{name}/server.crt"
+    for host in cluster.hosts() {
+        commands.push(create_certificate(
+            cluster,
+            host,
+            &format!("{scope}/ca.crt"),
         ));
-        commands.push(format!("cp {scope}/ca.crt {scope}/{name}/"));
+        commands.push(format!("cp {scope}/ca.crt {scope}/{}/", host.name));
     }
     commands
+}
+
+/// Returns the command that signs the certificate of `host` with the key of the first installation.
+pub(super) fn create_certificate(cluster: &NewCluster, host: &NewHost, ca_file: &str) -> String {
+    let (scope, directory, NewHost { name, address, .. }) =
+        (&cluster.name, cluster.directory(), host);
+    let kind = if address.is_name() { "DNS" } else { "IP" };
+    format!(
+        "{REQUEST} -days 825 -subj /CN={name} -addext subjectAltName={kind}:{address} \
+         -addext basicConstraints=CA:FALSE -addext extendedKeyUsage=serverAuth \
+         -CA {ca_file} -CAkey {scope}/ca.key \
+         -keyout {directory}/{name}/server.key -out {directory}/{name}/server.crt"
+    )
 }
 
 /// Returns the commands that give Patroni a watchdog device, which its default mode `automatic`

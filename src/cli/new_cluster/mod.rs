@@ -1,5 +1,6 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! This file, `this_host` and `existing::inspect` do the I/O; the other submodules are pure.
+//! `replace-host` does that for one host of a running cluster. This file, `this_host`, `existing::inspect`
+//! and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
 use std::io::{self, ErrorKind};
@@ -9,12 +10,14 @@ use std::path::Path;
 use self::args::NewCluster;
 use self::existing::inspect;
 use self::platform::Platform;
+use self::replacement::args::ReplaceArgs;
 use self::secrets::{ClusterSecrets, RolePassword};
 use super::appliance::directory::new_key;
 use super::failure::Failure;
 use super::output::{print, write_private};
 use super::password;
 use crate::appliance::remote::keys::{APPLIANCE_KEY_FILE, OPERATOR_KEY_FILE};
+use crate::config::Env;
 
 mod address;
 mod appliance_steps;
@@ -26,6 +29,7 @@ mod os;
 mod patroni;
 mod platform;
 mod ports;
+pub mod replacement;
 mod script;
 mod secrets;
 mod text;
@@ -41,6 +45,15 @@ pub(super) fn main_with_existing(cluster: NewCluster) -> Result<(), Failure> {
     generate(&this_host::with_own_database(cluster).map_err(Failure::Failed)?)
 }
 
+/// Writes the directory of a host that replaces a lost one.
+pub(super) fn replace_host(args: &ReplaceArgs, env: &Env) -> Result<(), Failure> {
+    let plan = replacement::survey::plan(args, env).map_err(Failure::Failed)?;
+    let files = plan.files().map_err(Failure::Failed)?;
+    write_files(&plan.cluster, Path::new(&plan.cluster.directory()), files)?;
+    print(&plan.instructions());
+    Ok(())
+}
+
 fn generate(cluster: &NewCluster) -> Result<(), Failure> {
     write(cluster, Path::new(&cluster.name))?;
     print(&instructions::text(cluster));
@@ -49,21 +62,6 @@ fn generate(cluster: &NewCluster) -> Result<(), Failure> {
 
 /// Creates `directory` with all files and fresh passwords, or nothing.
 fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
-    let failed = |error: io::Error| {
-        let directory = directory.display();
-        Failure::Failed(match error.kind() {
-            ErrorKind::AlreadyExists => format!(
-                "{directory} already exists and is never overwritten; run this command in another \
-                 directory. {}",
-                script::STARTING_OVER
-            ),
-            _ => format!("cannot write {directory}: {error}"),
-        })
-    };
-    DirBuilder::new()
-        .mode(0o700)
-        .create(directory)
-        .map_err(failed)?;
     let secrets = ClusterSecrets {
         write_check: role_password(),
         raft: password::generate(),
@@ -73,7 +71,30 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         etcd3: password::generate(),
         status_token: password::generate(),
     };
-    let mut files = files::all(cluster, &secrets);
+    write_files(cluster, directory, files::all(cluster, &secrets))
+}
+
+/// Creates `directory` with `files`, an appliance's keys and the first server's configuration, or nothing.
+fn write_files(
+    cluster: &NewCluster,
+    directory: &Path,
+    mut files: Vec<files::File>,
+) -> Result<(), Failure> {
+    let failed = |error: io::Error| {
+        let directory = directory.display();
+        Failure::Failed(match error.kind() {
+            ErrorKind::AlreadyExists => format!(
+                "{directory} already exists and is never overwritten; run this command in another \
+                 directory. {}",
+                script::after_a_mistake(cluster)
+            ),
+            _ => format!("cannot write {directory}: {error}"),
+        })
+    };
+    DirBuilder::new()
+        .mode(0o700)
+        .create(directory)
+        .map_err(failed)?;
     if let (Platform::Appliance(_), Some(key)) = (&cluster.platform, new_key()) {
         let on_card = format!("{}/{APPLIANCE_KEY_FILE}", cluster.witness.name);
         files.push((on_card, key.appliance_key().text()));

@@ -30,7 +30,7 @@ const CLIENT_TLS: &str = "
       sslmode: verify-full
       sslrootcert: /etc/patroni/ca.crt";
 
-const NO_BOOTSTRAP: &str =
+pub(super) const NO_BOOTSTRAP: &str =
     "# Without a section bootstrap, this server can only copy the database, never create one.\n";
 
 pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {

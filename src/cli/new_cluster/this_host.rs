@@ -39,7 +39,7 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
     })
 }
 
-fn system() -> Option<&'static Distribution> {
+pub(super) fn system() -> Option<&'static Distribution> {
     Distribution::of_host(&inspect::read("/etc/os-release").ok()?)
 }
 

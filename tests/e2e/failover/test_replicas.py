@@ -47,7 +47,7 @@ class Replica:
         return self.node.host.shell("\n".join(lines).replace("VERSION", str(paths.POSTGRES_MAJOR)), check=False).returncode == 0
 
     def start_with_patroni(self):
-        self.book("Adding a data node", "maintenance.md").run(through=2)
+        self.book("Adding a server", "maintenance.md").run(through=2)
         book = self.book("A replica with Patroni")
         book.run(through=2)
         await_yes(self.s)

@@ -40,7 +40,7 @@ def copy_patronis_file(new, primary):
 
 
 def prepare_new_data_node(s, new, primary):
-    """The section of that name."""
+    """Follows "Preparing a new server"."""
     copy_patronis_file(new, primary)
     if new.store:
         new.host.install(WITNESS_CONFIG, copy(WITNESS_CONFIG, new, primary), new.account)
@@ -77,7 +77,7 @@ def fail_over_to(s, new):
 def test_runbook_replace_data_node(s, address):
     primary, old = s.primary(), s.standby()
     before = json.dumps(dynamic_configuration(s))
-    book = Runbook(s, "maintenance.md", "Replacing a data node")
+    book = Runbook(s, "maintenance.md", "Replacing a server by hand")
     old.crash()
     is_moved = address == "new address"
     new = s.add_server("new", 14 if is_moved else int(old.machine.address.rpartition(".")[2]), replaces=old)
@@ -96,7 +96,7 @@ def test_runbook_replace_data_node(s, address):
 @scenario(production=True)
 def test_runbook_add_data_node(s):
     primary, before = s.primary(), dynamic_configuration(s)
-    book = Runbook(s, "maintenance.md", "Adding a data node")
+    book = Runbook(s, "maintenance.md", "Adding a server")
     new = s.add_server("pg3", 14)
     book.hosts["pg3"], book.words[NEW_ADDRESS] = new, new.machine.address
     book.run(through=2)

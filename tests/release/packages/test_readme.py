@@ -66,6 +66,7 @@ class Machine(Debian):
         self.write("/etc/hosts", Path("/etc/hosts").read_text() + f"\n{address} {self.name}\n")
         self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), "/root/authorities.crt")
         self.write("/etc/apt/apt.conf.d/yes", 'APT::Get::Assume-Yes "true";\n')
+        self.write("/etc/dpkg/dpkg.cfg.d/fast", "force-unsafe-io\n")
 
     @property
     def enter(self) -> list[str]:

@@ -58,6 +58,8 @@ pub(super) struct ExistingServer {
     /// The further files and directories that the second server needs, each with the operator of `test`
     /// that must hold for `postgres`.
     pub(super) required_paths: BTreeMap<String, String>,
+    /// The further files that the configurations of Patroni and pg-witness name, such as callbacks.
+    pub(super) cluster_files: BTreeSet<String>,
     pub(super) tablespaces: BTreeSet<String>,
     pub(super) locales: BTreeSet<String>,
     /// The name, database and plugin of each slot. A physical slot has only a name.
@@ -120,6 +122,7 @@ impl ExistingServer {
             pg_hba: references::records(&facts.pg_hba),
             outside_configuration: outside,
             required_paths,
+            cluster_files: BTreeSet::new(),
             tablespaces,
             locales: names("locale"),
             slots: facts

@@ -7,7 +7,11 @@ use std::path::{Component, Path, PathBuf};
 use super::facts::Facts;
 
 /// PostgreSQL or Patroni creates the paths in these settings.
-const CREATED: [&str; 2] = ["external_pid_file", "stats_temp_directory"];
+const CREATED: [&str; 3] = [
+    "external_pid_file",
+    "primary_conninfo",
+    "stats_temp_directory",
+];
 
 const DIRECTIVES: [&str; 3] = ["include", "include_if_exists", "include_dir"];
 

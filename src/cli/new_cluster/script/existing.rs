@@ -1,7 +1,7 @@
 //! The further steps of the two servers' scripts if the first has a database. Pure. None of them
 //! restarts that database.
 
-use super::{PREPARE, STARTING_OVER, Step};
+use super::{PREPARE, Step, after_a_mistake};
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::existing::{CONFIGURATION_ARCHIVE, ExistingServer};
 use crate::config::DEFAULT_PATRONI_FILE;
@@ -22,6 +22,7 @@ pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String
     };
     vec![format!(
         include_str!("check_database.sh.in"),
+        scope = cluster.name,
         config_dir = shell_word(&server.config_dir),
         data_dir = shell_word(&server.data_dir),
         unit = shell_word(server.unit.as_deref().unwrap_or_default()),
@@ -35,7 +36,9 @@ pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String
 pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> (Vec<Step>, Vec<Step>) {
     match cluster.existing.as_deref() {
         None => (Vec::new(), Vec::new()),
-        Some(server) if cluster.has_database(host) => (Vec::new(), hand_over(server)),
+        Some(server) if cluster.has_database(host) => {
+            (Vec::new(), hand_over(server, after_a_mistake(cluster)))
+        }
         Some(server) => (
             vec![check_requirements(server)],
             vec![copy_layout(server), end_preparation(host)],
@@ -43,10 +46,10 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> (Vec<Step>, Vec<Ste
     }
 }
 
-fn hand_over(server: &ExistingServer) -> Vec<Step> {
+fn hand_over(server: &ExistingServer, advice: &str) -> Vec<Step> {
     let quorum = vec![format!(
         "await {QUORUM_WAIT_S} pg-witness dcs list ||\n    \
-         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again. {STARTING_OVER}'"
+         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again. {advice}'"
     )];
     let mut commands = vec![
         "if $is_first_run; then".into(),
@@ -73,6 +76,12 @@ fn check_requirements(server: &ExistingServer) -> Step {
     let paths = server.required_paths.iter();
     let paths = paths.map(|(path, test)| format!(" \\\n    {test} {}", shell_word(path)));
     let mut checks = vec![format!("require_access{}", String::from_iter(paths))];
+    checks.extend(server.cluster_files.iter().map(|it| {
+        format!(
+            "require_present 'Copy that file from the primary, with its owner and mode' {}",
+            shell_word(it)
+        )
+    }));
     checks.extend(server.locales.iter().map(|locale| {
         let locale = shell_word(locale);
         format!("[ -z \"$(env LC_ALL={locale} locale 2>&1 >/dev/null)\" ] || refuse install the locale {locale}")

@@ -23,10 +23,6 @@ pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
 /// The argument with which the second server's script does everything except start Patroni.
 pub(super) const PREPARE: &str = "--prepare";
 
-/// The end of each refusal that a mistake in the first command can cause.
-pub(super) const STARTING_OVER: &str =
-    "After a mistake in new-cluster, see pg-witness help starting-over";
-
 /// The user of the container image.
 const CONTAINER_USER: &str = "65532";
 
@@ -53,11 +49,29 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
          . ./functions.sh\n\
          [ \"$(id -u)\" = 0 ] || refuse 'run this script as root'\n"
     );
+    if cluster.replaced.is_some() {
+        text += "\n# The old host has the same passwords, so only this very file shows an earlier run.\n\
+                 is_installed() { cmp -s pg-witness.json /etc/pg-witness/config; }\n";
+    }
     for Step(comment, commands) in steps.iter().filter(|it| !it.1.is_empty()) {
         text += &format!("\n# {comment}\n{}\n", commands.join("\n"));
     }
+    if cluster.moved().is_some() {
+        return text
+            + &format!(
+                "\necho '{name} is installed. It joins when you run update.sh on the two other hosts.'\n"
+            );
+    }
     let status = Commands::status_of_the_package();
     text + &format!("\necho '{name} is installed. When all hosts are, run on a server: {status}'\n")
+}
+
+/// Returns the end of each refusal that a mistake in the generating command can cause.
+pub(super) fn after_a_mistake(cluster: &NewCluster) -> &'static str {
+    match cluster.replaced {
+        Some(_) => "After a mistake in replace-host, see pg-witness help replace-a-host",
+        None => "After a mistake in new-cluster, see pg-witness help starting-over",
+    }
 }
 
 fn appliance() -> String {
@@ -106,10 +120,10 @@ fn check_witness(cluster: &NewCluster) -> Step {
     let NewHost {
         address, raft_port, ..
     } = &cluster.witness;
-    let mut checks = Vec::new();
+    let (mut checks, advice) = (Vec::new(), after_a_mistake(cluster));
     for NewHost { name, address, .. } in &cluster.servers {
         checks.push(format!(
-            "! has_address {address} || refuse 'this host is {name}; run the script of that name. {STARTING_OVER}'"
+            "! has_address {address} || refuse 'this host is {name}; run the script of that name. {advice}'"
         ));
     }
     // The address can be that of a router which forwards the port.
@@ -129,6 +143,7 @@ fn check_first_run(
     more: &[String],
     ports: &[u16],
 ) -> Vec<String> {
+    let advice = after_a_mistake(cluster);
     let mut checks = vec!["if ! is_installed; then".into()];
     let mut own = format!(
         "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json /var/lib/pg-witness/{}",
@@ -137,12 +152,12 @@ fn check_first_run(
     if cluster.tls {
         let files = CERTIFICATES.join(" ");
         checks.push(format!(
-            "    require_present 'Create them as new-cluster has printed' {files}"
+            "    require_present 'Create them as pg-witness has printed' {files}"
         ));
         own += &format!(" {CONFIG_DIRECTORY}/*.crt {CONFIG_DIRECTORY}/token");
     }
     checks.push(format!(
-        "    require_absent '{remedy}. {STARTING_OVER}' \\\n        {own}"
+        "    require_absent '{remedy}. {advice}' \\\n        {own}"
     ));
     checks.extend(more.iter().map(|it| format!("    {it}")));
     checks.push(format!(
@@ -153,7 +168,7 @@ fn check_first_run(
     checks
 }
 
-fn port_list(cluster: &NewCluster, ports: &[u16]) -> String {
+pub(super) fn port_list(cluster: &NewCluster, ports: &[u16]) -> String {
     let ports = ports.iter().chain(cluster.tls.then_some(&STATUS_PORT));
     Vec::from_iter(ports.map(u16::to_string)).join(" ")
 }
@@ -176,7 +191,7 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
 }
 
 /// Returns a shell word that expands to the IP address.
-fn ip_word(address: &HostAddress) -> String {
+pub(super) fn ip_word(address: &HostAddress) -> String {
     match address {
         HostAddress::Ip(ip) => ip.to_string(),
         HostAddress::Name(name) => format!("\"$(lookup {name})\""),

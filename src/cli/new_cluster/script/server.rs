@@ -1,7 +1,7 @@
 //! The steps of a server's install script. Pure.
 
 use super::{
-    CERTIFICATES, STARTING_OVER, Step, check_first_run, configure, existing, ip_word, packages,
+    CERTIFICATES, Step, after_a_mistake, check_first_run, configure, existing, ip_word, packages,
 };
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
@@ -33,25 +33,26 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
 
 fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let (address, title, (id, version)) = (&host.address, cluster.os.title, cluster.os.release);
+    let advice = after_a_mistake(cluster);
     let remedy = match cluster.existing {
         Some(_) => "both servers need the same system",
         None => "generate them again with the right --os",
     };
     let mut checks = vec![
         format!(
-            "is_system {id} {version} || refuse 'these files are for {title}; {remedy}. {STARTING_OVER}'"
+            "is_system {id} {version} || refuse 'these files are for {title}; {remedy}. {advice}'"
         ),
         format!(
-            "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}. {STARTING_OVER}'",
+            "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}. {advice}'",
             host.name
         ),
     ];
     let named = cluster.partners(host).filter(|it| it.address.is_name());
     checks.extend(named.map(|it| format!("require_reverse_lookup {}", it.address)));
     checks.push("find_package".into());
-    let remedy = "It belongs to another cluster, which this script never replaces";
+    let remedy = "It belongs to another installation, which this script never replaces";
     let mut first_run = vec![format!(
-        "require_absent '{remedy}. {STARTING_OVER}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
+        "require_absent '{remedy}. {advice}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
     )];
     let peers = cluster
         .partners(host)
@@ -116,7 +117,10 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
              ln -sb {DEFAULT_PATRONI_FILE} .config/patroni/patronictl.yaml'\ndone"
         ),
         "systemctl enable --now patroni".into(),
-        format!("await_{goal} {}", host.name),
     ]);
+    // At a new address, the DCS on this host has no quorum until the other hosts are updated.
+    if cluster.moved().is_none() {
+        commands.push(format!("await_{goal} {}", host.name));
+    }
     commands
 }

@@ -1,5 +1,5 @@
 # Written by pg-witness new-cluster. The functions with which install.sh leaves a running PostgreSQL to Patroni.
-# They use its function sql, and its variables is_first_run, config_dir and unit.
+# They use its function sql, and its variables is_first_run, scope, config_dir and unit.
 config=/etc/patroni/config.yml
 backup=/etc/patroni/before-patroni.tar
 
@@ -12,7 +12,7 @@ has_recorded_start_time() {
 }
 
 # Succeeds if the DCS has a quorum, and no Patroni has ever managed a database in it.
-is_uninitialized() { system_id=$(pg-witness dcs get --if-exists initialize) && [ -z "$system_id" ]; }
+is_uninitialized() { system_id=$(pg-witness dcs get --if-exists "/service/$scope/initialize") && [ -z "$system_id" ]; }
 
 has_taken_over() { is_patroni_member "$1" && pg-witness dcs get leader; }
 

@@ -1,0 +1,204 @@
+//! `pg-witness replace-host`: describes a running cluster as a [`NewCluster`] in which one host is
+//! new, so that the scripts of `new-cluster` install that host. The surviving server is the first
+//! server. Pure, except for `survey`.
+
+use zeroize::Zeroizing;
+
+use self::args::{ReplaceArgs, WITNESS};
+use super::args::{NewCluster, NewHost};
+use super::existing::REPLICATION_ROLE;
+use super::files::{self, File, file};
+use super::os::Distribution;
+use super::ports::{RAFT_PORT, REST_API_PORT};
+use super::script;
+use super::secrets::ClusterSecrets;
+use crate::config::{Commands, shown};
+
+pub mod args;
+mod copies;
+mod instructions;
+pub(super) mod survey;
+
+/// The script for the two other hosts, if the address changes.
+const UPDATE_SCRIPT: &str = "update.sh";
+
+/// The findings on the server that runs the command.
+struct Survivor {
+    scope: String,
+    host: NewHost,
+    /// The two other hosts, whose names are unknown.
+    partners: [NewHost; 2],
+    os: &'static Distribution,
+    postgresql_port: u16,
+    patroni_yml: Zeroizing<String>,
+    witness_json: Zeroizing<String>,
+    /// The Raft password, escaped for JSON, and the token of the status page.
+    secrets: ClusterSecrets,
+    /// The CA's certificate, if the cluster was created with `--tls`.
+    ca: Option<String>,
+    /// The value of the leader key.
+    primary: Option<String>,
+    /// The dynamic configuration, as JSON.
+    dynamic: String,
+}
+
+/// A replacement that the cluster's state permits.
+pub(super) struct Replacement {
+    pub(super) cluster: NewCluster,
+    survivor: Survivor,
+    old: NewHost,
+    new: NewHost,
+}
+
+impl Replacement {
+    fn new(survivor: Survivor, args: &ReplaceArgs) -> Result<Self, String> {
+        let (own, is_witness) = (&survivor.host.name, args.name == WITNESS);
+        if args.name == *own {
+            return Err(format!(
+                "this server is {own}; run the command on the surviving server"
+            ));
+        }
+        let primary = survivor.primary.as_ref();
+        if !primary.is_some_and(|it| is_witness || it == own) {
+            return Err(format!(
+                "no surviving server is the primary: the leader key {}. Switch over or wait for the failover; {} shows what prevents it",
+                primary.map_or("is free".into(), |it| format!("belongs to {}", shown(it))),
+                Commands::status_of_the_package()
+            ));
+        }
+        let [mut server, mut witness] = survivor.server_and_witness()?;
+        let lost = if is_witness {
+            &mut witness
+        } else {
+            &mut server
+        };
+        lost.name.clone_from(&args.name);
+        let old = lost.clone();
+        let new = args.new.as_ref().unwrap_or(&old).clone();
+        if new.address.is_name() != old.address.is_name() {
+            return Err(format!(
+                "the old host is {}; replace a host name by a host name, and an IP address by an IP address",
+                old.address
+            ));
+        }
+        lost.clone_from(&new);
+        let cluster = NewCluster {
+            name: survivor.scope.clone(),
+            servers: [survivor.host.clone(), server],
+            platform: args
+                .platform
+                .platform(&witness)
+                .map_err(|it| it.to_string())?,
+            witness,
+            os: survivor.os,
+            postgresql: survivor.os.postgresql,
+            requested: (None, None),
+            tls: survivor.ca.is_some(),
+            // The dynamic configuration and the survivor's files already have these.
+            fast_failover: false,
+            stall_failover: false,
+            clients: Vec::new(),
+            existing: None,
+            replaced: Some(old.clone()),
+        };
+        cluster.check_hosts()?;
+        Ok(Self {
+            cluster,
+            survivor,
+            old,
+            new,
+        })
+    }
+
+    fn is_of_server(&self) -> bool {
+        self.cluster.is_server(&self.new)
+    }
+
+    /// Returns the ports that a server opens to the other hosts.
+    fn server_ports(&self) -> [u16; 3] {
+        [RAFT_PORT, self.survivor.postgresql_port, REST_API_PORT]
+    }
+
+    pub(super) fn files(&self) -> Result<Vec<File>, String> {
+        let Self {
+            cluster,
+            survivor,
+            old,
+            new,
+        } = self;
+        let mut files = files::installer(cluster, new);
+        let json = if self.is_of_server() {
+            let yml = copies::patroni(&survivor.patroni_yml, &survivor.host, new)?;
+            files.push(file(new, "patroni.yml", yml));
+            copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?
+        } else {
+            files::pg_witness(cluster, new, &survivor.secrets)
+        };
+        files.push(file(new, "pg-witness.json", copies::joining(&json.into())?));
+        if let Some(ca) = &survivor.ca {
+            files.push(file(new, "ca.crt", ca));
+            files.push(file(new, "token", survivor.secrets.status_token.as_str()));
+        }
+        if cluster.moved().is_some() {
+            files.push((UPDATE_SCRIPT.into(), self.update_script().into()));
+        }
+        Ok(files)
+    }
+
+    /// The script contains the functions, so that one file is copied.
+    fn update_script(&self) -> String {
+        let Self {
+            cluster, old, new, ..
+        } = self;
+        let others = Vec::from_iter(cluster.partners(new).map(NewHost::raft_address));
+        format!(
+            include_str!("update.sh.in"),
+            functions = script::FUNCTIONS,
+            scope = cluster.name,
+            name = new.name,
+            others = others.join(" "),
+            old = old.raft_address(),
+            new = new.raft_address(),
+            new_ip = script::ip_word(&new.address),
+            old_field = old.address.hba_field().replace('.', "\\."),
+            new_field = new.address.hba_field(),
+            is_name = new.address.is_name(),
+            is_server = self.is_of_server(),
+            server_ports = script::port_list(cluster, &self.server_ports()),
+            witness_ports = script::port_list(cluster, &[cluster.witness.raft_port]),
+        )
+    }
+}
+
+impl Survivor {
+    /// Tells the partners apart. A lost server's key has expired, but its `pg_hba` record remains.
+    fn server_and_witness(&self) -> Result<[NewHost; 2], String> {
+        let replicates = |host: &NewHost| {
+            let record = |role| format!(" replication {role} {} ", host.address.hba_field());
+            ["replicator", REPLICATION_ROLE]
+                .into_iter()
+                .any(|it| self.dynamic.contains(&record(it)))
+        };
+        let [one, other] = self.partners.clone();
+        let [mut server, mut witness] = match (replicates(&one), replicates(&other)) {
+            (true, false) => [one, other],
+            (false, true) => [other, one],
+            _ => {
+                return Err(unsupported(
+                    "pg_hba in the dynamic configuration does not admit replication from exactly one of partner_addrs",
+                ));
+            }
+        };
+        (server.name, witness.name) = ("the other server".into(), WITNESS.into());
+        Ok([server, witness])
+    }
+}
+
+fn unsupported(why: &str) -> String {
+    format!(
+        "{why}. This command needs a cluster from new-cluster, with two servers and a witness; pg-witness help maintenance has the steps for others"
+    )
+}
+
+#[cfg(test)]
+mod tests;

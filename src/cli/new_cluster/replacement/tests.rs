@@ -1,0 +1,137 @@
+use std::ffi::{OsStr, OsString};
+
+use super::*;
+use crate::cli::new_cluster::patroni;
+use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
+use crate::cli::{Invocation, parse};
+
+/// Returns the first server of a new cluster, as the primary.
+fn survivor(words: &str) -> Survivor {
+    let (cluster, secrets) = (ordered(words).unwrap(), ClusterSecrets::default());
+    let [host, second, witness] = cluster.hosts().map(Clone::clone);
+    let patroni_yml = patroni::text(&cluster, &host, &secrets);
+    Survivor {
+        scope: cluster.name.clone(),
+        partners: [witness, second],
+        os: cluster.os,
+        postgresql_port: 5432,
+        dynamic: patroni_yml.clone(),
+        patroni_yml: patroni_yml.into(),
+        witness_json: files::pg_witness(&cluster, &host, &secrets).into(),
+        secrets,
+        ca: None,
+        primary: Some(host.name.clone()),
+        host,
+    }
+}
+
+fn replace(survivor: Survivor, words: &str) -> Result<Vec<File>, String> {
+    let words = ["replace-host"].into_iter().chain(words.split_whitespace());
+    match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
+        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args)?.files(),
+        other => Err(other.unwrap_err().to_string()),
+    }
+}
+
+fn text<'a>(files: &'a [File], name: &str) -> &'a str {
+    files.iter().find(|it| it.0 == name).map_or("", |it| &it.1)
+}
+
+#[test]
+fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
+    for (words, old, new) in [
+        (ORDERS, "pg2=10.0.2.1", "pg2=10.0.2.1"),
+        (ORDERS, "pg2=10.0.2.1", "pg2=10.0.1.11"),
+        (ORDERS, "witness=10.0.3.9", "witness=10.0.3.9:2223"),
+        (
+            "a b=fd00::1 c=fd00::2 d=fd00::3",
+            "c=fd00::2",
+            "c=fd00::1:2",
+        ),
+        ("a a=a b=b c=c", "b=b", "b=b.example"),
+    ] {
+        let files = replace(survivor(words), new).unwrap();
+        let fresh = files::all(
+            &ordered(&words.replace(old, new)).unwrap(),
+            &ClusterSecrets::default(),
+        );
+        let (host, _) = new.split_once('=').unwrap();
+        let both = |name| [&files, &fresh].map(|it| text(it, &format!("{host}/{name}")));
+        let [json, expected] = both("pg-witness.json");
+        let (before, after) = json.split_once("\"bootstrap\": \"join\",\n      ").unwrap();
+        assert_eq!([before, after].concat(), expected);
+        let [yml, expected] = both("patroni.yml");
+        if host != WITNESS {
+            let (before, after) = yml.split_once(patroni::NO_BOOTSTRAP).unwrap();
+            assert!(
+                expected.starts_with(&format!("{before}bootstrap:")),
+                "{yml}"
+            );
+            assert!(
+                expected.ends_with(after) && after.starts_with("postgresql:"),
+                "{yml}"
+            );
+        }
+        assert_eq!(text(&files, UPDATE_SCRIPT).is_empty(), old == new);
+        assert_valid_shell(text(&files, UPDATE_SCRIPT));
+    }
+}
+
+#[test]
+fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
+    let mut edited = survivor(ORDERS);
+    let yml = edited.patroni_yml.replacen(
+        "\"10.0.1.1:5432\"",
+        "localhost, 10.9.9.9,10.0.1.1:5433 # a: 1",
+        1,
+    );
+    let yml = yml.replace(
+        "    unix_socket_d",
+        "    synchronized_standby_slots: pg2\n    unix_socket_d",
+    );
+    edited.patroni_yml = format!("\u{feff}{yml}tags:\n  name: a")
+        .replace('\n', "\r\n")
+        .into();
+    let files = replace(edited, "pg2").unwrap();
+    for part in [
+        "listen: \"localhost,10.0.2.1:5433\"\n",
+        "standby_slots: \"pg1\"\n",
+        "tags:\n  name: a\n",
+    ] {
+        assert!(text(&files, "pg2/patroni.yml").contains(part), "{part}");
+    }
+}
+
+#[test]
+fn invalid_argument_is_refused_with_the_remedy() {
+    for (words, remedy) in [
+        ("", "name the lost server"),
+        ("../pg2", "a name must have"),
+        ("pg1", "on the surviving server"),
+        ("pg2=10.0.3.9", "have the same address"),
+        ("pg2=pg2.example", "by an IP address"),
+        ("pg2 --witness container", "apply only to"),
+        ("witness --static-address 10.0.3.8/24", "address, 10.0.3.9"),
+    ] {
+        let error = replace(survivor(ORDERS), words).unwrap_err();
+        assert!(error.contains(remedy), "{words}: {error}");
+    }
+}
+
+#[test]
+fn unsuitable_cluster_is_refused() {
+    let refusal = |words, change: fn(&mut Survivor)| {
+        let mut changed = survivor(ORDERS);
+        change(&mut changed);
+        replace(changed, words).err().unwrap_or_default()
+    };
+    assert!(refusal("witness", |it| it.primary = None).contains("is free"));
+    assert!(refusal("pg2", |it| it.primary = Some("pg2".into())).contains("belongs to pg2"));
+    assert_eq!(refusal("witness", |it| it.primary = Some("pg2".into())), "");
+    assert!(refusal("pg2", |it| it.dynamic.clear()).contains("help maintenance"));
+    assert!(
+        refusal("pg2", |it| *it.patroni_yml =
+            "{name: pg1, bootstrap: {}}".into())
+        .contains("a line of its own")
+    );
+}
