@@ -12,7 +12,7 @@ from .common import ROOT, Fault
 PLACES = {"commands": ("pg-witness", 8), "configuration": ("pg-witness.json", 5)}
 
 #: Widths of the columns of a table, in characters, by how many there are.
-WIDTHS = {2: (22, 44), 3: (20, 22, 20), 4: (15, 15, 14, 14), 5: (12, 11, 11, 11, 11)}
+WIDTHS = {2: (22, 44), 3: (20, 22, 20), 4: (15, 15, 14, 14), 5: (12, 10, 10, 13, 11)}
 
 
 def pages(version):
@@ -65,8 +65,8 @@ def blocks(lines):
         elif heading := re.match(r"(#{2,6}) +(.+)", line):
             word = ".SH" if len(heading[1]) == 2 else ".SS"
             made.append(f'{word} "{inline(heading[2]).replace(chr(34), "")}"')
-        elif line.startswith("```"):
-            end = next((i for i in range(at + 1, len(lines)) if lines[i].startswith("```")), None)
+        elif fence := re.match(r" {0,3}```", line):
+            end = next((i for i in range(at + 1, len(lines)) if lines[i].startswith(fence[0])), None)
             if end is None:
                 raise Fault(f"a block of code without its end: {line}")
             made += code(lines[at + 1:end])
@@ -87,7 +87,9 @@ def blocks(lines):
             raise Fault(f"the manual pages have no form for this line: {line}")
         else:
             taken = run_of(lines, at, is_text)
-            made += [".PP", filled(" ".join(lines[at:at + taken]))]
+            # An indented paragraph continues an entry of a list.
+            start = '.IP "" 4' if line.startswith(" ") else ".PP"
+            made += [start, filled(" ".join(other.strip() for other in lines[at:at + taken]))]
         at += taken
     return made
 
@@ -151,7 +153,7 @@ def guarded(line):
 
 def inline(text):
     """Code, links and bold within a line."""
-    made = []
+    made, is_bold = [], False
     text = re.sub(r"`[^`]+`|\[([^\]]+)\]\(([^)]+)\)", lambda found: linked(found) if found[1] else found[0], text)
     for part in re.split(r"(`[^`]+`)", text):
         if len(part) > 2 and part.startswith("`"):
@@ -160,8 +162,10 @@ def inline(text):
             made.append(f"\\fB{name}\\fP")
         else:
             part = re.sub(r"<(https?://[^>]+)>", r"\1", part)
-            part = escaped(part)
-            made.append(re.sub(r"\*\*([^*]+)\*\*", r"\\fB\1\\fP", part))
+            # Bold text can contain code, and so continue in a later part.
+            for at, words in enumerate(escaped(part).split("**")):
+                is_bold ^= at > 0
+                made.append(f"\\fB{words}\\fP" if is_bold else words)
     return "".join(made)
 
 

@@ -56,6 +56,14 @@ def test_the_manual_is_formatted_without_a_warning(root):
         assert "DESCRIPTION" in done.stdout
 
 
+def test_man_page_keeps_the_lines_of_output_in_a_step() -> None:
+    assert manual.blocks(["1. Run it.", "", "   ```text", "   a", "   b", "   ```"])[2:] == manual.code(["   a", "   b"])
+
+
+def test_man_page_bold_text_may_contain_code() -> None:
+    assert manual.inline("a **b `c` d** e") == r"a \fBb \fP\fBc\fP\fB d\fP e"
+
+
 def test_man_page_link_may_contain_code_and_digits():
     assert manual.inline("[`x`](etcd3.md) `[a](b)`") == r"\fBx\fP (see pg\-witness\-etcd3(7)) \fB[a](b)\fP"
 
