@@ -161,6 +161,40 @@ fn squeezed(text: &str) -> Vec<String> {
     text.lines().map(words).collect()
 }
 
+/// Returns a healthy cluster of `new-cluster --fast-failover --stall-failover`.
+fn recommended() -> Assessment {
+    let mut cluster = healthy();
+    cluster.failover.since_ms = Some(34_000);
+    cluster.writes.sentence = "Yes, on pg1. The write check commits.".into();
+    cluster.raft.term = 1;
+    for member in &mut cluster.raft.members {
+        member.commit_index = Some(201);
+        member.told_ms = Some(0);
+        if !member.this {
+            let version = concat!("pg-witness ", env!("CARGO_PKG_VERSION"), " (etcd3)");
+            member.version = Some(version.into());
+        }
+    }
+    let assessed = &mut cluster.postgresql[0];
+    assessed.fast_failover.sentence = "About 5 s: fast failover is armed.".into();
+    assessed.stall_failover.enabled = true;
+    assessed.stall_failover.sentence =
+        "Armed: a primary that cannot commit for 10 s is replaced.".into();
+    let scope = &mut assessed.scope;
+    scope.config.ttl_s = 20;
+    scope.config.failsafe_mode = true;
+    scope.keys.leader_key = Some(KeyLife {
+        age_ms: 2_000,
+        expires_in_ms: Some(18_000),
+    });
+    for (server, lsn) in scope.members.iter_mut().zip([0x343_DCE8, 0x343_DE78]) {
+        server.key.expires_in_ms = Some(18_000);
+        server.key.timeline = Some(1);
+        server.key.lsn = Some(lsn);
+    }
+    cluster
+}
+
 #[test]
 fn the_manual_shows_the_text_of_a_healthy_cluster() {
     let manual = include_str!("../../manual/monitoring.md").replace("\n    ", "\n");
@@ -168,7 +202,7 @@ fn the_manual_shows_the_text_of_a_healthy_cluster() {
         (Detail::Normal, "status"),
         (Detail::Short, "status --short"),
     ] {
-        let example = format!("$ pg-witness {command}\n{}\n", text(&healthy(), detail));
+        let example = format!("$ pg-witness {command}\n{}\n", text(&recommended(), detail));
         assert!(manual.contains(&example), "{example}");
     }
 }
