@@ -137,3 +137,56 @@ fn the_example_of_a_data_nodes_member_can_be_pasted() {
     assert!(page.contains(&generated.yaml().replace('\n', "\n    ")));
     assert_eq!(cluster.election, Election::Equal);
 }
+
+/// Returns the name and the text of a complete file with this block of the manual, or `None` if the
+/// block is not pg-witness's configuration.
+fn completed(block: &str) -> Option<(&'static str, String)> {
+    let example = block.strip_prefix("    ")?.replace("\n    ", "\n");
+    if example.starts_with("scope:") || example.contains("\"clusters\"") {
+        return Some(("config", example));
+    }
+    if example.starts_with('{') {
+        return Some(("conf.d/billing.json", example));
+    }
+    let (key, _) = example.strip_prefix('"')?.split_once('"')?;
+    let addition = format!(", {example}");
+    let json = if names(keys::CLUSTER).contains(&key) {
+        witness_json(&addition, "")
+    } else {
+        witness_json("", &addition)
+    };
+    Some(("config", json))
+}
+
+fn witness_json(in_cluster: &str, at_top_level: &str) -> String {
+    format!(
+        r#"{{"data_dir": "/d", "clusters": [{{"name": "orders", "self_addr": "10.0.3.9:2222",
+            "partner_addrs": ["10.0.1.1:2222", "10.0.2.1:2222"]{in_cluster}}}]{at_top_level}}}"#
+    )
+}
+
+#[test]
+fn each_section_with_settings_has_examples_that_load() {
+    let page = include_str!("../../manual/configuration.md");
+    for section in page.split("\n## ").skip(1) {
+        let heading = section.lines().next().unwrap();
+        let examples: Vec<_> = section.split("\n\n").filter_map(completed).collect();
+        assert_eq!(examples.is_empty(), heading == "Reloading", "{heading}");
+        for (name, text) in examples {
+            let folder = Folder::new();
+            for owner in ["orders", "billing", "etcd3", "probe"] {
+                folder.write(&format!("{owner}.password"), 0o600, "hunter2");
+            }
+            let file = folder.write("config", 0o600, &witness_json("", ""));
+            let directory = file.parent().unwrap().to_str().unwrap();
+            folder.write(name, 0o600, &text.replace("/etc/pg-witness", directory));
+            let source = ConfigSource {
+                file: Some(file),
+                ..ConfigSource::default()
+            };
+            let config = load(&source, &Env::default()).expect(heading);
+            let clusters = if name == "config" { 1 } else { 2 };
+            assert_eq!(config.clusters.len(), clusters, "{heading}");
+        }
+    }
+}
