@@ -85,8 +85,8 @@ def d(request, engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa
 
 
 def published_worst_s(name: str) -> dict[str, float]:
-    """Returns each client's worst run in the README's row with this name, if there is one."""
-    row = re.search(rf"^\| {name} \|.*", (ROOT / "README.md").read_text(), re.MULTILINE)
+    """Returns each client's worst run in the manual's row with this name, if there is one."""
+    row = re.search(rf"^\| {name} \|.*", (ROOT / "src/manual/limits.md").read_text(), re.MULTILINE)
     return dict(zip(PROXIED, map(float, re.findall(r"/ ([\d.]+)", row[0])), strict=True)) if row else {}
 
 

@@ -40,8 +40,7 @@ def published_worst_s(row: str) -> float:
 
 
 def test_each_row_of_the_readme_is_a_limit() -> None:
-    faults_table, _, _ = (paths.ROOT / "README.md").read_text().partition("| planned work |")
-    worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", faults_table, re.MULTILINE)
+    worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", (paths.ROOT / "README.md").read_text(), re.MULTILINE)
     assert list(map(float, worst)) == list(map(published_worst_s, README_ROWS))
 
 

@@ -425,7 +425,7 @@ def test_the_readmes_picture(chromium):
     events = [{"number": n + 1, "time": f"2026-12-14T09:12:0{n}.000Z", "level": "INFO",
                "text": f"orders: {text}", "times": 1} for n, text in enumerate(log)]
     picture = paths.ROOT / "image/page.png"
-    with Pretender([recorded("healthy")], events=events) as site, \
+    with Pretender([recorded("recommended")], events=events) as site, \
             chromium.open(site.url) as browser:
         browser.size(1040, 640)
         browser.await_text("#log", "listening on")
