@@ -83,6 +83,23 @@ jobs:
           if-no-files-found: error
           retention-days: 30
 
+  manual:
+    runs-on: ubuntu-24.04
+    container: buildpack-deps:bookworm-scm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .github/scripts/prepare
+      - run: .github/scripts/book
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: manual
+          path: target/manual
+          if-no-files-found: error
+          retention-days: 30
+
   cross:
     # A release contains nothing that cross builds.
     if: github.ref_type != 'tag'
