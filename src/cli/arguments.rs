@@ -8,7 +8,7 @@ use std::path::Path;
 use lexopt::{Arg, Parser};
 
 use super::aliases;
-use super::commands::{self, COMMANDS, CliCommand};
+use super::commands::{self, CliCommand};
 use super::failure::UsageError;
 use super::options::{self, CommandOption, HELP, VERSION};
 use crate::config::{ConfigSource, is_configuration, nearest, shown};
@@ -212,7 +212,7 @@ impl Arguments {
 
     /// Refuses options of other commands.
     fn check_options(&self) -> Result<(), UsageError> {
-        let Some(command) = self.command.or(COMMANDS.first()) else {
+        let Some(command) = self.command.or_else(|| commands::find(commands::DEFAULT)) else {
             return Ok(());
         };
         for (name, _) in &self.options {
@@ -220,7 +220,7 @@ impl Arguments {
             if has(command) || *name == HELP.name || *name == VERSION.name {
                 continue;
             }
-            let others = COMMANDS.iter().filter(|other| has(other));
+            let others = commands::all().filter(|other| has(other));
             let others: Vec<&str> = others.map(|other| other.name).collect();
             let why = format!(
                 "{} has no option {name}; it belongs to {}",
@@ -242,7 +242,7 @@ pub fn is_for_nagios(args: &[OsString]) -> bool {
 /// Every option of every command. One that several commands have takes a value in all
 /// of them or in none.
 fn all() -> impl Iterator<Item = CommandOption> {
-    let options = COMMANDS.iter().flat_map(|command| command.options);
+    let options = commands::all().flat_map(|command| command.options);
     options.copied().chain([HELP, VERSION])
 }
 

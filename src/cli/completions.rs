@@ -1,7 +1,7 @@
 //! `pg-witness completions SHELL`: a script that completes commands, subcommands,
 //! options and their words, made from the table of commands.
 
-use super::commands::{COMMANDS, CliCommand};
+use super::commands::{self, CliCommand};
 use super::options::{CommandOption, HELP, OptionValue, VERSION};
 
 /// A shell that has completions.
@@ -43,7 +43,7 @@ fn options_of(command: &CliCommand) -> impl Iterator<Item = &CommandOption> {
 /// Every option that takes a value, once.
 fn with_values() -> Vec<&'static CommandOption> {
     let mut found: Vec<&'static CommandOption> = Vec::new();
-    for option in COMMANDS.iter().flat_map(|command| command.options) {
+    for option in commands::all().flat_map(|command| command.options) {
         if option.value.is_some() && !found.iter().any(|other| other.name == option.name) {
             found.push(option);
         }
@@ -61,7 +61,7 @@ fn words(command: &CliCommand) -> Vec<&'static str> {
 
 fn bash() -> String {
     let mut cases = String::new();
-    for command in COMMANDS {
+    for command in commands::all() {
         let options: Vec<&str> = options_of(command).map(|option| option.name).collect();
         cases += &format!(
             "        {}) options='{}' words='{}' ;;\n",
@@ -141,7 +141,7 @@ fn zsh_option(option: &CommandOption) -> String {
 fn zsh() -> String {
     let mut names = String::new();
     let mut cases = String::new();
-    for command in COMMANDS {
+    for command in commands::all() {
         let about = zsh_text(command.summary);
         names += &format!("        '{}:{about}'\n", command.name);
         let options: Vec<String> = options_of(command).map(zsh_option).collect();
@@ -179,7 +179,7 @@ compdef _pg_witness pg-witness
 fn fish() -> String {
     let quoted = |text: &str| text.replace('\\', "\\\\").replace('\'', "\\'");
     let mut text = String::from("# fish completions of pg-witness\n");
-    for command in COMMANDS {
+    for command in commands::all() {
         let name = command.name;
         text += &format!(
             "complete -c pg-witness -n __fish_use_subcommand -f -a {name} -d '{}'\n",

@@ -1,6 +1,6 @@
 //! The help, made from the table of commands ([`super::commands`]).
 
-use super::commands::{COMMANDS, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
+use super::commands::{self, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
 use super::manual::{self, wrapped};
 use super::options::{CommandOption, HELP, VERSION};
 
@@ -27,7 +27,13 @@ pub fn version(as_controller: bool) -> String {
 
 /// The help of the program: its commands.
 pub fn overview() -> String {
-    let commands = COMMANDS.iter().map(|c| (c.name.into(), c.summary.into()));
+    let width = commands::all().map(|it| it.name.len()).max().unwrap_or(0);
+    let groups = commands::GROUPS.map(|(task, commands)| {
+        let rows = commands
+            .iter()
+            .map(|it| (format!("{:width$}", it.name), it.summary.into()));
+        format!("\ncommands {task}:\n{}", list(rows.collect()))
+    });
     let options = [HELP, VERSION].iter().map(|o| (name(o), o.summary.into()));
     let parts = manual::PARTS.map(|(part, pages)| {
         let names: Vec<_> = pages.iter().map(|page| page.name).collect();
@@ -35,15 +41,15 @@ pub fn overview() -> String {
     });
     [
         "pg-witness: the third vote of a two-node PostgreSQL cluster run by Patroni.\n\n\
-         usage: pg-witness [COMMAND] [OPTIONS] [ARGUMENTS]\n\ncommands:\n",
-        &list(commands.collect()),
+         usage: pg-witness [COMMAND] [OPTIONS] [ARGUMENTS]\n",
+        &groups.concat(),
         "\noptions:\n",
         &list(options.collect()),
         "\npages of the manual, for pg-witness help PAGE:\n",
         &list(parts.into()),
         EXAMPLES,
         "\nexit codes:\n",
-        &exit_codes(COMMANDS.iter().flat_map(|command| command.exit_codes)),
+        &exit_codes(commands::all().flat_map(|command| command.exit_codes)),
     ]
     .concat()
 }
@@ -57,7 +63,7 @@ examples:
 
 /// Returns a topic of the manual, after the help of any command with the same name.
 pub fn topic(topic: manual::Topic) -> String {
-    let namesake = COMMANDS.iter().find(|it| it.name == topic.page.name);
+    let namesake = commands::all().find(|it| it.name == topic.page.name);
     let help = namesake.map(|it| command(it) + "\n");
     help.unwrap_or_default() + &manual::shown(&topic.text())
 }

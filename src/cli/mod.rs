@@ -9,7 +9,7 @@ use std::process::ExitCode;
 use lexopt::{Arg, Parser};
 
 use self::arguments::Arguments;
-use self::commands::{COMMANDS, CliCommand};
+use self::commands::CliCommand;
 use self::completions::Shell;
 use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
@@ -273,7 +273,7 @@ fn parse_witness(args: Vec<OsString>) -> Result<Invocation, UsageError> {
         let as_controller = false;
         return Ok(Invocation::Version { as_controller });
     }
-    let Some(command) = command.or(COMMANDS.first()) else {
+    let Some(command) = command.or_else(|| commands::find(commands::DEFAULT)) else {
         return Ok(Invocation::Help(HelpTopic::Overview));
     };
     let invocation = meaning(command, &mut arguments);

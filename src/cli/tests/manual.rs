@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cli::commands::{COMMANDS, CliCommand};
+use crate::cli::commands::{self, CliCommand};
 use crate::cli::help::name;
 use crate::cli::manual::wrapped;
 use crate::cli::options::CommandOption;
@@ -17,7 +17,7 @@ fn reference() -> String {
     let mut seen = BTreeSet::new();
     let common = all_options().filter(|option| is_common(option) && seen.insert(option.name));
     text.extend(common.map(option_entry));
-    for paragraph in COMMANDS.iter().flat_map(|command| command.details) {
+    for paragraph in commands::all().flat_map(|command| command.details) {
         let commands = commands_with(paragraph);
         if commands.len() > 1 && seen.insert(paragraph) {
             let names = code_list(commands.into_iter());
@@ -25,12 +25,12 @@ fn reference() -> String {
         }
     }
     text.push('\n');
-    text.extend(COMMANDS.iter().map(section));
+    text.extend(commands::all().map(section));
     text
 }
 
 fn all_options() -> impl Iterator<Item = &'static CommandOption> {
-    COMMANDS.iter().flat_map(|command| command.options)
+    commands::all().flat_map(|command| command.options)
 }
 
 /// Returns `true` if several commands take `option`. If a name has several meanings, only the first
@@ -41,7 +41,7 @@ fn is_common(option: &CommandOption) -> bool {
 }
 
 fn commands_with(paragraph: &'static str) -> Vec<&'static str> {
-    let commands = COMMANDS.iter().filter(|it| it.details.contains(&paragraph));
+    let commands = commands::all().filter(|it| it.details.contains(&paragraph));
     commands.map(|command| command.name).collect()
 }
 

@@ -168,9 +168,9 @@ fn refuses_with_a_remedy() {
         ),
         (
             "serve",
-            "unknown command \"serve\"; the commands are run, check-config, status, history, \
-             topology, members, health-check, alive, diagnose, notify, dcs, raft, appliance, \
-             update, new-cluster, migrate, checkpoint, watch-shutdown, recover, adopt, reset, completions, help (see --help)",
+            "unknown command \"serve\"; the commands are new-cluster, status, history, topology, members, \
+             health-check, check-config, notify, diagnose, env, replace-host, migrate, appliance, update, \
+             recover, adopt, reset, dcs, raft, run, alive, checkpoint, watch-shutdown, completions, help (see --help)",
         ),
         (
             "help troubleshoot",
@@ -304,7 +304,7 @@ fn takes_the_controllers_arguments_under_its_name() {
 
 #[test]
 fn the_help_fits_a_terminal_and_names_every_exit_code() {
-    let helps = COMMANDS.iter().map(help::command);
+    let helps = commands::all().map(help::command);
     for text in helps.chain([help::overview(), help::CONTROLLER.into()]) {
         for code in [
             commands::EXIT_FAILED,
@@ -320,7 +320,7 @@ fn the_help_fits_a_terminal_and_names_every_exit_code() {
 /// What `Arguments` relies on: an option means the same kind of value everywhere.
 #[test]
 fn options_of_one_name_take_the_same_value() {
-    let options = || COMMANDS.iter().flat_map(|command| command.options);
+    let options = || commands::all().flat_map(|command| command.options);
     for one in options() {
         for other in options().filter(|other| other.name == one.name) {
             assert_eq!((one.letter, one.value), (other.letter, other.value));

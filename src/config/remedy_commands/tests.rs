@@ -154,14 +154,14 @@ fn no_other_file_names_a_command_to_run() {
             let exempt = [
                 "config/commands.rs",
                 "cli/arguments.rs",
-                "cli/commands.rs",
                 "cli/help.rs",
                 "cli/mod.rs",
                 "tests.rs",
             ];
             let rust = path.extension().is_some_and(|end| end == "rs");
+            let is_help = path.parent().is_some_and(|it| it.ends_with("cli/commands"));
             let is_test = path.components().any(|part| part.as_os_str() == "tests");
-            if !rust || is_test || exempt.iter().any(|end| path.ends_with(end)) {
+            if !rust || is_help || is_test || exempt.iter().any(|end| path.ends_with(end)) {
                 continue;
             }
             let text = std::fs::read_to_string(&path).unwrap();

@@ -1,0 +1,95 @@
+//! The commands that change the hosts of a cluster.
+
+use super::{CliCommand, PASSWORD};
+use crate::cli::options::{
+    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, FORCE,
+    MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, RAFT_CONFIG, STATIC_ADDRESS, WITNESS, WRITE,
+};
+
+pub(super) const COMMANDS: &[CliCommand] = &[
+    CliCommand {
+        name: "replace-host",
+        summary: "Write the files of a host that replaces a lost one.",
+        forms: &[("NAME[=HOST]", "")],
+        details: &[
+            "    pg-witness replace-host pg2=10.0.4.1",
+            "Run the command as root on a surviving server of a cluster from new-cluster. NAME is the \
+             lost server's name in Patroni, or the word witness. Without HOST, the new host has the \
+             old address.",
+            "The command creates the directory CLUSTER-NAME, prints the further steps, and changes \
+             nothing else. It fails while the old host responds, while no surviving server is the \
+             primary, and without a quorum. See pg-witness help replace-a-host.",
+        ],
+        options: &[WITNESS, STATIC_ADDRESS],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "migrate",
+        summary: "Switch this server's Patroni from raft to etcd3, or back.",
+        forms: &[("FILE", "")],
+        details: &[
+            "Run the command as root on a server. FILE is Patroni's configuration file or \
+             directory. Each run checks the server and the Raft group, prints the migration \
+             steps, and marks the next step.",
+            "With --write, the command creates /etc/pg-witness/config from the raft section, adds \
+             an etcd3 section to FILE, and archives outdated Raft state. A new etcd3 port gets a \
+             password. With --back --write, the command removes the etcd3 section, or comments it \
+             out if you wrote it.",
+            "The command fails before the first step if FILE names another DCS or other etcd \
+             servers, or if --write would fail.",
+            "The output also recommends failsafe_mode and python3-etcd if they are missing.",
+        ],
+        options: &[BACK, WRITE, MIGRATE_CONFIG],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "appliance",
+        summary: "Change or repair an appliance over the network.",
+        forms: &[
+            (
+                "configure DIRECTORY",
+                "Replace its configuration with the files in DIRECTORY.",
+            ),
+            ("adopt --accept-loss DIRECTORY", "Run adopt on it."),
+            ("reset DIRECTORY", "Run reset on it."),
+            (
+                "new-key DIRECTORY",
+                "Create the keys that authorize these commands.",
+            ),
+        ],
+        details: &[
+            "DIRECTORY is your copy of the appliance's pg-witness.json, certificates and hosts file. \
+             The commands need the operator's key, but no quorum.",
+            "configure reboots the appliance, and confirms the new configuration when the appliance \
+             answers again. Without that confirmation, the appliance restores the previous one. \
+             See pg-witness help appliance-updates.",
+        ],
+        options: &[
+            OPERATOR_KEY,
+            ADDRESS,
+            CURRENT_PASSWORD_FILE,
+            APPLIANCE_CLUSTER,
+            CONFIRM_WITHIN,
+            FORCE,
+            ACCEPT_LOSS,
+        ],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "update",
+        summary: "Send a signed update to an appliance.",
+        forms: &[("push HOST:PORT FILE", "")],
+        details: &[
+            "HOST:PORT is the appliance's Raft address. FILE is a binary or OS image for its \
+             architecture, with the signature FILE.minisig in the same directory.",
+            "The command succeeds if the appliance accepts the update or already runs it, and \
+             fails on rejection or after four minutes without a response. It also succeeds, with \
+             a notice, if the appliance is testing another update or is too old to respond. The \
+             appliance's status page shows whether the update is eventually installed or rolled \
+             back.",
+            PASSWORD,
+        ],
+        options: &[PASSWORD_FILE, RAFT_CONFIG],
+        exit_codes: &[],
+    },
+];

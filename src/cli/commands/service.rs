@@ -1,0 +1,93 @@
+//! The commands that are for systemd, Patroni, containers and shells.
+
+use super::{ASKS, CliCommand, FILE, WORD};
+use crate::cli::options::{
+    CA_FILE, CERT_FILE, CLUSTER, CONFIG, FOREGROUND, JSON, KEY_FILE, LOG_FORMAT, TOKEN_FILE, URL,
+    WATCH, ignored,
+};
+
+pub(super) const COMMANDS: &[CliCommand] = &[
+    CliCommand {
+        name: "run",
+        summary: "Run the witness. This is the default command.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "The witness runs in the foreground until SIGTERM or SIGINT. SIGHUP reloads the \
+             configuration.",
+            FILE,
+        ],
+        options: &[CONFIG, LOG_FORMAT],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "alive",
+        summary: "Check that the witness process is not hung.",
+        forms: &[("[FILE|CLUSTER]", "")],
+        details: &[
+            "Use this command as a container's liveness check. It succeeds even without a quorum, \
+             because a restart would not help.",
+            ASKS,
+            WORD,
+        ],
+        options: &[
+            WATCH,
+            URL,
+            TOKEN_FILE,
+            CA_FILE,
+            CERT_FILE,
+            KEY_FILE,
+            CONFIG,
+            ignored(JSON),
+            ignored(CLUSTER),
+        ],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "checkpoint",
+        summary: "Write the primary's dirty buffers before Patroni stops.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "Patroni's unit runs this command as ExecStop, so that the shutdown checkpoint does not \
+             prolong the outage. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
+            "The command does nothing unless Patroni responds, holds the leader key, and is not \
+             paused. It runs psql as Patroni's superuser over the Unix socket, and fails after 60 s. \
+             See pg-witness help maintenance.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "watch-shutdown",
+        summary: "Abort a shutdown that waits for a lost standby.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "Patroni runs this command as before_stop, so that an old primary can rejoin after a \
+             network partition. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
+            "The command never stops a server that is not already shutting down. See pg-witness help \
+             recovery.",
+        ],
+        options: &[FOREGROUND],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "completions",
+        summary: "Print a shell completion script.",
+        forms: &[("bash|zsh|fish", "")],
+        details: &[
+            "To enable completion in the current shell:",
+            "    bash:  source <(pg-witness completions bash)\n    \
+             zsh:   source <(pg-witness completions zsh)\n    \
+             fish:  pg-witness completions fish | source",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "help",
+        summary: "Explain a command, or show a page of the manual.",
+        forms: &[("[COMMAND]", ""), ("PAGE", "")],
+        details: &["pg-witness --help lists the pages."],
+        options: &[],
+        exit_codes: &[],
+    },
+];
