@@ -62,6 +62,26 @@ def await_commits(s: Cluster) -> None:
     judgement.one_primary_at_a_time(s)
 
 
+def replace_witness(s: Cluster, options: str) -> str:
+    """Cuts the witness's power, runs `replace-host`, and creates the certificate. Returns the printed command for the new witness."""
+    primary = s.await_well()
+    s.witness.crash()
+    await_that(lambda: "not connected" in primary.host.shell("pg-witness raft members").stdout, 60, s.describe)
+    printed = primary.host.shell(f"cd {s.folder} && pg-witness replace-host witness {options}").stdout
+    _certificate, (command,), _status = generated.follow_first_steps(printed, s.folder)
+    return command
+
+
+def await_failover_with_the_witness(s: Cluster) -> None:
+    """Shows that the witness's vote counts."""
+    await_that(s.witness.votes, generated.LIMIT_S, s.describe, every_s=1)
+    primary = s.await_well(generated.LIMIT_S)
+    primary.crash()
+    s.await_failover(primary)
+    primary.start()
+    await_commits(s)
+
+
 def survive_power_cuts(s: Cluster) -> None:
     """Cuts the primary's power, and later that of all hosts, after which the primary stays down."""
     await_reason(s, "armed")

@@ -10,7 +10,9 @@ from framework.patroni.named import (
     NAMED,
     HostNames,
     await_commits,
+    await_failover_with_the_witness,
     pg_witness,
+    replace_witness,
     survive_power_cuts,
 )
 from framework.patroni.trouble import page
@@ -47,6 +49,17 @@ class WithAppliance(HostNames):
         (command,) = self.steps_of_witness
         (s.generated / "witness/hosts").write_text(self.hosts_file())
         generated.prepare_card(command, s.folder, image, s.witness.image)
+
+
+def test_lost_appliance_is_replaced(card):
+    with Cluster(**NAMED, addons=(WithAppliance,), third_host=Appliance) as s:
+        s.addon(WithAppliance).flash(card("pi-lts"))
+        s.start(BOOT_LIMIT_S)
+        command = replace_witness(s, f"--static-address {s.first_addresses['witness']}/24,{s.network.subnet}.1")
+        (s.folder / command.split()[1]).with_name("hosts").write_text(s.addon(WithAppliance).hosts_file())
+        generated.prepare_card(command, s.folder, card("pi-lts"), s.witness.image)
+        s.witness.start()
+        await_failover_with_the_witness(s)
 
 
 def test_failovers_and_remote_changes(card):

@@ -1,10 +1,12 @@
 """Runs the commands that `new-cluster --witness container` prints, on a host with Docker."""
 
+import contextlib
 import os
 import re
 import shutil
 import subprocess
 import tempfile
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -13,13 +15,16 @@ from framework.network import Network
 from framework.paths import ROOT
 from framework.patroni import advice
 from framework.patroni.cluster import Cluster
-from framework.patroni.host import SCOPE
+from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.named import (
     NAMED,
     HostNames,
     await_commits,
+    await_failover_with_the_witness,
+    replace_witness,
     survive_power_cuts,
 )
+from framework.patroni.options import LIGHT, Addon
 from framework.patroni.witness_machine import WitnessMachine
 from framework.process import await_that
 from kit.artifacts import container
@@ -79,22 +84,63 @@ class ContainerHost(WitnessMachine):
         self.engine("kill", "pg-witness")
 
 
-class WithContainer(HostNames):
+class WithContainer(Addon):
     def adjust_command(self, command):
-        super().adjust_command(command)
         command += ["--witness", "container"]
 
 
-def test_failovers_of_real_patroni_nodes(built):
-    with (Cluster(**NAMED, addons=(WithContainer,), third_host=ContainerHost) as s,
+def run_on_docker_host(s, directory, command):
+    s.witness.machine.run("env", "-C", directory, f"DOCKER_HOST=unix://{s.witness.engine.socket}", "sh", "-ec", command)
+
+
+def install_container(s, binary, directory, command):
+    container({"x86_64": binary}, directory)
+    # The cluster has prepared this host for the package.
+    s.witness.host.shell("rm -f /etc/pg-witness/*")
+    run_on_docker_host(s, directory, command)
+
+
+@contextlib.contextmanager
+def cluster_with_container(binary, options, *addons):
+    with (Cluster(**options, addons=(WithContainer, *addons), third_host=ContainerHost) as s,
           tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
           Engine(Path(docker), s.witness.machine) as s.witness.engine):
-        container({"x86_64": built("x86_64")}, s.generated)
-        # The cluster has prepared this host for the package.
-        s.witness.host.shell("rm -f /etc/pg-witness/*")
-        s.witness.machine.run("env", "-C", s.generated, f"DOCKER_HOST=unix://{s.witness.engine.socket}",
-                              "sh", "-ec", "\n".join(s.addon(WithContainer).steps_of_witness), capture_output=True)
+        install_container(s, binary, s.generated, re.search(r"container image:\n\n +(.*)", s.printed)[1])
         s.start(generated.LIMIT_S)
+        yield s
+
+
+def test_lost_container_is_replaced(built):
+    with cluster_with_container(built("x86_64"), NAMED, HostNames) as s:
+        command = replace_witness(s, "--witness container")
+        s.witness.engine("rm", "pg-witness")
+        s.witness.engine("volume", "rm", "pg-witness")
+        s.witness.machine.plug()
+        install_container(s, built("x86_64"), s.folder / f"{SCOPE}-witness", command)
+        await_failover_with_the_witness(s)
+
+
+def test_update_script_changes_a_containers_partner(built):
+    """These servers lack systemd, so their scripts are left to `test_operations.py`."""
+    with cluster_with_container(built("x86_64"), LIGHT) as s:
+        primary, old = s.await_well(), s.standby()
+        old.crash()
+        new, directory = s.add_server("new", 14, replaces=old), s.folder / f"{SCOPE}-{old.name}"
+        command = f"cd {s.folder} && pg-witness replace-host {old.name}={new.machine.address}"
+        await_that(lambda: primary.host.shell(command, check=False).returncode == 0, 60, lambda: primary.host.shell(command, check=False))
+        new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
+        new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
+        new.start()
+        with ThreadPoolExecutor() as pool:
+            update = pool.submit(run_on_docker_host, s, directory, "sh update.sh")
+            await_that(lambda: not new.supervise() and update.done(), generated.LIMIT_S, s.describe)
+            update.result()
+        status = s.witness.engine("exec", "pg-witness", "/pg-witness", "status", "-v", check=False).stdout
+        assert new.raft_address in status and old.raft_address not in status, status
+
+
+def test_failovers_of_real_patroni_nodes(built):
+    with cluster_with_container(built("x86_64"), NAMED, HostNames) as s:
         survive_power_cuts(s)
 
         standby, _ = advice.recover_from_the_witness(s)
