@@ -98,11 +98,10 @@ require_access() {
         'files or create those directories as on the primary, and run this script again'
 }
 
+is_listening() { grep -qs ":$(printf %04X "$1") 0*:0000 0A" /proc/net/tcp /proc/net/tcp6; }
+
 require_free_ports() {
-    for port; do
-        ! grep -qs ":$(printf %04X "$port") 0*:0000 0A" /proc/net/tcp /proc/net/tcp6 ||
-            refuse "port $port is in use; stop the program that ss -ltnp shows for it"
-    done
+    for port; do ! is_listening "$port" || refuse "port $port is in use; stop the program that ss -ltnp shows for it"; done
 }
 
 # create TARGET COMMAND...: runs COMMAND with a temporary name as its last argument, and renames that to TARGET.
@@ -148,9 +147,13 @@ wrap_base_backup() {
     grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
 }
 
-has_patroni_exited() { [ "$(systemctl show -p MainPID --value patroni)" = 0 ]; }
+patroni_pid() { systemctl show -p MainPID --value patroni; }
 
-is_patroni_member() { ! has_patroni_exited && pg-witness dcs get "members/$1"; }
+# A stopped Patroni's key remains until it expires, so the process must also have opened its port and outlasted a cycle.
+is_patroni_member() {
+    pid=$(patroni_pid)
+    [ "$pid" != 0 ] && is_listening 8008 && pg-witness dcs get "members/$1" && sleep 3 && [ "$(patroni_pid)" = "$pid" ]
+}
 
 # await_patroni NAME: waits until Patroni has registered in the DCS, which needs a quorum.
 await_patroni() {

@@ -14,6 +14,8 @@ has_recorded_start_time() {
 # Succeeds if the DCS has a quorum, and no Patroni has ever managed a database in it.
 is_uninitialized() { system_id=$(pg-witness dcs get --if-exists "/service/$scope/initialize") && [ -z "$system_id" ]; }
 
+has_patroni_exited() { [ "$(patroni_pid)" = 0 ]; }
+
 has_taken_over() { is_patroni_member "$1" && pg-witness dcs get leader; }
 
 # Fails unless Patroni has exited without ever managing the database, and cannot start again. systemctl stop
