@@ -47,7 +47,7 @@ class Engine:
         """Runs `docker` on it; its output is in `.stdout` and `.stderr`."""
         done = subprocess.run(["docker", "--host", f"unix://{self.socket}", *map(str, words)],
                               capture_output=True, text=True, timeout=120)
-        assert not check or done.returncode == 0, f"docker {words}: {done.stderr}"
+        assert not check or done.returncode == 0, f"docker {words}: {done.stdout[-2000:]}{done.stderr}"
         return done
 
     def load(self, archive):
