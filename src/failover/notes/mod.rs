@@ -96,6 +96,8 @@ codes! {
         PrimaryStartTimeout = "primary-start-timeout",
         /// `before_stop` does not run `watch-shutdown`.
         NoShutdownWatch = "no-shutdown-watch",
+        /// Patroni's `slots` lists a logical slot, whose consumer can diverge in a failover.
+        LogicalSlots = "logical-slots",
     }
 }
 

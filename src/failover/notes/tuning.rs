@@ -25,6 +25,7 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
         wal_sender_timeout,
         lag_limit,
         slots,
+        logical_slots,
         wal_keep_size,
         primary_start_timeout,
     ];
@@ -105,6 +106,18 @@ fn slots(scope: &Scope) -> Option<Note> {
     } else {
         None
     }
+}
+
+/// Logical decoding does not wait for the synchronous standby.
+fn logical_slots(scope: &Scope) -> Option<Note> {
+    let recovery = scope.config.recovery;
+    (recovery.uses_slots && recovery.has_logical_slots).then(|| {
+        let text = "After a failover, the consumer of a logical slot in Patroni's slots can miss \
+                    changes, and keep changes that the database has lost.";
+        let advice = "Check the consumer after each failover, or use the failover slots of \
+                      PostgreSQL 17 and later: see pg-witness help logical-replication";
+        note(Topic::LogicalSlots, text, Remedy::new(advice, None))
+    })
 }
 
 fn wal_keep_size(scope: &Scope) -> Option<Note> {

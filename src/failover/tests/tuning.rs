@@ -142,3 +142,23 @@ fn setting_that_the_primary_lacks_is_not_advised() {
     }
     assert_eq!(advice(old_patroni), "");
 }
+
+#[test]
+fn only_logical_slots_that_patroni_copies_are_noted() {
+    const LOGICAL: &str = r#"{"type": "logical", "database": "app", "plugin": "pgoutput"}"#;
+    for (slot, uses_slots, is_noted) in [
+        (LOGICAL, true, true),
+        (LOGICAL, false, false),
+        (r#"{"database": "app", "plugin": "pgoutput"}"#, true, true),
+        (r#"{"type": "logical"}"#, true, false),
+        (r#"{"type": "physical"}"#, true, false),
+        ("null", true, false),
+    ] {
+        let config = format!(
+            r#"{{"slots": {{"backup": {{}}, "cdc": {slot}}}, "postgresql": {{"use_slots": {uses_slots}}}}}"#
+        );
+        let mut case = Case::healthy();
+        case.set("config", &config);
+        assert_eq!(advice(case).contains("logical-slots"), is_noted, "{config}");
+    }
+}

@@ -16,6 +16,8 @@ pub struct RecoverySettings {
     pub has_start_timeout: bool,
     /// `true` if `postgresql.before_stop` is set.
     pub has_before_stop: bool,
+    /// `true` if `slots` lists a logical slot, which Patroni copies to the standbys.
+    pub has_logical_slots: bool,
 }
 
 impl RecoverySettings {
@@ -26,8 +28,21 @@ impl RecoverySettings {
             uses_slots: truth(&postgresql, &["use_slots"]).unwrap_or(true),
             uses_rewind: truth(&postgresql, &["use_pg_rewind"]).unwrap_or(false),
             has_before_stop: truth(&postgresql, &["before_stop"]).is_some(),
+            has_logical_slots: has_logical_slots(config),
             has_slots_ttl: has("member_slots_ttl"),
             has_start_timeout: has("primary_start_timeout") || has("master_start_timeout"),
         }
     }
+}
+
+/// Patroni treats a slot with a database and a plugin as logical, unless it has another `type`.
+fn has_logical_slots(config: &Object<'_>) -> bool {
+    let slots = config.object("slots").unwrap_or_default();
+    let names = slots.names(usize::MAX);
+    names.iter().any(|name| {
+        let slot = slots.object(name).unwrap_or_default();
+        let has = |key| truth(&slot, &[key]) == Some(true);
+        let kind = slot.get::<String>(&["type"]);
+        has("database") && has("plugin") && kind.is_none_or(|it| it == "logical")
+    })
 }
