@@ -47,6 +47,8 @@ const OPERATE: &[ManualPage] = pages![
     "notifications",
     "maintenance",
     "read-replicas",
+    "backups",
+    "logical-replication",
     "upgrading",
     "recovery",
     "troubleshooting"

@@ -5,6 +5,7 @@ from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.node import Node
 from framework.patroni.options import NEWEST, OLDEST
 from framework.patroni.scenario import scenario
+from framework.patroni.trouble import cluster
 from framework.process import Process
 
 
@@ -43,6 +44,7 @@ def test_copied_slot_skips_changes_until_it_has_advanced(s: Cluster, copy_is: st
     standby.stop()
     s.configure({"slots": {"cdc": {"type": "logical", "database": s.database, "plugin": "test_decoding"}}})
     await_that(lambda: restart_lsn(s, primary), 60, s.describe)
+    await_that(lambda: "logical-slots" in [note["reason"] for note in cluster(s).get("notes", [])], 30, "the status note")
 
     # As on a busy server, transactions overlap. The second holds `restart_lsn` at a point where the first was running.
     begin_transaction(s, primary, "first")
