@@ -105,9 +105,7 @@ def marks(s, node):
 
 def restore_book(s, primary, time):
     hosts = {"pg1": primary, "pg2": s.other(primary), "witness": s.witness}
-    # recovery.md names the generated data directory.
-    words = {"/var/lib/postgresql/patroni/orders": "$PGDATA"}
-    return Runbook(s, PAGE, RESTORE, hosts, {EXAMPLE_TIME: time, **words})
+    return Runbook(s, PAGE, RESTORE, hosts, {EXAMPLE_TIME: time})
 
 
 def restore_again(s, primary, time):

@@ -189,6 +189,8 @@ def test_failover_slot_keeps_its_position_through_a_conversion(s, major):
     subscriber = Subscriber(s, first, major)
     subscriber.book("Adding a consumer", first).run()
     subscriber.await_equal(first)
+    with pytest.raises(AssertionError, match="pg-witness help logical-replication"):
+        layouts.convert(s)
     subscriber.stop(first)
     subscriber.insert(first)
     subscriber.book("Converting a server that has a failover slot", first).run()

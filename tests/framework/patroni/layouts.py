@@ -1,7 +1,6 @@
 """Clusters with another version of PostgreSQL, or converted from a server in Debian's layout."""
 
 import json
-import shlex
 from pathlib import Path
 
 from .cluster import Cluster
@@ -9,14 +8,6 @@ from .host import DATABASE_DISK, PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from .node import Node
 
 DATA, CONFIGURATION = f"{DATABASE_DISK}/existing/main", "/etc/postgresql/existing/main"
-
-
-def set_variables(node: Node) -> None:
-    """Gives each later shell on this server the variables of "Setting the variables" in recovery.md."""
-    it, shell = node.settings()["postgresql"], node.host.shell
-    exports = shlex.join([f"PGDATA={it['data_dir']}", f"PGBIN={it['bin_dir']}", f"PGCONF={it.get('config_dir', it['data_dir'])}",
-                          f"PGHOST={it['parameters']['unix_socket_directories']}", f"PGPORT={it['listen'].rpartition(':')[2]}"])
-    vars(node.host)["shell"] = lambda command, check=True: shell(f"export {exports}\n{command}", check)
 
 
 def start_generated(s: Cluster, bin_dir: Path) -> None:
@@ -35,7 +26,7 @@ def start_single_server(s: Cluster, bin_dir: Path, *settings: str) -> Node:
         mv {DATA}/pg_*.conf {DATA}/postgresql.conf {CONFIGURATION}""")
     files = {
         "postgresql.conf": [f"data_directory = '{DATA}'", f"hba_file = '{CONFIGURATION}/pg_hba.conf'", "listen_addresses = '*'",
-                            "unix_socket_directories = '/var/run/postgresql'", *settings],
+                            f"ident_file = '{CONFIGURATION}/pg_ident.conf'", "unix_socket_directories = '/var/run/postgresql'", *settings],
         "pg_hba.conf": ["local all all peer", f"host all postgres {s.outside.address}/32 trust",
                         f"host all {s.role},cdc {s.network.subnet}.0/24 scram-sha-256"],
     }
@@ -50,7 +41,7 @@ def convert(s: Cluster) -> None:
     """Starts the cluster with the files of `new-cluster --existing`. Their scripts need systemd, so this function replaces them."""
     first, second = s.nodes.values()
     hosts = " ".join(f"{name}={address}" for name, address in s.first_addresses.items())
-    done = first.host.shell(f"cd {s.folder} && rm -r {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False)
+    done = first.host.shell(f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False)
     assert done.returncode == 0, done.stderr
     for name, member in s.members.items():
         member.host.install(WITNESS_CONFIG, (s.generated / name / "pg-witness.json").read_text(), member.account)
@@ -67,6 +58,4 @@ def convert(s: Cluster) -> None:
 
 def _start(s: Cluster) -> None:
     s.start()
-    for node in s.nodes.values():
-        set_variables(node)
     s.begin()
