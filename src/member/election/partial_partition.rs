@@ -20,6 +20,7 @@ use crate::member::event::BackgroundTask;
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::format::{ms, seconds};
+use crate::util::limits::LINK_LOSS_TIME;
 
 /// The grace period in which the leader may reconnect to a restarted or unfrozen member before we
 /// assume a partition. PySyncObj redials only every 5 s, and Linux retransmits a SYN to a dead host
@@ -45,6 +46,9 @@ const TRANSFER_BACKOFF_S: [u64; 4] = [0, 300, 1_800, 7_200];
 /// If we have not had to replace a partitioned leader for this long, the delay before we transfer
 /// leadership back is reset.
 const BACKOFF_RESET_AFTER: Duration = Duration::from_secs(6 * 3_600);
+
+/// The time after which a pg-witness has closed a partitioned connection, and its `status` shows that.
+const PARTITION_NOTICE_TIME: Duration = LINK_LOSS_TIME.saturating_mul(3);
 
 /// Returns `true` if a member that has been connected to us for `age` should have reconnected to
 /// the leader too.
@@ -204,7 +208,19 @@ impl Member {
         self.notify();
     }
 
-    /// Describes the partial partition that made us leader, if that is why we lead.
+    /// Returns `true` if the partition can persist although neither side reports it. A pg-witness
+    /// sends keepalives, whereas two PySyncObj followers exchange no messages.
+    fn may_persist_unreported(
+        &self,
+        PartitionTakeover { line, at, .. }: &PartitionTakeover,
+    ) -> bool {
+        let members = self.others();
+        let would_be_reported = self.since(*at) >= PARTITION_NOTICE_TIME
+            && line.iter().any(|it| self.peers.is_pg_witness(it));
+        !would_be_reported && line.iter().all(|it| members.contains(it))
+    }
+
+    /// Describes the partial partition that made us leader, while it may persist unreported.
     pub(in crate::member) fn describe_takeover(&self) -> Option<String> {
         let since = self.leaders.leads_since(&self.me)?;
 
@@ -215,7 +231,7 @@ impl Member {
         } = self
             .last_takeover
             .as_ref()
-            .filter(|it| it.has_begun(since))?;
+            .filter(|it| it.has_begun(since) && self.may_persist_unreported(it))?;
         Some(format!(
             "{} could not reach {} {} ago",
             self.named(one.as_str()),

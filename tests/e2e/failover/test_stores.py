@@ -1,7 +1,8 @@
 """What each fault costs with pg-witness on all three machines, and with three etcd servers. Each store is
 set up as its manual recommends."""
 
-from framework.patroni import cuts, faults
+from framework.patroni import advice, cuts, faults
+from framework.patroni.cluster import await_that
 from framework.patroni.cuts import await_whole
 from framework.patroni.options import DEFAULT_TIMERS, NEWEST, OLDEST
 from framework.patroni.scenario import ANY_ROLE, ANY_TIMERS, rotate, scenario
@@ -27,6 +28,21 @@ def test_fault_outside_the_primary_is_unnoticed(s, role, fault, leader):
     with fault(s, s.in_role(role)):
         s.endure(FAULT_S)
     cuts.expect_no_failover(s, UNNOTICED_S)
+
+
+@scenario(frugal=True, synchronous=False, one_way=[False, True])
+def test_partial_partition_is_reported_until_its_repair(s, one_way):
+    def is_reported():
+        return any(note["reason"] == "cut-line" for note in advice.status(s.witness)["notes"])
+
+    cuts.prepare(s, "standby")
+    with faults.link_cut("primary", one_way=one_way)(s, s.standby()):
+        await_that(lambda: s.witness.said("taking the lead") and is_reported(), 60, s.describe)
+        for _ in range(FAULT_S // 2):
+            s.endure(2)
+            assert is_reported()
+    await_that(lambda: not is_reported(), 60, s.describe, every_s=1)
+    assert s.leadership()[0] == s.witness.raft_address and advice.status(s.witness)["raft"]["survives-one-more-loss"]
 
 
 OUTAGES = [{"fault": faults.DCS_FROZEN, "seconds": 20}, {"fault": faults.DCS_STOPPED, "seconds": 60},
