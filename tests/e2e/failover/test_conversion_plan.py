@@ -99,6 +99,13 @@ def test_plan_names_local_sessions_and_overriding_settings(server, tmp_path):
     assert "on both servers: work_mem." in plan(server).stdout
 
 
+@pytest.mark.parametrize("name, option", [("pg1", "--prepare"), ("witness", "--prepare"), ("pg2", "--help")])
+def test_script_refuses_an_unknown_option_first(server, name, option):
+    assert plan(server).returncode == 0
+    refusal = server.shell(f"sh /var/lib/orders/{name}/install.sh {option}", check=False)
+    assert (refusal.returncode, refusal.stdout) == (1, "") and f"install.sh: {option}: " in refusal.stderr, refusal
+
+
 def test_existing_server_must_be_named_first(server):
     refusal = plan(server, hosts="pg2=10.0.2.1 pg1=HERE witness=10.0.3.9")
     assert refusal.returncode == 1 and "lacks the address 10.0.2.1" in refusal.stderr, refusal

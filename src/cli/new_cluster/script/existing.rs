@@ -130,9 +130,7 @@ fn copy_layout(server: &ExistingServer) -> Step {
 
 fn end_preparation(host: &NewHost) -> Step {
     let command = format!(
-        "case ${{1:-}} in\n    '') ;;\n    \
-         {PREPARE}) echo '{} is prepared. To start the standby, run this script again without {PREPARE}.'; exit ;;\n    \
-         *) refuse \"$1: the only option is {PREPARE}\" ;;\nesac",
+        "[ \"$*\" != {PREPARE} ] || {{ echo '{} is prepared. To start the standby, run this script again without {PREPARE}.'; exit; }}",
         host.name
     );
     Step(

@@ -49,6 +49,7 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
          . ./functions.sh\n\
          [ \"$(id -u)\" = 0 ] || refuse 'run this script as root'\n"
     );
+    text += &check_arguments(cluster, host);
     if cluster.replaced.is_some() {
         text += "\n# The old host has the same passwords, so only this very file shows an earlier run.\n\
                  is_installed() { cmp -s pg-witness.json /etc/pg-witness/config; }\n";
@@ -64,6 +65,16 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
     }
     let status = Commands::status_of_the_package();
     text + &format!("\necho '{name} is installed. When all hosts are, run on a server: {status}'\n")
+}
+
+fn check_arguments(cluster: &NewCluster, host: &NewHost) -> String {
+    if cluster.existing.is_some() && cluster.is_server(host) && !cluster.has_database(host) {
+        format!(
+            "[ $# = 0 ] || [ \"$*\" = {PREPARE} ] || refuse \"$*: the only option is {PREPARE}\"\n"
+        )
+    } else {
+        "[ $# = 0 ] || refuse \"$*: this host's script has no options\"\n".into()
+    }
 }
 
 /// Returns the end of each refusal that a mistake in the generating command can cause.
