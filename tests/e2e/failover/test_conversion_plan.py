@@ -91,10 +91,13 @@ def test_postgresql_reads_the_same_rules_from_the_carried_records(server):
     assert before in server.shell(rules).stdout
 
 
-def test_plan_names_local_sessions_and_overriding_settings(server, tmp_path):
+@pytest.mark.parametrize("through", ["/run/postgresql", "127.0.0.1", "HERE"])
+def test_plan_names_local_sessions_and_overriding_settings(server, tmp_path, through):
+    server.shell(f"pg_conftool {INSTANCE} set listen_addresses '*'; sed -i '1i host shop all all trust' {ETC}/pg_hba.conf; {RESTART}")
+    through = through.replace("HERE", server.machine.address)
     assert "WARNING" not in plan(server).stdout
     server.shell(sql("ALTER SYSTEM SET work_mem = '8MB'", "CREATE DATABASE shop"))
-    Process(["sh", "-c", sql("SELECT pg_sleep(60)") + " shop"], tmp_path / "session", server.machine)
+    Process(["sh", "-c", sql("SELECT pg_sleep(60)") + f" -h {through} shop"], tmp_path / "session", server.machine)
     await_that(lambda: "do not follow the primary: postgres in shop." in plan(server).stdout, 30, lambda: plan(server))
     assert "on both servers: work_mem." in plan(server).stdout
 

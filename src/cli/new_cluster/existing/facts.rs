@@ -22,6 +22,8 @@ pub(in crate::cli::new_cluster) struct Facts {
     pub(super) configuration_error: Option<String>,
     /// A file or directory that must belong to `postgres`, and does not.
     pub(super) foreign_file: Option<String>,
+    /// The role and database of each session whose client is on this host.
+    pub(super) local_sessions: BTreeSet<String>,
     /// The directory to which `pg_wal` links.
     pub(super) wal_dir: Option<String>,
     /// The free space on the disk of `pg_wal`.

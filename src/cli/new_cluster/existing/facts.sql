@@ -20,6 +20,5 @@ UNION ALL SELECT 'tablespace', pg_tablespace_location(oid), '', '' FROM pg_table
 UNION ALL SELECT 'role', rolname::text, '', '' FROM pg_roles
 UNION ALL SELECT 'receiver', application_name, '', '' FROM pg_stat_replication
 UNION ALL SELECT 'hba_error', line_number::text, error, '' FROM pg_hba_file_rules WHERE type IS NULL
-UNION ALL SELECT 'local', usename || ' in ' || datname, '', '' FROM pg_stat_activity
+UNION ALL SELECT DISTINCT 'session', usename || ' in ' || datname, coalesce(host(client_addr), ''), '' FROM pg_stat_activity
     WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
-        AND (client_addr IS NULL OR client_addr <<= '127.0.0.0/8' OR client_addr = '::1')

@@ -2,11 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
 use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
+use crate::reactor;
 use crate::util::text::escaped;
 
 /// Prints a row `access` for each of its arguments that `postgres` can use.
@@ -26,6 +28,7 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
     }
     inspect_disks(&mut facts);
     facts.included = included(&facts);
+    facts.local_sessions = local_sessions(&facts);
     let mut access = as_postgres("sh");
     access
         .args(["-c", ACCESS_SCRIPT, "sh"])
@@ -41,6 +44,16 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
     facts.configuration_error = parse_configuration(&facts).err();
     facts.foreign_file = foreign_file(&facts)?;
     Ok(facts)
+}
+
+fn local_sessions(facts: &Facts) -> BTreeSet<String> {
+    let is_ours = |ip: IpAddr| ip.is_loopback() || reactor::is_surely_ours(ip);
+    // A client on a Unix socket has no address.
+    let is_local = |client: &str| client.is_empty() || client.parse().is_ok_and(is_ours);
+    let local = facts
+        .rows("session")
+        .filter(|[name, client, _]| !name.is_empty() && is_local(client));
+    local.map(|[name, ..]| name.into()).collect()
 }
 
 fn inspect_disks(facts: &mut Facts) {

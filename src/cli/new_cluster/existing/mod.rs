@@ -130,7 +130,7 @@ impl ExistingServer {
                 .map(|row| row.map(String::from))
                 .collect(),
             receivers: names("receiver"),
-            local_sessions: names("local"),
+            local_sessions: facts.local_sessions.clone(),
             altered: facts.altered().map(String::from).collect(),
             settings: facts
                 .rows("setting")
