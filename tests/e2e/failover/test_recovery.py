@@ -301,10 +301,11 @@ def test_moving_to_new_addresses(s, speed_limit):
     primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)
     for member, last_byte in ((primary, 33), (standby, 31), (s.witness, 32)):
         configuration = configuration.replace(member.machine.address, f"{s.network.subnet}.{last_byte}")
-    empty_dcs = Runbook(s, PAGE, "Loss of quorum with raft")
+    empty_dcs = Runbook(s, "raft-setup.md", "Loss of quorum with raft")
     book = _move_all(s)
-    book.run(through=4)
+    book.run(through=3)
     if not primary.store:
+        book.skip(through=4)
         empty_dcs.run(through=5)
         book.commands += empty_dcs.commands
     book.run()
@@ -315,7 +316,7 @@ def test_moving_to_new_addresses(s, speed_limit):
 @scenario(dcs="raft")
 def test_raft_state_lost(s, speed_limit):
     primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)
-    book = Runbook(s, PAGE, "Loss of quorum with raft")
+    book = Runbook(s, "raft-setup.md", "Loss of quorum with raft")
     await_that(lambda: "123456789" in (primary.postgres_data / "patroni.dynamic.json").read_text(), 30, s.describe)
     standby.patroni.stop()
     s.application.await_writes(100)
@@ -331,7 +332,7 @@ def test_raft_state_lost(s, speed_limit):
 def test_returning_witness_leaves_the_sole_survivor_alone(s):
     lost, survivor = s.primary(), s.standby()
     hosts = {"pg1": survivor, "pg2": lost, "witness": s.witness}
-    book, partners = Runbook(s, PAGE, "Loss of quorum with raft", hosts), s.partners(survivor)
+    book, partners = Runbook(s, "raft-setup.md", "Loss of quorum with raft", hosts), s.partners(survivor)
     for member in (s.witness, lost):
         member.crash()
     book.run(through=1)

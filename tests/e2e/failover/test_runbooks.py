@@ -138,6 +138,13 @@ def restart_history(s):
         application.start()
 
 
+def reset_system_id(s, book):
+    for steps, with_raft in (([1, 2], [1]), ([3], [2]), ([4, 5, 6], [])):
+        book.follow_link("recovery.md", "Resetting the system ID", steps)
+        if s.options.dcs == "raft":
+            book.follow_link("raft-setup.md", "Resetting the system ID with raft", with_raft)
+
+
 def raise_timeline(s):
     """Two switchovers fill the key `history`, which then prevents the promotion of a server on timeline 1."""
     first, second = s.primary(), s.standby()
@@ -156,7 +163,7 @@ def test_runbook_major_upgrade(s):
     book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version",
                    words={"/usr/lib/postgresql/18/bin": str(majors()[18])})
     book.run(through=6)
-    book.follow_link("recovery.md", "Resetting the system ID")
+    reset_system_id(s, book)
     book.run()
     book.report()
     assert s.await_well() is primary
@@ -194,7 +201,7 @@ def test_runbook_restore(s, backup):
         target.host.shell(f"mv -T /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
                           f"{pg_ctl} start && {pg_ctl} stop")
 
-    book.follow_link("recovery.md", "Resetting the system ID")
+    reset_system_id(s, book)
     book.report()
     assert s.await_well() is target
     assert dynamic_configuration(s) == before

@@ -3,7 +3,6 @@
 A runbook is a section with numbered steps. The paragraph before each block of commands decides how it runs:
 
 * "on `pg1`" or "on `SURVIVOR` and `WITNESS`" names the hosts, in order. Without that, the previous hosts apply.
-* A paragraph that begins with "With `raft:`" or "With `etcd3:`" applies only to that setup.
 * With the word "until", the block is repeated until it succeeds.
 
 Commands run as root in `sh -e`. `systemctl` and `systemd-run` start, stop and reload the programs of the test."""
@@ -13,7 +12,7 @@ import re
 import shlex
 import signal
 import textwrap
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
 from itertools import groupby, pairwise
 
@@ -38,8 +37,6 @@ class Block:
 
     step: int
     hosts: list[str]
-    #: `raft` or `etcd3`; None for both.
-    setup: str | None
     is_repeated: bool
     lines: list[str]
 
@@ -64,8 +61,7 @@ def blocks(page: str, heading: str) -> list[Block]:
             if named := re.search(r"\b[Oo]n ((?:`\w+`(?:, | and )?)+)", prose):
                 hosts = re.findall(r"`(\w+)`", named[1])
             assert hosts, f"{page}, {heading}: step {number} names no host"
-            setup = re.match(r"With `(raft|etcd3):`", prose)
-            found.append(Block(int(number), hosts, setup[1] if setup else None, bool(re.search(r"\buntil\b", prose)),
+            found.append(Block(int(number), hosts, bool(re.search(r"\buntil\b", prose)),
                                textwrap.dedent(paragraph).replace("\\\n", "").splitlines()))
     assert found, f"{page}, {heading}: no commands"
     return found
@@ -95,7 +91,6 @@ class Runbook:
                       **{address: self.hosts[name].machine.address
                          for name, address in EXAMPLE_ADDRESSES.items() if name in self.hosts},
                       **(words or {})}
-        self._setup = "etcd3" if any(node.store for node in cluster.nodes.values()) else "raft"
         self._has_variables = False
         self._pending = self._blocks(page, heading)
         #: The units that `systemd-run` has started.
@@ -117,9 +112,9 @@ class Runbook:
         """Omits the remaining steps, or those up to and including the step `through`."""
         self._pending = [block for block in self._pending if through is not None and block.step > through]
 
-    def follow_link(self, page: str, heading: str) -> str:
-        """Runs all steps of another section, to which the current step refers."""
-        return "".join(self._run_block(block) for block in self._blocks(page, heading))
+    def follow_link(self, page: str, heading: str, steps: Container[int] | None = None) -> str:
+        """Runs these steps, or all, of another section to which the current step refers."""
+        return "".join(self._run_block(block) for block in self._blocks(page, heading) if steps is None or block.step in steps)
 
     def execute(self, member: Node | WitnessMachine, lines: list[str], is_repeated: bool = False) -> str:
         """Runs lines without replacing any word, for example those that a command has printed."""
@@ -161,7 +156,7 @@ class Runbook:
 
     def _blocks(self, page: str, heading: str) -> list[Block]:
         self._has_variables |= sets_variables(page)
-        return [block for block in blocks(page, heading) if block.setup in (None, self._setup)]
+        return blocks(page, heading)
 
     def _run_block(self, block: Block) -> str:
         lines = [self._replaced(line) for line in block.lines]
@@ -217,6 +212,9 @@ def _systemctl(member: Node | WitnessMachine, arguments: list[str], transient: M
     programs = ({"pg-witness": member.store, "patroni": member.patroni} if isinstance(member, Node)
                 else {"pg-witness": member.program})
     for unit in units:
+        if unit == "pg-witness" and not programs[unit]:
+            # `raft-setup.md` tells its reader to omit this command.
+            continue
         program = programs.get(unit) or transient.get(unit)
         assert program, f"{member} has no unit {unit}"
         if verb == "reload":

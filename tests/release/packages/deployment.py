@@ -160,7 +160,7 @@ class Deployment:
         its placeholders to values. Returns the output."""
         output = ""
         for block in blocks(page, heading):
-            if (steps is None or block.step in steps) and block.setup != "raft":
+            if steps is None or block.step in steps:
                 script = reduce(lambda text, word: text.replace(*word), (words or {}).items(), "\n".join(block.lines))
                 script = "set -e\n" + (with_variables(script) if sets_variables(page) else script)
                 output += "".join(self._type(hosts[role], script, block.is_repeated) for role in block.hosts)
