@@ -1,4 +1,4 @@
-# One witness as a container. The data nodes dial the machine's own address, so it uses
+# One witness as a container. The servers dial the machine's own address, so it uses
 # the host's network. Load the image, and start it with these three variables, for
 # example from a file `.env` of mode 600 in this folder:
 #
@@ -29,9 +29,9 @@ services:
         max-file: "3"
     environment:
       PATRONI_RAFT_SELF_ADDR: ${PATRONI_RAFT_SELF_ADDR:?set it to the address of this witness, host:port}
-      PATRONI_RAFT_PARTNER_ADDRS: ${PATRONI_RAFT_PARTNER_ADDRS:?set it to the data nodes, host:port,host:port}
+      PATRONI_RAFT_PARTNER_ADDRS: ${PATRONI_RAFT_PARTNER_ADDRS:?set it to the servers, host:port,host:port}
       PATRONI_RAFT_DATA_DIR: /var/lib/pg-witness
-      PATRONI_RAFT_PASSWORD: ${PATRONI_RAFT_PASSWORD?set it to the Raft password of the data nodes, or to nothing if they have none}
+      PATRONI_RAFT_PASSWORD: ${PATRONI_RAFT_PASSWORD?set it to the Raft password of the servers, or to nothing if they have none}
     volumes:
       - state:/var/lib/pg-witness
 

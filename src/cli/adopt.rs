@@ -24,7 +24,7 @@ pub fn main(config: &Config, name: &str) -> Result<(), Failure> {
     match adopted {
         Adopted::Now(last) => println!(
             "{name}: adopted a log that ends with entry {last}. Start the witness: it votes now. \
-             DCS writes that only the lost state or an unreachable data node held are lost."
+             DCS writes that only the lost state or an unreachable server held are lost."
         ),
         Adopted::Already(last) => println!(
             "{name}: this witness is a voter already, and its log ends with entry {last}. Nothing \

@@ -16,7 +16,7 @@ pub fn meant(word: &str) -> Result<&str, UsageError> {
             format!("to control the service, run systemctl {word} pg-witness")
         }
         "failover" | "switchover" | "pause" | "resume" => {
-            format!("on a data node, run patronictl {word}")
+            format!("on a server, run patronictl {word}")
         }
         _ => return Ok(word),
     };

@@ -338,7 +338,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
             let cluster = arguments.cluster()?;
             if !arguments.has(options::ACCEPT_LOSS) {
                 return Err(UsageError::new(
-                    "adopt discards DCS writes that the surviving data node never received; \
+                    "adopt discards DCS writes that the surviving server never received; \
                      confirm with --accept-loss",
                 ));
             }

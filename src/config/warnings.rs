@@ -52,7 +52,7 @@ fn partners(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
             let name = shown(text);
             if *text == cluster.self_addr.as_str() {
                 doubts.push(format!(
-                    "{place}: \"{name}\": left out, because it is this witness's own self_addr; list only the data nodes"
+                    "{place}: \"{name}\": left out, because it is this witness's own self_addr; list only the servers"
                 ));
             } else if !seen.insert(text) {
                 doubts.push(format!("{place}: \"{name}\": listed twice; remove it"));
@@ -61,7 +61,7 @@ fn partners(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     }
     if cluster.partner_addrs.is_empty() && cluster.bootstrap != Bootstrap::New {
         doubts.push(format!(
-            "{}: no data node is listed, so this witness forms a Raft group of its own and protects no cluster; list the data nodes, such as 10.0.0.1:2222, 10.0.0.2:2222",
+            "{}: no server is listed, so this witness forms a Raft group of its own and protects no cluster; list the servers, such as 10.0.0.1:2222, 10.0.0.2:2222",
             written.place.key("partner_addrs")
         ));
     }
@@ -125,7 +125,7 @@ pub fn of_card<'a>(
                 .find(|address| address.is_ipv4() == ours.is_ipv4())?;
             (*written != ours).then(|| {
                 format!(
-                    "{}: \"{}\": differs from the appliance's static address {written}; use the same address in both settings, unless the data nodes reach the appliance through NAT",
+                    "{}: \"{}\": differs from the appliance's static address {written}; use the same address in both settings, unless the servers reach the appliance through NAT",
                     place.key("self_addr"),
                     cluster.self_addr
                 )

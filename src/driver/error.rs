@@ -53,7 +53,7 @@ impl fmt::Display for StartError {
             Self::Engine(error) => error.fmt(f),
             Self::AddressTaken(me) => write!(
                 f,
-                "not adopted: another member runs under {me}, so both would vote as the same member. If that is a data node, correct self_addr; otherwise shut it down permanently"
+                "not adopted: another member runs under {me}, so both would vote as the same member. If that is a server, correct self_addr; otherwise shut it down permanently"
             ),
             Self::OtherMembersAddress {
                 self_addr,

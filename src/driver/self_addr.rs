@@ -146,7 +146,7 @@ impl Driver {
                 log::info!("{name}: self_addr {me} is an address of this machine again");
             }
             (Some(Resolution::ThisMachine), Resolution::AnotherMachine(ip)) => log::warn!(
-                "{name}: self_addr {me} is no longer an address of this machine ({ip}), so the data nodes cannot connect to this witness; restore the address, or change self_addr"
+                "{name}: self_addr {me} is no longer an address of this machine ({ip}), so the servers cannot connect to this witness; restore the address, or change self_addr"
             ),
             (_, Resolution::AnotherMachine(ip)) => log::info!(
                 "{name}: self_addr {me} is not an address of this machine ({ip}); correct it, unless the other members reach this host through NAT"

@@ -73,7 +73,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             let applied = self.local.borrow_mut().apply(index, Instant::now());
             match applied.map(|applied| (applied.poison, applied.change)) {
                 Some((Some(poison), _)) => log::error!(
-                    "{}: Raft entry {index} is invalid and stops Patroni's Raft library on the data nodes: {poison}; this witness ignores the entry",
+                    "{}: Raft entry {index} is invalid and stops Patroni's Raft library on the servers: {poison}; this witness ignores the entry",
                     self.name
                 ),
                 Some((None, Change::Expired(key))) => {

@@ -115,7 +115,7 @@ pub fn misnamed(name: &str) -> String {
 /// The note for a `self_addr` that is not the address of this board, which is `own`.
 pub fn foreign(self_addr: Ipv4Addr, own: Ipv4Addr) -> String {
     format!(
-        "This board has another address than its self_addr: it has {own}, but the data nodes connect to {self_addr}. If that address belongs to another appliance, write {own} into self_addr in pg-witness.json on this card. If it is meant for this one, reserve it in the DHCP server or set \"address\" in that file."
+        "This board has another address than its self_addr: it has {own}, but the servers connect to {self_addr}. If that address belongs to another appliance, write {own} into self_addr in pg-witness.json on this card. If it is meant for this one, reserve it in the DHCP server or set \"address\" in that file."
     )
 }
 
@@ -135,7 +135,7 @@ pub fn taken(address: Ipv4Addr, other: Mac, is_leased: bool) -> String {
 pub fn rival(address: Ipv4Addr, other: Mac) -> String {
     let other = hardware_address(other);
     format!(
-        "Another machine uses this board's address: the host with the MAC address {other} has used {address}. This appliance keeps the address, but the data nodes may reach the wrong host. Shut that host down, or give it another address."
+        "Another machine uses this board's address: the host with the MAC address {other} has used {address}. This appliance keeps the address, but the servers may reach the wrong host. Shut that host down, or give it another address."
     )
 }
 

@@ -109,7 +109,7 @@ pub fn is_board() -> bool {
 pub fn factory_reset() -> String {
     let text = read(Path::new("/proc/sys/kernel/random/boot_id"), 6);
     format!(
-        "While all data nodes are up, power off this appliance, add \"factory_reset\": \
+        "While all servers are up, power off this appliance, add \"factory_reset\": \
          \"boot-{text}\" to \"appliance\" in pg-witness.json on its card, and power it on. This \
          erases its Raft state, updates and WireGuard key"
     )
@@ -237,7 +237,7 @@ mod tests {
         let id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap();
         let line = format!("\"factory_reset\": \"boot-{}\"", &id[..6]);
         assert!(told.contains(&line), "{told}");
-        assert!(told.starts_with("While all data nodes are up"), "{told}");
+        assert!(told.starts_with("While all servers are up"), "{told}");
     }
 
     #[test]

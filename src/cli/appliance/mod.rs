@@ -67,7 +67,7 @@ pub(super) fn parse(arguments: &mut Arguments) -> Result<ApplianceArgs, UsageErr
         },
         Some("adopt") if arguments.has(ACCEPT_LOSS) => Action::Adopt,
         Some("adopt") => {
-            let why = "adopt discards DCS writes that the surviving data node never received; confirm \
+            let why = "adopt discards DCS writes that the surviving server never received; confirm \
                  with --accept-loss";
             return Err(UsageError::new(why));
         }

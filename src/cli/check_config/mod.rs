@@ -247,7 +247,7 @@ fn write_cluster(cluster: &ClusterConfig, text: &mut String) -> std::fmt::Result
     let placement = &cluster.placement;
     let zone = match &placement.zone {
         Some(zone) => format!("{}, {}", shown(zone), placement.zone_policy),
-        None => "not set: a zone shared with a data node is not detected".into(),
+        None => "not set: a zone shared with a server is not detected".into(),
     };
     writeln!(text, "\ncluster {}", shown(&cluster.name))?;
     for (key, value) in [

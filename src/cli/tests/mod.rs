@@ -199,7 +199,7 @@ fn refuses_with_a_remedy() {
         ),
         (
             "switchover --force",
-            "unknown command \"switchover\"; on a data node, run patronictl switchover (see --help)",
+            "unknown command \"switchover\"; on a server, run patronictl switchover (see --help)",
         ),
         (
             "list -o yaml",
@@ -237,7 +237,7 @@ fn refuses_with_a_remedy() {
         ("-c a -c b", "-c is given twice (see --help)"),
         (
             "adopt main",
-            "adopt discards DCS writes that the surviving data node never received; confirm with --accept-loss (see \
+            "adopt discards DCS writes that the surviving server never received; confirm with --accept-loss (see \
              pg-witness adopt --help)",
         ),
         (

@@ -74,7 +74,7 @@ impl WireguardConfig {
             return Err(said.place.refuse(why));
         }
         if peers.is_empty() || peers.len() > PARTNERS_MAX {
-            let remedy = format!("list the data nodes as WireGuard peers, at most {PARTNERS_MAX}");
+            let remedy = format!("list the servers as WireGuard peers, at most {PARTNERS_MAX}");
             return Err(tunnel.missing("peers", &remedy));
         }
         Ok(Self {
@@ -156,7 +156,7 @@ mod tests {
                 r#"{"address": "10.99.0.9/33"}"#,
                 "too large for this address",
             ),
-            (r#"{"address": "10.99.0.9/24"}"#, "list the data nodes"),
+            (r#"{"address": "10.99.0.9/24"}"#, "list the servers"),
             (
                 r#"{"address": "10.99.0.9/24", "private_key": "secret-1"}"#,
                 "wg genkey",

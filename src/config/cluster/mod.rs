@@ -42,8 +42,7 @@ pub fn read(
 ) -> Result<ClusterConfig, ConfigError> {
     variables::overlay(cluster, env)?;
     let etcd3 = cluster.take_all("etcd3").pop();
-    let remedy =
-        "set the address at which the data nodes reach this witness, such as 10.0.0.9:2222";
+    let remedy = "set the address at which the servers reach this witness, such as 10.0.0.9:2222";
     let said = cluster.required("self_addr", remedy)?;
     let self_addr = address::member(&said.value, &said.place)?;
     let bind_addr = cluster.text("bind_addr").map(address::bind).transpose()?;
@@ -65,7 +64,7 @@ pub fn read(
         // Zones are for the vote of a witness.
         (Some(_), None) => PlacementConfig::default(),
         (Some(_), Some(vote)) => {
-            let why = "not allowed with etcd3, because the member on a data node always votes; remove \
+            let why = "not allowed with etcd3, because the member on a server always votes; remove \
                  this setting";
             return Err(vote.place.refuse(why));
         }
@@ -131,7 +130,7 @@ fn bootstrap(
     match (cluster.word("bootstrap", &words)?, dialect) {
         (Some(Bootstrap::Join), _) | (None, Dialect::Own(_)) if alone => Err(cluster.missing(
             "partner_addrs",
-            "list the data nodes, such as [\"10.0.0.1:2222\", \"10.0.0.2:2222\"], or set \
+            "list the servers, such as [\"10.0.0.1:2222\", \"10.0.0.2:2222\"], or set \
              bootstrap to \"new\" to create a Raft group with only this member",
         )),
         (said, _) => Ok(said.unwrap_or(Bootstrap::Unset)),
@@ -177,7 +176,7 @@ fn patroni_config(said: &Located<String>) -> Result<String, ConfigError> {
         return Ok(path.clone());
     }
     Err(said.refuse(format!(
-        "write the absolute path of Patroni's configuration on the data nodes, such as \
+        "write the absolute path of Patroni's configuration on the servers, such as \
          {DEFAULT_PATRONI_FILE}"
     )))
 }

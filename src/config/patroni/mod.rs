@@ -160,7 +160,7 @@ impl Patroni {
             .any(|it| it.eq_ignore_ascii_case(host));
         match is_of_server && is_ours(host) == Some(false) {
             true => Err(self_addr.refuse(
-                "this is the host of connect_address and not a local address, so this seems to be a data node's file. Set self_addr to this host's address, and move the old \
+                "this is the host of connect_address and not a local address, so this seems to be a server's file. Set self_addr to this host's address, and move the old \
                  value to partner_addrs; if self_addr is correct (NAT), remove connect_address",
             )),
             false => Ok(()),
@@ -254,15 +254,14 @@ fn wrong_type(found: &YamlNode, wanted: RaftKind, place: &Place) -> ConfigError 
     let remedy = match wanted {
         RaftKind::Address => "write host:port as one string, in quotes if necessary",
         RaftKind::Addresses => {
-            "list the data nodes, such as [10.0.0.1:2222, 10.0.0.2:2222], or write [] to create a \
+            "list the servers, such as [10.0.0.1:2222, 10.0.0.2:2222], or write [] to create a \
              Raft group with only this member"
         }
         RaftKind::Folder => "write a path, in quotes if necessary, such as /var/lib/pg-witness",
         RaftKind::Time | RaftKind::TimeOrDigits => keys::GIVE_SECONDS,
         // PySyncObj calls `password.encode()`, which only a text has. The value is not shown (S11).
         RaftKind::Password => {
-            let remedy = "Patroni also fails with such a password; put it in quotes, here and on the data \
-                 nodes";
+            let remedy = "Patroni also fails with such a password; put it in quotes, here and on the servers";
             return place.wrong_type(found.kind(), remedy);
         }
     };
@@ -287,7 +286,7 @@ fn partners_text(text: &str, place: &Place) -> Result<Written, ConfigError> {
         true => text.into(),
         false => format!("[{text}]"),
     };
-    let remedy = "list the data nodes, such as 10.0.0.1:2222,10.0.0.2:2222";
+    let remedy = "list the servers, such as 10.0.0.1:2222,10.0.0.2:2222";
     match yaml::parse(&wrapped, place)? {
         YamlNode::List(list) => partners(&list, place),
         other => Err(place.wrong_type(other.kind(), remedy)),

@@ -29,12 +29,12 @@ pub(crate) struct ActionKind(pub(crate) [&'static str; 3]);
 impl ActionKind {
     pub(super) const ADOPT: Self = Self([
         "adopt",
-        "This pg-witness has lost its state, and a data node is permanently lost.",
+        "This pg-witness has lost its state, and a server is permanently lost.",
         "DCS writes that the surviving node lacks are lost. If it is a standby, it may be promoted although it lacks commits.",
     ]);
     pub(super) const RESET: Self = Self([
         "reset",
-        "The state of this pg-witness conflicts with that of the data nodes, which takes precedence.",
+        "The state of this pg-witness conflicts with that of the servers, which takes precedence.",
         "This pg-witness has no vote until the others commit an entry without it. If no member keeps its state, any server can be promoted, so start Patroni on the primary first.",
     ]);
     pub(super) const RECOVER: Self = Self([

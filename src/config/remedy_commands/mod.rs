@@ -285,7 +285,7 @@ impl Commands {
         let arguments = [member, about];
         let [member, about] = arguments.map(shell_word);
         let call = format!("{program} {} {member} {about}", kind.name());
-        let elsewhere = "run on a data node that has pg-witness";
+        let elsewhere = "run on a server that has pg-witness";
         let (how, command) = match (self.are_for_a_board(), self.has_password) {
             (true, true) => (
                 format!("{elsewhere}, with the password in FILE"),

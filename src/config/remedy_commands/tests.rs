@@ -132,7 +132,7 @@ fn a_board_has_no_shell() {
     assert_eq!(commands.adopt().action, None);
     assert_eq!(
         line(commands.add_to("10.0.0.1:2222")),
-        "run on a data node that has pg-witness, with the password in FILE: pg-witness raft \
+        "run on a server that has pg-witness, with the password in FILE: pg-witness raft \
          add 10.0.0.1:2222 10.0.0.9:2222 --password-file FILE"
     );
 }

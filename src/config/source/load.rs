@@ -138,7 +138,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         return Err(Place::top("configuration").missing(
             "specify a configuration file, or set PATRONI_RAFT_SELF_ADDR, \
              PATRONI_RAFT_PARTNER_ADDRS and PATRONI_RAFT_DATA_DIR, and PATRONI_RAFT_PASSWORD if \
-             the data nodes have a password",
+             the servers have a password",
         ));
     }
     let clusters = vec![demo::cluster(env)?];

@@ -48,7 +48,7 @@ fn the_file_of_a_data_node_is_refused_until_its_address_is_changed() {
             .map(|error| error.to_string())
             .unwrap_or_default();
         assert_eq!(
-            told.contains("a data node's file"),
+            told.contains("a server's file"),
             is_refused,
             "{self_host}: {told}"
         );

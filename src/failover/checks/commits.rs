@@ -58,7 +58,7 @@ pub fn objection(scope: &Scope, standbys: Standbys<'_>, primary: &str) -> Option
         );
         let remedy = if scope.config.postgresql.is_read_only {
             Remedy::running(
-                "Unless that is intended, run on a data node",
+                "Unless that is intended, run on a server",
                 scope.patronictl().end_read_only(),
             )
         } else {
@@ -71,7 +71,7 @@ pub fn objection(scope: &Scope, standbys: Standbys<'_>, primary: &str) -> Option
     }
     if scope.is_strict() && !ready().any(|new| others(new).any(Server::could_be_in_sync)) {
         let why = format!("With synchronous_mode_strict each commit needs a standby. {waits}");
-        let advice = "Add a third server. If commits may complete without a standby, run on a data node instead";
+        let advice = "Add a third server. If commits may complete without a standby, run on a server instead";
         let remedy = Remedy::running(advice, scope.patronictl().end_strict_mode());
         return Some(Verdict::no(
             VerdictReason::StrictWithoutStandby,
@@ -98,10 +98,10 @@ pub fn local_setting(server: impl std::fmt::Display) -> Remedy {
 
 fn standby_names_remedy(scope: &Scope) -> Remedy {
     let advice = if scope.config.postgresql.standby_names.is_some() {
-        "To let Patroni manage the setting, run on a data node"
+        "To let Patroni manage the setting, run on a server"
     } else {
         "Remove the setting from each server's own configuration and from postgresql.auto.conf; to \
-         let Patroni manage it, run on a data node"
+         let Patroni manage it, run on a server"
     };
     Remedy::running(advice, scope.patronictl().begin_synchronous_mode())
 }

@@ -13,7 +13,7 @@ use crate::util::bugs::{Bug, planted};
 use crate::util::format::{capital, seconds};
 use crate::util::limits::CLOCK_SKEW_MS_MAX;
 
-pub const SET_CLOCKS: &str = "Synchronize the clocks of the data nodes, for example with NTP";
+pub const SET_CLOCKS: &str = "Synchronize the clocks of the servers, for example with NTP";
 
 /// The time that a member may take to replace a connection that it has closed.
 const RECONNECT_MS: u64 = 1_000;

@@ -284,7 +284,7 @@ fn paused_without_primary(scope: &Scope, standbys: Standbys<'_>, cause: &str) ->
         .any(|it| *it.state() == State::Streaming && !it.stale);
     let helps = !is_streaming && standbys.any(|it| it.is_promoted);
     let remedy = if helps {
-        let advice = "If the primary is really down, run on a data node";
+        let advice = "If the primary is really down, run on a server";
         Remedy::running(advice, scope.patronictl().resume())
     } else {
         start.into()

@@ -48,7 +48,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
     }
     if scope.keys.abandoned {
         let text = "This PostgreSQL cluster has had neither a primary nor a member for an hour.";
-        let advice = "If it was removed, delete its remaining keys. Run on a data node";
+        let advice = "If it was removed, delete its remaining keys. Run on a server";
         let remedy = Remedy::running(advice, scope.patronictl().remove());
         return vec![Note::new(Level::Advice, text).with_remedy(remedy)];
     }
@@ -164,7 +164,7 @@ fn of_synchronous_commit(scope: &Scope) -> Option<Note> {
                     failover can lose acknowledged commits.";
         let remedy = if scope.config.postgresql.synchronous_commit == SynchronousCommit::None {
             let action = scope.patronictl().begin_synchronous_commit();
-            Remedy::running("Unless that is intended, run on a data node", action)
+            Remedy::running("Unless that is intended, run on a server", action)
         } else {
             local_setting(or(scope.primary(), "the primary"))
         };
@@ -217,10 +217,7 @@ fn of_failsafe_mode(raft: &Raft, scope: &Scope) -> Option<Note> {
     (is_only_store && !scope.config.failsafe_mode && scope.primary().is_some()).then(|| {
         let text = "If pg-witness stops on the primary's server for longer than retry_timeout, the \
                     primary is demoted: failsafe_mode is off.";
-        let remedy = Remedy::running(
-            "Run on a data node",
-            scope.patronictl().begin_failsafe_mode(),
-        );
+        let remedy = Remedy::running("Run on a server", scope.patronictl().begin_failsafe_mode());
         Note::new(Level::Advice, text)
             .with_remedy(remedy)
             .about(Topic::NoFailsafeMode)
@@ -234,7 +231,7 @@ fn of_strict_mode(assessed: &ScopeAssessment) -> Option<Note> {
     (scope.is_strict() && scope.primary().is_some() && !has_standby).then(|| {
         let text = "All writes wait now: synchronous_mode_strict is on, and there is no standby.";
         let advice =
-            "Start a standby. If commits may complete without one, run on a data node instead";
+            "Start a standby. If commits may complete without one, run on a server instead";
         let remedy = Remedy::running(advice, scope.patronictl().end_strict_mode());
         Note::new(Level::Alarm, text)
             .with_remedy(remedy)

@@ -56,8 +56,7 @@ fn wal_sender_timeout(scope: &Scope) -> Option<Note> {
     let text = format!(
         "If the network between the servers fails, commits wait {time} (wal_sender_timeout)."
     );
-    let advice =
-        "Unless wal_sender_timeout is shorter in the servers' own files, run on a data node";
+    let advice = "Unless wal_sender_timeout is shorter in the servers' own files, run on a server";
     let remedy = Remedy::running(advice, scope.patronictl().shorten_wal_sender_timeout());
     Some(note(Topic::WalSenderTimeout, text, remedy))
 }
@@ -69,13 +68,13 @@ fn lag_limit(scope: &Scope) -> Option<Note> {
         let text = "A batch load can prevent a failover, because maximum_lag_on_failover also \
                     applies to the synchronous standby.";
         let action = scope.patronictl().set_lag_limit(NO_LAG_LIMIT);
-        let remedy = Remedy::running("Run on a data node", action);
+        let remedy = Remedy::running("Run on a server", action);
         Some(note(Topic::LagLimit, text, remedy))
     } else if !scope.commits_wait() && limit >= NO_LAG_LIMIT {
         let text = "Commits do not wait for a standby, and maximum_lag_on_failover does not limit \
                     what a failover loses.";
         let action = scope.patronictl().reset_lag_limit();
-        let remedy = Remedy::running("Unless that is intended, run on a data node", action);
+        let remedy = Remedy::running("Unless that is intended, run on a server", action);
         Some(note(Topic::NoLagLimit, text, remedy))
     } else {
         None
@@ -101,7 +100,7 @@ fn slots(scope: &Scope) -> Option<Note> {
     {
         let text = "Patroni drops the slot of a standby that is absent for 30 minutes, and the \
                     standby may then need a new base backup.";
-        let remedy = Remedy::running("Run on a data node", scope.patronictl().keep_member_slots());
+        let remedy = Remedy::running("Run on a server", scope.patronictl().keep_member_slots());
         Some(note(Topic::MemberSlotsTtl, text, remedy))
     } else {
         None
@@ -125,7 +124,7 @@ fn wal_keep_size(scope: &Scope) -> Option<Note> {
     (scope.config.recovery.uses_rewind && scope.settings.wal_keep_mb < needed_mb).then(|| {
         let text = "A former primary may lack the WAL that pg_rewind needs, because wal_keep_size \
                     is less than max_wal_size.";
-        let remedy = Remedy::running("Run on a data node", scope.patronictl().keep_wal(needed_mb));
+        let remedy = Remedy::running("Run on a server", scope.patronictl().keep_wal(needed_mb));
         note(Topic::WalKeepSize, text, remedy)
     })
 }
@@ -139,7 +138,7 @@ fn primary_start_timeout(scope: &Scope) -> Option<Note> {
         note(
             Topic::PrimaryStartTimeout,
             text,
-            Remedy::running("Run on a data node", action),
+            Remedy::running("Run on a server", action),
         )
     })
 }
@@ -152,7 +151,7 @@ fn shutdown_watch(scope: &Scope) -> Option<Note> {
     (can_watch && scope.commits_wait() && !scope.config.recovery.has_before_stop).then(|| {
         let text = "After a network partition, a session with a temporary table can keep the old \
                     primary from shutting down and rejoining.";
-        let advice = "When both servers have this version of pg-witness, run on a data node";
+        let advice = "When both servers have this version of pg-witness, run on one of them";
         note(
             Topic::NoShutdownWatch,
             text,

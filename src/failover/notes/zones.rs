@@ -33,7 +33,7 @@ pub fn note(scope: &Scope, configured: &BTreeMap<String, String>) -> Option<Note
         Note::new(Level::Advice, text).with_remedy(Remedy::from(advice))
     } else {
         let count = near.iter().filter(|it| !it.key.nosync).count() + 1;
-        let advice = "To let each commit also wait for another zone, run on a data node";
+        let advice = "To let each commit also wait for another zone, run on a server";
         let action = scope.patronictl().set_synchronous_count(count);
         Note::new(Level::Warning, text).with_remedy(Remedy::running(advice, action))
     };

@@ -103,7 +103,7 @@ fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &
         assessed.stall_failover.reason,
     ];
     let action = scope.patronictl().turn_off(fast == state, stall == state);
-    let advice = format!("{advice}. To accept this state instead, run on a data node");
+    let advice = format!("{advice}. To accept this state instead, run on a server");
     Ability::Unable(Diagnosis::new(why, Remedy::running(&advice, action)))
 }
 

@@ -196,7 +196,7 @@ const TABLE: &[Row3] = &[
         "no/no-quorum unknown/isolated",
     ),
     (
-        "a data node that reaches the primary, but no Raft port",
+        "a server that reaches the primary, but no Raft port",
         |c| {
             survivor(c);
             c.probe("a", "healthy", "accepting");

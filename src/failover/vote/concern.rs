@@ -194,7 +194,7 @@ impl Concern {
                 "{about} runs with the state of another Raft group, and is ignored. Two groups can cause split brain."
             ),
             Self::OwnAddress => format!(
-                "The partner {about} is {subject} itself: its configuration may be a data node's."
+                "The partner {about} is {subject} itself: its configuration may be a server's."
             ),
             Self::CopiedConfiguration => {
                 format!("The host at {about} runs with a copy of this server's configuration.")
@@ -204,7 +204,7 @@ impl Concern {
                 "The Raft state in {about} is in RAM. A reboot erases it, and {subject} then cannot vote until the other members are up."
             ),
             Self::SlowDisk => format!(
-                "The disk is slow: {about}. While a data node is down, each write of Patroni waits for it."
+                "The disk is slow: {about}. While a server is down, each write of Patroni waits for it."
             ),
         }
     }
@@ -224,7 +224,7 @@ impl Concern {
                 "Start Patroni on this server. If it is running, check that {file} has the section etcd3 with hosts: {about} and the port's username and password; configuration management may have removed it. Without it, Patroni uses the section raft and waits forever for the port that pg-witness holds. Restore the section, in the template too, and restart Patroni"
             ),
             Self::NotDialled if is_board => {
-                "Check that self_addr in pg-witness.json on the SD card is this appliance's own address, that the data nodes list it in partner_addrs, and that no firewall blocks it"
+                "Check that self_addr in pg-witness.json on the SD card is this appliance's own address, that the servers list it in partner_addrs, and that no firewall blocks it"
             }
             Self::Unresolved if is_board => {
                 "Add the name to DNS, or write its address and the name into the file hosts on the SD card (not hosts.txt)"
@@ -277,14 +277,14 @@ impl Concern {
             Self::CannotApply => {
                 return Remedy::new(
                     &format!(
-                        "{} tries to become the Raft leader and repair that node. If the problem persists while another data node is healthy, stop Patroni on that node, delete its files in raft.data_dir, and start Patroni again. If no data node is healthy, do that on all of them, and start the primary first, because any server can then be promoted. To discard the state here too, ",
+                        "{} tries to become the Raft leader and repair that server. If the problem persists while another server is healthy, stop Patroni on the faulty one, delete its files in raft.data_dir, and start Patroni again. If no server is healthy, do that on all of them, and start the primary first, because any server can then be promoted. To discard the state here too, ",
                         capital(context.commands.subject())
                     ),
                     Some(context.commands.reset()),
                 );
             }
             Self::SecondWitness => {
-                let advice = "Stop the witness that is not needed, and take it out of partner_addrs on the data nodes";
+                let advice = "Stop the witness that is not needed, and take it out of partner_addrs on the servers";
                 return match context.member.filter(|_| context.are_all_reachable) {
                     Some(member) => Remedy::new(
                         &format!("{advice}; if it is {about}, then "),
@@ -307,7 +307,7 @@ impl Concern {
             }
             Self::OldMember => "Follow the status on that host; see pg-witness help recovery",
             Self::OwnAddress => {
-                "Set self_addr to this host's address, list the data nodes in partner_addrs, and restart"
+                "Set self_addr to this host's address, list the servers in partner_addrs, and restart"
             }
             Self::VoteNotWanted => {
                 "No action is needed: the witness leaves the Raft group automatically"

@@ -15,10 +15,10 @@ mod concern;
 mod vote_state;
 
 /// The remedy for a board whose card is too slow: nothing else uses that.
-const NEW_CARD: &str = "While all data nodes are up, replace the SD card: write the image to a new one, and copy the same files to it";
+const NEW_CARD: &str = "While all servers are up, replace the SD card: write the image to a new one, and copy the same files to it";
 
 /// The remedy while members are unreachable for an unknown reason.
-pub const START_ALL: &str = "Bring up all data nodes, and check the network between the members";
+pub const START_ALL: &str = "Bring up all servers, and check the network between the members";
 
 /// Returns the remedy for a member that the Raft group has removed.
 pub fn restart_to_join(subject: &str) -> String {
@@ -182,7 +182,7 @@ impl Reason {
                 "stores more DCS data than its quota allows, because another Raft leader accepted it"
             }
             Self::NeverVotes => "is configured never to vote",
-            Self::SharedZone => "shares its zone with a data node, and zone_policy is enforce",
+            Self::SharedZone => "shares its zone with a server, and zone_policy is enforce",
             Self::NotWanted => "has left the Raft group, which does not need its vote (vote: auto)",
             Self::NoMember => "is not a member of the Raft group",
             Self::Recovering => "started without Raft state, and waits until it can vote safely",
@@ -234,7 +234,7 @@ impl Reason {
                 None,
             ),
             Self::AddressTaken => (
-                "Shut one of the two hosts down permanently; the other then votes automatically. If the other host is a data node, correct self_addr here instead",
+                "Shut one of the two hosts down permanently; the other then votes automatically. If the other host is a server, correct self_addr here instead",
                 None,
             ),
             Self::DiskUnusable => (
@@ -254,7 +254,7 @@ impl Reason {
             ),
             Self::Replaced => ("To join the other group, ", Some(commands.reset())),
             Self::Diverged => (
-                "If the data nodes' DCS contents are correct, ",
+                "If the servers' DCS contents are correct, ",
                 Some(commands.reset()),
             ),
             Self::OtherGroup => (
@@ -263,7 +263,7 @@ impl Reason {
             ),
             Self::Orphaned => ("If the cluster was recreated, ", Some(commands.reset())),
             Self::StoreFull if commands.are_for_a_board() => (
-                "On a data node, delete the DCS keys that Patroni did not write",
+                "On a server, delete the DCS keys that Patroni did not write",
                 None,
             ),
             Self::StoreFull => (
@@ -279,7 +279,7 @@ impl Reason {
                 None,
             ),
             Self::NotWanted => (
-                "No action is needed: the witness rejoins when the number of data nodes is even or below three. To make it vote anyway, set vote to always, and restart pg-witness",
+                "No action is needed: the witness rejoins when the number of servers is even or below three. To make it vote anyway, set vote to always, and restart pg-witness",
                 None,
             ),
             Self::NoMember => match context.member {
@@ -289,7 +289,7 @@ impl Reason {
                 None => (&*restart, None),
             },
             Self::Recovering if context.may_adopt => (
-                "Bring up all data nodes; if one will never come back, ",
+                "Bring up all servers; if one will never come back, ",
                 Some(commands.adopt()),
             ),
             Self::Recovering => (START_ALL, None),

@@ -41,7 +41,7 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         "address-taken",
         Level::Alarm,
         "Shut one of the two hosts down permanently; the other then votes automatically. If the \
-         other host is a data node, correct self_addr here instead",
+         other host is a server, correct self_addr here instead",
     ),
     (
         Reason::DiskUnusable,
@@ -65,7 +65,7 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         Reason::Diverged,
         "diverged",
         Level::Alarm,
-        "If the data nodes' DCS contents are correct, stop this witness and run: \
+        "If the servers' DCS contents are correct, stop this witness and run: \
          pg-witness reset orders",
     ),
     (
@@ -103,7 +103,7 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         Reason::NotWanted,
         "not-wanted",
         Level::Advice,
-        "No action is needed: the witness rejoins when the number of data nodes is even or below \
+        "No action is needed: the witness rejoins when the number of servers is even or below \
          three. To make it vote anyway, set vote to always, and restart pg-witness",
     ),
     (
@@ -117,7 +117,7 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         Reason::Recovering,
         "recovering",
         Level::Warning,
-        "Bring up all data nodes; if one will never come back, stop this witness and run: \
+        "Bring up all servers; if one will never come back, stop this witness and run: \
          pg-witness adopt --accept-loss orders",
     ),
     (
@@ -262,7 +262,7 @@ fn no_remedy_on_a_board_needs_a_shell_there() {
                 let place = if is_on_card {
                     "on its card"
                 } else {
-                    "run on a data node"
+                    "run on a server"
                 };
                 assert!(remedy.advice.contains(place), "{told}");
             }

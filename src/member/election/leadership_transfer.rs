@@ -239,7 +239,7 @@ impl Member {
             self.start(BackgroundTask::LeadershipTransfer(ready));
         } else {
             self.log_postponed_transfer(
-                "it remains the Raft leader while the clocks of the data nodes differ",
+                "it remains the Raft leader while the clocks of the servers differ",
             );
         }
     }
@@ -263,7 +263,7 @@ impl Member {
         let Some(transfer_target) = transfer_target(ready, reachable, statuses, was_primary_at)
         else {
             return self.log_postponed_transfer(
-                "it remains the Raft leader while no data node reaches all other members",
+                "it remains the Raft leader while no server reaches all other members",
             );
         };
         // If the target has fallen behind in the meantime, the transfer is retried later.

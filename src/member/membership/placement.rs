@@ -144,7 +144,7 @@ impl Placement {
             let names: Vec<String> = self.sharing.iter().map(|name| shown(name)).collect();
             let outcome = match self.withheld {
                 Some(Reason::SharedZone) => "it does not vote (zone_policy: enforce)",
-                _ => "a zone outage would take down both the data node and this witness",
+                _ => "a zone outage would take down both the server and this witness",
             };
             advice.push(Advice {
                 text: format!(
@@ -165,7 +165,7 @@ impl Placement {
                     majority_of(others.saturating_add(1))
                 ),
                 remedy: leave(
-                    "Set vote to never, restart, remove this witness from partner_addrs on the data nodes",
+                    "Set vote to never, restart, remove this witness from partner_addrs on the servers",
                 ),
             });
         }
@@ -175,7 +175,7 @@ impl Placement {
                     "{}, but is still a member, so it counts towards the majority",
                     Reason::NeverVotes
                 ),
-                remedy: leave("Remove this witness from partner_addrs on the data nodes"),
+                remedy: leave("Remove this witness from partner_addrs on the servers"),
             });
         }
         advice
@@ -395,7 +395,7 @@ mod tests {
         let evaluated = evaluate(&never, &KnownZones::default(), TWO);
         assert!(
             advice(&evaluated).ends_with(
-                "Remove this witness from partner_addrs on the data nodes, and run: pg-witness raft remove \
+                "Remove this witness from partner_addrs on the servers, and run: pg-witness raft remove \
                  A:2222 W:2222\n"
             ),
             "{}",

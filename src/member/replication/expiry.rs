@@ -201,7 +201,7 @@ impl Member {
         };
         if let Some(times) = self.throttles.count_of_member("overdue") {
             log::warn!(
-                "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the data nodes{times}",
+                "{}: {leader} lets keys outlive their ttl; asking it to expire them. Check the clocks of the servers{times}",
                 self.name
             );
         }

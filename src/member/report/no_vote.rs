@@ -33,7 +33,7 @@ impl Member {
             Reason::NoMember => self.joining.blocker().map(ToString::to_string),
             Reason::NotWanted => {
                 let data = self.data_nodes_if_withdrawn()?;
-                Some(format!("{data} data nodes"))
+                Some(format!("{data} servers"))
             }
             Reason::Recovering => Some(self.eligibility.awaits().to_string()),
             _ => None,

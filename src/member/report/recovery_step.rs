@@ -90,7 +90,7 @@ fn unlisted(peer: &str, me: &Address, down: &[Address], replaced: &[Address]) ->
 
 fn bootstrap_advice(absent: &[Address]) -> String {
     format!(
-        "No member has data yet. Start the member at {} (Patroni on a data node with raft, otherwise pg-witness). A new cluster also forms without it once its host has refused connections for {} s. If the cluster is not new, set bootstrap to join, and restart",
+        "No member has data yet. Start the member at {} (Patroni on a server with raft, otherwise pg-witness). A new cluster also forms without it once its host has refused connections for {} s. If the cluster is not new, set bootstrap to join, and restart",
         AddressList(absent),
         BOOTSTRAP_REFUSED_FOR.as_secs()
     )

@@ -128,7 +128,7 @@ fn the_reason_and_the_remedy_of_a_vote_that_is_withheld_are_on_every_face() {
         assert!(text.contains("(diverged)"), "{text}");
         let json = json::cluster(&overview.clusters[0]);
         let json: serde_json::Value = serde_json::from_str(&json).unwrap();
-        let remedy = "If the data nodes' DCS contents are correct, stop this witness and run: \
+        let remedy = "If the servers' DCS contents are correct, stop this witness and run: \
                       pg-witness reset orders";
         assert_eq!(json["raft"]["reason"], "diverged");
         assert_eq!(json["raft"]["remedy"], remedy);

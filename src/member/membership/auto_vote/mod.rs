@@ -286,7 +286,7 @@ impl Member {
             WithdrawalStep::Wait => false,
             WithdrawalStep::StepDown => {
                 log::info!(
-                    "{}: this witness's vote is not needed (vote: auto); stepping down as Raft leader, because no data node has taken over",
+                    "{}: this witness's vote is not needed (vote: auto); stepping down as Raft leader, because no server has taken over",
                     self.name
                 );
                 self.report(RebuildReason::VoteWithheld);
@@ -294,7 +294,7 @@ impl Member {
             }
             WithdrawalStep::AskRemoval => {
                 log::info!(
-                    "{}: this witness's vote is not needed with {} data nodes (vote: auto); asking {leader} to remove it from the Raft group",
+                    "{}: this witness's vote is not needed with {} servers (vote: auto); asking {leader} to remove it from the Raft group",
                     self.name,
                     self.auto_vote.unwanted().unwrap_or_default()
                 );
@@ -365,7 +365,7 @@ impl Member {
             (None, Some(left)) => format!("leaves the Raft group in {}", seconds(ms(left))),
             (None, None) => "will leave the Raft group".into(),
         };
-        Some(format!("{data} data nodes; {then}"))
+        Some(format!("{data} servers; {then}"))
     }
 }
 

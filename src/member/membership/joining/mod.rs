@@ -207,11 +207,11 @@ impl JoinBlocker {
             ),
             Self::SplitOff { leader } => (
                 format!(
-                    "If {leader} has the right primary, keep Patroni on the other data nodes stopped, and see pg-witness help recovery. To join its group, "
+                    "If {leader} has the right primary, keep Patroni on the other servers stopped, and see pg-witness help recovery. To join its group, "
                 ),
                 Some(commands.reset()),
             ),
-            Self::NotCommitting { .. } => ("Start the other data nodes".into(), None),
+            Self::NotCommitting { .. } => ("Start the other servers".into(), None),
             Self::NeedsUs { .. } => (
                 "To discard this member's Raft state and join again, ".into(),
                 Some(commands.reset()),
