@@ -1,16 +1,16 @@
 # The witness of a cluster from `pg-witness new-cluster --witness container`, for Docker Compose.
 # Instead of the script in the directory `witness`, run as root:
 #
-#     docker load -i pg-witness-0.5.0-oci.tar
+#     docker load -i pg-witness-0.6.0-oci.tar
 #     install -D -o 65532 -m 600 -t /etc/pg-witness witness/*
 #     mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config
 #     docker compose -f compose-new-cluster.yml up -d
 #
-# On arm64 or armv7, set PG_WITNESS_IMAGE=pg-witness:0.5.0-arm64 or pg-witness:0.5.0-armv7.
+# On arm64 or armv7, set PG_WITNESS_IMAGE=pg-witness:0.6.0-arm64 or pg-witness:0.6.0-armv7.
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.5.0-amd64}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0-amd64}
     container_name: pg-witness
     network_mode: host
     restart: unless-stopped

@@ -2,18 +2,18 @@
 # the host's network. Load the image, and start it with these three variables, for
 # example from a file `.env` of mode 600 in this folder:
 #
-#     docker load -i pg-witness-0.5.0-oci.tar
+#     docker load -i pg-witness-0.6.0-oci.tar
 #     PATRONI_RAFT_SELF_ADDR=10.0.3.9:2222 \
 #     PATRONI_RAFT_PARTNER_ADDRS=10.0.1.1:2222,10.0.2.1:2222 \
 #     PATRONI_RAFT_PASSWORD=secret \
 #     docker compose -f compose.yml up -d
 #
 # It refuses to start while one of them is missing. On arm64 or armv7:
-# PG_WITNESS_IMAGE=pg-witness:0.5.0-arm64
+# PG_WITNESS_IMAGE=pg-witness:0.6.0-arm64
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.5.0-amd64}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0-amd64}
     network_mode: host
     restart: unless-stopped
     read_only: true
