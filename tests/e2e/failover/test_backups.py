@@ -56,8 +56,7 @@ def setup_book(s):
 def set_up(s, release, layout="generated"):
     bin_dir = use_debian_13(s) if release == "Debian 13" else paths.POSTGRES_BIN
     if layout == "converted":
-        layouts.start_single_server(s, bin_dir)
-        layouts.convert(s)
+        layouts.start_converted(s, bin_dir)
     else:
         layouts.start_generated(s, bin_dir)
     storage = s.folder / "archive"

@@ -5,7 +5,7 @@ import re
 import pytest
 from contract import built
 from framework import clock
-from framework.patroni import advice
+from framework.patroni import advice, layouts
 from framework.patroni.advice import status as _status
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATABASE_DISK, SCOPE, STORE_DIR
@@ -296,8 +296,11 @@ def _move_all(s):
 
 
 @pytest.mark.timed
-@scenario(dcs=["etcd3", "raft"])
-def test_moving_to_new_addresses(s, speed_limit):
+@scenario(layout="generated", dcs=["etcd3", "raft"])
+@scenario(layout="converted", formed=False)
+def test_moving_to_new_addresses(s, speed_limit, layout):
+    if layout == "converted":
+        layouts.start_converted(s)
     primary, standby, configuration = s.primary(), s.standby(), _change_configuration(s)
     for member, last_byte in ((primary, 33), (standby, 31), (s.witness, 32)):
         configuration = configuration.replace(member.machine.address, f"{s.network.subnet}.{last_byte}")

@@ -6,7 +6,7 @@ import json
 import pytest
 import yaml
 from framework import paths
-from framework.patroni import judgement
+from framework.patroni import judgement, layouts
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
 from framework.patroni.named import NAMED, HostNames
@@ -92,13 +92,20 @@ def test_runbook_replace_data_node(s, address):
     fail_over_to(s, new)
 
 
-@scenario(dcs="raft")
-@scenario(production=True)
-def test_runbook_add_data_node(s):
+@scenario(layout="generated", dcs="raft")
+@scenario(layout="generated", production=True)
+@scenario(layout="converted", formed=False)
+def test_runbook_add_data_node(s, layout):
+    if layout == "converted":
+        layouts.start_converted(s)
     primary, before = s.primary(), dynamic_configuration(s)
     book = Runbook(s, "maintenance.md", "Adding a server")
     new = s.add_server("pg3", 14)
     book.hosts["pg3"], book.words[NEW_ADDRESS] = new, new.machine.address
+    if layout == "converted":
+        book.words["replicator"] = "patroni_replication"
+        primary.host.shell(f"tar -cPf {s.folder}/configuration.tar {layouts.CONFIGURATION}")
+        new.host.shell(f"umask 022; tar -xPf {s.folder}/configuration.tar")
     book.run(through=2)
     prepare_new_data_node(s, new, primary)
     s.watch()

@@ -3,6 +3,8 @@
 import json
 from pathlib import Path
 
+from framework.paths import POSTGRES_BIN
+
 from .cluster import Cluster
 from .host import DATABASE_DISK, PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from .node import Node
@@ -54,6 +56,11 @@ def convert(s: Cluster) -> None:
     s.patronictl("restart", SCOPE, first.name, "--force")
     s.application.await_writes(3)
     s.await_well()
+
+
+def start_converted(s: Cluster, bin_dir: Path = POSTGRES_BIN) -> None:
+    start_single_server(s, bin_dir)
+    convert(s)
 
 
 def _start(s: Cluster) -> None:
