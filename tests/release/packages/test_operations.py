@@ -3,6 +3,7 @@ of one kind share its cluster, and replace only the words that the pages tell th
 
 import contextlib
 import re
+import secrets
 
 import pytest
 from e2e.probe.postgres import majors
@@ -21,10 +22,10 @@ from release.packages.test_readme import commands
 
 pytestmark = pytest.mark.timeout(1800)
 
-CONVERTED = Case(12)
+CONVERTED, CONVERTED_BY_0_5 = Case(12), Case(13, generator="b52c332")
 CLUSTERS = {"debian_12_of_0_4": Case(12, "--tls --fast-failover", at_once=True, generator=VERSION_0_4),
             "debian_13_of_0_5": Case(13, "--os debian-13 --fast-failover", at_once=True, generator="b52c332"),
-            "converted": CONVERTED}
+            "converted": CONVERTED, "converted_by_0_5": CONVERTED_BY_0_5}
 DISKS = "install -d -o postgres /srv/disk /srv/tablespace"
 RECOVERY = "recovery.md"
 
@@ -55,6 +56,9 @@ def deployment(request, engine, today, tmp_path_factory):
         d.package = today
         if d.case is CONVERTED:
             convert(d)
+        elif d.case is CONVERTED_BY_0_5:
+            install_postgresql(d, 17)
+            take_over(d, generate(d))
         else:
             set_up(d.case, d.members, today, d.folder)
         for host in d.members:
@@ -173,7 +177,7 @@ def test_lost_primary_is_replaced(d):
     assert "on a surviving server" in refusal(d.witness, "pg-witness replace-host pg2")
     old.cut_power()
     d.await_promotion(survivor)
-    address = None if d.case.release == 13 else "10.0.5.1"
+    address = None if d.case is CLUSTERS["debian_13_of_0_5"] else "10.0.5.1"
     with uninterrupted_writes(d, survivor):
         new = replace(d, survivor, old, address)
         if address:
@@ -194,6 +198,23 @@ def test_lost_witness_is_replaced(d):
     d.witness.cut_power()
     with uninterrupted_writes(d, primary):
         replace(d, standby, d.witness, None if d.case is CONVERTED else "10.0.5.9")
+
+
+def test_each_password_of_patroni_changes(d):
+    hosts = roles(d)
+    primary, standby = hosts["PRIMARY"], hosts["STANDBY"]
+    logins = re.findall(r'username: (\w+)\s+password: "(\w+)"', primary.type("cat /etc/patroni/config.yml"))
+    assert len(logins) == 4
+    with uninterrupted_writes(d, primary):
+        for user, old in logins:
+            new, is_role = secrets.token_hex(24), user != "patroni"
+            d.follow("Changing a password", hosts, {"runuser": f"yes {new} | runuser", "ROLE": user, "OLD_PASSWORD": old, "NEW_PASSWORD": new},
+                     None if is_role else [1, 3, 4, 5])
+    # The old primary needs the new passwords to rejoin.
+    assert d.await_redundancy()[0] is primary
+    primary.cut_power()
+    d.await_promotion(standby)
+    primary.power_on()
 
 
 def test_quorum_is_recovered_and_the_old_members_return(d):
@@ -264,6 +285,13 @@ def test_major_upgrade_keeps_the_settings(d):
     with pytest.raises(AssertionError):
         upgrade([3])
     add_setting("temp_buffers = 9MB")
+    # 17.12 gives each column an option that 18.6 rejects. Removing it stands in for the manual's remedy, a newer minor release.
+    with_option = "attoptions::text LIKE '{pg_attver=%'"
+    if primary.sql(f"SELECT 1 FROM pg_attribute WHERE {with_option}") and b"pg_attver" not in (majors()[18] / "postgres").read_bytes():
+        with pytest.raises(AssertionError, match="pg_attver"):
+            upgrade([3])
+        for database in ("postgres", "app"):
+            assert primary.sql(f"UPDATE pg_attribute SET attoptions = NULL WHERE {with_option}", database)
     upgrade([3])
     assert d.await_redundancy()[0] is primary
     upgrade([4, 5, 6])
