@@ -26,6 +26,10 @@ def take_snapshot(s, node):
 def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits(s, segments):
     # The restart skips to the next WAL segment, so only a longer loss lowers the position.
     primary, standby = s.primary(), s.standby()
+    dump = s.folder / "standby.sql"
+    book = Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)})
+    # This is the case in which the operator is faster than Patroni's rewind. The manual states the loss in the other one.
+    book.run(through=1)
     take_snapshot(s, primary)
     for _ in range(segments):
         s.application.await_writes(1)
@@ -43,8 +47,7 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
     for host in s.members.values():
         assert "patronictl reinit" not in page(s, "status.txt?verbose", host)
 
-    dump = s.folder / "standby.sql"
-    Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
+    book.run(through=2)
     rows = {tuple(line.split("\t")[:2]) for line in dump.read_text().splitlines()}
     assert {(write.client, str(write.id)) for application in running for write in application.acknowledged()} <= rows
 
@@ -61,6 +64,8 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
     for application in running:
         application.start()
     assert s.await_well() is (standby if segments else primary)
+    book.run()
+    assert "use_pg_rewind: true" in s.patronictl("show-config")
 
 
 @scenario(**LIGHT)
