@@ -48,6 +48,8 @@ class Program:
         """What goes before the command for a clock that is off. Python is told by itself:
         libfaketime makes its sleeps fail."""
         if not argv[0].endswith("python"):
+            with open(paths.pg_witness(), "rb") as binary:
+                assert b"/ld-linux" in binary.read(4096), "libfaketime needs a dynamically linked binary; unset PG_WITNESS_BIN"
             how = ([f"FAKETIME_TIMESTAMP_FILE={self._clock_file}", "FAKETIME_CACHE_DURATION=1"] if self._clock_file
                    else [f"FAKETIME={self.clock_ahead_s:+d}"])
             return ["env", f"LD_PRELOAD={paths.FAKETIME}", "DONT_FAKE_MONOTONIC=1", *how]
