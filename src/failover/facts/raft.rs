@@ -82,7 +82,7 @@ pub struct Raft {
     pub members: Vec<RaftMember>,
     /// The pairs of other members that have just said that they do not hear each other.
     pub cut_lines: Vec<[String; 2]>,
-    /// Whether this witness leads because two did not. They may not notice whether that is over.
+    /// `true` if this member leads because of a partition that may persist although neither side reports it.
     pub leads_for_cut_line: bool,
     /// How many members make a majority.
     pub needed: usize,
