@@ -10,7 +10,7 @@ from framework.patroni import judgement, layouts
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
 from framework.patroni.named import NAMED, HostNames
-from framework.patroni.runbook import Runbook
+from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
 from e2e.probe.postgres import majors
@@ -128,6 +128,25 @@ def test_runbook_witness_address(s):
     s.watch()
     book.report()
     s.await_unchanged(primary)
+
+
+@scenario(dcs="raft")
+def test_runbook_password_in_a_file_without_quotes(s):
+    primary, standby = s.primary(), s.standby()
+    login = primary.settings()["postgresql"]["authentication"]["replication"]
+    old, new = login["password"], "f" * 48
+    words = {"runuser": f"yes {new} | runuser", "ROLE": login["username"], "OLD_PASSWORD": old, "NEW_PASSWORD": new}
+    with pytest.raises(CommandFailed):
+        Runbook(s, "maintenance.md", "Changing a password", words=words).run(through=1)
+    for node in s.nodes.values():
+        node.config.write_text(node.config.read_text().replace(old, f'"{old}"'))
+    Runbook(s, "maintenance.md", "Changing a password", words=words).run(through=3)
+    for node in s.nodes.values():
+        assert node.settings()["postgresql"]["authentication"]["replication"]["password"] == new
+    s.await_unchanged(primary)
+    # The old primary needs the new password to rejoin.
+    s.switch_over(primary, standby)
+    judgement.streaming(s)
 
 
 def rows(s, node):

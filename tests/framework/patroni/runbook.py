@@ -19,7 +19,7 @@ from itertools import groupby, pairwise
 from framework import clock, paths
 
 from .cluster import Cluster, await_that
-from .host import PATRONI_CONFIG, SCOPE
+from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from .node import Node
 from .parts import Program
 from .witness_machine import WitnessMachine
@@ -76,6 +76,19 @@ def with_variables(script: str) -> str:
     """Precedes `script` by the manual's command for the variables, as a reader has run it in each server's shell."""
     (command,) = blocks("recovery.md", "Setting the variables")[0].lines
     return f"[ ! -e {PATRONI_CONFIG} ] || {command}\n{script}"
+
+
+def without_pg_witness(script: str, node: Node) -> str:
+    """Adapts `script` to a server with `raft:`, as `raft-setup.md` tells its reader to."""
+    if node.config.exists():
+        section = node.settings()["postgresql"]
+        variables = {"PGDATA": section["data_dir"], "PGCONF": section.get("config_dir", section["data_dir"]),
+                     "PGBIN": section["bin_dir"], "PGHOST": section["parameters"]["unix_socket_directories"],
+                     "PGPORT": section["listen"].rpartition(":")[2]}
+        script = script.replace('eval "$(pg-witness env)"', shlex.join(["export", *map("=".join, variables.items())]))
+    script = script.replace(f"{PATRONI_CONFIG} {WITNESS_CONFIG}", PATRONI_CONFIG)
+    hidden = f"mount --bind /dev/null /usr/local/bin/pg-witness\n{script}"
+    return shlex.join(["unshare", "--mount", "sh", "-ec", hidden])
 
 
 class Runbook:
@@ -185,11 +198,15 @@ class Runbook:
                     self._systemd(member, *shlex.split(line, comments=True))
                 continue
             script = "\n".join(group)
-            done = member.host.shell(f"set -e\n{with_variables(script) if self._has_variables else script}", check=False)
+            done = member.host.shell(f"set -e\n{self._adapted(script, member)}", check=False)
             output += done.stdout + done.stderr
             if done.returncode != 0:
                 raise CommandFailed(f"on {member}, exit status {done.returncode}: {'; '.join(script.splitlines())}\n{output}")
         return output
+
+    def _adapted(self, script: str, member: Node | WitnessMachine) -> str:
+        script = with_variables(script) if self._has_variables else script
+        return without_pg_witness(script, member) if isinstance(member, Node) and not member.store else script
 
     def _systemd(self, member: Node | WitnessMachine, command: str, *arguments: str) -> None:
         if command == "systemctl":
