@@ -32,6 +32,19 @@ def test_failed_rewind(s):
     await_yes(s)
 
 
+@scenario(**RECOMMENDED)
+def test_rewinds_are_left_off(s):
+    old = s.primary()
+    Runbook(s, "recovery.md", "A reverted primary").run(through=1)
+    with faults.UNPLUGGED(s, old):
+        s.await_failover(old)
+    await_cause(s, "has not been rewound")
+    assert "forked off" in old.log.read_text()
+    paste(s, "patronictl reinit")
+    s.await_well()
+    await_yes(s)
+
+
 @scenario(**RECOMMENDED, ends_degraded=True, tag=["nofailover", "failover_priority"])
 def test_recovery_on_a_server_that_a_tag_excludes(s, tag):
     primary, standby, book = s.primary(), s.standby(), Runbook(s, "recovery.md", "Loss of quorum")

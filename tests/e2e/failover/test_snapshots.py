@@ -12,6 +12,9 @@ from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
 
+#: The sizes of two WAL records: a logical message without its content, and a checkpoint.
+MESSAGE_HEADER_BYTES, CHECKPOINT_BYTES = 51, 120
+
 
 def await_verdict(s, reason):
     await_that(lambda: cluster(s).get("failover", {}).get("reason") == reason, 60, lambda: page(s, "status.txt"), every_s=0.5)
@@ -22,18 +25,13 @@ def take_snapshot(s, node):
         node.host.shell(f"cp -a {DATA_DIR} {DATA_DIR}.snapshot && rm {DATA_DIR}.snapshot/postmaster.pid")
 
 
-@scenario(**LIGHT, segments=[0, 3])
-def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits(s, segments):
-    # The restart skips to the next WAL segment, so only a longer loss lowers the position.
-    primary, standby = s.primary(), s.standby()
-    dump = s.folder / "standby.sql"
-    book = Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)})
-    # This is the case in which the operator is faster than Patroni's rewind. The manual states the loss in the other one.
-    book.run(through=1)
+def revert(s, primary, segments, first_record_bytes=256):
+    """Returns the applications, which it has stopped. The restart skips to the next WAL segment, so only the loss of
+    several `segments` lowers the position."""
     take_snapshot(s, primary)
     for _ in range(segments):
         s.application.await_writes(1)
-        s.query(primary, "SELECT pg_switch_wal()")
+        s.query(primary, f"SELECT pg_switch_wal(), pg_logical_emit_message(false, '', repeat('x', {first_record_bytes - MESSAGE_HEADER_BYTES}))")
     s.application.await_writes(25)
     with faults.HOST_KILLED(s, primary):
         # The runbook discards the commits of the reverted primary.
@@ -42,20 +40,54 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
             application.stop()
         primary.has_application = False
         primary.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+    return running
+
+
+def await_alarm_without_reinit(s):
     await_verdict(s, "primary-reverted")
     assert s.witness.host.shell("pg-witness status --nagios", check=False).returncode == 2
     for host in s.members.values():
         assert "patronictl reinit" not in page(s, "status.txt?verbose", host)
 
-    book.run(through=2)
+
+def await_rewind(s, standby, message):
+    """Patroni compares the timelines at the latest when it starts."""
+    assert f"| `{message}` |" in (paths.ROOT / "src/manual/recovery.md").read_text()
+    await_verdict(s, "primary-reverted")
+    await_that(lambda: s.roles()[s.other(standby).name] == "primary", 60, s.describe)
+    if "running pg_rewind" not in standby.log.read_text():
+        standby.patroni.restart()
+    await_that(lambda: message in standby.log.read_text(), 60, s.describe)
+
+
+def keep_data_of(s, standby):
+    primary = s.other(standby)
+    Runbook(s, "recovery.md", "Keeping the standby's data", {"pg1": primary, "pg2": standby}).run()
+    Runbook(s, "recovery.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
+
+
+def missing_commits(dump, applications):
     rows = {tuple(line.split("\t")[:2]) for line in dump.read_text().splitlines()}
-    assert {(write.client, str(write.id)) for application in running for write in application.acknowledged()} <= rows
+    return {(write.client, str(write.id)) for application in applications for write in application.acknowledged()} - rows
+
+
+@scenario(**LIGHT, segments=[0, 3])
+def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits(s, segments):
+    primary, standby = s.primary(), s.standby()
+    dump = s.folder / "standby.sql"
+    book = Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)})
+    # The operator is faster than Patroni's rewind. The next two tests have the other order.
+    book.run(through=1)
+    running = revert(s, primary, segments)
+    await_alarm_without_reinit(s)
+
+    book.run(through=2)
+    assert not missing_commits(dump, running)
 
     if segments:
         # An operator is slower than the standby, which copies the history of the primary's new timeline.
         await_that(lambda: standby.host.shell(f"ls {DATA_DIR}/pg_wal/*.history", check=False).returncode == 0, 60, s.describe)
-        Runbook(s, "recovery.md", "Keeping the standby's data", {"pg1": primary, "pg2": standby}).run()
-        Runbook(s, "recovery.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
+        keep_data_of(s, standby)
     else:
         s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
         running = [*running, primary.application]
@@ -66,6 +98,38 @@ def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits
     assert s.await_well() is (standby if segments else primary)
     book.run()
     assert "use_pg_rewind: true" in s.patronictl("show-config")
+
+
+@scenario(**LIGHT)
+def test_standby_keeps_its_commits_after_a_failed_rewind(s):
+    primary, standby = s.primary(), s.standby()
+    running = revert(s, primary, segments=3)
+    await_rewind(s, standby, "could not find previous WAL record")
+    # Without a revert, the status would suggest `reinit` after this time.
+    s.endure(s.timing["ttl"] + 10)
+    await_alarm_without_reinit(s)
+    keep_data_of(s, standby)
+    for application in running:
+        application.start()
+    assert s.await_well() is standby
+
+
+@scenario(**LIGHT)
+def test_revert_remains_an_alarm_after_a_successful_rewind(s):
+    primary, standby = s.primary(), s.standby()
+    dump = s.folder / "standby.sql"
+    # The new timeline begins after a checkpoint at the start of a segment. pg_rewind needs a record of the standby there.
+    running = revert(s, primary, segments=3, first_record_bytes=CHECKPOINT_BYTES)
+    await_rewind(s, standby, "pg_rewind exit code=0")
+    assert s.await_well() is primary
+    Runbook(s, "recovery.md", "A reverted primary", words={"/root/standby.sql": str(dump)}).run()
+    assert missing_commits(dump, running)
+    await_verdict(s, "ready")
+    assert f"{primary} has lost commits" in page(s, "status.txt")
+    assert s.witness.host.shell("pg-witness status --nagios", check=False).returncode == 1
+    for application in {*running, primary.application}:
+        application.forget()
+        application.start()
 
 
 @scenario(**LIGHT)
