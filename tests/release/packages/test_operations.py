@@ -4,6 +4,7 @@ of one kind share its cluster, and replace only the words that the pages tell th
 import contextlib
 import re
 import secrets
+import shlex
 
 import pytest
 from e2e.probe.postgres import majors
@@ -105,6 +106,13 @@ def uninterrupted_writes(d, primary):
         d.writers.clear()
 
 
+def interrupt(host, line, before):
+    """Runs the script of `line`, and hangs up when it reaches the command `before`."""
+    trap = f'[ "$BASH_COMMAND" != "{before}" ] || {{ echo interrupted >&2; kill -HUP $$; }}'
+    script = f"trap {shlex.quote(trap)} DEBUG; . ./{line.removeprefix('sh ')}"
+    assert "interrupted" in host.fetch(shlex.join(["bash", "-Tc", script]), check=False)
+
+
 def replace(d, survivor, old, address=None):
     """Runs `replace-host` and the commands that it prints. Returns the new host."""
     (third,) = set(d.members) - {survivor, old}
@@ -142,6 +150,9 @@ def replace(d, survivor, old, address=None):
             host.put(d.folder / directory / "update.sh", "/root/")
         assert "two surviving hosts" in refusal(new, updates[1])
         for host, line in zip((survivor, third), updates, strict=True):
+            if d.case is CONVERTED_BY_0_5:
+                interrupt(host, line, before="await 120 is_complete")
+                interrupt(host, line, before="restart")
             host.fetch(line)
         assert old.address not in survivor.type(state).split("\nbootstrap:")[0] + survivor.type(state.split(";")[1])
     d.await_redundancy("fast failover is armed")
