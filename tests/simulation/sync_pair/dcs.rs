@@ -32,7 +32,8 @@ pub struct Dcs<'a> {
     /// Patroni's name of this server.
     name: String,
     lease: Option<Value>,
-    refreshed: Duration,
+    /// The time from which the next use of the lease renews it.
+    renewal_due: Duration,
 }
 
 fn encoded(key: &str) -> String {
@@ -51,7 +52,7 @@ impl<'a> Dcs<'a> {
             settings,
             name,
             lease: None,
-            refreshed: Duration::ZERO,
+            renewal_due: Duration::ZERO,
         }
     }
 
@@ -88,9 +89,14 @@ impl<'a> Dcs<'a> {
         Some(keys.collect())
     }
 
-    /// Returns the lease, which is renewed if `is_forced` or after `loop_wait`.
+    /// Makes the next cycle renew the lease, as Patroni's `watch` does.
+    pub fn end_cycle(&mut self) {
+        self.renewal_due = Duration::ZERO;
+    }
+
+    /// Returns the lease, which is renewed if `is_forced`, once in each cycle, and after `loop_wait`.
     async fn refresh_lease(&mut self, is_forced: bool) -> Option<Value> {
-        let is_due = is_forced || simulated::passed() >= self.refreshed + self.settings.loop_wait;
+        let is_due = is_forced || simulated::passed() >= self.renewal_due;
         if self.lease.is_some() && !is_due {
             return self.lease.clone();
         }
@@ -102,7 +108,7 @@ impl<'a> Dcs<'a> {
             let grant = json!({"TTL": self.settings.ttl.as_secs()});
             self.lease = Some(self.ask("/v3/lease/grant", grant).await?["ID"].clone());
         }
-        self.refreshed = simulated::passed();
+        self.renewal_due = simulated::passed() + self.settings.loop_wait;
         self.lease.clone()
     }
 

@@ -66,6 +66,7 @@ pub async fn run(pair: &Rc<SyncPair>, host: IpAddr, member: &Driver, gateway: &G
             }
             let value = member_value(pair, host);
             patroni.dcs.touch_member(&patroni.keys, &value).await;
+            patroni.dcs.end_cycle();
             // Only a node without the leader key is woken by a change of it.
             let holder = patroni.keys.get("leader").map(|it| it.value.clone());
             let changes = async {
