@@ -117,6 +117,7 @@ impl Member {
         // before acknowledgement). If that state was archived, we do not vote until a second vote
         // in one term is ruled out (S7, voter eligibility).
         self.votes = GivenVotes::default();
+        self.shared_addition = None;
         if is_fresh {
             self.reset_primaries();
         }

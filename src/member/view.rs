@@ -112,8 +112,7 @@ impl Member {
         self.local.borrow().log.members().contains(address)
     }
 
-    /// Returns `true` if the committed membership includes us. We do not campaign before our `add`
-    /// entry is committed (S7 c, voter eligibility).
+    /// Returns `true` if the committed membership includes us.
     pub(crate) fn is_member_as_committed(&self) -> bool {
         let local = self.local.borrow();
         let log = &local.log;

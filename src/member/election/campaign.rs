@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pysyncobj::address::Address;
-use pysyncobj::ids::majority_of;
+use pysyncobj::ids::{EntryId, majority_of};
 
 use super::leader_challenge::LeaderChallenge;
 use crate::member::Member;
@@ -38,8 +38,8 @@ struct Candidate {
     leads: bool,
     /// The latest membership in our log includes us.
     is_member: bool,
-    /// The committed membership includes us (S7 c, voter eligibility).
-    is_member_as_committed: bool,
+    /// Our `add` entry is committed, or a candidate also has it (S7 c, voter eligibility).
+    is_addition_shared: bool,
 }
 
 /// A reason not to start an election.
@@ -49,7 +49,7 @@ enum NoCampaignReason {
     NoVote,
     /// We are already the leader.
     Leads,
-    /// We are not a member, or our `add` entry is not committed yet.
+    /// We are not a member, or our `add` entry is neither committed nor in a candidate's log.
     NoMember,
     /// Too few members are connected to win, so we do not increment the term (S12, check-quorum).
     /// Members whose membership omits us are not counted.
@@ -86,7 +86,7 @@ fn no_campaign_reason(ours: Candidate, others: &[OtherMember]) -> Option<NoCampa
     if ours.leads {
         return Some(NoCampaignReason::Leads);
     }
-    if !(ours.is_member && ours.is_member_as_committed) {
+    if !(ours.is_member && ours.is_addition_shared) {
         return Some(NoCampaignReason::NoMember);
     }
     let connected: Vec<&OtherMember> = others.iter().filter(|other| other.connected).collect();
@@ -205,6 +205,23 @@ impl Member {
         no_campaign_reason.and_then(|no_campaign_reason| no_campaign_reason.explanation(leaderless))
     }
 
+    /// Returns `true` if a log that ends with `last` has the uncommitted entry that adds us.
+    pub(super) fn includes_our_addition(&self, last: EntryId) -> bool {
+        let log = &self.local.borrow().log;
+        !self.is_member_as_committed()
+            && last.index > log.commit()
+            && log.get(last.index).is_some_and(|it| it.entry.id == last)
+            && log.members_at(last.index).contains(&self.me)
+    }
+
+    /// Returns `true` if our membership is established well enough to campaign. A candidate that
+    /// has our `add` entry may need our vote, and does not get it if our log is longer. Unless we
+    /// campaign, no leader could then be elected to commit that entry.
+    fn is_addition_shared(&self) -> bool {
+        let is_current = |last| self.includes_our_addition(last);
+        self.is_member_as_committed() || self.shared_addition.is_some_and(is_current)
+    }
+
     fn no_campaign_reason(&self) -> Option<NoCampaignReason> {
         let others = self.others();
         let peers = &self.peers;
@@ -220,7 +237,7 @@ impl Member {
             votes: self.may_vote(),
             leads: self.leads(),
             is_member: self.is_member(&self.me) && !self.reads_only,
-            is_member_as_committed: self.is_member_as_committed(),
+            is_addition_shared: self.is_addition_shared(),
         };
         no_campaign_reason(ours, &known.collect::<Vec<_>>())
     }
@@ -234,7 +251,7 @@ mod tests {
         votes: true,
         leads: false,
         is_member: true,
-        is_member_as_committed: true,
+        is_addition_shared: true,
     };
 
     /// Builds one member per character: `+` healthy, `-` disconnected, `?` has not replied to
@@ -334,7 +351,7 @@ mod tests {
             ),
             (
                 Candidate {
-                    is_member_as_committed: false,
+                    is_addition_shared: false,
                     ..MEMBER
                 },
                 Some(NoMember),

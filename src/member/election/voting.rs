@@ -143,6 +143,9 @@ impl Member {
         term: Term,
         last: EntryId,
     ) {
+        if self.peers.is_verified(peer) && self.includes_our_addition(last) {
+            self.shared_addition = Some(last);
+        }
         if let Some(refusal) = self.refusal(peer) {
             // Do not log a repeated refusal, or a request for term 0, with which a peer only
             // signals that it cannot reach the leader.

@@ -7,6 +7,8 @@ use std::time::Duration;
 use pg_witness::config::{Bootstrap, ClusterConfig};
 use pg_witness::failover::Reason;
 use pysyncobj::address::Address;
+use pysyncobj::command;
+use pysyncobj::ids::Entry;
 use pysyncobj::message::{ApplyOutcome, Message};
 use pysyncobj::utility::NodeState;
 
@@ -244,6 +246,53 @@ fn one_whose_addition_was_lost_asks_again() {
         })
         .await;
         drop(witness);
+    });
+}
+
+#[test]
+fn new_member_campaigns_once_a_candidate_has_its_addition() {
+    // S18: the leader `a` fails before it reports the commit of entry 4. Only the witness has entry 5.
+    run(async {
+        let (rig, here) = (Rig::new(), addresses());
+        let ([a, b], w) = (pair(&here).await, &here[0]);
+        lived(&a, &a.address, 17, 3);
+        lived(&b, &a.address, 17, 3);
+        let _witness = rig.start(rig.voter(w, &[&a.address, &b.address])).await;
+        let change = |index, adds| Entry {
+            command: command::membership(adds, w),
+            ..noop(index, 17)
+        };
+        let log = [noop(2, 17), change(3, false), change(4, true), noop(5, 17)];
+        a.dial(w).await;
+        until("the log is stored", async || {
+            a.append(17, id(1, 0), &log, 3);
+            a.answer().await.success
+        })
+        .await;
+        a.hang_up();
+        a.status.take();
+        b.status.borrow_mut().as_mut().unwrap().leader = None;
+        b.dial(w).await;
+
+        let mut term = 17;
+        let mut campaigns_after_request = async |last| {
+            term += 1;
+            b.ask_vote(term, last);
+            pg_witness::reactor::Timer::after(Duration::from_millis(500)).await;
+            let is_request = |it: &Message| matches!(it, Message::RequestVote { .. });
+            b.drain().iter().any(is_request)
+        };
+        // These logs end before the removal, before the addition, and with a different entry 4.
+        for last in [id(2, 17), id(3, 17), id(4, 16)] {
+            during(Duration::from_secs(10), async || {
+                assert!(!campaigns_after_request(last).await, "{last}");
+            })
+            .await;
+        }
+        until("a campaign", async || {
+            campaigns_after_request(id(4, 17)).await
+        })
+        .await;
     });
 }
 
