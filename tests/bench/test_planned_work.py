@@ -3,20 +3,14 @@
 import random
 import re
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from statistics import median
 
 import pytest
 from framework import clock
 from framework.paths import ROOT
 from release.packages.conftest import engine, today  # noqa: F401
-from release.packages.deployment import (
-    DEBIAN_13,
-    PROXIED,
-    VERSION_0_4,
-    Deployment,
-    deployed,
-)
+from release.packages.deployment import DEBIAN_13, PROXIED, Deployment, deployed
 from release.packages.test_readme import Machine
 
 pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
@@ -78,9 +72,9 @@ WORK = {
 }
 
 
-@pytest.fixture(scope="module", params=[None, VERSION_0_4], ids=["current", "files_of_0.4.0"])
-def d(request, engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
-    with deployed(engine, replace(DEBIAN_13, generator=request.param), today, tmp_path_factory.mktemp("planned")) as made:
+@pytest.fixture(scope="module")
+def d(engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
+    with deployed(engine, DEBIAN_13, today, tmp_path_factory.mktemp("planned")) as made:
         yield made
 
 
@@ -114,8 +108,6 @@ def test_planned_work(d: Deployment, name: str, record_property) -> None:
     for client, values in seconds.items():
         record_property(client, f"{median(values):.2f} / {max(values):.2f}")
     assert not d.lost_commits()
-    if d.case.generator:
-        return
     assert all(median(seconds[client]) <= work.limit_s and max(seconds[client]) <= 10 for client in PROXIED), seconds
     assert all(max(seconds[client]) <= worst_s + NOISE_S for client, worst_s in published_worst_s(name).items()), seconds
     if work.is_unnoticed:
