@@ -50,8 +50,9 @@ impl Patronictl<'_> {
 
     /// Removes the tags that exclude a server from promotion. The command must run on that server.
     pub fn allow_promotion(self, server: &str) -> RemedyAction {
+        // Patroni also accepts a priority in quotes.
         const EDIT: &str =
-            r"s/(nofailover: *)[^ ,}]+/\1false/; s/(failover_priority: *)(0|-[0-9]+)/\11/";
+            r"s/(nofailover: *)[^ ,}]+/\1false/; s/(failover_priority: *[^0-9-]?)(0|-[0-9]+)/\11/";
         let kind = ActionKind([
             "patronictl reload",
             "A tag keeps a server from becoming the primary.",

@@ -151,7 +151,7 @@ TROUBLES = [
     Trouble("paused, 100 kB of configuration", dynamic(pause=True, notes=LARGE), "no/paused", None,
             mend=dynamic(pause=False)),
     Trouble("failover_priority 0 as text", standby_with(tags={"failover_priority": "0"}), NO_CANDIDATE, NOBODY,
-            "is excluded from promotion", mend=as_before, synchronous=False),
+            "is excluded from promotion", pastes_after="patronictl reload", mend=as_before, synchronous=False),
     Trouble("failsafe_mode", dynamic(failsafe_mode=True), YES, TAKES_OVER, ", failsafe_mode"),
     Trouble("the primary's Patroni is killed", lambda s: s.primary().patroni.kill(), "no/second-primary", None,
             mend=old_primary_stopped),
