@@ -95,7 +95,8 @@ def test_write_check_reports_other_faults(s, speed_limit):
     with faults.DISK_FULL(s, primary):
         _expect_report(s, speed_limit, primary, "disk-full", "disk-full", "Free space")
     primary = _await_commits(s)
-    with faults.DISK_READ_ONLY(s, primary):
+    # A running Patroni releases the leader key before there is an outage to report; see the next test.
+    with faults.PATRONI_FROZEN(s, primary), faults.DISK_READ_ONLY(s, primary):
         # An application's commit crashes the server, unless the check writes first.
         _expect_report(s, speed_limit, primary, "primary-not-running|disk-error", "crashed|disk-error", f"power off {primary}")
     _await_commits(s)
