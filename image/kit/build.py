@@ -84,11 +84,11 @@ def with_cross(target: Target) -> None:
 
 
 def trial(target):
-    """A program for tests only, as static as the released one, with the assertions that deliberate
-    bugs want. It is four times as large, and built in half the time: macros and build scripts are
-    those of `cargo test`."""
+    """Builds the appliance's binary for tests, with the assertions that deliberate bugs need.
+
+    Tests install it as an update. Without optimization, it would not fit on a Raspberry Pi's boot partition."""
     with alone("dev"):
-        cargo([target], "dev", BOARD, TRIAL, settings=("panic='abort'",))
+        cargo([target], "dev", BOARD, TRIAL, settings=("panic='abort'", "opt-level='z'", "incremental=false"))
     return built(target, BOARD, "debug")
 
 
