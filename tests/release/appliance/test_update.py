@@ -151,8 +151,7 @@ def test_the_power_may_go_at_any_moment_of_an_update(wired, key, web, dice):
     """S1, S7: while it arrives, is verified, is on trial, or is stored. First soon after each of the
     console's lines, then at any moment."""
     witness = wired.witness
-    # As small as the released one: the data partition has no room for two of the usual ones.
-    content = build.build([target("aarch64")], package=build.BOARD, features=["test-hooks"])["aarch64"].read_bytes()
+    content = build.trial(target("aarch64")).read_bytes()
     moments = {}
     witness.configure(appliance=wired_board(key))
     disk = Disk(witness.image, wired.folder / "nbd")
