@@ -26,8 +26,7 @@ ARM_DRIVERS = (
     f"{DISKS} {USB_ETHERNET} fixed gpio-regulator leds-gpio xhci-pci xhci-plat-hcd dwc3 smsc95xx lan78xx "
     "ahci virtio_mmio virtio_pci virtio_blk virtio_scsi virtio_net hv_vmbus hv_storvsc hv_netvsc vmxnet3 "
     "ena gve r8169 e1000e igb igc ixgbe i40e i6300esb:heartbeat=15 sbsa_gwdt usbhid hid-generic")
-#: `ice` and `mlx5_core` would make the packed image 1.3 MB larger than it may be: `--drivers` of
-#: `image/cards` adds them.
+#: `ice` and `mlx5_core` would add 1.3 MB to the compressed image. `image/cards --drivers` adds them.
 X86_DRIVERS = (
     f"{DISKS} {USB_ETHERNET} ahci ata_piix sdhci-pci sdhci-acpi xhci-pci ehci-pci uhci-hcd "
     "virtio_pci virtio_blk virtio_scsi virtio_net hv_vmbus hv_storvsc hv_netvsc vmw_pvscsi vmxnet3 "
