@@ -16,9 +16,12 @@ def data_is_clean(image):
     """Whether the data partition was taken off, and is whole."""
     place = f"{image}?offset={data_offset(image)}"
     told = subprocess.run(["/sbin/dumpe2fs", "-h", place], check=True, capture_output=True, text=True).stdout
+    if "needs_recovery" in told:
+        # Without its journal, a mounted file system need not be consistent.
+        return False
     checked = subprocess.run(["/sbin/e2fsck", "-fn", place], capture_output=True, text=True)
     assert checked.returncode == 0, checked.stdout
-    return "needs_recovery" not in told and "Filesystem state:         clean" in told
+    return "Filesystem state:         clean" in told
 
 
 def press_until_heard(witness):
