@@ -14,10 +14,6 @@ from framework.slow_disk import slow_syncs
 from .test_lines import cut_link
 
 SLOW = {**EXISTING, "frugal": True, "synchronous": False}
-#: A promotion waits for up to two syncs for the expiry of the keys, and five for consecutive writes of Patroni.
-FAILOVER_SYNCS = 7
-#: Patroni and the client each wait 2 s for the failed primary.
-TIMEOUTS_S = 4
 
 
 @contextmanager
@@ -45,5 +41,5 @@ def test_slow_disk_and_power_cut(s: Cluster, sync_s: float) -> None:
     old = s.primary()
     with worn_card(s, sync_s):
         old.crash()
-        s.await_failover(old, limit_s=s.timing["ttl"] + s.timing["loop_wait"] + TIMEOUTS_S + FAILOVER_SYNCS * sync_s)
+        s.await_failover(old)
     old.start()
