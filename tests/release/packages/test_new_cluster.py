@@ -95,9 +95,6 @@ def check_logs(servers: list[Machine]) -> None:
     for server in servers:
         journal = server.type("journalctl --unit patroni")
         assert "ready to accept" in journal
-        # A probe can arrive before `post_bootstrap` has created its role, as the manual says.
-        bootstrap, _, later = journal.rpartition("initialized a new cluster")
-        journal = bootstrap.replace('FATAL:  password authentication failed for user "write_check"', "") + later
         # Patroni itself polls a starting server, and starts the standby before its slot exists.
         assert not re.findall(r"FATAL: (?!.*(?:database system is|replication slot)).*", journal)
 
