@@ -19,6 +19,8 @@ pub(super) struct WriteLatency {
     since: Option<Instant>,
     /// The longest that has ended since [`Self::take_longest`].
     longest: Duration,
+    /// The duration of the last completed write.
+    last: Duration,
     /// For how many more writes the disk counts as slow.
     slow_for: u8,
 }
@@ -33,6 +35,7 @@ impl WriteLatency {
     /// So many have ended together.
     pub(super) fn end(&mut self, writes: usize, now: Instant) {
         let took = self.waiting(now);
+        self.last = took;
         self.longest = self.longest.max(took);
         self.slow_for = match took >= SLOW_WRITE {
             true => SLOW_FOR_WRITES,
@@ -50,6 +53,11 @@ impl WriteLatency {
     /// The longest since this was asked last, the one under way included.
     pub(super) fn take_longest(&mut self, now: Instant) -> Duration {
         std::mem::take(&mut self.longest).max(self.waiting(now))
+    }
+
+    /// Returns the duration of the last write, or of the running one if that is longer.
+    pub(super) fn current(&self, now: Instant) -> Duration {
+        self.last.max(self.waiting(now))
     }
 
     pub(super) fn is_slow(&self) -> bool {

@@ -179,10 +179,13 @@ impl Member {
     /// precedes it in the log (S8).
     pub(in crate::member) fn expire_overdue(&mut self) {
         let commands: Vec<_> = {
-            let store = &self.local.borrow().store;
+            let local = self.local.borrow();
+            let store = &local.store;
+            // If the quorum needs us, the leader's own expiry waits for up to two of our writes.
+            let commit_time = local.disk.write_time(self.now).saturating_mul(2);
             // Extend the grace period by the time that our store lags behind the leader's, because
             // an entry that we have not applied yet may refresh the key.
-            let overdue = store.overdue(OVERDUE_AFTER + self.behind(), self.now);
+            let overdue = store.overdue(OVERDUE_AFTER + commit_time + self.behind(), self.now);
             let overdue = self.overdue.take(overdue, self.now);
             overdue
                 .into_iter()

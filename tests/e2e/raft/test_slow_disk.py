@@ -70,3 +70,12 @@ def test_a_witness_that_has_promised_votes_unseats_nobody(cluster):
     await_that(lambda: "again after an unclean shutdown" in cluster.witness.output(), 30, cluster.describe)
     assert cluster.settle() is cluster.a and cluster.a.status()["term"] == term
     cluster.check()
+
+
+def test_an_expiry_that_waits_for_the_disk_is_not_blamed_on_a_clock(cluster):
+    cluster.lead(cluster.a)
+    cluster.b.kill()
+    cluster.must_write(cluster.a, "/brief", ttl=2)
+    with slow_syncs(cluster.witness.process, 3):
+        await_that(lambda: "key expired: /brief" in cluster.witness.output(), 30, cluster.witness.output)
+    assert "Check the clocks" not in cluster.witness.output()
