@@ -303,6 +303,7 @@ mod tests {
                 member: "pg1".into(),
                 conn_url: "none".into(),
                 api_url: None,
+                defers_login: false,
             };
             self.0.set_targets("orders", vec![target]);
         }

@@ -48,6 +48,9 @@ pub struct Target {
     pub conn_url: Rc<str>,
     /// The same for `api_url`.
     pub api_url: Option<Rc<str>>,
+    /// Whether the probe's role may not exist yet. The server is then probed without a login,
+    /// because PostgreSQL would log each attempt as a failure.
+    pub defers_login: bool,
 }
 
 /// The latest report on one member's server.

@@ -204,13 +204,14 @@ impl Store {
     }
 
     fn mark_servers(&mut self, changed: &Value) {
-        if changed.as_str().and_then(Key::member).is_some() {
+        let key = changed.as_str().and_then(Key::parse);
+        if matches!(key, Some((_, Key::Member(_) | Key::Initialize))) {
             self.servers_mark = Arc::default();
         }
     }
 
     /// A marker that is replaced (compare with [`Arc::ptr_eq`]) whenever a key of a
-    /// PostgreSQL member (`/NAMESPACE/SCOPE/members/NAME`) is written or deleted, or a
+    /// PostgreSQL member (`/NAMESPACE/SCOPE/members/NAME`) or `initialize` is written or deleted, or a
     /// state is loaded. While it is the same, callers need not scan the keys again.
     pub fn servers_mark(&self) -> &Arc<()> {
         &self.servers_mark

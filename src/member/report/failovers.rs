@@ -229,6 +229,7 @@ impl Member {
                 member: server.name.clone(),
                 conn_url: server.conn_url.clone()?,
                 api_url: server.api_url.clone(),
+                defers_login: self.servers.list.is_bootstrapping(&server.path),
             })
         };
         named.iter().chain(gone).filter_map(target).collect()

@@ -1,15 +1,19 @@
-//! Caches the list of PostgreSQL servers between two writes of a member key.
+//! Caches the list of PostgreSQL servers between two writes of a member key or of `initialize`.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::kv::Store;
+use crate::patroni::Key;
 use crate::patroni::servers::{PostgresServer, of_store};
 
 /// A cache of the servers that were last parsed from the key-value store.
 #[derive(Debug, Default)]
 pub struct ServerList {
     found: Rc<[PostgresServer]>,
+    /// The key prefixes of the clusters that Patroni is bootstrapping.
+    bootstrapping: BTreeSet<Rc<str>>,
     /// The value of `Store::servers_mark` when the cache was filled. A different value means that
     /// Patroni's member keys may have changed.
     as_of: Option<Arc<()>>,
@@ -19,6 +23,12 @@ impl ServerList {
     /// Returns the cached servers.
     pub fn found(&self) -> &Rc<[PostgresServer]> {
         &self.found
+    }
+
+    /// Returns `true` while Patroni creates the database of the cluster at `path`. Patroni leaves
+    /// `initialize` empty until `post_bootstrap` has ended.
+    pub fn is_bootstrapping(&self, path: &str) -> bool {
+        self.bootstrapping.contains(path)
     }
 
     /// Reads the servers again if their keys may have changed. Returns `true` if more than a WAL
@@ -35,7 +45,13 @@ impl ServerList {
         self.as_of = Some(mark.clone());
         let found = of_store(store.values());
         let before = self.found.iter().map(PostgresServer::without_position);
-        let changed = before.ne(found.iter().map(PostgresServer::without_position));
+        let paths = found.iter().map(|server| server.path.clone());
+        let bootstrapping = paths
+            .filter(|path| store.value(&Key::Initialize.at(path)) == Some(""))
+            .collect();
+        let changed = before.ne(found.iter().map(PostgresServer::without_position))
+            || bootstrapping != self.bootstrapping;
+        self.bootstrapping = bootstrapping;
         self.found = found.into();
         changed
     }
@@ -50,10 +66,9 @@ mod tests {
     use crate::kv::Call;
     use crate::reactor::Instant;
 
-    /// A write to a key other than a member key, such as the leader key, must not cause a full
-    /// scan.
+    /// A write to another key, such as the leader key, must not cause a full scan.
     #[test]
-    fn server_list_is_rescanned_only_after_a_member_key_changes() {
+    fn server_list_is_rescanned_only_after_a_member_key_or_initialize_changes() {
         const MEMBER: &str = "/service/main/members/pg1";
         let stored = |json: &str| {
             let (updated, created) = (Value::Float(1.0), Value::Float(1.0));
@@ -79,6 +94,9 @@ mod tests {
             (set("/service/main/leader", "pg1"), false, false),
             (set(MEMBER, &url("a")), true, false),
             (set(MEMBER, &url("b")), true, true),
+            (set("/service/main/initialize", ""), true, true),
+            (set("/service/other/initialize", ""), true, false),
+            (set("/service/main/initialize", "7"), true, true),
             (set("/service/main/status", "1"), false, false),
             (call(0, vec![Value::str(MEMBER)]), true, true),
         ] {

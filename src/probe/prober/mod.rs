@@ -158,6 +158,9 @@ impl Prober {
                 },
                 Err(error) => Err(error),
             };
+            if let Ok(server) = &server {
+                server.defer_login(target.defers_login, &self.inner);
+            }
             members.push(ProbedMember { target, server });
         }
         let old = if members.is_empty() {

@@ -33,6 +33,8 @@ pub(super) struct Server {
     ended: Cell<u64>,
     /// Set to probe the server at once, before its next time.
     wanted: Cell<bool>,
+    /// See [`Target::defers_login`](crate::probe::Target::defers_login).
+    defers_login: Cell<bool>,
     kick: Event,
     done: Event,
     task: RefCell<Option<smol::Task<()>>>,
@@ -55,6 +57,7 @@ impl Server {
             begun: Cell::new(0),
             ended: Cell::new(0),
             wanted: Cell::new(true),
+            defers_login: Cell::new(false),
             kick: Event::new(),
             done: Event::new(),
             task: RefCell::new(None),
@@ -81,10 +84,19 @@ impl Server {
     pub(super) fn configure_write_check(&self, inner: &Inner) {
         let settings = inner.settings.borrow();
         let check = settings.write_interval.zip(self.addresses.0.first());
+        let check = check.filter(|_| !self.defers_login.get());
         self.write_check.replace(check.map(|(interval, host)| {
             let runner = inner.session_runner.clone();
             WriteCheck::start(runner, host.clone(), settings.options.clone(), interval)
         }));
+    }
+
+    /// Suspends or resumes the logins of the probe and of the write check.
+    pub(super) fn defer_login(&self, defers: bool, inner: &Inner) {
+        if self.defers_login.replace(defers) != defers {
+            self.configure_write_check(inner);
+            self.ask_soon();
+        }
     }
 
     /// Has it probed before its next time. Returns the number of that probe.
@@ -214,6 +226,9 @@ async fn probe(inner: &Inner, server: &Server, tally: &mut ProbeHistory) -> (Ins
         let settings = inner.settings.borrow();
         (settings.schedule, settings.options.clone())
     };
+    if server.defers_login.get() {
+        Rc::make_mut(&mut options.identity).password = None;
+    }
     options.fallback = server.fallback.take();
     options.certificates = Rc::new(server.report.borrow().certificates.clone().into());
     if server.wanted.replace(false) {

@@ -26,7 +26,6 @@ from framework.patroni.scenario import rotate, scenario
 from framework.patroni.secured import (
     OURS,
     PATRONIS,
-    PROBE_ROLE,
     SECURED,
     Machine,
     MutualTls,
@@ -134,8 +133,7 @@ def _open_stores(s: Cluster) -> None:
 def _renew(s: Cluster) -> None:
     _await_verified_yes(s)
     _check_online(s)
-    # PostgreSQL accepts connections before `post_bootstrap` has created the role.
-    probe_unnoticed(s, unless=f'Role "{PROBE_ROLE}" does not exist')
+    probe_unnoticed(s)
     with _undisturbed(s):
         renewed = {}
         for member in s.members.values():

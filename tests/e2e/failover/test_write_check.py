@@ -138,3 +138,19 @@ def test_write_check_cost(s):
         s.endure(30)
         s.seen["without_check"] = _wal(s, primary, 60)
     assert s.seen["bytes_per_minute"] < 10_000 and s.seen["without_check"][1] == 0, s.seen
+
+
+class LateRole(Checked):
+    """PostgreSQL accepts connections for longer than the probe's interval before the role exists."""
+
+    def customize(self, patroni, node):
+        super().customize(patroni, node)
+        bootstrap = patroni["bootstrap"]
+        assert " -Xc " in bootstrap["post_bootstrap"]
+        bootstrap["post_bootstrap"] = bootstrap["post_bootstrap"].replace(" -Xc ", " -c 'SELECT pg_sleep(12)' -Xc ")
+
+
+@scenario(**{**CHECKED, "addons": (LateRole,)})
+def test_logins_wait_for_the_end_of_the_bootstrap(s):
+    _await_commits(s)
+    assert [message for node in s.nodes.values() for message in node.rejected_logins()] == []

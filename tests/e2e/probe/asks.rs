@@ -68,6 +68,7 @@ fn main() {
         member: format!("{place:04}").into(),
         conn_url: url.as_str().into(),
         api_url: None,
+        defers_login: false,
     };
     reactor::block_on(async {
         let prober = Prober::new(&config);

@@ -232,15 +232,13 @@ def probe_rejected(s: Cluster) -> None:
     await_that(lambda: all(map(Node.rejected_logins, s.nodes.values())), 60, "both servers to reject the probe", every_s=1)
 
 
-def probe_unnoticed(s: Cluster, unless: str | None = None) -> None:
-    """No fault. Asserts that PostgreSQL has rejected no probe so far, after each was answered.
-    Rejections whose message contains `unless` are allowed."""
+def probe_unnoticed(s: Cluster) -> None:
+    """No fault. Asserts that PostgreSQL has rejected no probe so far, after each was answered."""
     def answers() -> list[str]:
         return [server["probe"]["answer"] for server in cluster(s)["postgresql"][0]["members"]]
 
     await_that(lambda: answers() == ["accepting"] * 2, 60, answers, every_s=1)
-    rejected = [message for node in s.nodes.values() for message in node.rejected_logins()
-                if unless is None or unless not in message]
+    rejected = [message for node in s.nodes.values() for message in node.rejected_logins()]
     assert not rejected, rejected[0]
 
 

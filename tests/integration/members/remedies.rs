@@ -221,6 +221,7 @@ fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
             member: name.into(),
             conn_url: format!("postgres://{closed}").into(),
             api_url: Some(format!("http://{api}/patroni").into()),
+            defers_login: false,
         };
         prober.set_targets("orders", [("a", &hangs), ("b", &floods)].map(target).into());
         let began = Instant::now();
@@ -262,6 +263,7 @@ fn rest_apis_behind_a_firewall_delay_no_probe() {
             member: api.as_str().into(),
             conn_url: format!("postgres://{closed}").into(),
             api_url: Some(format!("http://{api}/patroni").into()),
+            defers_login: false,
         };
         prober.set_targets("orders", apis.iter().map(target).collect());
         prober.probe_now("orders").await;
