@@ -19,6 +19,14 @@ pytestmark = [pytest.mark.benchmark, pytest.mark.timeout(1800)]
 STRANDED_S = 30
 #: A run may exceed the published worst run by one `loop_wait`.
 NOISE_S = 2
+#: For each client in `PROXIED`, these replace a higher published worst run, so that a new measurement does not raise a limit.
+CEILINGS_S = {
+    "switchover": (2.1, 3.8, 2.2, 2.6),
+    "restart of the primary": (1.9, 2.4, 1.9, 2.0),
+    "reboot of the primary": (2.3, 2.5, 2.3, 2.3),
+    "reboot of the primary with 20 s of dirty buffers": (2.0, 2.3, 1.9, 1.9),
+    "reboot of the standby": (0.1, 0.2, 0.2, 0.1),
+}
 
 
 @dataclass(frozen=True)
@@ -79,9 +87,12 @@ def d(engine, today, tmp_path_factory) -> Iterator[Deployment]:  # noqa: F811
 
 
 def published_worst_s(name: str) -> dict[str, float]:
-    """Returns each client's worst run in the manual's row with this name, if there is one."""
+    """Returns each client's worst run in the manual's row with this name, if there is one, up to its ceiling."""
     row = re.search(rf"^\| {name} \|.*", (ROOT / "src/manual/limits.md").read_text(), re.MULTILINE)
-    return dict(zip(PROXIED, map(float, re.findall(r"/ ([\d.]+)", row[0])), strict=True)) if row else {}
+    if not row:
+        return {}
+    published = map(float, re.findall(r"/ ([\d.]+)", row[0]))
+    return {client: min(seconds) for client, *seconds in zip(PROXIED, published, CEILINGS_S[name], strict=True)}
 
 
 def measure(d: Deployment, work: Work) -> tuple[dict[str, float], dict[str, list[str]]]:

@@ -18,6 +18,19 @@ FAULT_MIN_S, FAULT_MAX_S = 30, 60
 GAP_MIN_S = 1
 #: A run may exceed the published worst run by one `loop_wait`.
 NOISE_S = 2
+#: These replace a higher published worst run, so that a new measurement does not raise a limit.
+CEILINGS_S = {
+    "primary: network cable pulled": 4.8,
+    "primary: PostgreSQL frozen": 12.9,
+    "primary: Patroni killed": 3.9,
+    "primary: Patroni frozen": 16.7,
+    "primary: disk hangs": 13.3,
+    "standby: power cut": 5.2,
+    "standby: network cable pulled": 5.8,
+    "standby: all processes frozen": 5.7,
+    "standby: disk read-only": 2.2,
+    "standby: disk full": 1.6,
+}
 
 #: systemd or Patroni restarts these processes, so redundancy is timed from the fault.
 SELF_HEALING = [faults.POSTGRES_KILLED, faults.restarted(faults.PATRONI_KILLED), DCS_KILLED := faults.restarted(faults.DCS_KILLED)]
@@ -39,6 +52,10 @@ def published_worst_s(row: str) -> float:
     return float("inf" if needs_repair else seconds)
 
 
+def limit_s(row: str) -> float:
+    return min(published_worst_s(row), CEILINGS_S.get(row, float("inf"))) + NOISE_S
+
+
 def test_each_row_of_the_readme_is_a_limit() -> None:
     worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", (paths.ROOT / "README.md").read_text(), re.MULTILINE)
     assert list(map(float, worst)) == list(map(published_worst_s, README_ROWS))
@@ -47,7 +64,7 @@ def test_each_row_of_the_readme_is_a_limit() -> None:
 def test_each_fault_has_a_published_limit() -> None:
     of_role = {"primary": OF_DATA_NODE, "standby": [*OF_DATA_NODE, faults.link_cut("primary")], "witness": OF_WITNESS}
     limits = {row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]}
-    assert len(limits) == 33
+    assert len(limits) == 33 and CEILINGS_S.keys() <= limits.keys()
     assert [row for row, seconds in limits.items() if seconds == float("inf")] == ["primary: disk full"]
 
 
@@ -58,13 +75,13 @@ def test_each_fault_has_a_published_limit() -> None:
 def test_single_fault(s: Cluster, role: str, fault: faults.Fault, leader: str, speed_limit) -> None:
     measure(s, role, fault, leader)
     if s.witness.ours:
-        speed_limit("proxied", s.seen["proxied"], published_worst_s(f"{role}: {fault}") + NOISE_S)
+        speed_limit("proxied", s.seen["proxied"], limit_s(f"{role}: {fault}"))
 
 
 @scenario(**{**MEASURED, "disks": "separate", "peer": None})
 def test_read_only_disk_that_pg_witness_does_not_share(s: Cluster, leader: str, speed_limit) -> None:
     measure(s, "primary", faults.DISK_READ_ONLY, leader)
-    speed_limit("proxied", s.seen["proxied"], published_worst_s(f"primary: {faults.POSTGRES_KILLED}") + NOISE_S)
+    speed_limit("proxied", s.seen["proxied"], limit_s(f"primary: {faults.POSTGRES_KILLED}"))
 
 
 def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
