@@ -54,6 +54,11 @@ def test_notes_need_the_tag_and_the_section_of_this_version():
         publish.notes("v1.2.0", "1.2.0", changelog)
 
 
+def test_the_changelog_lists_each_change_once():
+    changes = re.findall(r"^- .*", (ROOT / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert changes and [change for change in changes if changes.count(change) > 1] == []
+
+
 def test_sources_of_a_signed_package_include_its_code():
     control = "Package: shim-signed\nSource: shim-signed (1.5)\nVersion: 1.5+16\nBuilt-Using: shim (= 1:16), b (= 2)\n"
     assert [url.partition("/package/")[2] for url in publish.sources(control)] == [
