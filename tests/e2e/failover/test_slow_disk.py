@@ -43,3 +43,21 @@ def test_slow_disk_and_power_cut(s: Cluster, sync_s: float) -> None:
         old.crash()
         s.await_failover(old)
     old.start()
+
+
+@scenario(**SLOW)
+def test_slow_disk_and_raft_leader_with_a_late_clock(s: Cluster) -> None:
+    """By the standby's clock, the leader key would last another hour. The witness must expire it (S8)."""
+    s.give_raft_to("witness")
+    standby = s.standby()
+    standby.patroni.clock_ahead_s = -3600
+    standby.patroni.stop()
+    standby.patroni.start()
+    s.await_well()
+    s.give_raft_to(standby.name)
+    old = s.await_well()
+    with worn_card(s, 1.2):
+        old.crash()
+        s.await_failover(old, limit_s=60)
+    assert s.witness.said("lets keys outlive their ttl")
+    old.start()
