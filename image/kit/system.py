@@ -26,13 +26,14 @@ ARM_DRIVERS = (
     f"{DISKS} {USB_ETHERNET} fixed gpio-regulator leds-gpio xhci-pci xhci-plat-hcd dwc3 smsc95xx lan78xx "
     "ahci virtio_mmio virtio_pci virtio_blk virtio_scsi virtio_net hv_vmbus hv_storvsc hv_netvsc vmxnet3 "
     "ena gve r8169 e1000e igb igc ixgbe i40e i6300esb:heartbeat=15 sbsa_gwdt usbhid hid-generic")
-#: `ice` and `mlx5_core` would add 1.3 MB to the compressed image. `image/cards --drivers` adds them.
+#: `ice`, `mlx4_core`, `mlx4_en` and `mlx5_core` would add 1.6 MB to the compressed image.
+#: `image/cards --drivers` adds them.
 X86_DRIVERS = (
     f"{DISKS} {USB_ETHERNET} ahci ata_piix sdhci-pci sdhci-acpi xhci-pci ehci-pci uhci-hcd "
     "virtio_pci virtio_blk virtio_scsi virtio_net hv_vmbus hv_storvsc hv_netvsc vmw_pvscsi vmxnet3 "
     "xen-blkfront xen-netfront mpt3sas megaraid_sas mptspi "
     "r8169 8139cp 8139too pcnet32 e1000 e1000e igb igc ixgbe i40e tg3 bnxt_en alx atl1c atlantic sky2 "
-    "dwmac-intel amd-xgbe ena gve mlx4_en "
+    "dwmac-intel amd-xgbe ena gve "
     # In Intel's chipsets the watchdog is a part of the bridge or of the SMBus, whose drivers make
     # the device; newer boards describe theirs by ACPI. Where the firmware ignores the first expiry
     # of iTCO, the second resets.
@@ -46,7 +47,7 @@ SOLID = set("sd_mod ahci ata_piix nvme mmc_block sdhci-pci sdhci-acpi xhci-pci e
             "hv_storvsc xen-blkfront".split())
 #: The same for network cards that must be there at the start. Modules that other drivers need too
 #: (`libphy`, `mii`) stay compressed, so PID 1 keeps them.
-SOLID_CARDS = set("igb igc i40e ixgbe tg3 bnxt_en mlx4_en amd-xgbe dwmac-intel atlantic alx atl1c sky2 "
+SOLID_CARDS = set("igb igc i40e ixgbe tg3 bnxt_en amd-xgbe dwmac-intel atlantic alx atl1c sky2 "
                   "8139cp 8139too pcnet32 e1000 e1000e".split())
 
 #: Drivers that the witness does not need: PID 1 loads them 15 s after its start, so that the

@@ -115,13 +115,15 @@ impl Drivers {
     }
 }
 
-/// What the kernel calls the devices of all buses.
+/// Returns the modalias of each device on all buses. Like udev, it reads the file `uevent`: SD cards,
+/// eMMC and auxiliary devices have no file `modalias`.
 fn devices(buses: &Path) -> BTreeSet<String> {
     let folders = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
     let devices = folders(buses).flat_map(|bus| folders(&bus.path().join("devices")));
     let names = devices.filter_map(|device| {
-        let text = fs::read_to_string(device.path().join("modalias")).ok()?;
-        Some(text.trim().to_owned())
+        let text = fs::read_to_string(device.path().join("uevent")).ok()?;
+        let name = text.lines().find_map(|line| line.strip_prefix("MODALIAS="));
+        name.map(str::to_owned)
     });
     names.filter(|name| !name.is_empty()).collect()
 }
@@ -276,6 +278,20 @@ mod tests {
         ] {
             assert_eq!(matches(pattern, text), expected, "{pattern} {text}");
         }
+    }
+
+    #[test]
+    fn a_device_without_a_modalias_file_is_found() {
+        let buses = tempfile::tempdir().unwrap();
+        for (device, uevent) in [
+            ("mmc/devices/mmc0:4567", "MMC_TYPE=SD\nMODALIAS=mmc:block\n"),
+            ("scsi/devices/host0", "DEVTYPE=scsi_host\n"),
+        ] {
+            let directory = buses.path().join(device);
+            fs::create_dir_all(&directory).unwrap();
+            fs::write(directory.join("uevent"), uevent).unwrap();
+        }
+        assert_eq!(devices(buses.path()), ["mmc:block".to_owned()].into());
     }
 
     #[test]

@@ -129,11 +129,12 @@ def intel(*given):
     return x86(*given, watchdog=("-global", "ICH9-LPC.noreboot=off"))
 
 
-#: Disks of a PC, as qemu makes them. The machine that has an IDE disk has no other, and no UEFI.
+#: Disks of a PC, as qemu makes them. Those with an IDE disk or an SD card boot from the BIOS.
 DISKS = {
     "sata": ["-M", "q35", "-device", "ide-hd,drive=card,bootindex=0"],
     "ide": ["-M", "pc", "-device", "ide-hd,drive=card,bootindex=0"],
     "nvme": ["-M", "q35", "-device", "nvme,drive=card,serial=1,bootindex=0"],
+    "sd": ["-M", "pc", "-device", "sdhci-pci", "-device", "sd-card,drive=card"],
     "usb": ["-M", "q35", "-device", "qemu-xhci", "-device", "usb-storage,id=disk,drive=card,bootindex=0"],
     "virtio-scsi": ["-M", "q35", "-device", "virtio-scsi-pci", "-device", "scsi-hd,drive=card,bootindex=0"],
 }
@@ -141,8 +142,11 @@ DISKS = {
 
 def pc(disk, network):
     """A PC with this disk and this network card."""
-    def board(_image, drive, _folder, words):
-        uefi = [] if disk == "ide" else ["-bios", "/usr/share/ovmf/OVMF.fd"]
+    def board(image, drive, _folder, words):
+        if disk == "sd":
+            # QEMU requires a power of two.
+            os.truncate(image, 256 << 20)
+        uefi = [] if disk in ("ide", "sd") else ["-bios", "/usr/share/ovmf/OVMF.fd"]
         return ["qemu-system-x86_64", *DISKS[disk], *uefi, "-cpu", "max", "-m", "256",
                 "-drive", f"file={drive},format=raw,if=none,id=card",
                 "-device", f"{network},netdev=net", *smbios(words), "-device", "i6300esb", "-serial", "stdio"]
@@ -183,7 +187,8 @@ def arm64(_image, drive, _folder, words):
 
 #: Each disk and each network card once.
 PCS = {f"{disk}, {network}": ("x86", pc(disk, network)) for disk, network in (
-    ("sata", "e1000e"), ("ide", "e1000"), ("nvme", "vmxnet3"), ("usb", "rtl8139"), ("virtio-scsi", "pcnet"))}
+    ("sata", "e1000e"), ("ide", "e1000"), ("nvme", "vmxnet3"), ("usb", "rtl8139"), ("virtio-scsi", "pcnet"),
+    ("sd", "virtio-net-pci"))}
 
 
 def virt(image, drive, folder, words, disk=("-device", "virtio-blk-device,drive=card")):

@@ -77,9 +77,9 @@ def test_the_layout_has_room_for_a_second_system(card, published, name):
 @pytest.mark.timeout(1800)
 def test_the_network_cards_that_are_left_out_can_be_added(card):
     """As the manual says, and there is room for two systems still."""
-    made = card("x86+ice mlx5_core")
+    made = card("x86+ice mlx4_core mlx4_en mlx5_core")
     system = extract(made, "a/vmlinuz") + extract(made, "a/initramfs")
-    assert all(f"lib/modules/{name}.ko.xz\0".encode() in system for name in ("ice", "mlx5_core", "mlxfw"))
+    assert all(f"lib/modules/{name}.ko.xz\0".encode() in system for name in ("ice", "mlx4_en", "mlx5_core", "mlxfw"))
     assert 2 * len(system) < partitions(made)[0][1] - 8 * MIB
 
 
