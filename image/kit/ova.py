@@ -4,6 +4,7 @@ checksums, and the disk in the format that is made for transport."""
 import io
 import re
 import shutil
+import struct
 import tarfile
 import tempfile
 from pathlib import Path
@@ -81,10 +82,12 @@ def write_disk(image, disk):
     run("qemu-img", "convert", "-f", "raw", "-O", "vmdk",
         "-o", "subformat=streamOptimized,adapter_type=lsilogic", image, disk)
     content = disk.read_bytes()
-    # Random, and means nothing for a disk without a parent.
-    number = re.search(rb"\nCID=([0-9a-f]+)\n", content)
-    start, end = number.span(1)
-    disk.write_bytes(content[:start] + b"1" * (end - start) + content[end:])
+    # The header has the offset and size of the descriptor, a text that is padded with zeros.
+    start, size = (sectors * 512 for sectors in struct.unpack_from("<QQ", content, 28))
+    descriptor = content[start:start + size].partition(b"\0")[0]
+    # The content ID is random, also in its length. It has no meaning for a disk without a parent.
+    descriptor = re.sub(rb"\nCID=[0-9a-f]+\n", b"\nCID=11111111\n", descriptor)
+    disk.write_bytes(content[:start] + descriptor.ljust(size, b"\0") + content[start + size:])
 
 
 def pack(image):

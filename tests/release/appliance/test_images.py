@@ -15,7 +15,7 @@ from release.appliance.guest import extract
 from framework.paths import ROOT
 from release.packages.test_release import copy_of_the_source
 
-from kit import imager, sign
+from kit import imager, ova, sign
 from kit.card import CARDS, compress
 from kit.common import cache, sha256, versions
 from kit.loaders import PI5_TREES, PI_TREES
@@ -236,6 +236,17 @@ def test_the_machine_for_vmware_has_the_image_as_its_disk(card, tmp_path):
     for line in (tmp_path / "witness.mf").read_text().splitlines():
         name, told = re.fullmatch(r"SHA256\((.+)\)= (\w+)", line).groups()
         assert sha256(tmp_path / name) == told
+
+
+def test_the_disk_for_vmware_does_not_depend_on_its_random_id(tmp_path):
+    """One ID in 16 has fewer than eight digits."""
+    image, disk = tmp_path / "witness.img", tmp_path / "witness.vmdk"
+    image.write_bytes(b"data".ljust(MIB, b"\0"))
+    sums = set()
+    for _ in range(100):
+        ova.write_disk(image, disk)
+        sums.add(sha256(disk))
+    assert len(sums) == 1
 
 
 @pytest.mark.timeout(3600)
