@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 from contract import built, cards
 from contract.releases import HERE, RELEASES, surface
-from release import AARCH64_BYTES_MAX, BYTES_MAX
+from release import BYTES_MAX
 from release.appliance.guest import BootedCluster, Wire, extract
 from framework.network import Network
 from framework.paths import pg_witness
@@ -38,7 +38,7 @@ def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedClus
 
 
 @pytest.mark.timeout(3600)
-def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web, request):
+def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
     """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
     program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(BYTES_MAX, b"\0")
     witness = wired.witness
@@ -51,8 +51,7 @@ def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web,
     with writing(wired):
         witness.await_line("version 91.0.0 is kept")
     witness.kill()
-    has_small_partition = request.node.callspec.params["wired"] == "d48b66f"
-    web("92.0.0", program[:AARCH64_BYTES_MAX] if has_small_partition else program)
+    web("92.0.0", program)
     witness.start(HURRY)
     witness.await_line("Version 92.0.0 waits")
     wired.settle()
