@@ -66,6 +66,11 @@ const TRUSTED_COMMENT: &str = "trusted comment: ";
 /// What must stay free on the data partition.
 const FREE_BYTES_MIN: u64 = 4 << 20;
 
+/// How much of [`FREE_BYTES_MIN`] a binary may occupy until it replaces the installed one. Without
+/// this, a Raspberry Pi card of 0.2.0 has no room for two binaries of 6 MB. The Raft logs reserve
+/// their own space.
+const BORROWED_BYTES_MAX: u64 = 3 << 20;
+
 /// Lines of a signature.
 const SIGNATURE_LINES: usize = 4;
 
@@ -272,12 +277,12 @@ impl Inbox {
             File::create(&arriving)?;
             let disk = rustix::fs::statvfs(&self.0)?;
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
-            if let Some(why) = lack_of_room(total, bytes(disk.f_bavail), bytes(disk.f_blocks)) {
+            let free = bytes(disk.f_bavail).saturating_add(self.freed_by(part));
+            if let Some(why) = lack_of_room(total, free, bytes(disk.f_blocks)) {
                 return Err(io::Error::other(why));
             }
         }
         let after = offset.saturating_add(u64::try_from(part.len()).unwrap_or(u64::MAX));
-        let length = |file: &Path| fs::metadata(file).map_or(0, |found| found.len());
         let before = length(&arriving);
         // Sent once more, because the answer was lost.
         if offset > 0 && (before == after || (after == total && length(&self.complete()) == after))
@@ -300,6 +305,22 @@ impl Inbox {
         }
         Ok(after)
     }
+
+    /// Returns the space that counts as free because the upload will replace the installed binary.
+    /// An OS image or a configuration does not replace it.
+    fn freed_by(&self, first_part: &[u8]) -> u64 {
+        let release = SignedBinary::split(first_part).and_then(|signed| signed.release());
+        if release.is_some_and(|release| !release.is_system) {
+            length(&self.0.join("kept")).min(BORROWED_BYTES_MAX)
+        } else {
+            0
+        }
+    }
+}
+
+/// Returns the length of a file, or 0 if it is missing.
+fn length(file: &Path) -> u64 {
+    fs::metadata(file).map_or(0, |found| found.len())
 }
 
 /// Why a partition of this size, with so many bytes free, does not take a program of `total` bytes.
@@ -409,6 +430,22 @@ mod tests {
         assert_eq!(why(3, 7), None);
         assert!(why(3, 6).unwrap().contains("factory_reset"));
         assert!(why(22, 17).unwrap().contains("write the new image"));
+    }
+
+    #[test]
+    fn only_a_binary_counts_the_space_of_the_one_that_it_replaces() {
+        let directory = tempfile::tempdir().unwrap();
+        let inbox = Inbox::new(directory.path());
+        assert_eq!(inbox.freed_by(SIGNATURE.as_bytes()), 0);
+        let installed = File::create(directory.path().join("kept")).unwrap();
+        installed.set_len(1000).unwrap();
+        assert_eq!(inbox.freed_by(SIGNATURE.as_bytes()), 1000);
+        installed.set_len(6_000_000).unwrap();
+        let always_free = FREE_BYTES_MIN - inbox.freed_by(SIGNATURE.as_bytes());
+        assert_eq!(always_free, 1 << 20);
+        let os_image = SIGNATURE.replace("pg-witness", "pg-witness-system");
+        assert_eq!(inbox.freed_by(os_image.as_bytes()), 0);
+        assert_eq!(inbox.freed_by(b"a configuration"), 0);
     }
 
     #[test]

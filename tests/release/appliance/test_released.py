@@ -1,5 +1,6 @@
 """Today's system and program on the card of each released commit (`tests/contract`)."""
 
+import json
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -37,9 +38,8 @@ def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedClus
         yield cluster
 
 
-@pytest.mark.timeout(3600)
-def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
-    """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
+def install_largest_binary_and_offer_another(wired, key, web):
+    """Leaves the appliance powered off."""
     program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(BYTES_MAX, b"\0")
     witness = wired.witness
     witness.configure(appliance=wired_board(key))
@@ -52,8 +52,36 @@ def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web)
         witness.await_line("version 91.0.0 is kept")
     witness.kill()
     web("92.0.0", program)
+
+
+@pytest.mark.timeout(3600)
+def test_a_released_card_installs_a_program_of_the_largest_size(wired, key, web):
+    """The Raspberry Pi's card has the smallest data partition, which must also hold the next program."""
+    install_largest_binary_and_offer_another(wired, key, web)
+    wired.witness.start(HURRY)
+    wired.witness.await_line("Version 92.0.0 waits")
+    wired.settle()
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("wired", ["d48b66f"], indirect=True)
+def test_the_smallest_card_replaces_the_largest_binary_beside_two_raft_logs(wired, key, web):
+    install_largest_binary_and_offer_another(wired, key, web)
+    witness = wired.witness
+    (first,) = json.loads(extract(witness.image, cards.SETTINGS))["clusters"]
+    second = {"name": "second", "self_addr": f"{Wire.guest}:2300", "partner_addrs": [f"{Wire.host}:2301", f"{Wire.host}:2302"]}
+    witness.configure(appliance=wired_board(key), clusters=[first, second])
     witness.start(HURRY)
     witness.await_line("Version 92.0.0 waits")
+    witness.kill()
+
+    # The second cluster has no quorum, which postpones the update. Its Raft log stays on the card.
+    witness.configure(appliance=wired_board(key))
+    witness.start(HURRY)
+    wired.settle()
+    with writing(wired):
+        # The released binary ignores HURRY, so it waits for five quiet minutes.
+        witness.await_line("version 92.0.0 is kept", 900)
     wired.settle()
 
 
