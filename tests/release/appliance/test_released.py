@@ -1,6 +1,7 @@
 """Today's system and program on the card of each released commit (`tests/contract`)."""
 
 import json
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,6 +12,7 @@ from release import BYTES_MAX
 from release.appliance.guest import BootedCluster, Wire, extract
 from framework.network import Network
 from framework.paths import pg_witness
+from release.appliance.test_cards import on_data, replay_journal
 from release.appliance.updates import HURRY, made, push, wired_board, writing
 
 from kit import build
@@ -36,6 +38,12 @@ def wired(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[BootedClus
     image = built.card(request.param)
     with Network("released") as network, BootedCluster(tmp_path, network, "virt", image, "secret", Wire) as cluster:
         yield cluster
+
+
+def free_mib(image):
+    """The free space of the data partition, whose blocks have 1 KiB. The total in its superblock is outdated after a power cut."""
+    replay_journal(image)
+    return sum(map(int, re.findall(r"(\d+) free blocks?,", on_data(image, "debugfs", "-R", "stats")))) / 1024
 
 
 def install_largest_binary_and_offer_another(wired, key, web):
@@ -74,6 +82,8 @@ def test_the_smallest_card_replaces_the_largest_binary_beside_two_raft_logs(wire
     witness.start(HURRY)
     witness.await_line("Version 92.0.0 waits")
     witness.kill()
+    assert 1 <= free_mib(witness.image) < 2
+    assert "log-b" in on_data(witness.image, "debugfs", "-R", "ls second")
 
     # The second cluster has no quorum, which postpones the update. Its Raft log stays on the card.
     witness.configure(appliance=wired_board(key))
@@ -83,6 +93,8 @@ def test_the_smallest_card_replaces_the_largest_binary_beside_two_raft_logs(wire
         # The released binary ignores HURRY, so it waits for five quiet minutes.
         witness.await_line("version 92.0.0 is kept", 900)
     wired.settle()
+    witness.kill()
+    assert free_mib(witness.image) >= 4
 
 
 def test_a_released_card_receives_a_push_and_says_what_remote_administration_needs(wired, key, request, tmp_path):
