@@ -1,5 +1,6 @@
 """The scripts that a newcomer runs first install nothing before they have checked their arguments and rights."""
 
+import re
 import shutil
 import subprocess
 import tempfile
@@ -49,3 +50,10 @@ def test_an_unknown_argument_is_refused(bare, script):
 def test_without_root_the_first_line_says_so(bare, script):
     done = bare(script, user=NOBODY)
     assert done.returncode == 1 and "run this as root" in done.stderr.splitlines()[0]
+
+
+@pytest.mark.parametrize(("stage", "versions"), [("", "10 18"), ("--quick", ""), ("--images", "14 16 18"), ("pg-upgrade", "18")])
+def test_each_stage_fetches_the_postgresql_versions_of_its_tests(stage, versions):
+    (choice,) = [it for it in re.findall(r"(?ms)^case .*?^esac", (ROOT / "tests/setup").read_text()) if "fetch_postgres" in it]
+    script = f'fetch_postgres() {{ echo "$@"; }}\n{choice}'
+    assert subprocess.check_output(["bash", "-c", script, "setup", *stage.split()], text=True).strip() == versions
