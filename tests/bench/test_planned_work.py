@@ -125,4 +125,6 @@ def test_planned_work(d: Deployment, name: str, record_property) -> None:
         assert not any(errors for _, errors in runs), runs
     if name == "switchover":
         # HikariCP waits longer after each failed login.
-        assert all(median(seconds[client]) <= median(seconds["libpq"]) + 0.3 for client in PROXIED if client != "jdbc"), seconds
+        # PgBouncer reconnects every 0.33 s, and can lose one attempt to the old primary.
+        allowed_s = {client: 0.63 if client == "pgbouncer" else 0.3 for client in PROXIED}
+        assert all(median(seconds[client]) <= median(seconds["libpq"]) + allowed_s[client] for client in PROXIED if client != "jdbc"), seconds
