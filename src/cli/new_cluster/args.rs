@@ -102,6 +102,24 @@ impl NewCluster {
         self.existing.is_some() && host == first
     }
 
+    pub(super) fn data_dir(&self) -> String {
+        match &self.existing {
+            Some(server) => server.data_dir.clone(),
+            None => format!("{}/patroni/{}", self.os.postgres_home(), self.name),
+        }
+    }
+
+    /// Returns the directories of the data, the configuration, the WAL and the tablespaces.
+    pub(super) fn database_directories(&self) -> Vec<String> {
+        let mut directories = vec![self.data_dir()];
+        if let Some(server) = &self.existing {
+            directories.push(server.config_dir.clone());
+            directories.push(format!("{}/pg_wal", server.data_dir));
+            directories.extend(server.wal_dir.iter().chain(&server.tablespaces).cloned());
+        }
+        directories
+    }
+
     pub(super) fn postgresql_port(&self) -> u16 {
         self.existing.as_ref().map_or(POSTGRESQL_PORT, |it| it.port)
     }

@@ -72,14 +72,8 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
 
 fn directories(cluster: &NewCluster) -> String {
     let Some(server) = &cluster.existing else {
-        let (home, bin_dir) = (
-            cluster.os.postgres_home(),
-            cluster.os.bin_dir(cluster.postgresql),
-        );
-        return format!(
-            "  data_dir: {home}/patroni/{}\n  bin_dir: {bin_dir}",
-            cluster.name
-        );
+        let bin_dir = cluster.os.bin_dir(cluster.postgresql);
+        return format!("  data_dir: {}\n  bin_dir: {bin_dir}", cluster.data_dir());
     };
     let [data, config, bin] =
         [&server.data_dir, &server.config_dir, &server.bin_dir].map(|it| yaml_text(it));

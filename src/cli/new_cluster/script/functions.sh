@@ -147,6 +147,13 @@ wrap_base_backup() {
     grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
 }
 
+# start_after_mounts DIRECTORY...: without its volume, a directory can show an old copy of the database. systemd
+# does not resolve symbolic links.
+start_after_mounts() {
+    write /etc/systemd/system/patroni.service.d/mounts.conf '[Unit]' \
+        "$({ realpath -ms "$@"; realpath -m "$@"; } | sort -u | sed 's/[\\"]/\\&/g; s/%/%%/g; s/.*/RequiresMountsFor="&"/')"
+}
+
 patroni_pid() { systemctl show -p MainPID --value patroni; }
 
 # A stopped Patroni's key remains until it expires, so the process must also have opened its port and outlasted a cycle.

@@ -33,6 +33,9 @@ pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     } else {
         commands.extend(pinned_patroni(cluster.os.packages));
     }
+    let directories = cluster.database_directories();
+    let directories = Vec::from_iter(directories.iter().map(|it| shell_word(it)));
+    commands.push(format!("start_after_mounts {}", directories.join(" ")));
     commands.push("systemctl daemon-reload".into());
     commands
 }

@@ -115,3 +115,23 @@ fn interrupted_unpacking_leaves_no_file_and_is_repeated() {
     );
     assert_eq!(run_script(ORDERS, "no line", &prelude), "1\nwhole\n");
 }
+
+#[test]
+fn patroni_requires_the_mounts_of_a_directory_and_of_its_target() {
+    let here = tempfile::tempdir().unwrap();
+    let link = here.path().join("link");
+    std::os::unix::fs::symlink("/srv/a \"b\" 5%", &link).unwrap();
+    let link = link.display();
+    let prelude = format!("write() {{ printf '%s\\n' \"$3\"; }}; start_after_mounts '{link}'");
+    let lines = run_script(ORDERS, "start_after_mounts", &prelude);
+    for path in [
+        &link.to_string(),
+        r#"/srv/a \"b\" 5%%"#,
+        "/var/lib/postgresql/patroni/orders",
+    ] {
+        assert!(
+            lines.contains(&format!("RequiresMountsFor=\"{path}\"\n")),
+            "{lines}"
+        );
+    }
+}
