@@ -110,6 +110,12 @@ impl<'a> Object<'a> {
         elements(self.value(name).unwrap_or_default()).filter_map(Object::parse)
     }
 
+    /// Returns the strings of the list in a field that contain `word`.
+    pub fn strings_with(&self, name: &str, word: &str) -> impl Iterator<Item = String> {
+        let all = elements(self.value(name).unwrap_or_default());
+        all.filter(move |it| it.contains(word)).filter_map(string)
+    }
+
     /// The names of its fields, at most `max` of them.
     pub fn names(&self, max: usize) -> Vec<String> {
         let names = self.fields.iter().filter_map(|(key, _)| text(key));

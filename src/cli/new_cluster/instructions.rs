@@ -3,7 +3,7 @@
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::{REST_API_PORT, STATUS_PORT};
-use super::text::block;
+use super::text::{block, only_if};
 use super::{appliance_steps, existing, script};
 use crate::config::Commands;
 
@@ -31,6 +31,15 @@ instead of 23 s. See pg-witness help fast-failover.
 const STALL_FAILOVER_GAIN: &str = "
 Stall failover is off. With --stall-failover, a hung disk of the primary stops writes for about 13 s
 instead of until its repair. See pg-witness help stall-failover.
+";
+
+pub(super) const UPDATES: &str = "
+A server's script excludes PostgreSQL from automatic updates, which would break the running server.
+Installing its security updates is then your task. See pg-witness help minor-upgrades.
+";
+
+const NO_CLIENTS: &str = "
+No application is admitted, because --clients is absent. To admit one later, see pg-witness help everyday-changes.
 ";
 
 const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which interrupts all sessions. Until then, a
@@ -72,6 +81,11 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     } else {
         STALL_FAILOVER_GAIN
     };
+    text += UPDATES;
+    text += only_if(
+        cluster.clients.is_empty() && cluster.existing.is_none(),
+        NO_CLIENTS,
+    );
     text += &connections(cluster);
     if cluster.tls {
         let heading = "Each host's subdirectory needs ca.crt, server.crt and server.key. Put your own there,\n\

@@ -66,6 +66,7 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         write_check: role_password(),
         raft: password::generate(),
         superuser: role_password(),
+        rewind: role_password(),
         replication: role_password(),
         rest_api: password::generate(),
         etcd3: password::generate(),

@@ -3,9 +3,10 @@
 use super::args::{NewCluster, NewHost};
 use super::existing::{self, ExistingServer, yaml_text};
 use super::ports::REST_API_PORT;
-use super::secrets::{ClusterSecrets, PROBE_ROLE, RolePassword, WRITE_CHECK_ROLE};
+use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::config::Etcd3Section;
+use crate::patroni::settings::IDENT_MAP;
 
 /// The user name for Patroni's REST API.
 const USER: &str = "patroni";
@@ -85,20 +86,23 @@ fn logins(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         let (password, tls) = (&*password.plain, only_if(cluster.tls, CLIENT_TLS));
         format!("\n    {purpose}:\n      username: {role}\n      password: \"{password}\"{tls}")
     };
-    match &cluster.existing {
-        None => {
-            login("superuser", "postgres", &secrets.superuser)
-                + &login("replication", "replicator", &secrets.replication)
-        }
-        Some(_) => {
-            "\n    superuser:\n      username: postgres".to_owned()
-                + &login(
-                    "replication",
-                    existing::REPLICATION_ROLE,
-                    &secrets.replication,
-                )
-                + &login("rewind", existing::REWIND_ROLE, &secrets.superuser)
-        }
+    let superuser = match cluster.existing {
+        None => login("superuser", "postgres", &secrets.superuser),
+        Some(_) => "\n    superuser:\n      username: postgres".into(),
+    };
+    superuser
+        + &login(
+            "replication",
+            replication_role(cluster),
+            &secrets.replication,
+        )
+        + &login("rewind", REWIND_ROLE, &secrets.rewind)
+}
+
+fn replication_role(cluster: &NewCluster) -> &'static str {
+    match cluster.existing {
+        None => "replicator",
+        Some(_) => existing::REPLICATION_ROLE,
     }
 }
 
@@ -107,11 +111,13 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
     let initdb = format!(
         include_str!("initdb.yml.in"),
         bin_dir = cluster.os.bin_dir(cluster.postgresql),
+        rewind_role = REWIND_ROLE,
         check_role = WRITE_CHECK_ROLE,
         check_verifier = secrets.write_check.verifier,
     );
     let size = |mb: Option<i64>, default: &str| mb.map_or(default.into(), |it| format!("{it}MB"));
-    let records = pg_hba(cluster).into_iter();
+    let list =
+        |lines: Vec<String>| String::from_iter(lines.iter().map(|it| format!("\n        {it}")));
     format!(
         include_str!("bootstrap.yml.in"),
         initdb = only_if(existing.is_none(), &initdb),
@@ -123,8 +129,20 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         carried_over = existing
             .map(ExistingServer::parameters_yaml)
             .unwrap_or_default(),
-        pg_hba = String::from_iter(records.map(|it| format!("\n        {it}"))),
+        pg_ident = list(pg_ident(cluster)),
+        pg_hba = list(pg_hba(cluster)),
     )
+}
+
+/// Returns the lines of the list `pg_ident`, which include the maps of an existing server.
+fn pg_ident(cluster: &NewCluster) -> Vec<String> {
+    let mut lines = vec![format!(
+        "- {IDENT_MAP} postgres {}",
+        replication_role(cluster)
+    )];
+    let kept = cluster.existing.iter().flat_map(|it| &it.pg_ident);
+    lines.extend(kept.map(|it| format!("- {}", yaml_text(it))));
+    lines
 }
 
 /// Returns the lines of the list `pg_hba`. A record with a host name makes every login that reaches
@@ -145,25 +163,26 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
     let clients = cluster.clients.iter();
     let clients =
         clients.map(|it| record("all", "all", &format!("{}/{}", it.address(), it.bits())));
+    let replication = replication_role(cluster);
+    let local_replication = format!("- local replication {replication} peer map={IDENT_MAP}");
     let mut lines = Vec::new();
     match &cluster.existing {
         None => {
             lines.push("- local all all peer".into());
-            lines.push("- local replication replicator scram-sha-256".into());
+            lines.push(local_replication);
             lines.push("- local replication all peer".into());
             lines.extend(clients);
             lines.push("# The two servers.".into());
             lines.extend(from_servers("all", "all"));
-            lines.extend(from_servers("replication", "replicator"));
+            lines.extend(from_servers("replication", replication));
         }
         Some(server) => {
-            let (replication, rewind) = (existing::REPLICATION_ROLE, existing::REWIND_ROLE);
             lines.push("# These match only the new roles.".into());
-            lines.push(format!("- local replication {replication} scram-sha-256"));
+            lines.push(local_replication);
             lines.extend(from_servers("replication", replication));
             lines.extend(from_servers(
                 "postgres",
-                &format!("{rewind},{WRITE_CHECK_ROLE}"),
+                &format!("{REWIND_ROLE},{WRITE_CHECK_ROLE}"),
             ));
             lines.push("# The server's own records.".into());
             lines.extend(

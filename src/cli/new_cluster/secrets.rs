@@ -8,13 +8,17 @@ pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
 /// The role with which the servers run the sync check and the write check.
 pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
 
+/// The role of `pg_rewind`, which would otherwise need the superuser's password.
+pub(super) const REWIND_ROLE: &str = "patroni_rewind";
+
 /// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
 /// `status_token`.
 #[derive(Default)]
 pub(super) struct ClusterSecrets {
     pub(super) raft: Zeroizing<String>,
-    /// The password of `postgres`. An existing server keeps that, and gets a role for `pg_rewind`.
+    /// The password of `postgres`, which the cluster itself does not need. An existing server keeps its own.
     pub(super) superuser: RolePassword,
+    pub(super) rewind: RolePassword,
     pub(super) replication: RolePassword,
     pub(super) rest_api: Zeroizing<String>,
     pub(super) etcd3: Zeroizing<String>,

@@ -223,13 +223,13 @@ fn each_service_has_its_own_password_and_the_witness_has_none_of_them() {
     };
     let all = passwords("pg1");
     assert_eq!(all, passwords("pg2"));
-    assert_eq!(BTreeSet::from_iter(&all).len(), 4);
+    assert_eq!(BTreeSet::from_iter(&all).len(), 5);
     let [of_server, of_witness] =
         ["pg1", "witness"].map(|host| read(&format!("{host}/pg-witness.json")));
     let found_in = |text: &str| Vec::from_iter(all.iter().map(|it| text.contains(it)));
     // The etcd3 password comes first.
-    assert_eq!(found_in(&of_server), [true, false, false, false]);
-    assert_eq!(found_in(&of_witness), [false; 4]);
+    assert_eq!(found_in(&of_server), [true, false, false, false, false]);
+    assert_eq!(found_in(&of_witness), [false; 5]);
 }
 
 #[test]
@@ -244,6 +244,13 @@ fn clients_precede_every_record_that_needs_a_reverse_lookup() {
         " d.example ",
     ];
     assert!(order.map(|it| text.find(it).unwrap()).is_sorted(), "{text}");
+}
+
+#[test]
+fn output_says_if_no_application_is_admitted() {
+    let words = "No application is admitted";
+    assert!(generated("").contains(words));
+    assert!(!generated("--clients 10.0.4.0/24").contains(words));
 }
 
 #[test]

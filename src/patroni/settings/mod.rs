@@ -1,12 +1,14 @@
 //! Settings that affect a failover, from Patroni's dynamic configuration or from a server.
 
 mod fast_failover;
+mod local_login;
 mod postgresql;
 mod recovery;
 mod timers;
 pub(crate) mod values;
 
 pub use self::fast_failover::{FastFailoverSetting, StallTimeout};
+pub use self::local_login::{IDENT_MAP, LocalLogin};
 pub(super) use self::postgresql::PRIMARY_PARAMETERS;
 pub use self::postgresql::{PostgresSettings, SynchronousCommit};
 pub use self::recovery::RecoverySettings;

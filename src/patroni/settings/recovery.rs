@@ -1,5 +1,6 @@
 //! The settings of Patroni's dynamic configuration that decide how a failed server returns.
 
+use super::LocalLogin;
 use super::values::truth;
 use crate::util::json::Object;
 
@@ -18,13 +19,20 @@ pub struct RecoverySettings {
     pub has_before_stop: bool,
     /// `true` if `slots` lists a logical slot, which Patroni copies to the standbys.
     pub has_logical_slots: bool,
+    /// The way in which Patroni opens a replication connection to its own server.
+    pub local_login: LocalLogin,
+    /// `true` if `archive_command` runs pgBackRest without a time limit.
+    pub has_unbounded_archiver: bool,
 }
 
 impl RecoverySettings {
     pub(in crate::patroni) fn read(config: &Object<'_>) -> Self {
         let postgresql = config.object("postgresql").unwrap_or_default();
         let has = |key| truth(config, &[key]).is_some();
+        let archiver = postgresql.get::<String>(&["parameters", "archive_command"]);
         Self {
+            local_login: LocalLogin::read(&postgresql),
+            has_unbounded_archiver: archiver.is_some_and(|it| it.starts_with("pgbackrest ")),
             uses_slots: truth(&postgresql, &["use_slots"]).unwrap_or(true),
             uses_rewind: truth(&postgresql, &["use_pg_rewind"]).unwrap_or(false),
             has_before_stop: truth(&postgresql, &["before_stop"]).is_some(),

@@ -16,6 +16,8 @@ pub(in crate::cli::new_cluster) struct Facts {
     rows: Vec<[String; 4]>,
     /// The text of `pg_hba.conf`.
     pub(in crate::cli::new_cluster) pg_hba: String,
+    /// The text of `pg_ident.conf`.
+    pub(super) pg_ident: String,
     /// The text of the postmaster's `/proc/PID/cgroup`.
     pub(in crate::cli::new_cluster) cgroup: String,
     /// PostgreSQL's complaint about its configuration files, which may have changed since it read them.

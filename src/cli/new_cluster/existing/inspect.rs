@@ -35,6 +35,10 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
         .args(references::used(&facts));
     facts.add(&run(&mut access)?);
     facts.pg_hba = read(facts.setting("hba_file"))?;
+    // PostgreSQL also runs without this file.
+    if Path::new(facts.setting("ident_file")).exists() {
+        facts.pg_ident = read(facts.setting("ident_file"))?;
+    }
     let lock_file = read(&format!(
         "{}/postmaster.pid",
         facts.setting("data_directory")
@@ -98,13 +102,15 @@ fn parse_configuration(facts: &Facts) -> Result<String, String> {
     run(postgres.arg(format!("--config-file={}", facts.setting("config_file"))))
 }
 
-/// Patroni rewrites `pg_hba.conf` and renames a file beside it. `pg_rewind` rewrites the data directory.
+/// Patroni rewrites `pg_hba.conf` and `pg_ident.conf`, and renames a file in their directory. `pg_rewind`
+/// rewrites the data directory.
 fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
     let hba_file = Path::new(facts.setting("hba_file"));
     let mut unowned = Command::new("find");
     unowned
         .arg("-H")
         .arg(hba_file)
+        .args(Some(Path::new(facts.setting("ident_file"))).filter(|it| it.exists()))
         .arg(facts.setting("data_directory"));
     unowned.args("-ignore_readdir_race ! -type l ! -user postgres -printf %p -quit".split(' '));
     let mut unwritable = as_postgres("find");

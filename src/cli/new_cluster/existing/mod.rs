@@ -7,7 +7,7 @@ use std::path::Path;
 
 use self::facts::Facts;
 use super::address::HostAddress;
-use super::secrets::{ClusterSecrets, WRITE_CHECK_ROLE};
+use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::util::text::{escaped, is_harmful};
 
@@ -17,9 +17,8 @@ mod obstacles;
 pub(super) mod references;
 pub(super) mod report;
 
-/// The new roles do not have the usual names, which the server may already use.
+/// The role does not have the usual name, which the server may already use.
 pub(super) const REPLICATION_ROLE: &str = "patroni_replication";
-pub(super) const REWIND_ROLE: &str = "patroni_rewind";
 
 /// The file in the second server's directory with [`ExistingServer::outside_configuration`].
 pub(super) const CONFIGURATION_ARCHIVE: &str = "configuration.tar";
@@ -53,6 +52,8 @@ pub(super) struct ExistingServer {
     pub(super) unit: Option<String>,
     /// The records of `pg_hba.conf`, each on one line.
     pub(super) pg_hba: Vec<String>,
+    /// The records of `pg_ident.conf`, each on one line.
+    pub(super) pg_ident: Vec<String>,
     /// The configuration files and directories outside the data directory.
     pub(super) outside_configuration: BTreeSet<String>,
     /// The further files and directories that the second server needs, each with the operator of `test`
@@ -120,6 +121,7 @@ impl ExistingServer {
             bin_dir: facts.setting("bindir").into(),
             unit: facts.unit().map(Into::into),
             pg_hba: references::records(&facts.pg_hba),
+            pg_ident: references::records(&facts.pg_ident),
             outside_configuration: outside,
             required_paths,
             cluster_files: BTreeSet::new(),
@@ -243,7 +245,7 @@ impl ExistingServer {
         let mut text = String::from("-- Written by pg-witness new-cluster.\n");
         for (role, options, password) in [
             (REPLICATION_ROLE, "LOGIN REPLICATION", &secrets.replication),
-            (REWIND_ROLE, "LOGIN", &secrets.superuser),
+            (REWIND_ROLE, "LOGIN", &secrets.rewind),
             (WRITE_CHECK_ROLE, "LOGIN", &secrets.write_check),
         ] {
             text += &format!(

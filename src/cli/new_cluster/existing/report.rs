@@ -49,7 +49,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         },
         format!("The roles {REPLICATION_ROLE}, {REWIND_ROLE} and {WRITE_CHECK_ROLE} are created."),
         format!(
-            "postgresql.conf becomes postgresql.base.conf. The {} records of pg_hba.conf move into Patroni's configuration.",
+            "postgresql.conf becomes postgresql.base.conf. The {} records of pg_hba.conf, and the maps of pg_ident.conf, move into Patroni's configuration.",
             server.pg_hba.len()
         ),
     ];
@@ -105,7 +105,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
 
 fn omissions(server: &ExistingServer) -> Vec<String> {
     let mut lines = vec![
-        "Extensions, libraries, locales, and the files, directories and programs that settings name. Its script reports those that it lacks.".into(),
+        "Extensions, libraries, custom locales, and the files, directories and programs that settings name. Its script reports those that it lacks.".into(),
         "Scheduled jobs, backup tools, mounts, system accounts, and the rows of unlogged tables.".into(),
         format!("Firewall rules. Admit your applications and proxies to ports {} and {REST_API_PORT} of both servers; with firewalld, --clients does that.", server.port),
         "Changes to the configuration files from now on, and slots that are created later.".into(),

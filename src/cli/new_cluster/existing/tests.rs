@@ -45,6 +45,7 @@ fn inspected(changes: &str) -> Result<ExistingServer, String> {
         facts.add(&String::from_iter(values.map(|it| format!("{it}\0"))));
     }
     facts.pg_hba = "\u{feff}# TYPE\r\n\r\nhost\tall \"a: b\" 10.0.4.0/24 md5 # ours\r\n".into();
+    facts.pg_ident = "# MAP\r\nsso\t/^(.*)@a\\.b$ \\1\r\n".into();
     facts.cgroup = "0::/system.slice/system-postgresql.slice/postgresql@15-main.service\n".into();
     for path in references::used(&facts) {
         facts.add(&format!("access\0{path}\0-r\0\0"));
@@ -77,6 +78,8 @@ fn first_server_keeps_what_patroni_would_override_or_drop() {
         "\"cdc\": {type: logical, database: \"app\", plugin: \"pgoutput\"}",
         "\"barman\": {type: physical}",
         r#"- "host all \"a: b\" 10.0.4.0/24 md5 # ours""#,
+        "- patroni_local postgres patroni_replication",
+        r#"- "sso /^(.*)@a\\.b$ \\1""#,
     ] {
         assert!(text.contains(&format!(" {part}\n")), "{part}: {text}");
     }

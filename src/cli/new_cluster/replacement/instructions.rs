@@ -1,7 +1,7 @@
 //! The output of `replace-host`. Pure. Only shell commands are indented.
 
 use super::{Replacement, UPDATE_SCRIPT};
-use crate::cli::new_cluster::instructions::{create_certificate, installation};
+use crate::cli::new_cluster::instructions::{UPDATES, create_certificate, installation};
 use crate::cli::new_cluster::platform::Platform;
 use crate::cli::new_cluster::text::{block, only_if};
 use crate::config::Commands;
@@ -40,6 +40,7 @@ impl Replacement {
         } else {
             LOST_WITH_THE_WITNESS
         };
+        text += only_if(self.is_of_server(), UPDATES);
         if cluster.tls {
             let heading = format!(
                 "The new host needs server.crt and server.key. Put your own into {directory}/{name}, or create them\n\

@@ -11,7 +11,7 @@ use crate::util::text::shell_word;
 const QUORUM_WAIT_S: u32 = 60;
 
 /// Returns the commands that verify that the first server runs the database that was inspected, with
-/// the records of `pg_hba.conf` that Patroni is about to write, and that Patroni will recognize it.
+/// the authentication rules that Patroni is about to write, and that Patroni will recognize it.
 pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let Some(server) = cluster
         .existing

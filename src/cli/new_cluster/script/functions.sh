@@ -147,6 +147,21 @@ wrap_base_backup() {
     grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
 }
 
+apt_exclusion=/etc/apt/apt.conf.d/52patroni
+dnf_automatic=/etc/dnf/automatic.conf
+
+# A running server cannot load the libraries of a newer release, and no package restarts Patroni's server.
+# These settings affect only unattended-upgrades and dnf-automatic, also if they are installed later.
+exclude_from_automatic_updates() {
+    if command -v apt-get >/dev/null; then
+        write $apt_exclusion 'Unattended-Upgrade::Package-Blacklist { ".*postgresql-.*[0-9]"; };'
+    elif ! grep -qs '^excludepkgs.* postgresql\*' $dnf_automatic; then
+        grep -qs '^\[base]' $dnf_automatic || printf '\n[base]\n' >> $dnf_automatic
+        grep -q ^excludepkgs $dnf_automatic || sed -i '/^\[base]/a excludepkgs =' $dnf_automatic
+        sed -i 's/^excludepkgs *= */excludepkgs = postgresql* /' $dnf_automatic
+    fi
+}
+
 # start_after_mounts DIRECTORY...: without its volume, a directory can show an old copy of the database. systemd
 # does not resolve symbolic links.
 start_after_mounts() {

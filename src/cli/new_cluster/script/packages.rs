@@ -21,6 +21,7 @@ pub(super) fn for_witness() -> Vec<String> {
     ]
 }
 
+/// Each server gets all locales, because it must have those that the other one's databases and settings use.
 pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = match cluster.os.packages {
         PackageManager::Apt => with_apt(cluster, host),
@@ -79,7 +80,9 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         // With these C extensions from apt, pip needs no compiler on any architecture.
         "python3-venv python3-psycopg2 python3-psutil python3-yaml"
     };
-    commands.push(format!("{APT} --no-upgrade {patroni} python3-etcd"));
+    commands.push(format!(
+        "{APT} --no-upgrade {patroni} python3-etcd locales-all"
+    ));
     commands.push(format!("{APT} \"$package\""));
     commands
 }
@@ -105,7 +108,7 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         ]
     };
     let mut commands = Vec::from_iter(unless_present(cluster, host, &server));
-    commands.push("dnf install -y python3 tar diffutils \"$package\"".into());
+    commands.push("dnf install -y python3 tar diffutils glibc-all-langpacks \"$package\"".into());
     commands
 }
 

@@ -109,6 +109,7 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         "patroni"
     };
     commands.extend([
+        "exclude_from_automatic_updates".into(),
         "wrap_base_backup".into(),
         format!("add postgres patroni.yml {DEFAULT_PATRONI_FILE}"),
         // Unlike an environment variable, patronictl's default file also works under sudo and cron.
