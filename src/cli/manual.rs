@@ -45,6 +45,7 @@ const OPERATE: &[ManualPage] = pages![
     "failover",
     "monitoring",
     "notifications",
+    "everyday-changes",
     "maintenance",
     "read-replicas",
     "backups",

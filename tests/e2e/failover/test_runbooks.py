@@ -137,10 +137,10 @@ def test_runbook_password_in_a_file_without_quotes(s):
     old, new = login["password"], "f" * 48
     words = {"runuser": f"yes {new} | runuser", "ROLE": login["username"], "OLD_PASSWORD": old, "NEW_PASSWORD": new}
     with pytest.raises(CommandFailed):
-        Runbook(s, "maintenance.md", "Changing a password", words=words).run(through=1)
+        Runbook(s, "everyday-changes.md", "Changing a password", words=words).run(through=1)
     for node in s.nodes.values():
         node.config.write_text(node.config.read_text().replace(old, f'"{old}"'))
-    Runbook(s, "maintenance.md", "Changing a password", words=words).run(through=3)
+    Runbook(s, "everyday-changes.md", "Changing a password", words=words).run(through=3)
     for node in s.nodes.values():
         assert node.settings()["postgresql"]["authentication"]["replication"]["password"] == new
     s.await_unchanged(primary)

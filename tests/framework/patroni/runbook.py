@@ -225,7 +225,7 @@ def _systemctl(member: Node | WitnessMachine, arguments: list[str], transient: M
         verb = {"enable": "start", "disable": "stop"}[verb]
     # The tests' units have no ExecStop to bypass.
     verb = "stop" if verb == "kill" else verb
-    assert verb in ("start", "stop", "restart", "reload"), f"systemctl {verb} is not supported"
+    assert verb in ("start", "stop", "restart", "reload", "daemon-reload"), f"systemctl {verb} is not supported"
     programs = ({"pg-witness": member.store, "patroni": member.patroni} if isinstance(member, Node)
                 else {"pg-witness": member.program})
     for unit in units:

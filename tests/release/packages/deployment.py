@@ -166,6 +166,13 @@ class Deployment:
                 output += "".join(self._type(hosts[role], script, block.is_repeated) for role in block.hosts)
         return output
 
+    def change_password(self, old: str, new: str, role: str | None) -> None:
+        """Follows the manual for the password of `role`, or of a service."""
+        primary, standby = self.await_redundancy()
+        words = {"runuser": f"yes {new} | runuser", "ROLE": role or "", "OLD_PASSWORD": old, "NEW_PASSWORD": new, "10.0.1.1": primary.address,
+                 "replication=false": f"replication={'replicat' in (role or '')}"}
+        self.follow("Changing a password", {"PRIMARY": primary, "STANDBY": standby}, words, None if role else [1, 3, 4, 5], "everyday-changes.md")
+
     def _type(self, host: Machine, script: str, is_repeated: bool) -> str:
         if is_repeated:
             wait(self.members, lambda: host("sh", "-c", script, check=False).returncode == 0)

@@ -12,6 +12,7 @@ from pathlib import Path
 from contract import built
 from framework.network import Network
 from framework.paths import ROOT, pg_witness
+from framework.patroni import runbook
 from framework.process import await_that
 
 from release.packages.engine import Engine
@@ -90,6 +91,11 @@ def recipe(heading: str) -> list[list[str]]:
     return commands(page.split(f"\n## {heading}")[1].split("\n## ")[0])
 
 
+def admission() -> tuple[str, str]:
+    """Returns the manual's commands that create the application's role, and that admit its network."""
+    return recipe("Allowing connections")[0][0], "\n".join(runbook.blocks("everyday-changes.md", "Admitting a client")[0].lines)
+
+
 def query(client: Machine, url: str, statement: str) -> str:
     """Returns the result, which is empty after an error."""
     return client("env", f"PGPASSWORD={PASSWORD}", "psql", url, "-Atc", statement, check=False).stdout.strip()
@@ -97,7 +103,7 @@ def query(client: Machine, url: str, statement: str) -> str:
 
 def generate(case: Case, directory: Path) -> str:
     """Runs the README's command with the options of `case`, and returns its output."""
-    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*) --fast-failover --stall-failover$", (ROOT / "README.md").read_text())
+    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*) --clients \S+ --fast-failover --stall-failover$", (ROOT / "README.md").read_text())
     return subprocess.check_output([case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()], cwd=directory, text=True)
 
 
@@ -127,7 +133,7 @@ def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> 
 
 def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Path) -> None:
     """Admits `client` as the application's host, and installs HAProxy and PgBouncer there."""
-    (create, allow), timeouts = recipe("Allowing connections")[0], recipe("When an application host fails")[0]
+    (create, allow), timeouts = admission(), recipe("When an application host fails")[0]
     primary.type(f"yes {PASSWORD} | {create}")
     for line in timeouts:
         primary.type(line)

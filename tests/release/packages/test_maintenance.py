@@ -65,7 +65,7 @@ def test_reboots_in_the_unlucky_order_lose_nothing(d: Deployment) -> None:
     for host in (primary, d.witness, standby):
         # The archive has no newer version, so this runs the package's scripts.
         upgrade = "upgrade -y" if host is d.witness else "install --reinstall postgresql-15"
-        d.follow("Minor upgrades and reboots", {"HOST": host}, {"upgrade -y": upgrade})
+        d.follow("Minor upgrades and reboots", {"HOST": host}, {"upgrade -y": upgrade}, [1, 3] if host is d.witness else None)
     assert d.await_redundancy()[0] is primary
     assert all("The checkpoint took" in journal(server, began) for server in d.servers)
     assert max(d.gaps(began).values()) < 10
@@ -75,11 +75,10 @@ def test_each_password_changes_without_an_error(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
     began = clock.now()
     with pytest.raises(AssertionError, match="grep"):
-        d.follow("Changing a password", {"PRIMARY": primary, "STANDBY": standby}, {"ROLE": "replicator"})
+        d.change_password("not-in-the-files", "new", "replicator")
     for name, pattern in (ROLES | SERVICES).items():
         (old,), new = re.findall(pattern, primary.type("cat /etc/patroni/config.yml /etc/pg-witness/config")), secrets.token_hex(24)
-        d.follow("Changing a password", {"PRIMARY": primary, "STANDBY": standby},
-                 {"runuser": f"yes {new} | runuser", "ROLE": name, "OLD_PASSWORD": old, "NEW_PASSWORD": new}, None if name in ROLES else [1, 3, 4, 5])
+        d.change_password(old, new, name if name in ROLES else None)
         assert not any(old in server.type("cat /etc/patroni/config.yml /etc/pg-witness/config") for server in d.servers)
         if name in ROLES:
             login = f"psql -h {primary.address} -U {name} -d postgres -c ''"

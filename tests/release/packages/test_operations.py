@@ -18,7 +18,7 @@ from release.packages.conversion import (
     take_over,
 )
 from release.packages.deployment import VERSION_0_4
-from release.packages.new_cluster import PASSWORD, Case, NamedHost, recipe, set_up, wait
+from release.packages.new_cluster import PASSWORD, Case, NamedHost, admission, set_up, wait
 from release.packages.test_readme import commands
 
 pytestmark = pytest.mark.timeout(1800)
@@ -65,7 +65,7 @@ def deployment(request, engine, today, tmp_path_factory):
         for host in d.members:
             host.type(f"rm -rf orders {host.name}")
         primary, _ = d.await_redundancy()
-        create, allow = recipe("Allowing connections")[0]
+        create, allow = admission()
         primary.type(f"yes {PASSWORD} | {create} && {allow}")
         primary.sql("GRANT CREATE ON TABLESPACE fast TO app")
         assert primary.sql("CREATE TABLE kept AS SELECT 1")
@@ -215,12 +215,10 @@ def test_each_password_of_patroni_changes(d):
     hosts = roles(d)
     primary, standby = hosts["PRIMARY"], hosts["STANDBY"]
     logins = re.findall(r'username: (\w+)\s+password: "(\w+)"', primary.type("cat /etc/patroni/config.yml"))
-    assert len(logins) == 4
+    assert len(logins) == primary.type("cat /etc/patroni/config.yml").count("password:") >= 4
     with uninterrupted_writes(d, primary):
         for user, old in logins:
-            new, is_role = secrets.token_hex(24), user != "patroni"
-            d.follow("Changing a password", hosts, {"runuser": f"yes {new} | runuser", "ROLE": user, "OLD_PASSWORD": old, "NEW_PASSWORD": new},
-                     None if is_role else [1, 3, 4, 5])
+            d.change_password(old, secrets.token_hex(24), None if user == "patroni" else user)
     # The old primary needs the new passwords to rejoin.
     assert d.await_redundancy()[0] is primary
     primary.cut_power()

@@ -42,7 +42,7 @@ login() {{ psql -wh /run/postgresql -U $1 -d postgres -c 'SELECT 1'; }}
 """
 ARCHIVER = "install -m 755 /bin/cp /usr/local/bin/ship; install -d -o postgres /srv/archive"
 WAL_DISK = "install -d -o postgres /srv/disk"
-LOCALE = "localedef -i de_DE -f UTF-8 de_DE.UTF-8"
+LOCALE = "localedef -i de_DE -f UTF-8 de_XX.UTF-8"
 LOGS = "install -d -o postgres /srv/logs"
 
 #: For each major version, the Debian release, the options, and the variations that its server has together.
@@ -57,7 +57,7 @@ SERVERS = {
         Variation("archiver in the PATH", f"{ARCHIVER}; setting archive_mode on; setting archive_command 'nice ship %p /srv/archive/%f'",
                   "sql 'SELECT txid_current(), pg_switch_wal()'; ls /srv/archive | grep -E '^[0-9A-F]{24}$'",
                   "write to /srv/archive, run /usr/local/bin/ship", ARCHIVER),
-        Variation("locale", f"{LOCALE}; setting lc_monetary de_DE.UTF-8", "sql 'SELECT 1::money' | grep 1,00", "install the locale", LOCALE),
+        Variation("custom locale", f"{LOCALE}; setting lc_monetary de_XX.UTF-8", "sql 'SELECT 1::money' | grep 1,00", "install the locale", LOCALE),
         Variation("max_wal_size", "setting max_wal_size 2GB", "sql 'SHOW wal_keep_size' | grep 2GB", report="wal_keep_size becomes 2048MB"),
     ]),
     16: (13, "", [
