@@ -9,8 +9,9 @@ use crate::util::format::seconds;
 
 /// Returns a fault that keeps a standby from receiving WAL.
 pub fn not_streaming(name: &Name, cause: impl Into<String>) -> Diagnosis {
-    let advice =
-        format!("Check PostgreSQL's log on {name}: it must be able to stream from the primary");
+    let advice = format!(
+        "Check PostgreSQL's log on {name}: it must be able to stream from the primary. For a rejected login, see pg-witness help everyday-changes"
+    );
     Diagnosis::new(cause, advice)
 }
 

@@ -6,7 +6,7 @@ use pysyncobj::utility::keeps_its_term;
 use super::tuning;
 use crate::failover::checks::commits::local_setting;
 use crate::failover::{
-    Level, Note, Raft, Remedy, Scope, ScopeAssessment, Seen, Server, Topic, VerdictReason,
+    Level, Note, Raft, Remedy, Scope, ScopeAssessment, Seen, Server, Topic, Trigger, VerdictReason,
 };
 use crate::patroni::release::PatroniRelease;
 use crate::patroni::settings::SynchronousCommit;
@@ -15,7 +15,7 @@ use crate::probe::transport::Protection;
 use crate::probe::{Health, ProbeAnswer};
 use crate::util::format;
 use crate::util::limits::CLOCK_SKEW_MS_MAX;
-use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN};
+use crate::util::limits::{CLOCK_MIN, KV_BYTES_QUOTA, KV_BYTES_WARN, NOT_REPLICATED_TIME};
 
 const SET_OUR_CLOCK: &str =
     "Let this host reach an NTP server; on an appliance, name one in appliance.ntp";
@@ -66,6 +66,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
     }
     of_primary(scope, &mut notes);
     notes.extend(tuning::advice(raft, scope));
+    notes.extend(of_recent_failover(scope));
     notes.extend(of_strict_mode(assessed));
     notes.extend(of_synchronous_commit(scope));
     notes.extend(of_old_releases(scope));
@@ -101,6 +102,26 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
         notes.push(Note::new(Level::Warning, text));
     }
     notes
+}
+
+/// No check can see these differences, so this note is an operator's only lead to them.
+fn of_recent_failover(scope: &Scope) -> Option<Note> {
+    let last = scope.failovers.last()?;
+    let is_planned = matches!(last.trigger, Some(Trigger::Switchover | Trigger::Shutdown));
+    let is_recent = scope.primary_since_ms? <= format::ms(NOT_REPLICATED_TIME);
+    let old = scope
+        .previous_primary
+        .as_ref()
+        .filter(|_| is_recent && !is_planned)?;
+    let text = format!(
+        "A failover empties unlogged tables, and omits changes to the files of {old}, such as pg_hba.conf."
+    );
+    let remedy = Remedy::from("If an application fails now, see pg-witness help everyday-changes");
+    Some(
+        Note::new(Level::Advice, text)
+            .about(Topic::NotReplicated)
+            .with_remedy(remedy),
+    )
 }
 
 /// The size of the whole store: what is committed is applied, however much, but a

@@ -96,6 +96,14 @@ codes! {
         PrimaryStartTimeout = "primary-start-timeout",
         /// `before_stop` does not run `watch-shutdown`.
         NoShutdownWatch = "no-shutdown-watch",
+        /// A promotion needs the password of the replication role.
+        PromotionNeedsPassword = "promotion-needs-password",
+        /// `pg_hba` or `pg_ident` rejects the login that Patroni needs for a promotion.
+        PromotionLoginRejected = "promotion-login-rejected",
+        /// `archive_command` has no time limit.
+        UnboundedArchiver = "unbounded-archiver",
+        /// A recent failover has not carried over the changes that PostgreSQL does not replicate.
+        NotReplicated = "not-replicated",
         /// Patroni's `slots` lists a logical slot, whose consumer can diverge in a failover.
         LogicalSlots = "logical-slots",
     }

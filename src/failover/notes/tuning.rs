@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::failover::{Level, Note, Raft, Remedy, Scope, Topic};
 use crate::patroni::release::{PatroniRelease, has};
-use crate::patroni::settings::FastFailoverSetting;
+use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin};
 use crate::util::format;
 
 /// Up to this `wal_sender_timeout`, a network partition stops writes for no longer than a failover.
@@ -28,11 +28,14 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
         logical_slots,
         wal_keep_size,
         primary_start_timeout,
+        unbounded_archiver,
+        rejected_promotion_login,
     ];
     let is_known = !scope.config.is_unreadable;
     let rules = rules.into_iter().filter(move |_| is_known);
-    let with_etcd3 = shutdown_watch(scope).filter(|_| is_known && raft.serves_etcd3());
-    rules.filter_map(|rule| rule(scope)).chain(with_etcd3)
+    let with_etcd3 = [shutdown_watch, promotion_password].into_iter();
+    let with_etcd3 = with_etcd3.filter(move |_| is_known && raft.serves_etcd3());
+    rules.chain(with_etcd3).filter_map(|rule| rule(scope))
 }
 
 fn note(topic: Topic, text: impl Into<String>, remedy: Remedy) -> Note {
@@ -158,4 +161,47 @@ fn shutdown_watch(scope: &Scope) -> Option<Note> {
             Remedy::running(advice, scope.patronictl().watch_shutdown()),
         )
     })
+}
+
+fn unbounded_archiver(scope: &Scope) -> Option<Note> {
+    scope.config.recovery.has_unbounded_archiver.then(|| {
+        let text = "If the backup storage hangs, a restart of the primary stops writes until its \
+                    repair, because archive_command has no time limit.";
+        let remedy = Remedy::running("Run on a server", scope.patronictl().limit_archiver());
+        note(Topic::UnboundedArchiver, text, remedy)
+    })
+}
+
+/// The DCS shows only this one of the steps that a cluster of version 0.6.0 needs, so the manual has it last.
+fn promotion_password(scope: &Scope) -> Option<Note> {
+    let config = &scope.config;
+    (config.check_timeline && config.recovery.local_login == LocalLogin::Password).then(|| {
+        let text = "If the replication role's password changes or expires, no standby is promoted.";
+        let advice = "Admit Patroni's local login by peer authentication. Such a cluster usually \
+                      needs four more steps: exclude PostgreSQL from automatic updates, install all \
+                      locales, let Patroni wait for its volumes, and give pg_rewind its own role. \
+                      For the commands, see version 0.6.0 in pg-witness help catching-up";
+        note(Topic::PromotionNeedsPassword, text, advice.into())
+    })
+}
+
+/// This is no part of the verdict, because Patroni's own file can override both lists.
+fn rejected_promotion_login(scope: &Scope) -> Option<Note> {
+    let (list, entry) = match scope.config.recovery.local_login {
+        _ if !scope.config.check_timeline => return None,
+        LocalLogin::MapMissing => ("pg_ident", format!("{IDENT_MAP} postgres ROLE")),
+        LocalLogin::RecordMissing => (
+            "pg_hba",
+            format!("local replication ROLE peer map={IDENT_MAP}"),
+        ),
+        LocalLogin::Password | LocalLogin::Other => return None,
+    };
+    let text = format!(
+        "No standby can be promoted, because {list} rejects Patroni's local replication login."
+    );
+    let advice = format!(
+        "With patronictl edit-config, begin the list {list} with \"{entry}\". ROLE is replicator, or patroni_replication in a converted cluster"
+    );
+    let note = Note::new(Level::Alarm, text).about(Topic::PromotionLoginRejected);
+    Some(note.with_remedy(Remedy::from(advice)))
 }

@@ -198,6 +198,21 @@ impl Patronictl<'_> {
         self.edit_config(&[["-s", &shell_word(&setting)]], [helps, costs])
     }
 
+    /// Puts a time limit before pgBackRest in `archive_command`.
+    pub fn limit_archiver(self) -> RemedyAction {
+        let kind = ActionKind([
+            "patronictl edit-config",
+            "A shutdown of the primary must not wait for backup storage that hangs.",
+            "A segment that needs more than 60 s is never archived.",
+        ]);
+        let command = format!(
+            "{} | sed -E 's/(archive_command: .?)(pgbackrest )/\\1timeout -s KILL 60 \\2/' | {}",
+            self.command("show-config", ""),
+            self.command("edit-config", " --force --quiet --apply -")
+        );
+        kind.action(&[&self.name(), "archive_command"], command)
+    }
+
     /// Deletes the keys of a removed cluster. The command asks for confirmation.
     pub fn remove(self) -> RemedyAction {
         let kind = ActionKind([

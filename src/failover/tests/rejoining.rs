@@ -22,7 +22,11 @@ fn offer(change: Change, promoted: Option<u64>, is_reverted: bool) -> Option<Str
         scope.members[1].unreplicated_ms = Some(second * 1_000);
         evaluate(facts, &mut history, start + Duration::from_secs(second)).failover
     });
-    (verdict.remedy?.action?.name == "patronictl reinit").then_some(verdict.sentence)
+    let remedy = verdict.remedy?;
+    (remedy.action?.name == "patronictl reinit").then(|| {
+        assert!(remedy.advice.contains("A rejected login"));
+        verdict.sentence
+    })
 }
 
 const FAILS_TO_START: Change = |it| it.set("members/b", r#"{"state": "start failed"}"#);

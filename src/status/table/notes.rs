@@ -8,7 +8,7 @@ use crate::failover::NoteReason::{Cluster, Member};
 use crate::failover::{Concern, Level, Note, NoteReason, Remedy, Topic};
 
 /// Advice that a default setup gets permanently, and its summary.
-const SUMMARIES: [(NoteReason, &str); 11] = [
+const SUMMARIES: [(NoteReason, &str); 13] = [
     (Member(Concern::NoPassword), "set a Raft password"),
     (Cluster(Topic::OldPysyncobj), "upgrade PySyncObj"),
     (Cluster(Topic::NoFailsafeMode), "enable failsafe_mode"),
@@ -20,6 +20,8 @@ const SUMMARIES: [(NoteReason, &str); 11] = [
     (Cluster(Topic::WalKeepSize), TUNE),
     (Cluster(Topic::PrimaryStartTimeout), TUNE),
     (Cluster(Topic::NoShutdownWatch), TUNE),
+    (Cluster(Topic::PromotionNeedsPassword), TUNE),
+    (Cluster(Topic::UnboundedArchiver), TUNE),
 ];
 
 /// The shared summary that keeps the advice on one line. Its rows above must be adjacent.

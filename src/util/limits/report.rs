@@ -107,6 +107,9 @@ pub const STORE_BEHIND_TIME: Duration = Duration::from_secs(10);
 /// replica before the answer to "would a failover work?" is a plain no.
 pub const FAILED_OVER_TIME: Duration = Duration::from_secs(300);
 
+/// For this time after a failover, the status names the changes that are not replicated.
+pub const NOT_REPLICATED_TIME: Duration = Duration::from_secs(3600);
+
 /// How long it is shown that somebody sent an unreadable message while a member is
 /// not connected.
 pub const UNREADABLE_NEWS_TIME: Duration = Duration::from_secs(60);
