@@ -7,12 +7,13 @@ import shutil
 from contextlib import suppress
 
 import pytest
-from framework import paths
+from framework import clock, paths
 from framework.patroni import faults, judgement, layouts
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import EXAMPLE_ADDRESSES, CommandFailed, Runbook, blocks
 from framework.patroni.scenario import rotate, scenario
+from framework.patroni.trouble import paste
 from kit.common import TARGETS
 from kit.debian import Archive, unpack
 
@@ -186,3 +187,27 @@ def test_failover_with_unarchived_wal_needs_a_new_backup(s, release):
     await_that(lambda: "recovery ended before" in log.read_text() and not new.postgres.postmaster(), 60, log.read_text)
     restore_again(s, new, after_the_backup)
     assert marks(s, new) == ["gap", "backup"]
+
+
+@scenario(**LIGHT, formed=False)
+def test_restart_ends_although_the_storage_hangs(s):
+    primary = set_up(s, "this host")
+    bounded = s.query(primary, "SHOW archive_command")
+
+    def await_command(command):
+        await_that(lambda: s.query(primary, "SHOW archive_command") == command, 60, command, every_s=1)
+
+    # The status advises the limit to a cluster with the command of version 0.6.0.
+    unbounded = bounded[bounded.index("pgbackrest"):]
+    s.configure({"postgresql": {"parameters": {"archive_command": unbounded}}})
+    await_command(unbounded)
+    paste(s, "patronictl edit-config")
+    await_command(bounded)
+    # Opening a FIFO blocks, as every access to a hard NFS mount does.
+    primary.host.shell("mkfifo -m 666 /var/lib/hangs && mount --bind /var/lib/hangs /mnt/backup/pgbackrest/archive/*/archive.info")
+    s.query(primary, "SELECT pg_switch_wal()")
+    began = clock.now()
+    s.patronictl("restart", "stereo", primary.name, "--force", limit_s=200)
+    s.application.await_writes(3)
+    s.seen = {"restart_s": round(clock.now() - began)}
+    assert 50 < s.seen["restart_s"] < 130

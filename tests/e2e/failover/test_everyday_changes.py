@@ -1,0 +1,123 @@
+"""everyday-changes.md, and the steps that give a cluster of version 0.6.0 the present logins, executed from their own lines."""
+
+import pytest
+from contract import built
+from framework import paths
+from framework.patroni import layouts
+from framework.patroni.administration import (
+    PAGE,
+    README,
+    as_application,
+    await_redundancy,
+    await_status,
+    cut_power,
+    shell,
+    sql,
+)
+from framework.patroni.cluster import await_that
+from framework.patroni.options import LIGHT, Addon
+from framework.patroni.runbook import CommandFailed, Runbook
+from framework.patroni.scenario import scenario
+
+CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
+STARTED = "SELECT pg_postmaster_start_time()"
+MAPS = "SELECT string_agg(map_name, ' ' ORDER BY map_name) FROM pg_ident_file_mappings WHERE error IS NULL"
+
+
+def setting(s, name, value, hosts=None):
+    return Runbook(s, PAGE, "Changing a setting", hosts, {"shared_buffers": name, "256MB": value})
+
+
+@scenario(**README)
+def test_setting_restarts_the_standby_first(s):
+    primary, standby = s.primary(), s.standby()
+    started = sql(primary, STARTED)
+    setting(s, "work_mem", "9MB").run()
+    # A value with which PostgreSQL cannot start stops only the standby.
+    setting(s, "shared_preload_libraries", "missing").run(through=1)
+    restart = f"patronictl -c /etc/patroni/config.yml restart stereo {standby} --pending --force"
+    await_that(lambda: standby.host.shell(restart, check=False) and 'file "missing"' in standby.log.read_text(), 60, s.describe, every_s=1)
+    setting(s, "shared_preload_libraries", "null").run(through=1)
+    await_redundancy(s)
+    assert sql(primary, STARTED) == started
+    setting(s, "max_connections", "150").run()
+    assert s.await_well() is primary and started < sql(standby, STARTED) < sql(primary, STARTED)
+    setting(s, "max_connections", "120", {"pg1": standby, "pg2": primary}).run()
+
+
+@scenario(**README)
+def test_client_extension_tablespace_and_dump_survive_a_failover(s):
+    primary, standby = s.primary(), s.standby()
+    Runbook(s, PAGE, "Admitting a client").run()
+    valid = s.patronictl("show-config")
+    with pytest.raises(CommandFailed, match="invalid IP mask"):
+        Runbook(s, PAGE, "Admitting a client", words={"10.0.4.0/24": "10.0.4.7"}).run()
+    s.patronictl("edit-config", "--force", "--replace", "-", input=valid)
+
+    shell(standby, f"mv /usr/share/postgresql/{paths.POSTGRES_MAJOR}/extension/pg_trgm.control /srv")
+    with pytest.raises(CommandFailed, match=f"on {standby}"):
+        Runbook(s, PAGE, "Installing an extension").run()
+    shell(standby, f"mv /srv/pg_trgm.control /usr/share/postgresql/{paths.POSTGRES_MAJOR}/extension")
+    Runbook(s, PAGE, "Installing an extension").run()
+    Runbook(s, PAGE, "Adding a tablespace").run()
+
+    dump = s.folder / "dump.sql"
+    shell(primary, f"""cd ~postgres; export PGPORT=5440 PGDATA=other; dba $PGBIN/initdb -N; dba $PGBIN/pg_ctl start -l other.log
+        dba psql -c "CREATE USER replicator PASSWORD 'other'" -c 'CREATE DATABASE shop'
+        dba psql shop -c "CREATE TABLE lines AS SELECT 'CREATE ROLE postgres;'" -c 'GRANT SELECT ON lines TO PUBLIC'
+        dba pg_dumpall > {dump}; dba $PGBIN/pg_ctl stop""")
+    with pytest.raises(CommandFailed, match="read-only"):
+        Runbook(s, PAGE, "Loading a dump", {"pg1": standby, "pg2": primary}, {"dump.sql": str(dump)}).run()
+    Runbook(s, PAGE, "Loading a dump", words={"dump.sql": str(dump)}).run()
+
+    cut_power(s)
+    assert as_application(s, "SELECT similarity('a', 'a')") == "1"
+    assert as_application(s, "TABLE lines", dbname="shop") == "CREATE ROLE postgres;"
+
+
+def fail_over_without_passwords(s, replication_role):
+    sql(s.primary(), "ALTER ROLE postgres PASSWORD 'changed'", f"ALTER ROLE {replication_role} VALID UNTIL 'yesterday'")
+    old = cut_power(s)
+    sql(s.primary(), f"ALTER ROLE {replication_role} VALID UNTIL 'infinity'")
+    s.await_well()
+    assert "pg_rewind exit code=0" in old.log.read_text()
+
+
+@scenario(**LIGHT, formed=False)
+def test_conversion_keeps_the_ident_maps(s):
+    first = layouts.start_single_server(s, paths.POSTGRES_BIN)
+    first.host.shell(f"echo 'admins root postgres' >> {layouts.CONFIGURATION}/pg_ident.conf")
+    layouts.convert(s)
+    fail_over_without_passwords(s, "patroni_replication")
+    assert {sql(node, MAPS) for node in s.nodes.values()} == {"admins patroni_local"}
+
+
+class GeneratedByRelease(Addon):
+    def adjust_command(self, command):
+        command[0] = str(built.program("9ed3732"))
+
+
+@scenario(**LIGHT, addons=(GeneratedByRelease,))
+def test_older_cluster_catches_up_and_keeps_the_ident_maps(s):
+    def book(after):
+        made = Runbook(s, "upgrading.md", CATCHING_UP, words={"runuser": "yes REWIND_PASSWORD | runuser"})
+        made.skip(through=after)
+        return made
+
+    for name, node in s.nodes.items():
+        # The test has reformatted the file in order to change its bootstrap section.
+        node.config.write_text((s.generated / name / "patroni.yml").read_text())
+        shell(node, rf"""printf '%s\r\n' 'of_{name} \' '"/^(.*): é$" \1 # ours' >> $PGCONF/pg_ident.conf""")
+    await_status(s, "help catching-up", options="-v")
+    before = s.patronictl("show-config")
+    for after in (6, 8):
+        with pytest.raises(CommandFailed):
+            book(after).run()
+    assert s.patronictl("show-config") == before, "a step has acted before its prerequisite"
+    # These hosts have no apt. The steps after the creation of the role can be repeated.
+    book(after=1).run()
+    book(after=3).run()
+    await_status(s, "help catching-up", is_present=False, options="-v")
+    assert not s.was_demoted()
+    fail_over_without_passwords(s, "replicator")
+    assert {sql(node, MAPS) for node in s.nodes.values()} == {"of_pg1 of_pg2 patroni_local"}

@@ -1,0 +1,80 @@
+"""Servers under systemd with different default locales, automatic updates, and a volume that is not mounted."""
+
+import shlex
+
+import pytest
+from framework.paths import ROOT
+
+from release.packages.conversion import APT, empty_hosts
+from release.packages.new_cluster import Case, set_up, wait
+
+pytestmark = pytest.mark.timeout(1800)
+
+CASES = {"new": Case(12, at_once=True), "caught_up": Case(12, "--tls", at_once=True, generator="9ed3732")}
+LOCALES = {"pg1": "de_DE", "pg2": "sv_SE"}
+HOME = "/var/lib/postgresql"
+
+
+@pytest.fixture(scope="module", params=CASES)
+def d(request, engine, today, tmp_path_factory):
+    with empty_hosts(engine, CASES[request.param], today, tmp_path_factory.mktemp("system")) as made:
+        for server in made.servers:
+            # Version 0.6.0 needs the same locale on both servers.
+            name = LOCALES["pg1" if made.case.generator else server.name]
+            server.type(f"apt update && {APT} locales && echo '{name}.UTF-8 UTF-8' > /etc/locale.gen && locale-gen && "
+                        f"update-locale LANG={name}.UTF-8 && systemctl daemon-reexec")
+        set_up(made.case, made.members, today, made.folder)
+        primary, standby = made.await_redundancy()
+        if made.case.generator:
+            made.follow("Updating a cluster that version 0.6.0 or earlier generated", {"PRIMARY": primary, "STANDBY": standby},
+                        {"runuser": "yes REWIND_PASSWORD | runuser"}, page="upgrading.md")
+            assert standby.type("grep -c 'sslmode: verify-full' /etc/patroni/config.yml").strip() == "3"
+        yield made
+
+
+def test_standby_has_the_locales_of_the_primary(d):
+    primary, standby = d.await_redundancy()
+    assert f"LANG={standby.sql('SHOW lc_collate')}\n" in primary.type("cat /etc/default/locale")
+    assert primary.sql("CREATE DATABASE french TEMPLATE template0 LOCALE 'fr_FR.UTF-8'")
+    wait(d.members, lambda: standby.sql("SELECT 1", "french") == "1")
+
+
+def test_only_a_manual_upgrade_replaces_postgresql(d):
+    _, standby = d.await_redundancy()
+
+    def outdated():
+        return {it for it in ("postgresql-15", "hostname") if standby.type(f"dpkg-query -W {it}").strip().endswith("~")}
+
+    standby.type(f"{APT} unattended-upgrades")
+    # With a tilde, the installed version is older than that of the archive.
+    standby.type(r"sed -Ei '/^Package: (postgresql-15|hostname)$/,/^$/s/^Version: .*/&~/' /var/lib/dpkg/status")
+    standby.fetch("unattended-upgrade")
+    assert outdated() == {"postgresql-15"}
+    d.follow("Minor upgrades and reboots", {"HOST": standby})
+    assert not outdated()
+
+
+def test_patroni_does_not_start_without_its_volume(d):
+    _, standby = d.await_redundancy()
+    # The data moves to a volume, and an old copy remains below the mount point.
+    standby.type(f"systemctl stop patroni && cp -a {HOME} /srv/volume && echo '/dev/absent {HOME} ext4 nofail 0 0' > /etc/fstab")
+    standby.cut_power()
+    standby.power_on()
+    wait(d.members, lambda: "inactive" in standby.type("systemctl is-system-running --wait >/dev/null; systemctl is-active patroni || true"))
+    assert standby("systemctl", "start", "patroni", check=False).returncode != 0
+    standby.type(f"echo '/srv/volume {HOME} none bind 0 0' > /etc/fstab && systemctl daemon-reload && systemctl start patroni")
+    d.await_redundancy()
+
+
+def test_dnf_automatic_reads_the_exclusion(d):
+    """The configuration is absent, is the package's, or has an exclusion of its own."""
+    read = ("import dnf, dnf.automatic.main as it; conf = dnf.conf.Conf(); conf.excludepkgs = ['own']; "
+            "it.AutomaticConfig().update_baseconf(conf); print(*sorted(conf.excludepkgs))")
+    d.outside.type(f"apt update && {APT} python3-dnf")
+    d.outside.put(ROOT / "src/cli/new_cluster/script/functions.sh", "/root/")
+    exclude = ". ./functions.sh; command() { false; }; exclude_from_automatic_updates"
+    for text, kept in ((None, "own"), ("[base]\ndebuglevel = 1\n", "own"), ("[base]\nexcludepkgs=kernel*\n", "kernel* own")):
+        d.outside.type("mkdir -p /etc/dnf; rm -f /etc/dnf/automatic.conf")
+        if text:
+            d.outside.write("/etc/dnf/automatic.conf", text)
+        assert d.outside.type(f"{exclude}; {exclude}; python3 -c {shlex.quote(read)}").strip() == f"{kept} postgresql*"
