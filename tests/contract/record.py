@@ -29,6 +29,7 @@ FORMS = [
     "raft status -c witness.yml", "raft members -c witness.yml",
     "dcs list -c witness.yml", "dcs get sync -c witness.yml", "dcs delete missing --force --if-exists --address 10.77.0.11:1",
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",
+    "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
 ]
 OPTIONS = [
     "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",
@@ -39,7 +40,7 @@ OPTIONS = [
     *(f"--os {name}" for name in ("debian-12", "debian-13", "ubuntu-24.04", "rhel-9")),
     *(f"--postgresql {major}" for major in (14, 18)),
     *(f"--witness {name}" for name in ("package", "appliance", "container")), "--static-address 10.77.0.13/24,10.77.0.1",
-    "--existing", "--clients 10.77.1.0/24",
+    "--existing", "--clients 10.77.1.0/24", "--foreground",
 ]
 QUERIES = ["?cluster=stereo", "?format=charm", "?format=text"]
 EXIT_USAGE = "exit 2"
