@@ -25,7 +25,6 @@ from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.host import SCOPE
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
-from framework.patroni.trouble import paste
 
 SHARED, LIBRARIES = f"/usr/share/postgresql/{paths.POSTGRES_MAJOR}", paths.POSTGRES_BIN.parent / "lib"
 
@@ -246,8 +245,8 @@ LIMITATIONS = [
     Limitation("an invalid record in pg_hba", edit_list("pg_hba", lambda records: ["host app app 10.0.4.7 scram-sha-256", *records]),
                manual="invalid record", lead="invalid configuration", logged="could not load", repair=edit_list("pg_hba", lambda records: records[1:])),
     Limitation("root copies a file in the standby's data directory", on("standby", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
-               manual="that `postgres` cannot read", lead="Check the logs", logged='saved.conf" for reading: Permission denied',
-               repair=steps(on("primary", "rm $PGDATA/saved.conf"), lambda s: paste(s, "patronictl reinit"))),
+               manual="that `postgres` cannot read", lead="[Cc]heck the logs", logged='saved.conf" for reading: Permission denied',
+               repair=steps(on("primary", "rm $PGDATA/saved.conf"), lambda s: s.patronictl("reinit", "--force", SCOPE, s.standby().name))),
     Limitation("pg_hba.conf is edited", admit_in_the_file, login={"user": "reports"}, manual="edit of `pg_hba.conf`",
                lead="such as pg_hba.conf", repair=admit_by_the_manual),
     Limitation("a dictionary only on the primary",
