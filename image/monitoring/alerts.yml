@@ -102,6 +102,12 @@ groups:
         annotations:
           summary: "A protection of {{ $labels.scope }} cannot act; pg-witness status has the remedy"
 
+      - alert: PgWitnessAuditAlarm
+        expr: pg_witness_patroni_audit_alarms > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }} has a problem with archiving, a role or a library; pg-witness status has the remedy"
+
       - alert: PgWitnessLinkDown
         expr: pg_witness_raft_member_connected == 0
         for: 5m

@@ -100,7 +100,9 @@ pub(super) fn is_our_file(name: &str) -> bool {
         "notifications",
         "notifications.new",
         "notified",
+        "notified-audit",
         "notified-certificates",
+        "notified-protections",
         "notified-writes",
         "repair-code",
     ];

@@ -43,9 +43,10 @@ pub use self::checks::{AtRisk, Check, CheckName, CheckState};
 pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::evaluate;
 pub use self::facts::{
-    ArmingFinding, Counters, Disk, DiskFault, Etcd3Clients, Facts, Findings, LogState, Probe, Raft,
-    RaftMember, RaftState, RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server,
-    StoreCertificates, StoreClient, SyncResult, SyncState, WriteChecks, WriteObservation,
+    ArmingFinding, AuditFinding, Counters, Disk, DiskFault, Etcd3Clients, Facts, Findings,
+    LogState, Probe, Raft, RaftMember, RaftState, RefusalCause, RevertedWal, RivalGroup, Role,
+    Scope, Seen, Server, StoreCertificates, StoreClient, SyncResult, SyncState, WriteChecks,
+    WriteObservation,
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};

@@ -39,6 +39,8 @@ pub enum Field {
     StallFailover,
     /// The primary whose commits a member has found not to wait for a standby.
     AsynchronousPrimary,
+    /// The findings of a member's audit, each on a line: the topic's code, a space, and the text.
+    Audit,
 }
 
 impl Field {
@@ -58,6 +60,7 @@ impl Field {
             Self::FastFailover => "fast_failover",
             Self::StallFailover => "stall_failover",
             Self::AsynchronousPrimary => "asynchronous_primary",
+            Self::Audit => "audit",
         }
     }
 }

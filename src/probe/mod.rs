@@ -10,7 +10,7 @@
 //! TLS is used by libpq's rules ([`transport`]). The login is optional and never sends a password in
 //! clear text. Unless the certificate is verified, an impostor could still run guesses against the
 //! SCRAM or MD5 exchange, so the role should have no privileges. The same login serves the optional
-//! [`write_check`] and [`sync_check`].
+//! [`write_check`] and [`sync_check`], and the [`audit`].
 //!
 //! This file defines the results; a [`Prober`] keeps them. Single-threaded; no borrow
 //! of a cell spans an await.
@@ -21,6 +21,7 @@ use std::time::Duration;
 use crate::reactor::Instant;
 
 pub(crate) mod ask;
+pub mod audit;
 mod certificates;
 pub mod conversation;
 mod format;
@@ -97,6 +98,8 @@ pub struct Report {
     pub is_unresponsive: bool,
     /// The result of the write check, if it is enabled and has one.
     pub write_check: Option<write_check::WriteReport>,
+    /// The last audit that has completed.
+    pub audit: Option<Rc<audit::AuditReport>>,
     /// Consecutive probes that failed; 0 while it accepts connections.
     pub tries: u32,
     /// The health that results.
@@ -312,6 +315,7 @@ impl Report {
             patroni: None,
             is_unresponsive: false,
             write_check: None,
+            audit: None,
             tries: 0,
             health: Health::Unknown,
             since: None,

@@ -132,6 +132,7 @@ const IMPURE: &[&str] = &[
     "src/net/tls/server.rs",
     "src/net/tls/testing.rs",
     "src/probe/ask/",
+    "src/probe/audit/task.rs",
     "src/probe/certificates.rs",
     "src/probe/prober/",
     "src/probe/sync_check/task.rs",

@@ -24,6 +24,10 @@ pub enum NotificationEvent {
     ProtectionLapsed,
     /// Every enabled protection can act again.
     ProtectionRestored,
+    /// The audit has raised an alarm.
+    AuditAlarm,
+    /// The audit has no alarm any more.
+    AuditCleared,
     /// Another server has become the primary.
     Failover,
     /// The Raft leader lacks committed entries.
@@ -50,6 +54,8 @@ impl NotificationEvent {
         Self::CertificateRenewed,
         Self::ProtectionLapsed,
         Self::ProtectionRestored,
+        Self::AuditAlarm,
+        Self::AuditCleared,
         Self::Failover,
         Self::Diverged,
         Self::UpdateOffered,
@@ -65,6 +71,7 @@ impl NotificationEvent {
         (Self::WritesDown, Self::WritesResumed),
         (Self::CertificateExpiring, Self::CertificateRenewed),
         (Self::ProtectionLapsed, Self::ProtectionRestored),
+        (Self::AuditAlarm, Self::AuditCleared),
     ];
 
     /// Returns the event for which [`Self::as_str`] returns `name`.
@@ -83,6 +90,8 @@ impl NotificationEvent {
             Self::CertificateRenewed => "certificate-renewed",
             Self::ProtectionLapsed => "protection-lapsed",
             Self::ProtectionRestored => "protection-restored",
+            Self::AuditAlarm => "audit-alarm",
+            Self::AuditCleared => "audit-cleared",
             Self::Failover => "failover",
             Self::Diverged => "diverged",
             Self::UpdateOffered => "update-offered",
@@ -120,6 +129,7 @@ impl NotificationEvent {
                 | Self::WritesDown
                 | Self::CertificateExpiring
                 | Self::ProtectionLapsed
+                | Self::AuditAlarm
                 | Self::Failover
                 | Self::Diverged
                 | Self::UpdateRefused

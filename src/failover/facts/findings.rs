@@ -2,8 +2,11 @@
 
 use std::rc::Rc;
 
+use crate::failover::Topic;
 use crate::failover::arming::ArmingState;
 use crate::patroni::Name;
+use crate::util::format::harmless;
+use crate::util::limits::AUDIT_TEXT_MAX;
 
 /// The state of fast or stall failover, and the clause that explains it unless it is armed.
 pub type ArmingFinding = (ArmingState, Rc<str>);
@@ -19,4 +22,23 @@ pub struct Findings {
     pub sync_check_obstacle: Option<Rc<str>>,
     /// The primary, if the member's login has found that its `synchronous_commit` waits for no standby.
     pub asynchronous_primary: Option<Name>,
+    /// The findings of the member's audit.
+    pub audit: Vec<AuditFinding>,
+}
+
+/// A problem that the audit has found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuditFinding {
+    /// The kind of the problem.
+    pub topic: Topic,
+    /// The problem, as sentences on one line.
+    pub text: String,
+}
+
+impl AuditFinding {
+    /// Returns a finding with the bounded and printable form of an untrusted `text`.
+    pub fn new(topic: Topic, text: &str) -> Self {
+        let text = harmless(text.chars().take(AUDIT_TEXT_MAX));
+        Self { topic, text }
+    }
 }

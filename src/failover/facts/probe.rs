@@ -3,11 +3,13 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use crate::probe::audit::AuditReport;
 use crate::probe::rest_api::PatroniAnswer;
 use crate::probe::transport::Protection;
 use crate::probe::{Health, Login, ProbeAnswer, Report, ServerCertificates};
 use crate::reactor::Instant;
 use crate::util::format::{ms, us};
+use crate::util::limits::AUDIT_AGE_MAX;
 
 /// The last probe of a PostgreSQL server and of its Patroni's REST API.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -38,6 +40,8 @@ pub struct Probe {
     pub in_recovery: Option<bool>,
     /// Some of the server's settings as JSON, if the probe has logged in.
     pub settings: Option<Rc<str>>,
+    /// The last audit, unless it is too old.
+    pub audit: Option<Rc<AuditReport>>,
     /// The reason why the login failed.
     pub login_failure: Option<String>,
     /// The protection of the connection.
@@ -78,6 +82,10 @@ impl Probe {
                 Some(Login::Queried { settings, .. }) => settings.clone(),
                 _ => None,
             },
+            audit: report
+                .audit
+                .clone()
+                .filter(|it| now.saturating_duration_since(it.at) <= AUDIT_AGE_MAX),
             login_failure: match &report.login {
                 Some(Login::Refused(error)) => Some(error.to_string()),
                 Some(Login::Failed(why)) => Some(why.to_string()),

@@ -65,6 +65,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
         );
     }
     of_primary(scope, &mut notes);
+    notes.extend(scope.audit_notes());
     notes.extend(tuning::advice(raft, scope));
     notes.extend(of_recent_failover(scope));
     notes.extend(of_strict_mode(assessed));

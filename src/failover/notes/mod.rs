@@ -1,5 +1,6 @@
 //! Notes: the findings that do not decide the verdict, or that it does not mention.
 
+mod audit;
 pub(super) mod cluster;
 mod tuning;
 pub(super) mod zones;
@@ -78,6 +79,14 @@ codes! {
         NoSyncCheck = "no-sync-check",
         /// An enabled protection has been unable to act for five minutes.
         ProtectionLapsed = "protection-lapsed",
+        /// A completed WAL segment waits, and the primary has archived none for five minutes.
+        ArchivingStalled = "archiving-stalled",
+        /// A role that the cluster needs has expired, or lacks an attribute.
+        RoleExpired = "role-expired",
+        /// A new session cannot load a library.
+        LibraryUnloadable = "library-unloadable",
+        /// A standby has other settings, extensions, locales or collation versions than the primary.
+        StandbyDiffers = "standby-differs",
         /// The primary has lost WAL that it had reported.
         PrimaryReverted = "primary-reverted",
         /// `wal_sender_timeout` is long.

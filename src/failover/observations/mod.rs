@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use self::audit::AuditHistory;
 use self::raft_logs::RaftLogs;
 pub use self::replication::{Receiving, Replaying, Replication, SenderView};
 use self::settings::ProbedSettings;
@@ -12,6 +13,7 @@ use super::{Facts, Raft, Scope, Server};
 use crate::patroni::Name;
 use crate::reactor::Instant;
 
+mod audit;
 mod bursts;
 mod progress;
 mod raft_logs;
@@ -35,6 +37,7 @@ pub struct Observations {
 struct ScopeHistory {
     wal: WalHistory,
     settings: ProbedSettings,
+    audit: AuditHistory,
 }
 
 impl Observations {
@@ -84,6 +87,7 @@ impl Observations {
                 let history = self.scopes.entry(scope.path.clone()).or_default();
                 history.settings.observe(scope);
                 history.wal.observe(scope, now);
+                scope.audit = history.audit.observe(scope, now);
             }
         }
     }

@@ -173,6 +173,7 @@ pub(in crate::failover) fn findings(facts: &Facts, assessed: &ScopeAssessment) -
         stall_failover: arming(stall.enabled, stall.reason, &stall.obstacle),
         sync_check_obstacle: obstacle.as_deref().and_then(printable_if_any),
         asynchronous_primary: writer.filter(is_asynchronous).map(|it| it.name.clone()),
+        audit: scope.audit.clone(),
     }
 }
 

@@ -12,6 +12,7 @@ use crate::reactor::Instant;
 
 mod after_failover;
 mod answers;
+mod audit;
 mod certificates;
 mod diagnoses;
 mod durability;

@@ -7,7 +7,7 @@ use pysyncobj::{Value, command};
 
 use super::write_results::{is_refresh_due, result_record};
 use crate::failover::arming::ArmingState;
-use crate::failover::{ArmingFinding, Assessment, Findings, ScopeAssessment};
+use crate::failover::{ArmingFinding, Assessment, AuditFinding, Findings, ScopeAssessment, Topic};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::patroni::Name;
@@ -26,10 +26,15 @@ fn encode(findings: &Findings, wall: f64) -> Value {
             .unwrap_or_default()
     };
     let primary = findings.asynchronous_primary.as_ref();
+    let audit = findings
+        .audit
+        .iter()
+        .map(|it| format!("{} {}\n", it.topic, it.text));
     result_record("", findings.sync_check_obstacle.as_deref(), wall)
         .text(Field::FastFailover, &arming(&findings.fast_failover))
         .text(Field::StallFailover, &arming(&findings.stall_failover))
         .text(Field::AsynchronousPrimary, primary.map_or("", Name::raw))
+        .text(Field::Audit, &String::from_iter(audit))
         .build()
 }
 
@@ -42,11 +47,20 @@ fn decode(stored: Record<'_>) -> Findings {
             printable_if_any(why).unwrap_or_default(),
         ))
     };
+    let audit = text(Field::Audit)
+        .unwrap_or_default()
+        .lines()
+        .take(Topic::ALL.len())
+        .filter_map(|line| {
+            let (topic, text) = line.split_once(' ')?;
+            Some(AuditFinding::new(Topic::named(topic)?, text))
+        });
     Findings {
         fast_failover: arming(Field::FastFailover),
         stall_failover: arming(Field::StallFailover),
         sync_check_obstacle: text(Field::Detail).and_then(printable_if_any),
         asynchronous_primary: text(Field::AsynchronousPrimary).map(Name::from),
+        audit: audit.collect(),
     }
 }
 
@@ -88,12 +102,25 @@ mod tests {
     use crate::patroni::Key;
 
     #[test]
+    fn record_of_another_release_has_only_the_known_audit_findings() {
+        let older = result_record("", None, 1.0);
+        let later = older.clone().text(Field::Audit, "new a\nrole-expired b\n");
+        assert_eq!(decode(Record(&older.build())), Findings::default());
+        let known = AuditFinding::new(Topic::RoleExpired, "b");
+        assert_eq!(decode(Record(&later.build())).audit, [known]);
+    }
+
+    #[test]
     fn findings_survive_the_store_under_a_key_that_is_not_patronis() {
         let findings = Findings {
             fast_failover: Some((ArmingState::Armed, "".into())),
             stall_failover: Some((ArmingState::Checks, "pg1 is being stopped".into())),
             sync_check_obstacle: Some("wrong password".into()),
             asynchronous_primary: Some("pg1".into()),
+            audit: vec![
+                AuditFinding::new(Topic::RoleExpired, "two\r\nlines"),
+                AuditFinding::new(Topic::StandbyDiffers, &"é ".repeat(900)),
+            ],
         };
         for findings in [findings, Findings::default()] {
             assert_eq!(decode(Record(&encode(&findings, 1.0))), findings);

@@ -1,6 +1,9 @@
-//! Logs each change of the failover verdict and of the answer about writes, and each lapse of a protection.
+//! Logs each change of the failover verdict and of the answer about writes, each lapse of a protection,
+//! and each alarm of the audit.
 
-use crate::failover::{Assessment, FailoverAnswer, VerdictReason, WritesAnswer, WritesReason};
+use crate::failover::{
+    Assessment, FailoverAnswer, NoteReason, VerdictReason, WritesAnswer, WritesReason,
+};
 
 /// The answers that were logged last.
 #[derive(Debug, Default)]
@@ -11,9 +14,24 @@ pub(in crate::member) struct LoggedAnswers {
     was_ready: bool,
     /// The number of alarms about protections that were logged since all could act.
     lapsed: usize,
+    /// The kinds of the audit's alarms at the last assessment.
+    audit: Vec<Option<NoteReason>>,
 }
 
 impl LoggedAnswers {
+    fn log_audit(&mut self, assessment: &Assessment) {
+        let name = &assessment.cluster;
+        for note in assessment.audit_alarms() {
+            if !self.audit.contains(&note.reason) {
+                log::error!(
+                    "{name}: the audit has found a problem: {}",
+                    note.with_next_step()
+                );
+            }
+        }
+        self.audit = assessment.audit_alarms().map(|it| it.reason).collect();
+    }
+
     fn log_lapses(&mut self, assessment: &Assessment) {
         let name = &assessment.cluster;
         let lapsed = assessment.lapses().count();
@@ -35,6 +53,7 @@ impl LoggedAnswers {
             &assessment.writes,
         );
         self.log_lapses(assessment);
+        self.log_audit(assessment);
         self.was_ready |= verdict.answer == FailoverAnswer::Yes;
         let level = |is_bad: bool| {
             if is_bad && self.was_ready {

@@ -1,4 +1,4 @@
-//! A session that stays open after the login, for the write check and the sync check. Only the TCP
+//! A session that stays open after the login, for the two checks and the audit. Only the TCP
 //! connection has a timeout: a slow server is awaited for as long as its kernel responds.
 
 use std::rc::Rc;
@@ -97,6 +97,18 @@ impl Session {
         self.exchange(query, &mut Response::default()).await
     }
 
+    /// Runs a simple query, and returns all its rows.
+    ///
+    /// # Errors
+    /// The query failed, or the session has ended.
+    pub async fn rows(&self, query: &str) -> Result<Vec<Row>, StatementError> {
+        let mut response = Response::default();
+        let last = self.exchange(query, &mut response).await?;
+        let mut rows = response.earlier_rows;
+        rows.extend((!last.is_empty()).then_some(last));
+        Ok(rows)
+    }
+
     /// Runs a simple query, and returns `true` if the server has sent a warning. That is the only sign
     /// that a cancel request has ended a commit's wait for the standby.
     ///
@@ -159,7 +171,7 @@ impl ProbeRunner {
     }
 
     /// Logs in, with the second transport of `sslmode` if the first is rejected.
-    async fn log_in_by_sslmode(
+    pub(in crate::probe) async fn log_in_by_sslmode(
         &self,
         host: &Host,
         options: &mut ProbeOptions,

@@ -71,6 +71,8 @@ pub struct Response {
     received: BytesMut,
     total: usize,
     row: Row,
+    /// The rows before the last one.
+    pub earlier_rows: Vec<Row>,
     error: Option<ServerError>,
     /// Whether the server has sent a notice or a warning.
     pub has_notice: bool,
@@ -98,7 +100,11 @@ impl Response {
                 continue;
             }
             match Message::parse(&mut self.received) {
-                Ok(Some(Message::DataRow(row))) if let Some(row) = values(&row) => self.row = row,
+                Ok(Some(Message::DataRow(row))) if let Some(row) = values(&row) => {
+                    let earlier = std::mem::replace(&mut self.row, row);
+                    self.earlier_rows
+                        .extend((!earlier.is_empty()).then_some(earlier));
+                }
                 Ok(Some(Message::ErrorResponse(body)))
                     if let Some(error) = verdict::read(body.fields()) =>
                 {

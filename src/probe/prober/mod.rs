@@ -11,6 +11,7 @@ use smol::lock::Semaphore;
 
 use self::server::{Server, ServerAddresses};
 use super::ask::{ProbeOptions, ProbeRunner};
+use super::audit::{AuditReport, Auditor};
 use super::schedule::Schedule;
 use super::sync_check::SyncCheck;
 use super::{Health, MemberReport, ProbeAnswer, Report, Target};
@@ -35,6 +36,8 @@ struct Inner {
     runner: ProbeRunner,
     /// Opens the sessions of the write check and the sync check, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,
+    /// Opens the sessions of the audit, which must delay neither a probe nor a check.
+    audit_runner: Rc<ProbeRunner>,
     turns: Semaphore,
     rest_api_retries: Semaphore,
 }
@@ -90,6 +93,7 @@ impl Prober {
             clusters: RefCell::default(),
             servers: RefCell::default(),
             session_runner: runner.with_own_limits().into(),
+            audit_runner: runner.with_own_limits().into(),
             runner,
             turns: Semaphore::new(limits::PROBES_AT_ONCE),
             rest_api_retries: Semaphore::new(limits::REST_API_RETRIES_AT_ONCE),
@@ -106,7 +110,7 @@ impl Prober {
             if !config.enabled {
                 server.forget();
             }
-            server.configure_write_check(&self.inner);
+            server.configure_sessions(&self.inner);
             server.ask_soon();
         }
     }
@@ -135,6 +139,17 @@ impl Prober {
     pub fn start_sync_check(&self, host: Host) -> SyncCheck {
         let options = self.inner.settings.borrow().options.clone();
         SyncCheck::start(self.inner.session_runner.clone(), host, options)
+    }
+
+    /// Returns one audit with the current settings. The future does not keep the prober alive.
+    pub fn audit<'a>(
+        &self,
+        auditor: &'a mut Auditor,
+    ) -> impl Future<Output = Option<AuditReport>> + use<'a> {
+        let options = self.inner.settings.borrow().options.clone();
+        let runner = self.inner.audit_runner.clone();
+        // Boxed, so that its memory is only allocated while it runs.
+        Box::pin(async move { auditor.run(&runner, options).await })
     }
 
     /// Replaces the servers of `cluster`; results of remaining servers are kept.
@@ -236,7 +251,7 @@ impl Prober {
             return None;
         }
         let server = Server::start(addresses.clone(), Rc::downgrade(&self.inner));
-        server.configure_write_check(&self.inner);
+        server.configure_sessions(&self.inner);
         servers.insert(addresses, Rc::downgrade(&server));
         Some(server)
     }

@@ -7,9 +7,10 @@ use std::rc::{Rc, Weak};
 use event_listener::{Event, EventListener};
 use rand::RngExt as _;
 
-use super::Inner;
+use super::{Inner, Prober};
 use crate::patroni::conn_url::Host;
 use crate::probe::ask::{ProbeOptions, ProbeOutcome};
+use crate::probe::audit::Auditor;
 use crate::probe::refusal::HbaRefusal;
 use crate::probe::rest_api::{self, PatroniReport};
 use crate::probe::schedule::ProbeHistory;
@@ -17,6 +18,7 @@ use crate::probe::transport::TransportFallback;
 use crate::probe::write_check::WriteCheck;
 use crate::probe::{Health, ProbeAnswer, Report};
 use crate::reactor::{self, Instant, Timer};
+use crate::util::limits::{AUDIT_DELAY, AUDIT_INTERVAL};
 
 /// The hosts of a server's `conn_url`, and its `api_url`.
 pub(super) type ServerAddresses = (Vec<Host>, Option<Rc<str>>);
@@ -39,6 +41,7 @@ pub(super) struct Server {
     done: Event,
     task: RefCell<Option<smol::Task<()>>>,
     write_check: RefCell<Option<WriteCheck>>,
+    audit: RefCell<Option<smol::Task<()>>>,
 }
 
 impl Server {
@@ -62,6 +65,7 @@ impl Server {
             done: Event::new(),
             task: RefCell::new(None),
             write_check: RefCell::new(None),
+            audit: RefCell::new(None),
         });
         let task = reactor::spawn(watch(inner, Rc::downgrade(&server)));
         *server.task.borrow_mut() = Some(task);
@@ -79,9 +83,31 @@ impl Server {
         }
     }
 
+    /// Applies the settings to the write check and the audit. A running audit keeps its schedule.
+    pub(super) fn configure_sessions(self: &Rc<Self>, inner: &Rc<Inner>) {
+        self.configure_write_check(inner);
+        let settings = inner.settings.borrow();
+        let has_login = settings.enabled && settings.options.identity.password.is_some();
+        let host = self
+            .addresses
+            .0
+            .first()
+            .filter(|_| has_login && !self.defers_login.get());
+        let task = host.map(|host| {
+            self.audit.take().unwrap_or_else(|| {
+                reactor::spawn(keep_auditing(
+                    Rc::downgrade(inner),
+                    Rc::downgrade(self),
+                    host.clone(),
+                ))
+            })
+        });
+        self.audit.replace(task);
+    }
+
     /// Starts, restarts or stops the write check, as the settings require. All of its sessions must
     /// reach the same server, so it uses only the first host.
-    pub(super) fn configure_write_check(&self, inner: &Inner) {
+    fn configure_write_check(&self, inner: &Inner) {
         let settings = inner.settings.borrow();
         let check = settings.write_interval.zip(self.addresses.0.first());
         let check = check.filter(|_| !self.defers_login.get());
@@ -91,10 +117,10 @@ impl Server {
         }));
     }
 
-    /// Suspends or resumes the logins of the probe and of the write check.
-    pub(super) fn defer_login(&self, defers: bool, inner: &Inner) {
+    /// Suspends or resumes the logins of the probe, the write check and the audit.
+    pub(super) fn defer_login(self: &Rc<Self>, defers: bool, inner: &Rc<Inner>) {
         if self.defers_login.replace(defers) != defers {
-            self.configure_write_check(inner);
+            self.configure_sessions(inner);
             self.ask_soon();
         }
     }
@@ -175,6 +201,7 @@ impl Server {
             patroni: Some(patroni),
             is_unresponsive: matches!(asked.answer, ProbeAnswer::Silent { connected } if connected || report.is_unresponsive),
             write_check: None,
+            audit: report.audit.take(),
             tries: tally.tries,
             health: tally.health,
             since: report.since,
@@ -216,6 +243,23 @@ async fn watch(inner: Weak<Inner>, server: Weak<Server>) {
             next = next.checked_sub(sooner).unwrap_or(next);
         }
         due = Some(next);
+    }
+}
+
+/// Audits one server until the task is dropped.
+async fn keep_auditing(inner: Weak<Inner>, server: Weak<Server>, host: Host) {
+    let mut auditor = Auditor::new(host);
+    Timer::after(AUDIT_DELAY).await;
+    while let Some(audit) = inner
+        .upgrade()
+        .map(|inner| Prober { inner }.audit(&mut auditor))
+    {
+        if let Some(report) = audit.await
+            && let Some(server) = server.upgrade()
+        {
+            server.report.borrow_mut().audit = Some(report.into());
+        }
+        Timer::after(AUDIT_INTERVAL).await;
     }
 }
 

@@ -1,7 +1,9 @@
 //! The PostgreSQL clusters and their servers.
 
 use super::exposition::{Families, MetricsFormat, millionths, thousandths};
-use crate::failover::{Assessment, FailoverAnswer, ScopeAssessment, Server, WritesAnswer};
+use crate::failover::{
+    Assessment, FailoverAnswer, Level, ScopeAssessment, Server, Topic, WritesAnswer,
+};
 use crate::patroni::namespace_of;
 use crate::probe::Health;
 use crate::status::Overview;
@@ -57,6 +59,25 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
         "pg_witness_patroni_protections_lapsed",
         "The number of enabled protections that have been unable to act for five minutes.",
         |s| Some(s.protections.lapsed().to_string()),
+    ),
+    (
+        "pg_witness_patroni_audit_alarms",
+        "The number of alarms about archiving, roles and libraries.",
+        |s| {
+            let alarms = s.scope.audit_notes().filter(|it| it.level == Level::Alarm);
+            Some(alarms.count().to_string())
+        },
+    ),
+    (
+        "pg_witness_patroni_standby_differs",
+        "Whether the audit has found that a standby differs from the primary.",
+        |s| {
+            let differs = s
+                .scope
+                .audit_notes()
+                .any(|it| it.is_about(Topic::StandbyDiffers));
+            Some(u8::from(differs).to_string())
+        },
     ),
     (
         "pg_witness_patroni_at_risk_bytes",

@@ -99,3 +99,15 @@ pub const SYNC_PROOF_AGE_MAX: Duration = Duration::from_secs(1);
 
 /// How long a standby is refused for lack of that proof.
 pub const SYNC_REFUSAL_TIME_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// The time before the first audit of a server, which is often still starting.
+pub const AUDIT_DELAY: Duration = Duration::from_secs(12);
+
+/// The pause between two audits of a server.
+pub const AUDIT_INTERVAL: Duration = Duration::from_secs(60);
+
+/// The age at which an audit no longer describes the server.
+pub const AUDIT_AGE_MAX: Duration = Duration::from_secs(300);
+
+/// The largest number of characters in a finding of the audit.
+pub const AUDIT_TEXT_MAX: usize = 800;

@@ -6,7 +6,8 @@
 //! md5 (true), and sslmode, sslrootcert, sslcert and sslkey. With `for=SECONDS` it goes on
 //! probing, and a line is printed for each change of health. `write_interval` enables the write check;
 //! each change of its state, and each second of a stall, then prints a line too. `sync_check=true` runs
-//! the sync check on the first URL instead, and prints each change of its result.
+//! the sync check on the first URL instead, and prints each change of its result. `audit=true` instead
+//! audits the first URL at each `interval`, and prints each report.
 
 // A test's tool fails by panicking.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -16,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use pg_witness::config::{self, ConfigSource, Env, LoginHost, ProbeConfig};
 use pg_witness::patroni::conn_url;
+use pg_witness::probe::audit::{AuditReport, Auditor};
 use pg_witness::probe::sync_check::CommitBehaviour;
 use pg_witness::probe::{Login, MemberReport, Prober, Target};
 use pg_witness::reactor::{self, Timer};
@@ -38,6 +40,7 @@ fn main() {
     };
     let mut urls = Vec::new();
     let mut lasts = None;
+    let mut audits = false;
     let seconds = |value: &str| Duration::from_secs_f64(value.parse().unwrap());
     for arg in std::env::args().skip(1) {
         match arg.split_once('=') {
@@ -53,6 +56,7 @@ fn main() {
                 (config.write_check, config.write_interval) = (true, seconds(value));
             }
             Some(("sync_check", value)) => config.sync_check = value.parse().unwrap(),
+            Some(("audit", value)) => audits = value.parse().unwrap(),
             Some(("allow", value)) => {
                 config.login_to = vec![LoginHost::Network(value.parse().unwrap())];
             }
@@ -72,6 +76,15 @@ fn main() {
     };
     reactor::block_on(async {
         let prober = Prober::new(&config);
+        if audits {
+            return watch_audits(
+                &prober,
+                urls.first().unwrap(),
+                config.interval,
+                lasts.unwrap(),
+            )
+            .await;
+        }
         if config.sync_check {
             return watch_sync(&prober, urls.first().unwrap(), lasts.unwrap()).await;
         }
@@ -86,6 +99,43 @@ fn main() {
             Some(lasts) => watch(&prober, lasts).await,
         }
     });
+}
+
+async fn watch_audits(prober: &Prober, url: &str, interval: Duration, lasts: Duration) {
+    let mut auditor = Auditor::new(conn_url::hosts(url).unwrap().remove(0));
+    let began = Instant::now();
+    while began.elapsed() < lasts {
+        let report = prober.audit(&mut auditor).await;
+        println!(
+            "audit: {}",
+            report.as_ref().map(audit_json).unwrap_or_default()
+        );
+        Timer::after(interval).await;
+    }
+}
+
+fn audit_json(report: &AuditReport) -> serde_json::Value {
+    let inventories = report.inventories.iter().map(|(kind, entries)| {
+        let entries = entries.iter().map(|(name, hash)| (&**name, hash));
+        (format!("{kind:?}"), BTreeMap::from_iter(entries))
+    });
+    let roles = report.roles.iter().map(|it| {
+        let facts = [
+            it.is_expired.then_some("expired"),
+            it.can_log_in.then_some("login"),
+            it.can_replicate.then_some("replication"),
+            it.runs_patroni.then_some("patroni"),
+            it.has_rewind_grant.then_some("rewind"),
+            it.streams_to.as_deref(),
+        ];
+        (&*it.name, Vec::from_iter(facts.into_iter().flatten()))
+    });
+    serde_json::json!({
+        "segment_waits": report.unarchived_since.is_some(),
+        "library_error": report.library_error.as_deref(),
+        "roles": BTreeMap::from_iter(roles),
+        "inventories": BTreeMap::from_iter(inventories),
+    })
 }
 
 async fn watch_sync(prober: &Prober, url: &str, lasts: Duration) {

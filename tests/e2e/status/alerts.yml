@@ -132,6 +132,19 @@ tests:
               summary: "A protection of orders cannot act; pg-witness status has the remedy"
       - {eval_time: 2m, alertname: PgWitnessProtectionLapsed}
 
+  - name: the audit raises an alarm, which ends
+    interval: 1m
+    input_series:
+      - {series: 'pg_witness_patroni_audit_alarms{cluster="main", scope="orders"}', values: "0 1 0"}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: PgWitnessAuditAlarm
+        exp_alerts:
+          - exp_labels: {severity: warning, cluster: main, scope: orders}
+            exp_annotations:
+              summary: "orders has a problem with archiving, a role or a library; pg-witness status has the remedy"
+      - {eval_time: 2m, alertname: PgWitnessAuditAlarm}
+
   - name: the certificate of a Patroni expires, and is renewed
     interval: 1m
     input_series:

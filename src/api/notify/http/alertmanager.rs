@@ -87,6 +87,9 @@ pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'st
         NotificationEvent::ProtectionLapsed | NotificationEvent::ProtectionRestored => {
             ("PgWitnessProtectionLapsed", "warning")
         }
+        NotificationEvent::AuditAlarm | NotificationEvent::AuditCleared => {
+            ("PgWitnessAuditAlarm", "warning")
+        }
         NotificationEvent::Failover => ("PgWitnessFailover", "warning"),
         NotificationEvent::Diverged => ("PgWitnessDiverged", "warning"),
         NotificationEvent::UpdateOffered => ("PgWitnessUpdateOffered", "info"),

@@ -24,10 +24,11 @@ const FILE: &str = "notifications";
 const NEW_FILE: &str = "notifications.new";
 
 /// The marker file of each kind of problem.
-const MARKERS: [(NotificationEvent, &str); 4] = [
+const MARKERS: [(NotificationEvent, &str); 5] = [
     (NotificationEvent::FailoverImpossible, "notified"),
     (NotificationEvent::WritesDown, "notified-writes"),
     (NotificationEvent::ProtectionLapsed, "notified-protections"),
+    (NotificationEvent::AuditAlarm, "notified-audit"),
     (
         NotificationEvent::CertificateExpiring,
         "notified-certificates",

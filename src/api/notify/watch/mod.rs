@@ -105,6 +105,9 @@ struct ClusterWatch {
     protections: ProblemWatch,
     /// The last alarms about lapsed protections, with their remedies.
     lapses: Vec<String>,
+    audit: ProblemWatch,
+    /// The last alarms of the audit, with their remedies.
+    audit_alarms: Vec<String>,
     /// The number of the last known change of primary. Those before the first look are not
     /// reported.
     last_failover: Option<u64>,
@@ -189,6 +192,9 @@ impl ClustersWatch {
         watch
             .protections
             .recall(since(NotificationEvent::ProtectionLapsed), now);
+        watch
+            .audit
+            .recall(since(NotificationEvent::AuditAlarm), now);
         let certificates = since(NotificationEvent::CertificateExpiring);
         watch.certificates.problem.recall(certificates, now);
         watch.certificates.recalled = certificates.map(|_| now);
@@ -206,6 +212,7 @@ impl ClustersWatch {
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
             (NotificationEvent::ProtectionLapsed, &watch.protections),
+            (NotificationEvent::AuditAlarm, &watch.audit),
             (
                 NotificationEvent::CertificateExpiring,
                 &watch.certificates.problem,
@@ -301,6 +308,30 @@ impl ClustersWatch {
         Some(wording.protections(change, &watch.lapses))
     }
 
+    /// Returns the notification about a cluster's audit, if one is due. An outage hides the audit's alarms,
+    /// and so does not resolve them.
+    pub fn observe_audit(
+        &mut self,
+        state: ClusterState<'_>,
+        cluster: &Assessment,
+        moment: BothClocks,
+    ) -> Option<Notification> {
+        let watch = self.clusters.get_mut(state.name)?;
+        let problem = match cluster.audit_alarms().next() {
+            Some(_) => ProblemState::Overdue(Duration::ZERO),
+            None if state.writes.level.is_some() || cluster.raft.store_outdated => return None,
+            None => ProblemState::Absent,
+        };
+        watch.audit_alarms = cluster.audit_alarms().map(Note::with_next_step).collect();
+        let change = watch.audit.observe(problem, self.after, moment)?;
+        let wording = Wording {
+            witness: &self.witness,
+            state,
+            moment,
+        };
+        Some(wording.audit(change, &watch.audit_alarms))
+    }
+
     /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
     /// alerts only in memory, and expects its clients to send them again.
     pub fn refresh(&mut self, state: ClusterState<'_>, moment: BothClocks) -> Vec<Notification> {
@@ -319,7 +350,9 @@ impl ClustersWatch {
             .and_then(|_| watch.writes.refresh(moment.now));
         let certificates = watch.certificates.problem.refresh(moment.now);
         let protections = watch.protections.refresh(moment.now);
+        let audit = watch.audit.refresh(moment.now);
         let lasting = [
+            audit.map(|it| wording.audit(it, &watch.audit_alarms)),
             protections.map(|it| wording.protections(it, &watch.lapses)),
             certificates.map(|it| wording.certificates(it, &watch.certificates.due)),
             verdict.map(|it| wording.verdict(it)),

@@ -136,6 +136,22 @@ impl Wording<'_> {
         self.problem(NotificationEvent::ProtectionLapsed, change, title, text)
     }
 
+    /// Returns a notification about the alarms of the audit. It quotes as many as one PostgreSQL cluster can have.
+    pub(super) fn audit(&self, change: ProblemChange, alarms: &[String]) -> Notification {
+        let (title, text) = if alarms.is_empty() {
+            (
+                "the audit has no alarm any more",
+                "No problem with archiving, roles or libraries is known.".into(),
+            )
+        } else {
+            (
+                "the audit has found a problem",
+                alarms.get(..3).unwrap_or(alarms).join(". "),
+            )
+        };
+        self.problem(NotificationEvent::AuditAlarm, change, title, text)
+    }
+
     fn problem(
         &self,
         problem: NotificationEvent,

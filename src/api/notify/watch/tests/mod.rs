@@ -4,6 +4,8 @@ use super::*;
 use crate::appliance::update::events::UpdateStep;
 use crate::failover::{FailoverCause, VerdictReason, WritesReason};
 
+mod audit;
+
 const AFTER: Duration = Duration::from_secs(180);
 
 fn failover(number: u64, from: Option<&str>) -> Failover {

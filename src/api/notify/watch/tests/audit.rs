@@ -1,0 +1,37 @@
+//! The notifications about the alarms of the audit.
+
+use super::*;
+use crate::failover::Topic;
+
+#[test]
+fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
+    let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
+    let (start, mut reported) = (Instant::now(), Vec::new());
+    watch.recall("orders", &Reported::default(), start);
+    // One character for each minute: `d` is a difference, `!` an alarm, and `-` an outage.
+    for (minute, event) in (0..).zip("d!!+!-----!++++".chars()) {
+        let mut cluster = Assessment::default();
+        cluster.writes.level = (event == '-').then_some(Level::Alarm);
+        cluster.notes.extend(match event {
+            'd' => Some(Note::new(Level::Warning, "").about(Topic::StandbyDiffers)),
+            '!' => Some(Note::new(Level::Alarm, "").about(Topic::RoleExpired)),
+            _ => None,
+        });
+        let state = ClusterState {
+            name: "orders",
+            condition: "",
+            verdict: &cluster.failover,
+            writes: &cluster.writes,
+            failovers: None,
+            has_diverged: false,
+        };
+        let time = Duration::from_secs(60 * minute);
+        let moment = BothClocks {
+            now: start + time,
+            wall: UNIX_EPOCH + time,
+        };
+        let notification = watch.observe_audit(state, &cluster, moment);
+        reported.extend(notification.map(|it| (minute, it.event.as_str())));
+    }
+    assert_eq!(reported, [(1, "audit-alarm"), (14, "audit-cleared")]);
+}

@@ -1,0 +1,55 @@
+//! The notes about the findings of the audit, whichever member has made them.
+
+use crate::failover::{Assessment, Level, Note, Remedy, Scope, Topic};
+
+/// The topics of the audit, each with its level and remedy.
+const TOPICS: [(Topic, Level, &str); 4] = [
+    (
+        Topic::ArchivingStalled,
+        Level::Alarm,
+        "Repair archive_command or its storage; PostgreSQL's log has the error, unless the command \
+         hangs. See pg-witness help backups",
+    ),
+    (
+        Topic::RoleExpired,
+        Level::Alarm,
+        "On the primary, use ALTER ROLE to restore VALID UNTIL 'infinity', LOGIN or REPLICATION. See \
+         pg-witness help everyday-changes",
+    ),
+    (
+        Topic::LibraryUnloadable,
+        Level::Alarm,
+        "If PostgreSQL's packages were updated, restart PostgreSQL, the standby first. Otherwise \
+         install the library. See pg-witness help maintenance",
+    ),
+    (
+        Topic::StandbyDiffers,
+        Level::Warning,
+        "Replication copies neither ALTER SYSTEM nor packages, so applications may fail after a \
+         failover. Make the servers equal; see pg-witness help everyday-changes",
+    ),
+];
+
+impl Scope {
+    /// Returns one note for each topic on which this member or another has a finding.
+    pub fn audit_notes(&self) -> impl Iterator<Item = Note> {
+        TOPICS.into_iter().filter_map(|(topic, level, advice)| {
+            let shared = self.shared.iter().flat_map(|(_, it)| &it.audit);
+            let finding = self
+                .audit
+                .iter()
+                .chain(shared)
+                .find(|it| it.topic == topic)?;
+            let note = Note::new(level, &finding.text).about(topic);
+            Some(note.with_remedy(Remedy::from(advice)))
+        })
+    }
+}
+
+impl Assessment {
+    /// Returns the alarms of the audit.
+    pub fn audit_alarms(&self) -> impl Iterator<Item = &Note> {
+        let alarms = self.notes.iter().filter(|it| it.level == Level::Alarm);
+        alarms.filter(|note| TOPICS.iter().any(|(topic, ..)| note.is_about(*topic)))
+    }
+}

@@ -1,0 +1,180 @@
+//! The notes that follow from the audits of the servers.
+
+use super::fast_failover::Timeline;
+use super::*;
+use crate::probe::audit::{AuditReport, AuditedRole, InventoryKind};
+
+/// A member's view of the primary `a` and the standby `b`.
+struct Audits {
+    history: History,
+    start: Instant,
+    case: Case,
+}
+
+impl Audits {
+    fn new() -> Self {
+        let mut case = Case::healthy();
+        case.set("config", r#"{"postgresql": {"use_pg_rewind": true}}"#);
+        Self {
+            history: History::default(),
+            start: Instant::now(),
+            case,
+        }
+    }
+
+    /// Completes an audit of one server, and returns the texts of the notes.
+    fn audit(&mut self, server: usize, second: u64, fill: impl FnOnce(&mut AuditReport)) -> String {
+        let now = self.start + Duration::from_secs(second);
+        let mut report = AuditReport::new(now);
+        fill(&mut report);
+        self.case.probes[server].1.audit = Some(report.into());
+        let cluster = self.case.clone().judged_at(&mut self.history, now);
+        cluster.postgresql[0]
+            .scope
+            .audit_notes()
+            .map(|it| it.text)
+            .collect()
+    }
+
+    /// Audits the two servers in turn, each once a minute, and finds these hashes of `work_mem`.
+    fn compare(&mut self, kind: InventoryKind, hashes: &[Option<i32>]) -> String {
+        let audit = |(turn, hash): (usize, &Option<i32>)| {
+            let inventory = hash.map(|it| (kind, [("work_mem".into(), it)].into()));
+            self.audit(turn % 2, 30 * turn as u64, |it| {
+                it.inventories.extend(inventory)
+            })
+        };
+        hashes.iter().enumerate().map(audit).collect()
+    }
+}
+
+/// Parses a role's name, followed by words for its properties.
+fn role(words: &str) -> AuditedRole {
+    let has = |word| words.split(' ').any(|it| it == word);
+    AuditedRole {
+        name: words.split(' ').next().unwrap().into(),
+        is_expired: has("expired"),
+        can_log_in: !has("nologin"),
+        can_replicate: !has("noreplication"),
+        runs_patroni: has("patroni"),
+        has_rewind_grant: has("grant"),
+        streams_to: words.split_once('>').map(|(_, name)| name.into()),
+    }
+}
+
+#[test]
+fn archiving_is_stalled_after_five_minutes_on_the_primary() {
+    let mut audits = Audits::new();
+    let since = Some(audits.start);
+    assert_eq!(audits.audit(0, 299, |it| it.unarchived_since = since), "");
+    assert_eq!(audits.audit(1, 300, |it| it.unarchived_since = since), "");
+    assert!(
+        audits
+            .audit(0, 359, |it| it.unarchived_since = since)
+            .contains("stalled on a")
+    );
+    assert_eq!(audits.audit(0, 419, |_| ()), "");
+}
+
+#[test]
+fn only_a_needed_role_raises_the_alarm() {
+    for (roles, expected) in [
+        ("r expired >b", "r, which replication needs, has expired"),
+        (
+            "r noreplication >b",
+            "r, which replication needs, lacks REPLICATION",
+        ),
+        (
+            "replicator nologin",
+            "replicator, which replication needs, lacks LOGIN",
+        ),
+        ("cdc expired >debezium,replicator expired,r >b", ""),
+        ("replicator expired,patroni_replication", ""),
+        ("s patroni expired", "s, which pg_rewind needs, has expired"),
+        ("s patroni nologin", "s, which Patroni needs, lacks LOGIN"),
+        ("s patroni expired,patroni_rewind noreplication", ""),
+        (
+            "s patroni,w grant expired",
+            "w, which pg_rewind needs, has expired",
+        ),
+        ("backup grant expired,w grant", ""),
+    ] {
+        let found = Audits::new().audit(0, 0, |it| it.roles.extend(roles.split(',').map(role)));
+        assert_eq!(
+            found.trim_start_matches("The role ").trim_end_matches('.'),
+            expected
+        );
+    }
+}
+
+#[test]
+fn replication_role_is_remembered_after_the_standby_has_disconnected() {
+    let mut audits = Audits::new();
+    audits.audit(0, 0, |it| it.roles.push(role("r >b")));
+    assert_ne!(
+        audits.audit(0, 60, |it| it.roles.push(role("r expired"))),
+        ""
+    );
+}
+
+#[test]
+fn difference_is_reported_when_both_servers_have_confirmed_it() {
+    let compare = |hashes: &[_]| Audits::new().compare(InventoryKind::Settings, hashes);
+    assert_eq!(
+        compare(&[1, 2, 1, 2].map(Some)),
+        "The standby differs from the primary: b and a have different settings (work_mem)."
+    );
+    assert_eq!(compare(&[1, 1, 2, 1, 2, 2].map(Some)), "");
+    assert_eq!(compare(&[1, 1, 2, 3, 4, 5].map(Some)), "");
+    assert_eq!(compare(&[Some(1), None, Some(1), None]), "");
+}
+
+#[test]
+fn pending_restart_and_read_replica_are_no_difference() {
+    for (key, kind, differs) in [
+        ("", InventoryKind::RestartSettings, true),
+        (
+            r#", "pending_restart": true"#,
+            InventoryKind::RestartSettings,
+            false,
+        ),
+        (
+            r#", "pending_restart": true"#,
+            InventoryKind::Settings,
+            true,
+        ),
+        (
+            r#", "tags": {"nofailover": true}"#,
+            InventoryKind::Settings,
+            false,
+        ),
+    ] {
+        let mut audits = Audits::new();
+        audits.case.set("members/b", replica(key));
+        assert_ne!(
+            audits.compare(kind, &[1, 2, 1, 2].map(Some)).is_empty(),
+            differs,
+            "{key}"
+        );
+    }
+}
+
+#[test]
+fn alarm_is_shared_and_neither_changes_the_verdict_nor_disarms() {
+    let broken = |case: &mut Case| {
+        let mut report = AuditReport::new(Instant::now());
+        report.library_error = Some("undefined symbol".into());
+        case.probes[1].1.audit = Some(report.into());
+    };
+    let mut timeline = Timeline::new(1);
+    timeline.assess(0, broken);
+    let cluster = timeline.assess(30, broken);
+    assert_eq!(cluster.failover.answer, FailoverAnswer::Yes);
+    assert_eq!(cluster.condition.state, ServiceState::Impaired);
+    assert!(cluster.postgresql[0].fast_failover.armed);
+    let witness = Scope {
+        shared: vec![(String::new(), cluster.postgresql[0].findings.clone()); 2],
+        ..Scope::default()
+    };
+    assert!(witness.audit_notes().eq(cluster.audit_alarms().cloned()));
+}

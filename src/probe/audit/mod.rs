@@ -1,0 +1,81 @@
+//! The audit: once a minute, a new session reads the state that ordinary administration can break.
+//!
+//! It needs the probe's login and no privilege, and writes nothing. A statement that fails leaves only
+//! its own part of the report unknown. `task` has the I/O, `sql` the statements, and `archiver` decides
+//! whether WAL waits. `failover` compares the servers.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::reactor::Instant;
+
+mod archiver;
+mod sql;
+mod task;
+
+pub use self::task::Auditor;
+
+/// The result of one audit of one server. All texts are bounded and printable.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuditReport {
+    /// The start of the audit.
+    pub at: Instant,
+    /// The first audit that found a completed segment waiting, if none has been archived since.
+    pub unarchived_since: Option<Instant>,
+    /// The server's message, if the session could not load a library.
+    pub library_error: Option<Rc<str>>,
+    /// The roles that the cluster may need.
+    pub roles: Vec<AuditedRole>,
+    /// The inventories that could be read.
+    pub inventories: BTreeMap<InventoryKind, Inventory>,
+}
+
+impl AuditReport {
+    /// Returns a report without any result.
+    pub fn new(at: Instant) -> Self {
+        Self {
+            at,
+            unarchived_since: None,
+            library_error: None,
+            roles: Vec::new(),
+            inventories: BTreeMap::new(),
+        }
+    }
+}
+
+/// Names, each with a hash of its value. A hash is guessable, so it must never be shown or shared.
+pub type Inventory = BTreeMap<Rc<str>, i32>;
+
+/// The state that replication does not copy, and that should be equal on all servers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InventoryKind {
+    /// The settings that a reload applies, unless they have their defaults.
+    Settings,
+    /// The settings that need a restart or a preloaded library, unless they have their defaults.
+    RestartSettings,
+    /// The extensions whose files are installed, with their default versions.
+    Extensions,
+    /// The collation providers, with their versions.
+    Collations,
+    /// The locales of databases that the operating system lacks.
+    MissingLocales,
+}
+
+/// A role. One that has several WAL senders appears once for each.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AuditedRole {
+    /// The role's name.
+    pub name: Rc<str>,
+    /// Whether its password has expired, by the server's clock.
+    pub is_expired: bool,
+    /// Whether it has `LOGIN`.
+    pub can_log_in: bool,
+    /// Whether it has `REPLICATION` or `SUPERUSER`.
+    pub can_replicate: bool,
+    /// Whether it is the superuser of Patroni's own session.
+    pub runs_patroni: bool,
+    /// Whether it was granted the function with which `pg_rewind` reads files.
+    pub has_rewind_grant: bool,
+    /// The `application_name` of its WAL sender.
+    pub streams_to: Option<Rc<str>>,
+}

@@ -1,0 +1,111 @@
+//! The session of the audit on one server.
+
+use super::archiver::ArchiverWatch;
+use super::{AuditReport, Inventory, InventoryKind, sql};
+use crate::patroni::conn_url::Host;
+use crate::probe::ask::session::Session;
+use crate::probe::ask::{ProbeOptions, ProbeRunner};
+use crate::probe::conversation::statement::{Row, StatementError};
+use crate::probe::transport::TransportFallback;
+use crate::probe::{Login, ServerError};
+use crate::reactor::Instant;
+
+/// The state that the audits of one server keep.
+pub struct Auditor {
+    host: Host,
+    fallback: Option<TransportFallback>,
+    archiver: Option<ArchiverWatch>,
+}
+
+impl Auditor {
+    /// Returns the auditor of the server at `host`.
+    pub fn new(host: Host) -> Self {
+        Self {
+            host,
+            fallback: None,
+            archiver: None,
+        }
+    }
+
+    /// Runs one audit, and returns `None` if it has no session or loses it. Like the write check, it never
+    /// abandons a slow session, whose backend would keep its connection slot.
+    pub(in crate::probe) async fn run(
+        &mut self,
+        runner: &ProbeRunner,
+        mut options: ProbeOptions,
+    ) -> Option<AuditReport> {
+        let mut report = AuditReport::new(Instant::now());
+        options.fallback = self.fallback.take();
+        let login = runner
+            .log_in_by_sslmode(&self.host, &mut options, &|_| ())
+            .await;
+        self.fallback = options.fallback;
+        match login.map_err(|outcome| outcome.login) {
+            Ok(session) => {
+                let completed = self.read(&session, &mut report).await;
+                session.close().await;
+                completed?;
+            }
+            // A library in `session_preload_libraries` is loaded during the login.
+            Err(Some(Login::Refused(error))) => {
+                report.library_error = Some(sql::library_error(&error)?);
+            }
+            Err(_) => return None,
+        }
+        Some(report)
+    }
+
+    async fn read(&mut self, session: &Session, report: &mut AuditReport) -> Option<()> {
+        if let Ok(rows) = query(session, sql::ARCHIVER).await? {
+            let sample = rows.first().and_then(sql::archiver);
+            self.archiver =
+                sample.map(|it| ArchiverWatch::after(self.archiver.take(), it, report.at));
+            report.unarchived_since = self.archiver.as_ref().and_then(|it| it.unarchived_since);
+        }
+        let rows = query(session, sql::ROLES).await?.unwrap_or_default();
+        report.roles = rows.iter().filter_map(sql::role).collect();
+        let rows = query(session, sql::HAS_DATABASE_VERSIONS).await?.ok()?;
+        let collations = sql::collations(rows.iter().flatten().any(sql::is_true));
+        for (kind, statement) in [
+            (InventoryKind::Settings, sql::settings(false)),
+            (InventoryKind::RestartSettings, sql::settings(true)),
+            (InventoryKind::Extensions, sql::EXTENSIONS.into()),
+            (InventoryKind::Collations, collations),
+        ] {
+            if let Ok(rows) = query(session, &statement).await? {
+                report.inventories.insert(kind, sql::inventory(&rows));
+            }
+        }
+        if let Ok(rows) = query(session, sql::LOCALES).await? {
+            let missing = missing_locales(session, &rows).await?;
+            report
+                .inventories
+                .insert(InventoryKind::MissingLocales, missing);
+        }
+        let error = query(session, sql::LOAD_LIBRARY).await?.err();
+        report.library_error = error.as_ref().and_then(sql::library_error);
+        Some(())
+    }
+}
+
+async fn missing_locales(session: &Session, locales: &[Row]) -> Option<Inventory> {
+    let mut missing = Inventory::new();
+    for locale in locales.iter().flatten().flatten() {
+        if let Some(statement) = sql::use_locale(locale)
+            && let Err(error) = query(session, &statement).await?
+            && sql::is_locale_missing(&error)
+        {
+            missing.insert(locale.clone(), 0);
+        }
+    }
+    Some(missing)
+}
+
+/// Returns the result of a statement, or `None` if the session has ended.
+async fn query(session: &Session, statement: &str) -> Option<Result<Vec<Row>, ServerError>> {
+    match session.rows(&[sql::PREAMBLE, statement].concat()).await {
+        Ok(rows) => Some(Ok(rows)),
+        Err(StatementError::Failed(error)) => Some(Err(error)),
+        Err(_) => None,
+    }
+}
