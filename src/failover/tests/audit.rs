@@ -36,11 +36,11 @@ impl Audits {
             .collect()
     }
 
-    /// Audits the two servers in turn, each once a minute, and finds these hashes of `work_mem`.
+    /// Audits the two servers once a minute, 5 s apart, and finds these hashes of `work_mem`.
     fn compare(&mut self, kind: InventoryKind, hashes: &[Option<i32>]) -> String {
         let audit = |(turn, hash): (usize, &Option<i32>)| {
             let inventory = hash.map(|it| (kind, [("work_mem".into(), it)].into()));
-            self.audit(turn % 2, 30 * turn as u64, |it| {
+            self.audit(turn % 2, (60 * (turn / 2) + 5 * (turn % 2)) as u64, |it| {
                 it.inventories.extend(inventory)
             })
         };
@@ -124,6 +124,7 @@ fn difference_is_reported_when_both_servers_have_confirmed_it() {
         compare(&[1, 2, 1, 2].map(Some)),
         "The standby differs from the primary: b and a have different settings (work_mem)."
     );
+    // The standby's Patroni applies a change up to `loop_wait` later.
     assert_eq!(compare(&[1, 1, 2, 1, 2, 2].map(Some)), "");
     assert_eq!(compare(&[1, 1, 2, 3, 4, 5].map(Some)), "");
     assert_eq!(compare(&[Some(1), None, Some(1), None]), "");

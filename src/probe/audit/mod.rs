@@ -68,13 +68,13 @@ pub struct AuditedRole {
     pub name: Rc<str>,
     /// Whether its password has expired, by the server's clock.
     pub is_expired: bool,
-    /// Whether it has `LOGIN`.
+    /// Whether the role has `LOGIN`.
     pub can_log_in: bool,
-    /// Whether it has `REPLICATION` or `SUPERUSER`.
+    /// Whether the role has `REPLICATION` or `SUPERUSER`.
     pub can_replicate: bool,
-    /// Whether it is the superuser of Patroni's own session.
+    /// Whether the role is the superuser of Patroni's own session.
     pub runs_patroni: bool,
-    /// Whether it was granted the function with which `pg_rewind` reads files.
+    /// Whether the role was granted the function with which `pg_rewind` reads files.
     pub has_rewind_grant: bool,
     /// The `application_name` of its WAL sender.
     pub streams_to: Option<Rc<str>>,

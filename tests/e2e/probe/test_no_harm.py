@@ -32,14 +32,15 @@ class PatroniOfPrimary(BaseHTTPRequestHandler):
 
 @contextmanager
 def checked(server, password):
-    """Runs the probe, the write check and the sync check."""
+    """Runs the probe, the write check, the sync check, and an audit every second."""
     with ExitStack() as running:
-        for option in ("write_interval=2", "sync_check=true"):
-            command = [asks(), "for=200", option, "user=scrammer", f"password_file={password}", server.url()]
+        for option in ("write_interval=2", "sync_check=true", "audit=true interval=1"):
+            command = [asks(), "for=200", *option.split(), "user=scrammer", f"password_file={password}", server.url()]
             running.callback(Process(command, server.log.with_name("checks.log")).kill)
         with connect(server) as admin:
-            observers = f"SELECT count(*) {OUR_SESSIONS} AND query ~ 'conf_load_time|flush_lsn'"
+            observers = f"SELECT count(*) {OUR_SESSIONS} AND query ~ 'conf_load_time|flush_lsn' AND query !~ '^SET LOCAL'"
             await_that(lambda: value(admin, observers) == 2, 30, server.output)
+        await_that(lambda: "audit: {" in server.log.with_name("checks.log").read_text(), 30, server.output)
         yield
 
 
@@ -127,10 +128,18 @@ def test_sessions_stay_small_while_flushes_are_slow(server, password):
             watching = f"SELECT count(*) {OUR_SESSIONS} AND state = 'active' AND query ~ '2000 ms'"
             await_that(lambda: value(admin, watching), 60, "the longest observation")
             await_that(lambda: not value(admin, watching), 10, "the end of the observation")
-            sessions = admin.execute(f"SELECT pid {OUR_SESSIONS} AND query ~ 'emit_message|pg_stat_get_activity'")
+            sessions = admin.execute(f"SELECT pid {OUR_SESSIONS} AND query ~ 'emit_message|pg_stat_get_activity' AND query !~ '^SET LOCAL'")
             peaks = [peak_kb(pid) for (pid,) in sessions]
             assert flushes() and len(peaks) == 4 and max(peaks) < SESSION_KB_MAX, peaks
     assert not re.findall(".*(?:ERROR|duration:).*", server.output())
+
+
+def test_audit_stays_small(server, password):
+    start(server, archive_mode="on", archive_command="true", log_statement_stats="on", log_min_duration_statement=STATEMENT_MS_MAX)
+    subprocess.run([asks(), "for=0.5", "audit=true", "interval=0.5", "user=scrammer", f"password_file={password}", server.url()], check=True)
+    peaks = [int(kb) for kb in re.findall(r"(\d+) kB max resident size", server.output())]
+    assert server.major == 10 or max(peaks) < SESSION_KB_MAX, peaks
+    assert "plpgsql_validator" in server.output() and not re.findall(".*(?:ERROR|duration:).*", server.output())
 
 
 @pytest.mark.long

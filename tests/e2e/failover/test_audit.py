@@ -1,0 +1,98 @@
+"""Every host reports the findings of the audit, and planned work causes none."""
+
+import re
+
+from framework import clock, paths
+from framework.patroni import layouts
+from framework.patroni.cluster import await_that
+from framework.patroni.early_release import Syslog, await_reason, hosts
+from framework.patroni.host import SCOPE
+from framework.patroni.options import LIGHT
+from framework.patroni.scenario import scenario
+from framework.patroni.trouble import cluster, page
+from framework.patroni.witness_log import said
+
+from e2e.probe.test_audit import unloadable_library
+
+from .test_lapses import RECOMMENDED, await_nagios
+
+TOPICS = {"archiving-stalled", "role-expired", "library-unloadable", "standby-differs"}
+#: Two audits of each server, which confirm a difference, and the time to share it.
+CONFIRMED_S = 150
+ARCHIVING = {"archive_mode": "on", "archive_command": "true"}
+
+
+def notes(s, member):
+    return {it["reason"]: it["text"] for it in cluster(s, member)["notes"] if it.get("reason") in TOPICS}
+
+
+def await_topics(s, topics, limit_s):
+    await_that(lambda: all(set(notes(s, it)) == topics for it in hosts(s)), limit_s, lambda: [notes(s, it) for it in hosts(s)], every_s=3)
+
+
+def assert_no_finding(s, seconds):
+    end = clock.now() + seconds
+    found = await_that(lambda: [found for it in hosts(s) if (found := notes(s, it))] or clock.now() > end, seconds + 60, "the end", every_s=3)
+    assert found is True, found
+
+
+def replication_role(s):
+    return s.query(s.primary(), "SELECT usename FROM pg_stat_replication")
+
+
+@scenario(**RECOMMENDED, parameters=ARCHIVING)
+def test_findings_reach_every_host_and_disarm_nothing(s):
+    primary, standby, role = s.primary(), s.standby(), replication_role(s)
+    library = paths.POSTGRES_BIN.parent / "lib/plpgsql.so"
+    extension = f"/usr/share/postgresql/{paths.POSTGRES_MAJOR}/extension/hstore.control"
+    s.query(primary, "ALTER SYSTEM SET archive_command = '/nonexistent --key=hunter2 %p'")
+    s.query(primary, "SELECT pg_reload_conf()")
+    s.query(primary, f"ALTER ROLE {role} VALID UNTIL 'yesterday'")
+    s.query(primary, "SELECT pg_switch_wal()")
+    began = clock.now()
+    standby.host.install("/var/lib/hstore.control", "default_version = '1.4'\n", mode="644")
+    unloadable_library(standby.host.path("/var/lib/plpgsql.so"))
+    standby.host.shell(f"mount --bind /var/lib/plpgsql.so {library} && mount --bind /var/lib/hstore.control {extension}")
+
+    await_topics(s, TOPICS - {"archiving-stalled"}, CONFIRMED_S + 30)
+    await_topics(s, TOPICS, 400)
+    assert clock.now() - began > 295
+    await_nagios(s, 1, "archiving has stalled", 30)
+    for member in hosts(s):
+        status = " ".join(member.host.shell("pg-witness status").stdout.split())
+        for words in ("Yes. Running with a problem", f"The role {role},", f"on {standby.name} cannot load", "undefined symbol",
+                      "The standby differs from the primary", "extensions (hstore), settings (archive_command)."):
+            assert words in status
+        assert "hunter2" not in status
+        assert re.search(r"^pg_witness_patroni_audit_alarms\S* 3$", page(s, "metrics", member), re.MULTILINE)
+    await_reason(s, "armed")
+
+    s.query(primary, "ALTER SYSTEM RESET archive_command")
+    s.query(primary, "SELECT pg_reload_conf()")
+    s.query(primary, f"ALTER ROLE {role} VALID UNTIL 'infinity'")
+    standby.host.shell(f"umount --lazy {library} {extension}")
+    await_topics(s, set(), CONFIRMED_S)
+    await_nagios(s, 0, "PG-WITNESS OK", 30)
+    assert s.addon(Syslog).notifications().count("audit-alarm") == 1
+    assert len(said(s.witness.log, "^the audit has found a problem: ")) == 3
+
+
+@scenario(**RECOMMENDED, parameters=ARCHIVING)
+def test_planned_work_causes_no_finding(s):
+    s.switch_over(s.primary(), s.standby())
+    s.await_well()
+    s.patronictl("edit-config", "--force", "-p", "work_mem=8MB", "-p", "max_connections=120", "-p", "shared_buffers=64MB",
+                 "-p", "shared_preload_libraries=pg_stat_statements")
+    await_that(lambda: s.query(s.standby(), "SELECT 1 FROM pg_settings WHERE pending_restart"), 60, "the pending restart")
+    for server in (s.standby(), s.primary()):
+        s.patronictl("restart", "--force", SCOPE, server.name, limit_s=180)
+        assert_no_finding(s, CONFIRMED_S)
+
+
+@scenario(**LIGHT, formed=False)
+def test_converted_cluster_needs_its_own_roles_only(s):
+    layouts.start_converted(s)
+    s.query(s.primary(), "ALTER ROLE postgres VALID UNTIL 'yesterday'; CREATE ROLE replicator REPLICATION VALID UNTIL 'yesterday'")
+    assert_no_finding(s, CONFIRMED_S)
+    s.query(s.primary(), "ALTER ROLE patroni_rewind NOLOGIN")
+    await_nagios(s, 1, "The role patroni_rewind, which pg_rewind needs, lacks LOGIN", CONFIRMED_S)

@@ -1,0 +1,204 @@
+"""The statements of the audit against real servers. tests/e2e/failover/test_audit.py has the alarms."""
+
+import json
+import re
+import signal
+import subprocess
+from contextlib import ExitStack, suppress
+
+import psycopg
+import pytest
+from framework.process import Process, await_that
+
+from e2e.probe.conftest import asks
+from e2e.probe.postgres import as_user
+from e2e.probe.test_no_harm import OUR_SESSIONS, start_primary, start_standby
+from e2e.probe.test_write_check import connect, start, value
+
+INVENTORIES = {"Settings", "RestartSettings", "Extensions", "Collations", "MissingLocales"}
+BROKEN_COMMANDS = {"failing": "false", "hanging": "sleep 100", "killed": "kill -9 $$", "missing": "/nonexistent %p"}
+
+
+class Audit:
+    """Repeated audits by the role `scrammer`, which has no privileges."""
+
+    def __init__(self, server, password, log):
+        self._log = log
+        options = ["for=200", "audit=true", "interval=0.2", "user=scrammer", f"password_file={password}"]
+        self.process = Process([asks(), *options, server.url()], log)
+
+    def reports(self):
+        return [json.loads(it) for it in re.findall(r"^audit: (.*)\n", self._log.read_text(), re.MULTILINE)]
+
+    def next(self):
+        """Returns the report of an audit that has begun after this call."""
+        count = len(self.reports())
+        return await_that(lambda: self.reports()[count + 1:], 60, "two audits")[0]
+
+    def await_report(self, condition):
+        await_that(lambda: (report := self.next()) and condition(report), 60, lambda: self.reports()[-1])
+
+
+@pytest.fixture
+def audit(password, tmp_path):
+    started = []
+
+    def begin(server):
+        started.append(Audit(server, password, tmp_path / f"audit-{len(started)}.log"))
+        return started[-1]
+
+    yield begin
+    for it in started:
+        it.process.kill()
+
+
+def alter_system(admin, name, setting):
+    admin.execute(f"ALTER SYSTEM SET {name} = '{setting}'")
+    admin.execute("SELECT pg_reload_conf()")
+    await_that(lambda: value(admin, f"SHOW {name}") == setting, 30, "the reload")
+
+
+def restart(server, **settings):
+    server.stop(signal.SIGINT)
+    server.set(**settings)
+    return connect(server.start())
+
+
+def complete_segment(admin):
+    admin.execute("SELECT pg_logical_emit_message(true, 'test', '')")
+    return value(admin, "SELECT pg_walfile_name(pg_switch_wal())")
+
+
+def await_archived(admin, file):
+    await_that(lambda: value(admin, "SELECT last_archived_wal FROM pg_stat_archiver") == file, 30, file)
+
+
+def differences(one, other):
+    ours, theirs = one.next()["inventories"], other.next()["inventories"]
+    assert set(ours) == set(theirs) == INVENTORIES
+    return {name for kind in ours for name, _ in ours[kind].items() ^ theirs[kind].items()}
+
+
+def unloadable_library(file):
+    """Builds a library that needs a symbol which the running server lacks, as one of a later release can."""
+    source = "extern int added_by_an_update; int f(void) { return added_by_an_update; }"
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", file, "-"], input=source, text=True, check=True)
+    return file
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("has_worked", [False, True])
+@pytest.mark.parametrize("command", BROKEN_COMMANDS)
+def test_segment_waits_for_a_broken_command(server, audit, command, has_worked):
+    start(server)
+    admin = restart(server, archive_mode="on", archive_command="true")
+    if has_worked:
+        await_archived(admin, complete_segment(admin))
+    alter_system(admin, "archive_command", BROKEN_COMMANDS[command])
+    earlier = audit(server)
+    assert not earlier.next()["segment_waits"]
+    complete_segment(admin)
+    assert earlier.next()["segment_waits"]
+    assert audit(server).next()["segment_waits"]
+
+
+@pytest.mark.long
+def test_late_archiving_of_old_segments_is_no_wait(server, audit):
+    admin, it = start(server), audit(server)
+    admin.execute("SELECT pg_create_physical_replication_slot('keep', true)")
+    old = [complete_segment(admin) for _ in range(3)]
+    assert not it.next()["segment_waits"]
+    admin = restart(server, archive_mode="on", archive_command="true")
+    assert not it.next()["segment_waits"]
+    await_archived(admin, complete_segment(admin))
+    admin.execute("SELECT pg_drop_replication_slot('keep')")
+    admin.execute("CHECKPOINT")
+    await_archived(admin, old[-1])
+    assert not it.next()["segment_waits"]
+    admin.execute("SELECT pg_stat_reset_shared('archiver')")
+    assert not it.next()["segment_waits"]
+
+
+@pytest.mark.long
+def test_standby_equals_its_primary_and_archives_after_its_promotion(server, make, audit):
+    server.set(archive_mode="on", archive_command="true", fsync="on")
+    admin, standby = start_primary(server), make(server.major)
+    replica = start_standby(standby, server)
+    first, second = audit(server), audit(standby)
+    configured = {"max_standby_streaming_delay", "max_standby_archive_delay"}
+    assert differences(first, second) == configured
+    assert "walreceiver" in first.next()["roles"]["postgres"]
+    alter_system(admin, "statement_timeout", "1h")
+    assert differences(first, second) == configured | {"statement_timeout"}
+
+    as_user([standby.programs / "pg_ctl", "promote", "-D", standby.data], cwd="/", check=True)
+    await_that(lambda: value(replica, "SELECT archived_count FROM pg_stat_archiver") >= 2, 90, "the history and the partial segment")
+    second.await_report(lambda it: not it["segment_waits"])
+    alter_system(replica, "archive_command", "")
+    complete_segment(replica)
+    assert second.next()["segment_waits"]
+    alter_system(replica, "archive_command", "true")
+    second.await_report(lambda it: not it["segment_waits"])
+    assert "ERROR" not in server.output() + standby.output()
+
+
+@pytest.mark.long
+def test_preloaded_library_and_missing_locale_differ(server, make, audit, monkeypatch):
+    other, locales = make(server.major), server.data.parent
+    start(other)
+    subprocess.run(["cp", "-r", "/usr/lib/locale/C.utf8", locales / "xx_XX.utf8"], check=True)
+    with monkeypatch.context() as environment:
+        environment.setenv("LOCPATH", str(locales))
+        start(server).execute("CREATE DATABASE app TEMPLATE template0 LC_COLLATE 'xx_XX.utf8'")
+    it = audit(server)
+    inventories = it.next()["inventories"]
+    assert not inventories["MissingLocales"] and ("libc" in inventories["Collations"] or server.major < 15)
+    restart(server, shared_preload_libraries="pg_stat_statements")
+    assert differences(it, audit(other)) - {"libc"} == {"pg_stat_statements.*", "xx_XX.utf8"}
+
+
+def test_roles_and_libraries_are_audited_despite_revoked_privileges(server, audit):
+    admin = start(server)
+    admin.execute("""SET application_name = 'Patroni heartbeat';
+        CREATE ROLE app LOGIN VALID UNTIL 'yesterday'; CREATE ROLE copier LOGIN REPLICATION VALID UNTIL 'yesterday';
+        CREATE ROLE rewinder; GRANT EXECUTE ON FUNCTION pg_read_binary_file(text, bigint, bigint, boolean) TO rewinder;
+        REVOKE ALL ON LANGUAGE plpgsql FROM PUBLIC;
+        REVOKE ALL ON pg_settings, pg_stat_activity, pg_stat_archiver, pg_available_extensions FROM PUBLIC""")
+    it = audit(server)
+    report = it.next()
+    assert report["roles"] == {"postgres": ["login", "replication", "patroni"], "copier": ["expired", "login", "replication"], "rewinder": ["rewind"]}
+    assert set(report["inventories"]) == INVENTORIES and "ERROR" not in server.output()
+
+    # The installed library is shared with other tests, so the catalog gets the path of another file.
+    library = unloadable_library(server.data / "plpgsql.so")
+    admin.execute(f"UPDATE pg_proc SET probin = '{library}' WHERE probin = '$libdir/plpgsql'")
+    assert "undefined symbol" in it.next()["library_error"]
+    for statement in ("REVOKE ALL ON FUNCTION plpgsql_validator(oid) FROM PUBLIC", "DROP EXTENSION plpgsql"):
+        admin.execute(statement)
+        assert not it.next()["library_error"]
+    admin.execute("REVOKE ALL ON pg_roles, pg_database FROM PUBLIC")
+    report = it.next()
+    assert not report["roles"] and report["inventories"]["Settings"]
+    admin.execute("ALTER ROLE ALL SET session_preload_libraries = absent")
+    assert "absent" in it.next()["library_error"]
+
+
+@pytest.mark.long
+def test_busy_server_causes_no_finding_and_keeps_no_session(server, audit):
+    admin, it = start(server), audit(server)
+    expected = it.next()
+    with connect(server) as holder, holder.transaction():
+        holder.execute("LOCK pg_aggregate")
+        it.next()
+        assert "lock timeout" in server.output()
+        assert len(admin.execute(f"SELECT pid {OUR_SESSIONS} AND state = 'active'").fetchall()) <= 1
+    with ExitStack() as sessions:
+        def fill():
+            with suppress(psycopg.OperationalError):
+                sessions.enter_context(connect(server, "plain"))
+            return it.reports()[-1] is None
+
+        await_that(fill, 60, server.output)
+    it.await_report(lambda report: report == expected)
+    for report in filter(None, it.reports()):
+        assert not report["library_error"] and report["inventories"].items() <= expected["inventories"].items()
