@@ -8,8 +8,8 @@ use serde::Serialize;
 #[serde(rename_all = "kebab-case")]
 pub struct RemedyAction {
     /// Which: `adopt`, `reset`, `recover`, `raft add`, `raft remove`, `patronictl resume`,
-    /// `patronictl edit-config`, `patronictl failover`, `patronictl reinit`, `patronictl reload` or
-    /// `patronictl remove`.
+    /// `patronictl edit-config`, `patronictl failover`, `patronictl flush`, `patronictl reinit`,
+    /// `patronictl reload` or `patronictl remove`.
     pub name: &'static str,
     /// What it is about: a cluster, and a setting if it changes one; or the member that is asked, and
     /// the one that is added or removed.

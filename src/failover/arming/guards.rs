@@ -32,22 +32,7 @@ pub(super) fn check<'a>(
     primary: Option<&'a Server>,
     is_alone: bool,
 ) -> Result<ServerPair<'a>, Disarmed> {
-    let runs = |is_meant: fn(&str) -> bool| {
-        let members = raft.members.iter();
-        members.filter(move |it| it.version.as_deref().is_some_and(is_meant))
-    };
-    // PySyncObj can acknowledge a write of `sync` and then lose it.
-    let stores = runs(|version| version.ends_with(SERVES_ETCD3)).count();
-    let witness = runs(is_of_witness).next();
-    let witness = witness.filter(|_| stores == 2 && raft.members.len() == 3);
-    let why = if raft.members.len() > 3 {
-        "the Raft group has more than three members"
-    } else if stores == 3 {
-        "all three members serve etcd3; remove the witness from Patroni's etcd3.hosts, and then its own section etcd3"
-    } else {
-        "it needs pg-witness with etcd3 on both servers, and one witness"
-    };
-    let witness = witness.ok_or((ArmingState::NeedsEtcd3, why.into()))?;
+    let witness = find_witness(raft)?;
     require(
         is_alone,
         ArmingState::SeveralClusters,
@@ -74,25 +59,75 @@ pub(super) fn check<'a>(
         ArmingState::Paused,
         "Patroni is paused",
     )?;
+    let request = scope.keys.requested.as_ref();
+    let scheduled_at = request.and_then(|it| it.scheduled_at.as_ref());
     require(
-        scope.keys.requested.is_none(),
+        request.is_none() || scheduled_at.is_some(),
         ArmingState::Switchover,
         "a switchover is requested",
     )?;
+    let pair = find_pair(raft, scope, primary, witness)?;
+    // A schedule can last for days, so it comes last and conceals no other obstacle.
+    scheduled_at.map_or(Ok(pair), |at| {
+        Err((
+            ArmingState::Switchover,
+            format!("a switchover is scheduled for {at}"),
+        ))
+    })
+}
+
+/// Returns the witness, if the other two members serve `etcd3`. PySyncObj can acknowledge a write of
+/// `sync` and then lose it.
+fn find_witness(raft: &Raft) -> Result<&RaftMember, Disarmed> {
+    let runs = |is_meant: fn(&str) -> bool| {
+        let members = raft.members.iter();
+        members.filter(move |it| it.version.as_deref().is_some_and(is_meant))
+    };
+    let stores = runs(|version| version.ends_with(SERVES_ETCD3)).count();
+    let witness = runs(is_of_witness).next();
+    let are_suitable = stores + usize::from(witness.is_some()) == runs(|_| true).count();
+    let silent = raft.members.iter().find(|it| it.version.is_none());
+    let why = match (raft.members.len(), stores, witness, silent) {
+        (3, 2, Some(witness), _) => return Ok(witness),
+        (3, _, _, Some(silent)) if are_suitable => {
+            let why = format!("pg-witness on {} has not responded", silent.label());
+            return Err((ArmingState::Checks, why));
+        }
+        (4.., ..) => "the Raft group has more than three members",
+        (_, 3, ..) => {
+            "all three members serve etcd3; remove the witness from Patroni's etcd3.hosts, and then its own section etcd3"
+        }
+        _ => "it needs pg-witness with etcd3 on both servers, and one witness",
+    };
+    Err((ArmingState::NeedsEtcd3, why.into()))
+}
+
+/// Returns the primary with its only standby, if that is synchronous and would be promoted.
+fn find_pair<'a>(
+    raft: &'a Raft,
+    scope: &'a Scope,
+    primary: Option<&'a Server>,
+    witness: &'a RaftMember,
+) -> Result<ServerPair<'a>, Disarmed> {
     let primary = primary.filter(|_| scope.key_versions.is_some());
     let primary = primary.ok_or((
         ArmingState::NoPrimary,
         "there is no primary with a sync key".into(),
     ))?;
-    let mut replicas = scope
-        .replicas()
-        .filter(|it| !it.gone && it.name != primary.name);
-    let (Some(standby), None) = (replicas.next(), replicas.next()) else {
-        return Err((
-            ArmingState::NotTwoServers,
-            "it needs exactly two servers".into(),
-        ));
+    let others = || scope.replicas().filter(|it| it.name != primary.name);
+    let mut replicas = others().filter(|it| !it.gone);
+    let Some(standby) = replicas.next() else {
+        let absent = others()
+            .next()
+            .map(|it| format!("{} is not reporting", it.name));
+        let why = absent.unwrap_or_else(|| "there is no standby".into());
+        return Err((ArmingState::NoSynchronousStandby, why));
     };
+    require(
+        replicas.next().is_none(),
+        ArmingState::NotTwoServers,
+        "it needs exactly two servers",
+    )?;
     let oldest = PatroniRelease::FAST_FAILOVER;
     let is_recent = [primary, standby]
         .iter()

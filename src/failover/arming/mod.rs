@@ -9,9 +9,11 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::{Check, CheckState, FailoverAnswer, Level, Note, Raft, Scope, Server, Topic, Verdict};
+use super::{
+    Check, CheckState, FailoverAnswer, Level, Note, Raft, Reason, Scope, Server, Topic, Verdict,
+};
 use crate::kv::Store;
-use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
+use crate::patroni::settings::FastFailoverSetting;
 use crate::patroni::{Key, Name, SyncMode};
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
@@ -55,11 +57,11 @@ codes! {
         Asynchronous = "asynchronous",
         /// Patroni is paused.
         Paused = "paused",
-        /// A switchover is requested.
+        /// A switchover is requested or scheduled.
         Switchover = "switchover",
         /// There is no primary with a `sync` key.
         NoPrimary = "no-primary",
-        /// The cluster does not have exactly two servers.
+        /// The cluster has more than two servers.
         NotTwoServers = "not-two-servers",
         /// A Patroni release is not covered by the model.
         OldPatroni = "old-patroni",
@@ -71,7 +73,7 @@ codes! {
         Repeated = "repeated",
         /// The servers cannot be matched with the Raft members.
         UnknownHosts = "unknown-hosts",
-        /// A key has changed less than one `ttl` ago.
+        /// The keys have been observed without a change for less than one `ttl`.
         Settling = "settling",
         /// The primary has not confirmed that commits wait for the standby.
         Unconfirmed = "unconfirmed",
@@ -170,6 +172,10 @@ type Disarmed = (ArmingState, String);
 pub struct Arming {
     /// The versions of the keys, and when they were first seen.
     settling: Option<(KeyVersions, Instant)>,
+    /// Whether this member saw the keys change. After a start or a reconnection, they may be old.
+    has_seen_change: bool,
+    /// Whether the local store was current at the last assessment.
+    was_current: bool,
     /// The primary's WAL position in its first report, after settling, of a synchronous standby.
     reported: Option<u64>,
     /// Whether the standby has reached that position.
@@ -196,6 +202,7 @@ impl Arming {
         is_alone: bool,
         now: Instant,
     ) -> FastFailover {
+        self.restart_if_changed(raft, scope, now);
         let armed = match &scope.config.fast_failover {
             FastFailoverSetting::On(timeout) => {
                 let own = self.arm(raft, scope, verdict, is_alone, *timeout, now);
@@ -203,17 +210,15 @@ impl Arming {
                 let is_open =
                     verdict.answer == FailoverAnswer::Yes && (own.is_ok() || raft.etcd3.is_none());
                 let found = shared::of_standby(raft, scope).filter(|_| is_open);
-                shared::reported(own, found.and_then(|it| it.fast_failover.as_ref()))
+                self.state_to_report(own, found.and_then(|it| it.fast_failover.as_ref()))
                     .map(|()| *timeout)
             }
             FastFailoverSetting::Off => Err((ArmingState::Off, String::new())),
             FastFailoverSetting::Invalid(why) => Err((ArmingState::Invalid, why.to_string())),
         };
         let enabled = matches!(scope.config.fast_failover, FastFailoverSetting::On(_));
-        if !enabled && matches!(scope.config.stall_timeout, StallTimeout::On(_)) {
+        if !enabled {
             self.plan = None;
-        } else if !enabled {
-            *self = Self::default();
         }
         let ttl = scope.config.ttl();
         let is_quorum = scope.config.synchronous_mode == SyncMode::Quorum;
@@ -251,10 +256,9 @@ impl Arming {
         timeout: Duration,
         now: Instant,
     ) -> Result<(), Disarmed> {
-        self.restart_if_changed(scope, now);
         let pair = guards::check(raft, scope, scope.primary_member(), is_alone);
         let pair = pair.inspect_err(|_| self.plan = None)?;
-        self.confirm(scope, pair.primary, pair.standby, now)?;
+        self.confirm(raft, scope, pair.primary, pair.standby, now)?;
         let has_passed = |check: &Check| check.state == CheckState::Passed;
         if verdict.answer != FailoverAnswer::Yes || !verdict.checks.iter().all(has_passed) {
             return Err((
@@ -277,7 +281,7 @@ impl Arming {
 
     /// Discards all observations if a key was written (R2). They outlast the expiry of the leader key,
     /// because a stall can.
-    fn restart_if_changed(&mut self, scope: &Scope, now: Instant) {
+    fn restart_if_changed(&mut self, raft: &Raft, scope: &Scope, now: Instant) {
         let is_unwritten = |(old, new): (KeyVersions, KeyVersions)| {
             new == old
                 || new
@@ -290,20 +294,28 @@ impl Arming {
         if !known.zip(scope.key_versions).is_some_and(is_unwritten) {
             *self = Self {
                 settling: scope.key_versions.map(|versions| (versions, now)),
+                has_seen_change: self.was_current,
                 ..Self::default()
             };
         }
+        self.was_current = raft.leader.is_some() && !raft.store_outdated;
     }
 
     /// Waits for one `ttl` (R2), and then for proof that commits wait for the standby and that it has
     /// all earlier ones (R3).
     fn confirm(
         &mut self,
+        raft: &Raft,
         scope: &Scope,
         primary: &Server,
         standby: &Server,
         now: Instant,
     ) -> Result<(), Disarmed> {
+        // S31 (following from memory): the store is current, but this member only serves its Patroni.
+        if raft.reason == Some(Reason::DiskUnusable) {
+            let why = format!("{} cannot use its disk", own_name(raft));
+            return Err((ArmingState::Checks, why));
+        }
         let wait = if planted(Bug::ReleaseWithoutSettling) {
             Duration::ZERO
         } else {
@@ -311,8 +323,15 @@ impl Arming {
         };
         let settled = self.settling.map_or(now, |(_, since)| since) + wait;
         if now < settled {
-            let why = "the primary, the sync key or the dynamic configuration changed less than one ttl ago";
-            return Err((ArmingState::Settling, why.into()));
+            let why = if self.has_seen_change {
+                "the primary, the sync key or the dynamic configuration changed less than one ttl ago".into()
+            } else {
+                format!(
+                    "{} has followed the cluster for less than one ttl",
+                    own_name(raft)
+                )
+            };
+            return Err((ArmingState::Settling, why));
         }
         let report = primary.rest_api().filter(|report| {
             let mut senders = report.senders.iter();
@@ -330,6 +349,13 @@ impl Arming {
             format!("the REST API of {primary} has not confirmed that commits wait for {standby}");
         Err((ArmingState::Unconfirmed, why))
     }
+}
+
+/// Names this member in an obstacle. The other hosts repeat the obstacles of the standby's member.
+fn own_name(raft: &Raft) -> String {
+    let this = raft.members.iter().find(|it| it.this);
+    let server = this.and_then(|it| it.name.as_ref());
+    server.map_or_else(|| raft.subject().into(), |it| format!("pg-witness on {it}"))
 }
 
 /// Returns the note about an invalid setting.

@@ -1,7 +1,7 @@
 //! Makes all hosts report the state that the standby's member has found, because that member acts. Only
 //! the report changes: no member acts on another's finding.
 
-use super::{ArmingState, Disarmed};
+use super::{Arming, ArmingState, Disarmed};
 use crate::failover::{ArmingFinding, Findings, Raft, RaftMember, Scope};
 
 impl ArmingState {
@@ -37,15 +37,21 @@ pub(in crate::failover) fn of_standby<'a>(raft: &Raft, scope: &'a Scope) -> Opti
     (!is_on_standby(raft, scope)).then_some(findings)
 }
 
-/// Returns the state to report. A reason that is in the DCS stays, because it is newer than the finding.
-pub(super) fn reported(
-    own: Result<(), Disarmed>,
-    shared: Option<&ArmingFinding>,
-) -> Result<(), Disarmed> {
-    match (own, shared) {
-        (Err(own), _) if !own.0.is_observed_locally() => Err(own),
-        (own, None) => own,
-        (_, Some((ArmingState::Armed, _))) => Ok(()),
-        (_, Some((reason, why))) => Err((*reason, why.to_string())),
+impl Arming {
+    /// Returns the state to report. A reason that is in the DCS stays, because it is newer than the finding.
+    pub(super) fn state_to_report(
+        &self,
+        own: Result<(), Disarmed>,
+        shared: Option<&ArmingFinding>,
+    ) -> Result<(), Disarmed> {
+        let is_local = |state: ArmingState| {
+            state.is_observed_locally() || state == ArmingState::Settling && !self.has_seen_change
+        };
+        match (own, shared) {
+            (Err(own), _) if !is_local(own.0) => Err(own),
+            (own, None) => own,
+            (_, Some((ArmingState::Armed, _))) => Ok(()),
+            (_, Some((reason, why))) => Err((*reason, why.to_string())),
+        }
     }
 }

@@ -96,18 +96,18 @@ impl Arming {
                 ..StallFailover::default()
             };
         };
-        self.restart_if_changed(scope, now);
+        self.restart_if_changed(raft, scope, now);
         let primary = scope
             .primary_member()
             .or_else(|| self.stalled_without_key(scope));
         let armed = guards::check(raft, scope, primary, is_alone).and_then(|pair| {
-            self.confirm(scope, pair.primary, pair.standby, now)?;
+            self.confirm(raft, scope, pair.primary, pair.standby, now)?;
             check_servers(&pair, standbys)?;
             Ok(pair)
         });
         let decision = armed.as_ref().map(|pair| due(raft, scope, pair, timeout));
         let found = shared::of_standby(raft, scope).and_then(|it| it.stall_failover.as_ref());
-        let reported = shared::reported(armed.as_ref().map(drop).map_err(Clone::clone), found);
+        let reported = self.state_to_report(armed.as_ref().map(drop).map_err(Clone::clone), found);
         let (reason, sentence) = match (&reported, &decision) {
             (Ok(()), Ok(Ok(_)) | Err(_)) => {
                 let time = seconds(ms(timeout));

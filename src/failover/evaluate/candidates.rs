@@ -35,7 +35,34 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
         })
     };
     let together = |it: Standby<'_>| displaced(it).unwrap_or_else(|| it.candidacy.clone());
-    standbys.iter().map(together).collect()
+    let mut all: Vec<_> = standbys.iter().map(together).collect();
+    let is_standby = |server: &Server| !server.key.says_primary();
+    let has_successor =
+        scope.primary().is_some() || Standbys::new(scope, &all).ready().any(is_standby);
+    for (server, candidacy) in scope.replicas().zip(&mut all) {
+        let is_silent = server.is_probed() && !server.accepts_connections();
+        if candidacy.ready && server.key.says_primary() && (has_successor || is_silent) {
+            *candidacy = undemoted(scope, server, candidacy);
+        }
+    }
+    all
+}
+
+/// Returns the candidacy of a primary that has lost the leader key. After an early release, its member
+/// key and its last probe precede its failure, so that its checks still pass.
+fn undemoted(scope: &Scope, server: &Server, checked: &Candidacy) -> Candidacy {
+    let name = &server.name;
+    let fault = Diagnosis::new(
+        "has lost the leader key, and has not returned as a standby",
+        format!("Start Patroni on {name}; if it is running, check its log and its network"),
+    );
+    let failed = CheckFinding::failed(CheckName::Eligibility, name, fault);
+    let others = checked.findings.iter().skip(1).cloned();
+    Candidacy {
+        // If the server is running after all, it may take a free key again.
+        unknown: scope.primary().is_none(),
+        ..conclude([failed].into_iter().chain(others).collect())
+    }
 }
 
 fn conclude(findings: Vec<CheckFinding>) -> Candidacy {

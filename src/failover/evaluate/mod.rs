@@ -94,7 +94,7 @@ fn assess(
         ..ScopeAssessment::default()
     };
     assessed.findings = protections::findings(facts, &assessed);
-    assessed.protections = history.lapses.observe(raft, &assessed, now);
+    assessed.protections = history.lapses.observe(facts, &assessed, now);
     assessed
 }
 
@@ -127,7 +127,8 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
     for note in all.iter_mut().filter(|it| it.remedy == verdict.remedy) {
         note.remedy = None;
     }
-    all.sort_by_key(|note| std::cmp::Reverse(note.level));
+    // The formats of one line show only the first alarm.
+    all.sort_by_key(|note| (std::cmp::Reverse(note.level), protections::is_planned(note)));
     all
 }
 

@@ -98,7 +98,8 @@ impl Scope {
             server.key.role,
             ReportedRole::Primary | ReportedRole::Demoted
         );
-        was_primary && !self.is_primary(server) && (server.stale || !server.is_running())
+        let has_ended = server.stale || !server.is_running() || self.primary().is_some();
+        was_primary && !self.is_primary(server) && has_ended
     }
 
     /// Returns `true` if a pause keeps the server running as a primary without the leader key, although

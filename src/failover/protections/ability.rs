@@ -1,5 +1,7 @@
 //! Decides whether each protection can act now, and names the remedy if it cannot.
 
+use std::time::{Duration, UNIX_EPOCH};
+
 use super::Protection;
 use crate::failover::arming::{ArmingState, shared};
 use crate::failover::{
@@ -24,7 +26,8 @@ pub(super) enum Ability {
     Unable(Diagnosis),
 }
 
-pub(super) fn of_each(raft: &Raft, assessed: &ScopeAssessment) -> [(Protection, Ability); 4] {
+pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 4] {
+    let (raft, wall) = (&facts.raft, UNIX_EPOCH + Duration::from_secs(facts.clock_s));
     let (scope, fast, stall) = (
         &assessed.scope,
         &assessed.fast_failover,
@@ -37,7 +40,7 @@ pub(super) fn of_each(raft: &Raft, assessed: &ScopeAssessment) -> [(Protection, 
     };
     let is_steady = assessed.failover.answer == FailoverAnswer::Yes
         && assessed.writes.level.is_none()
-        && scope.keys.requested.is_none()
+        && !scope.keys.requested.iter().any(|it| it.is_due(wall))
         && !scope.sync_state().is_some_and(SyncState::doubts_standby)
         && scope
             .members
@@ -74,7 +77,13 @@ fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &
         });
     let advice = match state {
         S::Armed | S::Off => return Ability::Able,
-        S::Paused | S::Switchover | S::NoPrimary | S::Settling | S::Repeated => {
+        S::Switchover => {
+            let advice =
+                "Cancel the schedule, and request the switchover when it is due. Run on a server";
+            let remedy = Remedy::running(advice, scope.patronictl().cancel_switchover());
+            return Ability::Unable(Diagnosis::new(why, remedy));
+        }
+        S::Paused | S::NoPrimary | S::Settling | S::Repeated => {
             return Ability::Undecided;
         }
         _ if state.is_observed_locally() && !is_known => return Ability::Undecided,

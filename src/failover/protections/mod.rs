@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::ability::Ability;
-use super::{Diagnosis, Level, Note, Raft, ScopeAssessment, Topic};
+use super::{Diagnosis, Facts, Level, Note, Patronictl, ScopeAssessment, Topic};
 use crate::patroni::Name;
 use crate::reactor::Instant;
 use crate::util::format::capital;
@@ -72,6 +72,12 @@ impl Protections {
     }
 }
 
+/// Returns `true` for the alarm about a scheduled switchover, which an operator may tolerate for days.
+pub(super) fn is_planned(note: &Note) -> bool {
+    let action = note.remedy.as_ref().and_then(|it| it.action.as_ref());
+    action.is_some_and(|it| it.name == Patronictl::FLUSH)
+}
+
 /// For each protection, the time for which it has been unable to act since it last could. Planned work
 /// and other faults stop that clock without resetting it, so that they cannot hide a lapse by recurring.
 #[derive(Debug, Default)]
@@ -87,7 +93,7 @@ struct Inability {
 impl LapseTimers {
     pub(super) fn observe(
         &mut self,
-        raft: &Raft,
+        facts: &Facts,
         assessed: &ScopeAssessment,
         now: Instant,
     ) -> Protections {
@@ -95,7 +101,7 @@ impl LapseTimers {
             are_able: true,
             lapsed: Vec::new(),
         };
-        for (protection, ability) in ability::of_each(raft, assessed) {
+        for (protection, ability) in ability::of_each(facts, assessed) {
             let timer = self
                 .0
                 .entry((assessed.scope.path.clone(), protection))

@@ -24,6 +24,19 @@ impl Patronictl<'_> {
         kind.action(&[&self.name()], self.command("resume", ""))
     }
 
+    /// The name of the action that [`Self::cancel_switchover`] returns.
+    pub const FLUSH: &'static str = "patronictl flush";
+
+    /// Cancels a scheduled switchover.
+    pub fn cancel_switchover(self) -> RemedyAction {
+        let kind = ActionKind([
+            Self::FLUSH,
+            "A scheduled switchover disarms fast failover and stall failover.",
+            "The switchover does not take place unless it is requested again.",
+        ]);
+        kind.action(&[&self.name()], self.for_server("flush", "switchover"))
+    }
+
     /// Promotes a standby that Patroni would not promote automatically.
     pub fn force_failover(self, candidate: &str) -> RemedyAction {
         let kind = ActionKind([

@@ -225,3 +225,77 @@ fn race_backoff_adds_to_the_expected_time() {
     assert_eq!(cluster.postgresql[0].fast_failover.expected_ms, 65_000);
     assert!(cluster.failover.unchecked[0].contains("primary_race_backoff"));
 }
+
+#[test]
+fn absent_or_restarted_host_is_named_as_the_obstacle() {
+    let rows: [(Change, &str); 6] = [
+        (
+            |_| (),
+            "pg-witness on a has followed the cluster for less than one ttl",
+        ),
+        (|it| it.remove("members/b"), "there is no standby"),
+        (
+            |it| {
+                it.remembered = |scope| {
+                    scope.key_versions = Some(VERSIONS);
+                    lose_key(scope, 1, 23);
+                }
+            },
+            "b is not reporting",
+        ),
+        (
+            |it| it.raft.members[1].version = None,
+            "pg-witness on b has not responded",
+        ),
+        (
+            |it| it.raft.members[2].version = None,
+            "pg-witness on 10.0.0.9:5010 has not responded",
+        ),
+        (
+            |it| {
+                (it.raft.members[1].version, it.raft.members[2].version) =
+                    (Some("0.3.17".into()), None)
+            },
+            "it needs pg-witness with etcd3 on both servers, and one witness",
+        ),
+    ];
+    for (change, expected) in rows {
+        let cluster = Timeline::new(0).assess(0, change);
+        assert_eq!(cluster.postgresql[0].fast_failover.obstacle, expected);
+    }
+}
+
+#[test]
+fn member_that_follows_from_memory_is_not_armed() {
+    let cluster = Timeline::armed(1).assess(31, |case| {
+        case.config(&ENABLED.replace('}', r#", "stall_timeout": 10}"#));
+        (case.raft.votes, case.raft.reason) = (false, Some(Reason::DiskUnusable));
+    });
+    let scope = &cluster.postgresql[0];
+    for obstacle in [
+        &scope.fast_failover.obstacle,
+        &scope.stall_failover.obstacle,
+    ] {
+        assert_eq!(obstacle, "pg-witness on b cannot use its disk");
+    }
+}
+
+#[test]
+fn failed_primary_is_no_candidate_while_its_member_key_is_fresh() {
+    let changes: [Change; 3] = [
+        |_| (),
+        |it| {
+            it.probe("a", "suspect", "silent");
+            it.remove("members/b");
+        },
+        |it| it.set("leader", "b"),
+    ];
+    for (row, change) in changes.into_iter().enumerate() {
+        let mut case = Case::healthy();
+        case.remove("leader");
+        change(&mut case);
+        let assessed = &case.judged().postgresql[0];
+        assert!(!assessed.is_ready(&assessed.scope.members[0]), "{row}");
+        assert_eq!(assessed.failover.answer, FailoverAnswer::UnderWay, "{row}");
+    }
+}

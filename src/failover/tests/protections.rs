@@ -2,7 +2,7 @@
 
 use super::fast_failover::{Timeline, VERSIONS};
 use super::*;
-use crate::failover::arming::ArmingState;
+use crate::failover::arming::{ArmingState, KeyVersions};
 
 const STANDBY: usize = 1;
 const WITNESS: usize = 2;
@@ -154,4 +154,95 @@ fn witness_learns_that_commits_do_not_wait() {
             .iter()
             .any(|it| it.is_about(Topic::SynchronousCommitOff))
     );
+}
+
+/// The wall clock of a `Case` is at the epoch.
+fn schedule_switchover(case: &mut Case) {
+    let request = r#"{"leader": "a", "member": "b", "scheduled_at": "1970-01-04T00:00:00+00:00"}"#;
+    case.set("failover", request);
+}
+
+#[test]
+fn scheduled_switchover_disarms_and_is_a_lapse_until_it_is_due() {
+    for this in 0..=WITNESS {
+        let mut timeline = Timeline::new(this);
+        during(&mut timeline, 0..=30, |_| ());
+        assert!(alarms(&during(&mut timeline, 31..=321, schedule_switchover)).is_empty());
+        let found = alarms(&timeline.assess(331, schedule_switchover)).concat();
+        assert!(
+            found.contains("a switchover is scheduled for 1970-01-04"),
+            "{found}"
+        );
+        assert!(
+            found.contains("flush --force -- orders switchover"),
+            "{found}"
+        );
+        assert_eq!(timeline.watch(331), None);
+        let due = r#"{"leader": "a", "scheduled_at": "1970-01-01T00:00:30+00:00"}"#;
+        assert!(alarms(&timeline.assess(340, |it| it.set("failover", due))).is_empty());
+    }
+}
+
+#[test]
+fn scheduled_switchover_does_not_replace_the_first_alarm() {
+    let faults: [Change; 2] = [third_server, |it| {
+        it.probes[1].1.login_failure = Some("no role".into())
+    }];
+    for fault in faults {
+        let mut timeline = Timeline::new(STANDBY);
+        let first = |cluster: Assessment| cluster.alarm().map(Note::with_next_step);
+        let before = first(during(&mut timeline, 0..=300, fault));
+        assert!(before.is_some());
+        for at in (310..700).step_by(10) {
+            let cluster = timeline.assess(at, |case| {
+                fault(case);
+                schedule_switchover(case);
+            });
+            assert_eq!(first(cluster), before, "at {at} s");
+        }
+    }
+}
+
+fn standby_is_armed(case: &mut Case) {
+    case.config(
+        r#""synchronous_mode": true, "pg_witness": {"fast_failover": true, "stall_timeout": 10}"#,
+    );
+    case.remembered = |scope| {
+        share(scope, |it| {
+            it.fast_failover = Some((ArmingState::Armed, "".into()));
+            it.stall_failover.clone_from(&it.fast_failover);
+        });
+    };
+}
+
+#[test]
+fn witness_reports_the_standbys_state_unless_it_has_seen_a_key_change() {
+    fn older_keys(case: &mut Case) {
+        case.remembered = |scope| {
+            scope.key_versions = Some(KeyVersions {
+                sync: 1,
+                ..VERSIONS
+            })
+        };
+    }
+    let rows: [(Change, ArmingState); 3] = [
+        (standby_is_armed, ArmingState::Armed),
+        (
+            |it| {
+                older_keys(it);
+                it.raft.leader = None;
+            },
+            ArmingState::Armed,
+        ),
+        (older_keys, ArmingState::Settling),
+    ];
+    for (before, expected) in rows {
+        let mut timeline = Timeline::new(WITNESS);
+        timeline.assess(0, before);
+        let scope = &timeline.assess(10, standby_is_armed).postgresql[0];
+        assert_eq!(
+            [scope.fast_failover.reason, scope.stall_failover.reason],
+            [expected; 2]
+        );
+    }
 }

@@ -3,6 +3,7 @@
 import itertools
 import re
 from collections import Counter
+from datetime import datetime, timedelta, timezone
 
 from framework import clock
 from framework.patroni import faults, judgement
@@ -75,6 +76,19 @@ def test_asynchronous_commits_are_reported_on_every_host(s):
     await_that(lambda: all("(synchronous_commit)" in it and "in sync" not in it for it in pages()), 60, pages, every_s=1)
     with faults.PATRONI_STOPPED(s, old):
         assert await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
+
+
+@scenario(**RECOMMENDED)
+def test_scheduled_switchover_is_a_lapse_until_it_is_cancelled(s):
+    await_reason(s, "armed")
+    at = (datetime.now(timezone.utc) + timedelta(days=3)).isoformat(timespec="minutes")
+    s.patronictl("switchover", "--force", "--leader", s.primary().name, "--candidate", s.standby().name, "--scheduled", at)
+    await_reason(s, "switchover")
+    await_alarm(s, "Fast failover and stall failover cannot act, because a switchover is scheduled for")
+    status = s.witness.host.shell("pg-witness status").stdout
+    s.standby().host.shell(re.search(r"patronictl .* flush .*", status)[0])
+    await_end(s)
+    await_reason(s, "armed")
 
 
 def pause(s):
