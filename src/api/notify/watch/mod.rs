@@ -299,7 +299,8 @@ impl ClustersWatch {
             None => return None,
         };
         watch.lapses = cluster.lapses().map(Note::with_next_step).collect();
-        let change = watch.protections.observe(problem, self.after, moment)?;
+        let change = watch.protections.observe(problem, self.after, moment);
+        let change = change.or(watch.protections.count_alarms(watch.lapses.len()))?;
         let wording = Wording {
             witness: &self.witness,
             state,
