@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Assessment, FailoverAnswer, RaftState, VerdictReason};
+use super::{Assessment, FailoverAnswer, RaftState, VerdictReason, WritesReason};
 use crate::util::format::ms;
 
 /// How far the report of a member may be behind, in log entries: it is some seconds old.
@@ -70,13 +70,15 @@ pub fn why_not_now(cluster: &Assessment, quiet: Duration) -> Option<String> {
     if !cluster.postgresql.is_empty() && !is_well {
         return Some(format!("{name}: {}", cluster.failover.sentence));
     }
-    None
+    let writes = &cluster.writes;
+    let is_down = writes.level.is_some() && writes.reason != WritesReason::ReadOnly;
+    is_down.then(|| format!("{name}: writes are down"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::failover::{Raft, RaftMember, ScopeAssessment, Server, Verdict};
+    use crate::failover::{Raft, RaftMember, ScopeAssessment, Server, Verdict, Writes};
     use crate::patroni::Requested;
 
     const QUIET: Duration = Duration::from_secs(300);
@@ -107,7 +109,11 @@ mod tests {
     #[test]
     fn it_goes_only_if_nobody_needs_it() {
         type Change = fn(&mut Assessment);
-        let cases: [(&str, Change); 10] = [
+        let cases: [(&str, Change); 12] = [
+            ("writes are down", |c| {
+                c.writes = Writes::no(WritesReason::DiskStalled, "")
+            }),
+            ("", |c| c.writes = Writes::no(WritesReason::ReadOnly, "")),
             ("", |_| ()),
             ("", |c| c.raft.members.truncate(0)),
             ("no vote", |c| c.raft.votes = false),

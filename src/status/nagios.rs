@@ -116,8 +116,8 @@ fn line(
         } else {
             ""
         };
-        sentence += &format!(
-            " Writes{of}: {}{}",
+        sentence = format!(
+            "Writes{of}: {}{} Failover: {sentence}",
             writes.sentence,
             duration(writes.since_ms)
         );

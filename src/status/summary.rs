@@ -96,12 +96,18 @@ impl Summary {
         answers.filter(|found| *found == answer).count()
     }
 
-    /// The answer for all clusters in one sentence.
+    /// Returns the answer for all clusters, preceded by the number of outages if there are any.
     pub fn sentence(&self) -> String {
         let (ready, all) = (self.count(FailoverAnswer::Yes), self.clusters.len());
-        match ready == all {
-            true => format!("A failover would work in all {all} clusters."),
-            false => format!("A failover would work in {ready} of {all} clusters."),
+        let answer = if ready == all {
+            format!("A failover would work in all {all} clusters.")
+        } else {
+            format!("A failover would work in {ready} of {all} clusters.")
+        };
+        let outages = self.clusters.iter().filter(|it| it.writes.level.is_some());
+        match outages.count() {
+            0 => answer,
+            down => format!("Writes are down in {down} of {all} clusters. {answer}"),
         }
     }
 }

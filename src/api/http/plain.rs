@@ -5,7 +5,7 @@ use std::iter::once;
 
 use super::page;
 use super::request::encoded;
-use crate::failover::{Assessment, FailoverAnswer, Level, Risks, Scope, Verdict, WhatIf, what_if};
+use crate::failover::{Assessment, FailoverAnswer, Risks, Scope, Verdict, WhatIf, what_if};
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::status::{Overview, table};
 use crate::util::format::seconds;
@@ -64,11 +64,7 @@ pub(super) fn details(overview: &Overview) -> impl Iterator<Item = String> {
 /// Returns the class and the text of the headline, as the script of `page.html` chooses them.
 fn headline(verdict: &Verdict, cluster: Option<&Assessment>) -> (&'static str, String) {
     let outage = cluster.and_then(|it| it.writes.level);
-    let tone = match outage {
-        Some(Level::Alarm) => tone(FailoverAnswer::No),
-        Some(_) => tone(verdict.answer.max(FailoverAnswer::UnderWay)),
-        None => tone(verdict.answer),
-    };
+    let tone = tone(table::with_outage(verdict.answer, outage));
     let condition = cluster.map(|it| it.condition.sentence.as_str());
     let text = condition
         .filter(|it| !it.is_empty())

@@ -41,6 +41,8 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "The output also shows whether the database accepts writes, the servers, the checks \
              that did not pass, and the Raft members. With several clusters, each gets one line; \
              --verbose prints all in full, and --short only the worst.",
+            "While writes are down, the first line begins with that. The exit status follows only \
+             the verdict, and can therefore be 0.",
             ASKS,
             WORD,
             "With --nagios, the worst cluster determines the exit status:",

@@ -3,9 +3,9 @@
 use std::fmt::Write as _;
 
 use super::layout::{Style, WIDTH, cut};
-use super::verdict::{MARK, marked};
+use super::verdict::{MARK, marked, with_outage};
 use super::{Detail, process};
-use crate::failover::{FailoverAnswer, Level};
+use crate::failover::FailoverAnswer;
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::util::format::seconds;
 
@@ -76,13 +76,12 @@ fn row(line: &ClusterSummary, width: usize, style: Style) -> String {
 
 /// Returns the answer that gives a line its colour: the verdict, unless an outage or an alarm is worse.
 pub fn listed_answer(line: &ClusterSummary) -> FailoverAnswer {
-    let least = match line.writes.level {
-        Some(Level::Alarm) => FailoverAnswer::No,
-        Some(_) => FailoverAnswer::UnderWay,
-        None if line.is_alarming() => FailoverAnswer::UnderWay,
-        None => FailoverAnswer::Yes,
+    let answer = if line.is_alarming() {
+        FailoverAnswer::UnderWay
+    } else {
+        line.failover.answer
     };
-    least.max(line.failover.answer)
+    with_outage(answer, line.writes.level)
 }
 
 fn footer(summary: &Summary) -> String {

@@ -10,7 +10,7 @@ pub use self::layout::{Style, cut};
 pub use self::layout::{TABLE_WIDTH, WIDTH};
 pub use self::list::{listed, listed_answer, summary};
 use self::verdict::TimePosition;
-pub use self::verdict::{MARK, marked};
+pub use self::verdict::{MARK, marked, with_outage};
 pub use self::views::{health, members, topology};
 use super::Overview;
 use crate::failover::{Assessment, what_if};

@@ -28,7 +28,7 @@ pub(super) fn text(assessed: &ScopeAssessment, detail: Detail, style: Style) -> 
         return out;
     }
     let mut table = Columns::new(&TITLES, &[4, 5, 6, 9]);
-    for member in &assessed.scope.members {
+    for member in by_name(&assessed.scope) {
         table.row(row(assessed, member));
     }
     let is_any_late = assessed.scope.members.iter().any(|it| it.stale || it.gone);
@@ -68,6 +68,13 @@ fn headline(scope: &Scope) -> String {
     format!("PostgreSQL {}: {key}; {sync}{more}", scope.name())
 }
 
+/// Returns the servers in an order that the expiry of a member key does not change.
+fn by_name(scope: &Scope) -> Vec<&Server> {
+    let mut servers = Vec::from_iter(&scope.members);
+    servers.sort_by_key(|it| &it.name);
+    servers
+}
+
 fn row(assessed: &ScopeAssessment, member: &Server) -> [String; 10] {
     [
         member.name.to_string(),
@@ -100,7 +107,7 @@ fn positions(assessed: &ScopeAssessment) -> Columns {
         "LAST SEEN",
     ];
     let mut table = Columns::new(&titles, &[2, 4, 5]);
-    for member in &assessed.scope.members {
+    for member in by_name(&assessed.scope) {
         table.row([
             member.name.to_string(),
             lsn(member.key.lsn),

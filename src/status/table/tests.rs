@@ -316,7 +316,7 @@ fn a_hung_promotion_shows_no_primary_and_the_sections_in_order() {
     (standby.wal.replay_lag_bytes, standby.wal.replay_lag_ms) = (Some(40_000_000), Some(25_000));
     let lines = squeezed(&text(&cluster, Detail::Normal));
     let expected = [
-        "orders: No. Down. It hangs.",
+        "orders: Down. Failover: No. It hangs.",
         "Writes: No. pg1 is not promoted. (for 50 s)",
         "pg1 10.0.1.1 key holder running 3 27 s left accepting",
         "pg2 10.0.2.1 sync standby no key 3 0 B none accepting",

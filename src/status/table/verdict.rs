@@ -2,7 +2,7 @@
 
 use super::layout::{Style, TABLE_WIDTH, WIDTH, paragraph};
 use super::notes::remedy;
-use crate::failover::{Assessment, FailoverAnswer, Verdict, WritesAnswer};
+use crate::failover::{Assessment, FailoverAnswer, Level, Verdict, WritesAnswer};
 use crate::util::format::seconds;
 
 /// The words that mark a Yes for which a check could not be made.
@@ -13,6 +13,15 @@ pub fn marked(verdict: &Verdict) -> bool {
     verdict.answer == FailoverAnswer::Yes && !verdict.unchecked.is_empty()
 }
 
+/// Returns the answer that gives a headline its colour: the verdict, unless an outage is worse.
+pub fn with_outage(answer: FailoverAnswer, outage: Option<Level>) -> FailoverAnswer {
+    match outage {
+        Some(Level::Alarm) => FailoverAnswer::No,
+        Some(_) => answer.max(FailoverAnswer::UnderWay),
+        None => answer,
+    }
+}
+
 /// Where the failover time is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TimePosition {
@@ -21,12 +30,17 @@ pub(super) enum TimePosition {
     AfterWrites,
 }
 
-/// Returns the cluster's name and the answer, followed by its condition and the cause.
+/// Returns the cluster's name and the answer, followed by its condition and the cause. An outage
+/// precedes the answer: the runbooks wait for a line that begins with `NAME: Yes`.
 fn headline(cluster: &Assessment) -> String {
     let (name, condition) = (&cluster.cluster, &cluster.condition.sentence);
     let (answer, cause) = cluster.failover.answer_and_cause();
-    let parts = [answer, condition, cause].into_iter();
-    let parts: Vec<&str> = parts.filter(|it| !it.is_empty()).collect();
+    let mut parts = if cluster.writes.level.is_some() {
+        vec![condition.as_str(), "Failover:", answer, cause]
+    } else {
+        vec![answer, condition, cause]
+    };
+    parts.retain(|it| !it.is_empty());
     format!("{name}: {}", parts.join(" "))
 }
 
@@ -39,7 +53,7 @@ pub(super) fn text(cluster: &Assessment, position: TimePosition, style: Style) -
         &sentence,
         &aside(verdict.since_ms, marked(verdict)),
     );
-    let mut out = style.answer(verdict.answer, &first) + "\n";
+    let mut out = style.answer(with_outage(verdict.answer, writes.level), &first) + "\n";
     if let Some(found) = &verdict.remedy {
         remedy(found, &mut out);
     }
@@ -95,7 +109,7 @@ pub(super) fn short(cluster: &Assessment, style: Style) -> String {
     let alarm = alarm.map(|it| style.level(Some(it.level), &format!(" Alarm: {}", it.text)));
     format!(
         "{} {}{}\n",
-        style.answer(verdict.answer, &first),
+        style.answer(with_outage(verdict.answer, writes.level), &first),
         style.level(writes.level, &second),
         alarm.unwrap_or_default()
     )
