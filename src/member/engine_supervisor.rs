@@ -99,6 +99,8 @@ impl Member {
             let mut before = self.local.borrow_mut();
             self.counts.disk = before.disk.stats().continuing(&self.counts.disk);
             local.counters = before.counters;
+            let applied = &mut self.servers.applied_before_reload;
+            *applied = before.applied.get().max(*applied);
             if before.recent.is_some() {
                 local.follow_changes();
             }

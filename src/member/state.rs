@@ -115,6 +115,8 @@ pub(super) struct Counts {
 pub(super) struct Servers {
     pub(super) list: ServerList,
     pub(super) primaries: Primaries,
+    /// The highest log index that was applied before a reload from disk set the store back.
+    pub(super) applied_before_reload: u64,
     /// Recent Raft indexes and WAL positions, and recent verdicts on whether a failover would
     /// succeed.
     pub(super) history: History,

@@ -43,7 +43,8 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
         ));
     }
     // Without a vote it may well follow nobody, and others be led.
-    if lacks_vote(raft) && (raft.store_outdated || raft.leader.is_none()) {
+    let stores_nothing = raft.store_outdated || is(Reason::DiskUnusable);
+    if lacks_vote(raft) && (stores_nothing || raft.leader.is_none()) {
         let others = raft.members.iter().filter(|member| !member.this).count();
         // An old log may list us although we were removed.
         let needed = majority_of(if raft.reads_only { others } else { total });

@@ -9,6 +9,7 @@ use pysyncobj::ids::Term;
 use pysyncobj::message::{Message, NextNodeIdx};
 
 use crate::disk::StoredEntry;
+use crate::failover::Reason;
 use crate::member::Member;
 use crate::raft::epoch::EpochId;
 use crate::raft::follower::{self, AppendVerdict, EngineAppend, Incoming, VoteView};
@@ -43,6 +44,8 @@ pub struct MemoryFollower {
     /// The progress at the failure. Together with our saved term, a later commit index would make a
     /// peer take its own log for stale (S13, stale logs).
     reported: LogProgress,
+    /// Whether the last append matched the log in memory.
+    is_following: bool,
 }
 
 impl MemoryFollower {
@@ -50,6 +53,7 @@ impl MemoryFollower {
         Self {
             vote: local.vote.clone(),
             reported: LogProgress::of(local),
+            is_following: false,
         }
     }
 }
@@ -83,6 +87,13 @@ impl Member {
         frozen.unwrap_or_else(|| LogProgress::of(&self.local.borrow()))
     }
 
+    /// Returns `true` if the `reason` for having no vote also keeps the leader's entries from the store.
+    pub(in crate::member) fn has_stopped_following(&self, reason: Option<Reason>) -> bool {
+        let memory = self.supervisor.memory.as_ref();
+        let follows = memory.is_some_and(|it| it.is_following) && self.known_leader().is_some();
+        reason.is_some_and(Reason::stops_following) && !follows
+    }
+
     /// Returns `true` if we have followed a successor of this leader from memory.
     pub(super) fn is_deposed_in_memory(&self, leader: &Address, term: Term) -> bool {
         let memory = self.supervisor.memory.as_ref();
@@ -111,6 +122,9 @@ impl Member {
             // A divergence cannot be recorded now. It is found again when the disk has returned.
             _ => self.noncommittal_reply(),
         };
+        if let Some(memory) = &mut self.supervisor.memory {
+            memory.is_following = reply.success;
+        }
         let success = reply.success && planted(Bug::MemoryAcknowledges);
         connection.send(&Message::NextNodeIdx(NextNodeIdx { success, ..reply }));
     }

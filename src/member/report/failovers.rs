@@ -11,7 +11,7 @@ use pysyncobj::address::Address;
 
 use super::{release_records, sync_results};
 use crate::failover::primaries::{LeaderKey, LossRecords, Moment, Primaries, PrimaryChange};
-use crate::failover::{Failover, FailoverCause, History, Reason, Trigger};
+use crate::failover::{Failover, FailoverCause, History, Trigger};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
@@ -38,6 +38,7 @@ impl Member {
     /// reset. The empty store would otherwise be reported as the loss of a primary.
     pub(in crate::member) fn reset_primaries(&mut self) {
         self.servers.primaries = Primaries::recall(self.failovers());
+        self.servers.applied_before_reload = 0;
     }
 
     /// Checks the store for changes to the PostgreSQL servers and leader keys.
@@ -97,14 +98,15 @@ impl Member {
     }
 
     /// Compares the leader keys with their previous state and logs the changes. Does nothing during
-    /// log replay, which would report old changes again.
+    /// log replay or while a reloaded store catches up, which would report old changes again.
     fn check_primaries(&mut self, connected: bool) {
         let moment = Moment {
             now: self.now,
             wall: reactor::wall_clock(),
             connected,
         };
-        if self.local.borrow().is_replaying() {
+        let is_set_back = self.local.borrow().applied.get() < self.servers.applied_before_reload;
+        if is_set_back || self.local.borrow().is_replaying() {
             return;
         }
         let freed = self.take_freed();
@@ -166,7 +168,7 @@ impl Member {
     fn receives_changes(&self) -> bool {
         // Do not use `self.reason()`, the reason why we cannot vote. It also covers peers that omit
         // us from their member lists, which does not stop us from receiving entries.
-        let outdated = self.evidence().first().is_some_and(Reason::stops_following)
+        let outdated = self.has_stopped_following(self.evidence().first())
             || self.excessive_apply_lag().is_some();
         let local = self.local.borrow();
         let is_alone = local.others().next().is_none();

@@ -116,7 +116,7 @@ impl Member {
 
     /// Returns `true` if the local key-value store is not keeping up with the group's changes.
     fn is_store_outdated(&self) -> bool {
-        self.reason().is_some_and(Reason::stops_following)
+        self.has_stopped_following(self.reason())
             || self.excessive_apply_lag().is_some()
             || self.followed_leader().is_none() && self.leader_of_others().is_some()
     }
