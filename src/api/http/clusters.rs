@@ -10,7 +10,9 @@ use std::rc::Rc;
 
 use super::request::{HEALTH_CHECK, HttpRequest};
 use super::site::Site;
-use super::writer::{Body, HEALTHY_HEADER, JSON, NOT_FOUND, TEXT, VERDICT_HEADER, send, whole};
+use super::writer::{
+    Body, HEALTHY_HEADER, JSON, NOT_FOUND, READ_ONLY_HEADER, TEXT, VERDICT_HEADER, send, whole,
+};
 use super::{page, plain};
 use crate::driver::Driver;
 use crate::net::Stream;
@@ -55,6 +57,9 @@ pub(super) async fn answer(
         let is_all = total > 0 && healthy == total;
         let word = if is_all { "all" } else { "not-all" };
         more.push_str(&format!("{HEALTHY_HEADER}: {word}\r\n"));
+    }
+    if site.policy.authorize(request).is_err() {
+        more.push_str(&format!("{READ_ONLY_HEADER}: yes\r\n"));
     }
     send(stream, request, more, details(request, &overview)).await
 }

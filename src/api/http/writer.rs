@@ -21,6 +21,9 @@ pub const VERDICT_HEADER: &str = "PG-Witness-Failover";
 /// On the answer to a health check: `all`, if every server accepts connections.
 pub const HEALTHY_HEADER: &str = "PG-Witness-Healthy";
 
+/// Marks a status for a client that may not request a health check. The page then omits its button.
+pub(super) const READ_ONLY_HEADER: &str = "PG-Witness-Read-Only";
+
 /// On every answer: one request a connection, nothing kept, nothing shared with
 /// other sites.
 const COMMON: &str = "PG-Witness: yes\r\n\

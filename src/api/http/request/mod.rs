@@ -257,6 +257,11 @@ impl Policy {
         if open || (!acts && self.read_only) {
             return Ok(());
         }
+        self.authorize(request)
+    }
+
+    /// Checks the credentials that a health check needs, as does a read without `read_only`.
+    pub(super) fn authorize(&self, request: &HttpRequest) -> Result<(), RequestRefusal> {
         match &self.token {
             Some(_) if self.knows(request) => Ok(()),
             Some(_) => Err(RequestRefusal::Unauthorized),
