@@ -36,12 +36,10 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
     };
     let together = |it: Standby<'_>| displaced(it).unwrap_or_else(|| it.candidacy.clone());
     let mut all: Vec<_> = standbys.iter().map(together).collect();
-    let is_standby = |server: &Server| !server.key.says_primary();
-    let has_successor =
-        scope.primary().is_some() || Standbys::new(scope, &all).ready().any(is_standby);
+    let is_deposed = scope.primary().is_some() || scope.early_releases > 0;
     for (server, candidacy) in scope.replicas().zip(&mut all) {
         let is_silent = server.is_probed() && !server.accepts_connections();
-        if candidacy.ready && server.key.says_primary() && (has_successor || is_silent) {
+        if candidacy.ready && server.key.says_primary() && (is_deposed || is_silent) {
             *candidacy = undemoted(scope, server, candidacy);
         }
     }

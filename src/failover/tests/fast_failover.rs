@@ -283,7 +283,7 @@ fn member_that_follows_from_memory_is_not_armed() {
 #[test]
 fn failed_primary_is_no_candidate_while_its_member_key_is_fresh() {
     let changes: [Change; 3] = [
-        |_| (),
+        |it| it.remembered = |scope| scope.early_releases = 1,
         |it| {
             it.probe("a", "suspect", "silent");
             it.remove("members/b");

@@ -3,7 +3,7 @@
 import itertools
 import re
 from collections import Counter
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 
 from framework import clock
 from framework.patroni import faults, judgement
@@ -81,7 +81,7 @@ def test_asynchronous_commits_are_reported_on_every_host(s):
 @scenario(**RECOMMENDED)
 def test_scheduled_switchover_is_a_lapse_until_it_is_cancelled(s):
     await_reason(s, "armed")
-    at = (datetime.now(timezone.utc) + timedelta(days=3)).isoformat(timespec="minutes")
+    at = (datetime.now(UTC) + timedelta(days=3)).isoformat(timespec="minutes")
     s.patronictl("switchover", "--force", "--leader", s.primary().name, "--candidate", s.standby().name, "--scheduled", at)
     await_reason(s, "switchover")
     await_alarm(s, "Fast failover and stall failover cannot act, because a switchover is scheduled for")

@@ -4,13 +4,14 @@ import json
 import os
 from pathlib import Path
 
-from e2e.status import view
-from e2e.status.browser import Chromium
 from framework.patroni import faults
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, hosts, state
 from framework.patroni.options import LIGHT
 from framework.patroni.scenario import scenario
+
+from e2e.status import view
+from e2e.status.browser import Chromium
 
 RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 
