@@ -218,7 +218,7 @@ pub(super) fn create_certificate(cluster: &NewCluster, host: &NewHost, ca_file: 
 
 /// Returns the commands that give Patroni a watchdog device, which its default mode `automatic`
 /// then uses. Ubuntu excludes `softdog` from `modules-load.d`, so the unit loads it.
-fn enable_watchdog() -> [String; 2] {
+pub(super) fn enable_watchdog() -> [String; 2] {
     [
         format!("mkdir -p {DROP_INS}"),
         format!(

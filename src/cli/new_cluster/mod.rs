@@ -48,7 +48,7 @@ pub(super) fn main_with_existing(cluster: NewCluster) -> Result<(), Failure> {
 /// Writes the directory of a host that replaces a lost one.
 pub(super) fn replace_host(args: &ReplaceArgs, env: &Env) -> Result<(), Failure> {
     let plan = replacement::survey::plan(args, env).map_err(Failure::Failed)?;
-    let files = plan.files().map_err(Failure::Failed)?;
+    let files = plan.files(&password::generate()).map_err(Failure::Failed)?;
     write_files(&plan.cluster, Path::new(&plan.cluster.directory()), files)?;
     print(&plan.instructions());
     Ok(())

@@ -381,7 +381,17 @@ fn start_missing(raft: &Raft) -> String {
     let missing = raft.members.iter().filter(|it| !it.connected);
     let each = missing.map(|it| format!("{} on {}", raft.process_of(it), it.label()));
     let each = each.collect::<Vec<_>>().join(", and ");
-    format!("Start {each}. If that is running already, check the network to the Raft port")
+    let lost = if_host_is_lost(raft);
+    format!("Start {each}. If that is running already, check the network to the Raft port{lost}")
+}
+
+/// Returns the sentence that ends the advice for an unreachable member. A replacement needs a quorum.
+pub(super) fn if_host_is_lost(raft: &Raft) -> &'static str {
+    if raft.quorum && raft.serves_etcd3() {
+        ". If the host is lost, see pg-witness help replace-host"
+    } else {
+        ""
+    }
 }
 
 /// Lists the members whose votes are missing, for the end of a sentence.

@@ -73,7 +73,10 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
         (false, _) => format!("has not reported for {age}"),
     };
     let advice = if members.iter().any(|it| !it.connected && it.is_pg_witness()) {
-        format!("Start pg-witness and Patroni on {name}; if they are running, check its network")
+        let lost = super::quorum::if_host_is_lost(raft);
+        format!(
+            "Start pg-witness and Patroni on {name}; if they are running, check its network{lost}"
+        )
     } else {
         format!("Start Patroni on {name}; if it is running, check its network")
     };

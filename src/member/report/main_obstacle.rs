@@ -18,8 +18,13 @@ impl Member {
         if self.known_leader().is_some() {
             return self.reason().map(describe);
         }
-        // A member that cannot connect has these reasons only as a consequence.
-        let is_cause = |it: &Reason| !matches!(it, Reason::Recovering | Reason::NoMember);
+        // A member that cannot connect has these reasons only as a consequence. An obstacle to joining
+        // shows that the Raft leader has responded, although it accepts no connection from this address.
+        let is_cause = |it: &Reason| match it {
+            Reason::Recovering => false,
+            Reason::NoMember => self.joining.blocker().is_some(),
+            _ => true,
+        };
         let own = self.reason().filter(is_cause).map(describe);
         own.or_else(|| self.failed_connection())
             .or_else(|| self.silent_partners())

@@ -122,9 +122,7 @@ class Cluster:
         for name in ("pg1", "pg2"):
             self.add_server(name, LAST_BYTES[name])
         if self.kind != "none":
-            self.witness = self.options.third_host("witness", self.network.machine("witness", LAST_BYTES["witness"]),
-                                                   self.folder / "witness", self.step, self.options.patroni, self.kind)
-            self._prepare_host(self.witness)
+            self.add_witness("witness", LAST_BYTES["witness"])
             installation.install_witness(self)
         for node in self.nodes.values():
             installation.install_node(self, node)
@@ -164,6 +162,13 @@ class Cluster:
             node.name = replaces.name
         self.nodes[node.name] = node
         return node
+
+    def add_witness(self, name: str, last_byte: int) -> Any:
+        """Makes a host without any configuration the cluster's witness."""
+        self.witness = self.options.third_host("witness", self.network.machine(name, last_byte), self.folder / name, self.step,
+                                               self.options.patroni, self.kind)
+        self._prepare_host(self.witness)
+        return self.witness
 
     def addon(self, kind: type[AddonType]) -> AddonType:
         return next(addon for addon in self.addons if isinstance(addon, kind))

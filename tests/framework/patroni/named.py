@@ -68,7 +68,7 @@ def replace_witness(s: Cluster, options: str) -> str:
     s.witness.crash()
     await_that(lambda: "not connected" in primary.host.shell("pg-witness raft members").stdout, 60, s.describe)
     printed = primary.host.shell(f"cd {s.folder} && pg-witness replace-host witness {options}").stdout
-    _certificate, (command,), _status = generated.follow_first_steps(printed, s.folder)
+    _certificate, (command,), *_ = generated.follow_first_steps(printed, s.folder)
     return command
 
 

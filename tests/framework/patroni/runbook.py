@@ -210,7 +210,7 @@ class Runbook:
 
     def _systemd(self, member: Node | WitnessMachine, command: str, *arguments: str) -> None:
         if command == "systemctl":
-            _systemctl(member, list(arguments), self._transient)
+            systemctl(member, list(arguments), self._transient)
             return
         options = dict(word.split("=") for word in arguments if word.startswith("--"))
         unit, argv = options["--unit"], arguments[len(options):]
@@ -219,7 +219,7 @@ class Runbook:
         self._transient[unit].start()
 
 
-def _systemctl(member: Node | WitnessMachine, arguments: list[str], transient: Mapping[str, Program]) -> None:
+def systemctl(member: Node | WitnessMachine, arguments: list[str], transient: Mapping[str, Program]) -> None:
     verb, *units = [word for word in arguments if word != "--now"]
     if "--now" in arguments:
         verb = {"enable": "start", "disable": "stop"}[verb]

@@ -204,6 +204,7 @@ fn under_an_address_that_nobody_expects_it_does_not_ask() {
         assert!(lines[0].contains(&remove), "{lines:?}");
         assert_eq!(witness.member.reason(), Some(Reason::NoMember));
         assert!(witness.member.unready().unwrap().contains(&remove));
+        assert!(witness.member.main_obstacle().unwrap().contains(&remove));
         during(Duration::from_secs(3), async || {
             assert!(fake_a.added.borrow().is_empty() && fake_b.added.borrow().is_empty());
         })

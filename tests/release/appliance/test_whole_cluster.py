@@ -4,7 +4,7 @@ import json
 
 import pytest
 from framework import generated
-from framework.patroni import advice
+from framework.patroni import advice, replacement
 from framework.patroni.cluster import Cluster
 from framework.patroni.named import (
     NAMED,
@@ -59,6 +59,21 @@ def test_lost_appliance_is_replaced(card):
         (s.folder / command.split()[1]).with_name("hosts").write_text(s.addon(WithAppliance).hosts_file())
         generated.prepare_card(command, s.folder, card("pi-lts"), s.witness.image)
         s.witness.start()
+        await_that(s.witness.votes, BOOT_LIMIT_S, s.describe, every_s=1)
+        directory, primary = (s.folder / command.split()[1]).parents[1], s.await_well()
+        demotions = primary.demotions()
+
+        def send():
+            return primary.machine.run("sh", directory / "password.sh", "--appliance", directory / "witness", check=False,
+                                       capture_output=True, text=True)
+
+        assert "still has the old password" in send().stderr
+        replacement.on_servers(s, directory)
+        for _ in range(2):
+            assert "is permanent" in (done := send()).stdout, done
+        replacement.on_servers(s, directory, "--restart")
+        replacement.assert_only_the_new_password_works(s, directory)
+        assert s.await_well() is primary and primary.demotions() == demotions
         await_failover_with_the_witness(s)
 
 

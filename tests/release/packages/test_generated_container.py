@@ -13,7 +13,7 @@ import pytest
 from framework import generated
 from framework.network import Network
 from framework.paths import ROOT
-from framework.patroni import advice
+from framework.patroni import advice, replacement
 from framework.patroni.cluster import Cluster
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.named import (
@@ -116,7 +116,15 @@ def test_lost_container_is_replaced(built):
         s.witness.engine("rm", "pg-witness")
         s.witness.engine("volume", "rm", "pg-witness")
         s.witness.machine.plug()
-        install_container(s, built("x86_64"), s.folder / f"{SCOPE}-witness", command)
+        directory, primary = s.folder / f"{SCOPE}-witness", s.await_well()
+        install_container(s, built("x86_64"), directory, command)
+        await_that(s.witness.votes, generated.LIMIT_S, s.describe, every_s=1)
+        demotions = primary.demotions()
+        for option in ("", "--restart"):
+            replacement.on_servers(s, directory, option)
+            run_on_docker_host(s, directory, f"sh password.sh {option}")
+        replacement.assert_only_the_new_password_works(s, directory)
+        assert s.await_well() is primary and primary.demotions() == demotions
         await_failover_with_the_witness(s)
 
 

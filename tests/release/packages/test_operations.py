@@ -114,7 +114,7 @@ def interrupt(host, line, before):
 
 
 def replace(d, survivor, old, address=None):
-    """Runs `replace-host` and the commands that it prints. Returns the new host."""
+    """Runs `replace-host` and the commands that it prints, up to the change of the password. Returns the new host."""
     (third,) = set(d.members) - {survivor, old}
     new = d.successors.enter_context(NamedHost(old.engine, f"{old.name}n", *other_versions(), release=d.case.release))
     new.connect(old.network, address or old.address)
@@ -125,12 +125,15 @@ def replace(d, survivor, old, address=None):
     output = survivor.type(f"pg-witness replace-host {old.name}" + (f"={address}" if address else ""))
     print(output)
     assert survivor.type(state) == before
-    lines = [line for (line,) in commands(output)]
+    lines = [line for block in commands(output) for line in block]
     if d.case.tls:
         survivor.type("mkdir -p orders")
         survivor.put(d.folder / "orders/ca.key", "/root/orders/")
         survivor.type(lines.pop(0))
-    install, *updates, _status = lines
+    (install,), updates = ([it for it in lines if it.endswith(script)] for script in ("install.sh", "update.sh"))
+    for line in lines[:lines.index(install)]:
+        new.type(line)
+    d.last_steps = [f"cd {directory} && {it}" for it in lines[lines.index("sh password.sh"):]]
     survivor.engine("cp", f"{survivor.name}:/root/{directory}", d.folder)
     new.put(d.folder / directory / old.name, "/root/")
     new.put(d.package, "/root/")
@@ -158,6 +161,19 @@ def replace(d, survivor, old, address=None):
     d.await_redundancy("fast failover is armed")
     assert not any("partner_addrs" in host.type("pg-witness status -v || true") for host in d.members)
     return new
+
+
+def complete_replacement(d, old):
+    """Runs the remaining commands that `replace-host` has printed."""
+    primary, standby = d.await_redundancy()
+    change, restart, *switchover = d.last_steps
+    with uninterrupted_writes(d, primary):
+        for line in (change, restart):
+            for host in (standby, primary, d.witness):
+                host.put(d.folder / f"orders-{old.name}", "/root/")
+                host.type(line)
+    for line in switchover:
+        assert d.await_redundancy()[0] is primary and "Successfully" in primary.type(line)
 
 
 def check_return(d, survivor, old):
@@ -197,6 +213,9 @@ def test_lost_primary_is_replaced(d):
     if not address:
         check_return_at_the_same_address(d, survivor, old)
     new.power_on()
+    complete_replacement(d, old)
+    assert d.await_redundancy()[0] is new
+    new.type(f"patronictl -c /etc/patroni/config.yml switchover --force --candidate {name(survivor)}")
     assert d.await_redundancy("fast failover is armed")[0] is survivor
     survivor.cut_power()
     d.await_promotion(new)

@@ -39,7 +39,7 @@ fn against_patroni(facts: &Facts, version: u8, config_dir: &str) -> Option<Strin
         .names("file")
         .any(|it| it.ends_with("/postgresql.base.conf"))
     {
-        "Patroni already manages this server; see pg-witness help migrating".into()
+        "Patroni already manages this server; see pg-witness help migrating. To replace a lost host, use pg-witness replace-host".into()
     } else if config_dir.is_empty()
         || facts.setting("hba_file") != format!("{config_dir}/pg_hba.conf")
     {

@@ -12,6 +12,14 @@ use crate::cli::new_cluster::patroni::NO_BOOTSTRAP;
 const WILDCARDS: [&str; 4] = ["*", "0.0.0.0", "::", "[::]"];
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
+/// The setting with which a server names the other one's replication slot.
+pub(super) const SYNCHRONIZED_SLOTS: &str = "synchronized_standby_slots";
+
+/// Returns the name that Patroni gives the slot of a server.
+pub(super) fn slot_name(server: &str) -> String {
+    server.replace('-', "_")
+}
+
 /// Returns Patroni's file with the name and address of `new`, and without the section `bootstrap`.
 pub(super) fn patroni(text: &str, own: &NewHost, new: &NewHost) -> Result<String, String> {
     let (mut copy, mut section, mut identities) = (String::new(), "", 0);
@@ -37,8 +45,8 @@ pub(super) fn patroni(text: &str, own: &NewHost, new: &NewHost) -> Result<String
         } else if let Some(value) = identity {
             identities += 1;
             copy += &format!("{start}: \"{value}\"\n");
-        } else if key == "synchronized_standby_slots" {
-            copy += &format!("{start}: \"{}\"\n", own.name.replace('-', "_"));
+        } else if key == SYNCHRONIZED_SLOTS {
+            copy += &format!("{start}: \"{}\"\n", slot_name(&own.name));
         } else {
             copy.extend([line, "\n"]);
         }

@@ -5,22 +5,20 @@
 use zeroize::Zeroizing;
 
 use self::args::{ReplaceArgs, WITNESS};
+use self::scripts::{PASSWORD_SCRIPT, UPDATE_SCRIPT};
 use super::args::{NewCluster, NewHost};
 use super::existing::REPLICATION_ROLE;
 use super::files::{self, File, file};
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
-use super::script;
 use super::secrets::ClusterSecrets;
 use crate::config::{Commands, shown};
 
 pub mod args;
 mod copies;
 mod instructions;
+mod scripts;
 pub(super) mod survey;
-
-/// The script for the two other hosts, if the address changes.
-const UPDATE_SCRIPT: &str = "update.sh";
 
 /// The findings on the server that runs the command.
 struct Survivor {
@@ -119,7 +117,8 @@ impl Replacement {
         [RAFT_PORT, self.survivor.postgresql_port, REST_API_PORT]
     }
 
-    pub(super) fn files(&self) -> Result<Vec<File>, String> {
+    /// `raft_password` replaces the present one in the last steps. The new host joins with the present one.
+    pub(super) fn files(&self, raft_password: &str) -> Result<Vec<File>, String> {
         let Self {
             cluster,
             survivor,
@@ -142,31 +141,11 @@ impl Replacement {
         if cluster.moved().is_some() {
             files.push((UPDATE_SCRIPT.into(), self.update_script().into()));
         }
+        files.push((
+            PASSWORD_SCRIPT.into(),
+            self.password_script(raft_password).into(),
+        ));
         Ok(files)
-    }
-
-    /// The script contains the functions, so that one file is copied.
-    fn update_script(&self) -> String {
-        let Self {
-            cluster, old, new, ..
-        } = self;
-        let others = Vec::from_iter(cluster.partners(new).map(NewHost::raft_address));
-        format!(
-            include_str!("update.sh.in"),
-            functions = script::FUNCTIONS,
-            scope = cluster.name,
-            name = new.name,
-            others = others.join(" "),
-            old = old.raft_address(),
-            new = new.raft_address(),
-            new_ip = script::ip_word(&new.address),
-            old_field = old.address.hba_field().replace('.', "\\."),
-            new_field = new.address.hba_field(),
-            is_name = new.address.is_name(),
-            is_server = self.is_of_server(),
-            server_ports = script::port_list(cluster, &self.server_ports()),
-            witness_ports = script::port_list(cluster, &[cluster.witness.raft_port]),
-        )
     }
 }
 

@@ -28,7 +28,7 @@ fn survivor(words: &str) -> Survivor {
 fn replace(survivor: Survivor, words: &str) -> Result<Vec<File>, String> {
     let words = ["replace-host"].into_iter().chain(words.split_whitespace());
     match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
-        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args)?.files(),
+        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args)?.files("new"),
         other => Err(other.unwrap_err().to_string()),
     }
 }
@@ -74,6 +74,7 @@ fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
         }
         assert_eq!(text(&files, UPDATE_SCRIPT).is_empty(), old == new);
         assert_valid_shell(text(&files, UPDATE_SCRIPT));
+        assert_valid_shell(text(&files, PASSWORD_SCRIPT));
     }
 }
 

@@ -81,7 +81,9 @@ fn check_arguments(cluster: &NewCluster, host: &NewHost) -> String {
 pub(super) fn after_a_mistake(cluster: &NewCluster) -> &'static str {
     match cluster.replaced {
         Some(_) => "After a mistake in replace-host, see pg-witness help replace-a-host",
-        None => "After a mistake in new-cluster, see pg-witness help starting-over",
+        None => {
+            "After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host"
+        }
     }
 }
 

@@ -1,0 +1,28 @@
+# The functions for a host that is a member of the cluster $scope.
+config=/etc/pg-witness/config
+
+if [ "$(docker inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" = true ]; then
+    witness() { docker exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+    # After docker kill, some engines no longer start the container at a boot.
+    reload() { kill -HUP "$(docker inspect -f '{{.State.Pid}}' pg-witness)"; }
+    restart() { docker restart pg-witness; }
+else
+    witness() { pg-witness "$@"; }
+    reload() { systemctl reload pg-witness; }
+    restart() { systemctl restart pg-witness; }
+fi
+
+# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
+find_own() {
+    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
+    for own; do ! grep -qs "\"self_addr\": *\"$own\"" $config || return 0; done
+    false
+}
+
+is_complete() { witness status --verbose --cluster "$scope" | grep '3 of 3 members, one may fail'; }
+
+# With three votes, the quorum survives the restart of this member.
+restart_and_rejoin() {
+    restart
+    await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
+}

@@ -1,0 +1,98 @@
+"""Runs `replace-host`, and its scripts for the running members, on the hosts of the reference cluster.
+
+These hosts lack apt and systemd. The test therefore installs the new host's files itself, and performs each `systemctl`."""
+
+import re
+import subprocess
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from .advice import Host
+from .cluster import Cluster, await_that
+from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
+from .node import Node
+from .runbook import systemctl
+
+REQUEST = "/var/lib/systemctl"
+SYSTEMCTL = f"""#!/bin/sh
+[ "$2" = pg-witness ] || exit 3
+echo "$@" > {REQUEST}.new && mv {REQUEST}.new {REQUEST}
+while [ -e {REQUEST} ]; do sleep 0.1; done
+"""
+
+
+def attempt(s: Cluster, member: Host, command: str) -> subprocess.CompletedProcess[str]:
+    """Runs a command in the cluster's directory."""
+    member.host.install("/usr/local/bin/systemctl", SYSTEMCTL, mode="755")
+    request = member.host.path(REQUEST)
+    s.step(f"operator on {member}: {command}")
+    with ThreadPoolExecutor() as pool:
+        result = pool.submit(member.host.shell, f"cd {s.folder} && {command}", check=False)
+
+        def serve() -> bool:
+            if request.exists():
+                systemctl(member, request.read_text().split(), {})
+                request.unlink()
+            for node in s.nodes.values():
+                node.supervise()
+            return result.done()
+
+        await_that(serve, 150, command)
+    return result.result()
+
+
+def run(s: Cluster, member: Host, command: str) -> str:
+    done = attempt(s, member, command)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
+    """Replaces an unreachable host, up to the change of the password. Returns the new host and the generated directory."""
+    survivor, directory = s.other(old) if isinstance(old, Node) else s.primary(), s.folder / f"{SCOPE}-{old.name}"
+    last_byte = 14 if is_moved else int(old.machine.address.rpartition(".")[2])
+    new: Host = s.add_server("new", last_byte, replaces=old) if isinstance(old, Node) else s.add_witness("new", last_byte)
+    command = f"pg-witness replace-host {old.name}={new.machine.address}"
+    printed = await_that(lambda: attempt(s, survivor, command).stdout, 90, lambda: attempt(s, survivor, command).stderr, every_s=1)
+    print(printed)
+    new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
+    if isinstance(new, Node):
+        new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
+    forget_neighbours(s)
+    new.start()
+    s.watch()
+    if is_moved:
+        for member in (survivor, *(it for it in s.members.values() if it not in (survivor, new))):
+            run(s, member, f"sh {directory}/update.sh")
+    for edit in re.findall(r"(?m)^    (sed .*)/haproxy/haproxy.cfg$", printed):
+        s.client_host.shell(f"{edit}/haproxy.cfg")
+        s.haproxy.restart()
+    await_that(lambda: attempt(s, survivor, "pg-witness status").returncode == 0 and s.well(), 150, s.describe, every_s=1)
+    return new, directory
+
+
+def forget_neighbours(s: Cluster) -> None:
+    """Makes each host find an address's present owner at once, instead of within a minute."""
+    for machine in (s.outside, *(it.machine for it in s.members.values())):
+        machine.run("ip", "neighbour", "flush", "all")
+
+
+def on_servers(s: Cluster, directory: Path, option: str = "") -> None:
+    """Runs `password.sh` on the standby, and then on the primary."""
+    primary = s.primary()
+    for node in (s.other(primary), primary):
+        run(s, node, f"sh {directory}/password.sh {option}")
+
+
+def change_password(s: Cluster, directory: Path) -> None:
+    for option in ("", "--restart"):
+        on_servers(s, directory, option)
+        run(s, s.witness, f"sh {directory}/password.sh {option}")
+
+
+def assert_only_the_new_password_works(s: Cluster, directory: Path) -> None:
+    """Also gives the new password to the test."""
+    assert not any(s.ask(member, "status") for member in s.members.values())
+    s.secrets.add(s.password)
+    (s.password,) = re.findall(r"(?m) new=(\w+)$", (directory / "password.sh").read_text())
+    assert all(s.ask(member, "status") for member in s.members.values())
