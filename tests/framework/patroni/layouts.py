@@ -45,6 +45,7 @@ def convert(s: Cluster) -> None:
     hosts = " ".join(f"{name}={address}" for name, address in s.first_addresses.items())
     done = first.host.shell(f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False)
     assert done.returncode == 0, done.stderr
+    s.printed = done.stdout
     for name, member in s.members.items():
         member.host.install(WITNESS_CONFIG, (s.generated / name / "pg-witness.json").read_text(), member.account)
     s.password = json.loads(first.host.path(WITNESS_CONFIG).read_text())["clusters"][0]["password"]

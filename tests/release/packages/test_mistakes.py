@@ -18,6 +18,7 @@ from release.packages.test_existing_server import LAYOUTS, fingerprint, started
 pytestmark = pytest.mark.timeout(1800)
 
 OVERRIDE = "/etc/systemd/system/patroni.service.d/broken.conf"
+OBSTACLE = "/etc/patroni/config.yml.partial"
 COPY = "FROM pg_stat_replication WHERE application_name = 'pg_basebackup'"
 
 
@@ -81,6 +82,14 @@ def test_conversion_recovers_from_each_mistake(engine, today, tmp_path):
         pg1.power_on()
         wait([pg1], lambda: pg1.sql("TABLE kept"))
         pg1.type(f"rm {OVERRIDE}")
+
+        # The last command before the handover fails, when both units are enabled.
+        pg1.type(f"mkdir {OBSTACLE} && mount -t tmpfs tmpfs {OBSTACLE}")
+        assert "a reboot starts PostgreSQL as before" in pg1.fetch(plan.on_pg1, check=False)
+        pg1.power_off()
+        pg1.power_on()
+        wait([pg1], lambda: pg1.sql("TABLE kept"))
+        assert pg1.type("systemctl is-enabled patroni; systemctl is-active patroni || true").split() == ["enabled", "inactive"]
         take_over(d, plan)
         limit_rate(pg2, "pg2/patroni.yml")
         pg2.type(plan.on_pg2)

@@ -24,6 +24,10 @@ pub(in crate::cli::new_cluster) struct Facts {
     pub(super) configuration_error: Option<String>,
     /// A file or directory that must belong to `postgres`, and does not.
     pub(super) foreign_file: Option<String>,
+    /// A file or directory in the data directory that its owner cannot both read and write.
+    pub(super) protected_file: Option<String>,
+    /// A symbolic link in the data directory, other than `pg_wal` and those of tablespaces.
+    pub(super) foreign_link: Option<String>,
     /// The role and database of each session whose client is on this host.
     pub(super) local_sessions: BTreeSet<String>,
     /// The directory to which `pg_wal` links.

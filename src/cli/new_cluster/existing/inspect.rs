@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
 use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
+use crate::cli::new_cluster::os::Distribution;
+use crate::cli::new_cluster::this_host;
 use crate::reactor;
 use crate::util::text::escaped;
 
@@ -47,6 +49,8 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
     facts.cgroup = read(&format!("/proc/{pid}/cgroup"))?;
     facts.configuration_error = parse_configuration(&facts).err();
     facts.foreign_file = foreign_file(&facts)?;
+    facts.protected_file = find_in_data(&facts, "! -perm -u+rw")?;
+    facts.foreign_link = find_in_data(&facts, "-type l ! -name pg_wal ! -path */pg_tblspc/*")?;
     Ok(facts)
 }
 
@@ -103,7 +107,7 @@ fn parse_configuration(facts: &Facts) -> Result<String, String> {
 }
 
 /// Patroni rewrites `pg_hba.conf` and `pg_ident.conf`, and renames a file in their directory. `pg_rewind`
-/// rewrites the data directory.
+/// rewrites the data directory. Patroni's password file is in the home directory of `postgres`.
 fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
     let hba_file = Path::new(facts.setting("hba_file"));
     let mut unowned = Command::new("find");
@@ -114,10 +118,23 @@ fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
         .arg(facts.setting("data_directory"));
     unowned.args("-ignore_readdir_race ! -type l ! -user postgres -printf %p -quit".split(' '));
     let mut unwritable = as_postgres("find");
-    unwritable.arg("-H").args(hba_file.parent());
-    unwritable.args("-maxdepth 0 ! -writable -printf %p".split(' '));
+    let home = this_host::system().map(Distribution::postgres_home);
+    unwritable.arg("-H").args(hba_file.parent()).args(home);
+    unwritable.args("-maxdepth 0 ! -writable -printf %p -quit".split(' '));
     let found = [run(&mut unwritable)?, run(&mut unowned)?];
     Ok(found.into_iter().find(|it| !it.is_empty()))
+}
+
+/// Returns the first path in the data directory that passes these tests of `find`.
+fn find_in_data(facts: &Facts, tests: &str) -> Result<Option<String>, String> {
+    let mut find = Command::new("find");
+    find.args([
+        "-H",
+        facts.setting("data_directory"),
+        "-ignore_readdir_race",
+    ]);
+    find.args(tests.split(' ')).args(["-printf", "%p", "-quit"]);
+    Ok(Some(run(&mut find)?).filter(|it| !it.is_empty()))
 }
 
 fn as_postgres(program: &str) -> Command {

@@ -96,6 +96,18 @@ fn against_standby(facts: &Facts, has_tls: bool) -> Option<String> {
     if facts.setting("full_page_writes") == "off" {
         return Some("full_page_writes is off, so this server could not be rewound after a failover; accept the additional WAL, and run ALTER SYSTEM SET full_page_writes = on and SELECT pg_reload_conf()".into());
     }
+    if let Some(path) = &facts.protected_file {
+        return Some(format!(
+            "pg_rewind must be able to read and overwrite {path}; run chmod -R u+rw {}",
+            shell_word(&format!("{}/", facts.setting("data_directory")))
+        ));
+    }
+    if let Some(path) = &facts.foreign_link {
+        return Some(format!(
+            "{path} is a symbolic link, which the standby's copy would lack; name its target in the setting that uses it, reload PostgreSQL, and then run rm {}",
+            shell_word(path)
+        ));
+    }
     let name = facts
         .altered()
         .find(|it| has_tls && CERTIFICATE_SETTINGS.contains(it))?;

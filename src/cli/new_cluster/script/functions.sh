@@ -165,8 +165,17 @@ exclude_from_automatic_updates() {
 # start_after_mounts DIRECTORY...: without its volume, a directory can show an old copy of the database. systemd
 # does not resolve symbolic links.
 start_after_mounts() {
-    write /etc/systemd/system/patroni.service.d/mounts.conf '[Unit]' \
-        "$({ realpath -ms "$@"; realpath -m "$@"; } | sort -u | sed 's/[\\"]/\\&/g; s/%/%%/g; s/.*/RequiresMountsFor="&"/')"
+    targets=$(realpath -m "$@")
+    settings=$(printf '%s\n' "$@" "$targets" | sed 's/[\\"]/\\&/g; s/%/%%/g; s/.*/RequiresMountsFor="&"/')
+    write /etc/systemd/system/patroni.service.d/mounts.conf '[Unit]' "$settings"
+}
+
+# Unlike an environment variable, patronictl's default file also works under sudo and cron. postgres may have no shell.
+configure_patronictl() {
+    for user in root postgres; do
+        runuser -u $user -- sh -c 'cd && mkdir -p .config/patroni && ln -sb /etc/patroni/config.yml .config/patroni/patronictl.yaml' ||
+            refuse "$user cannot write to its home directory; correct its owner, and run this script again"
+    done
 }
 
 patroni_pid() { systemctl show -p MainPID --value patroni; }

@@ -99,7 +99,7 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
                 "quarter_of_disk=$(df -Pm {} | awk 'NR == 2 {{print int($2 / 4)}}')",
                 shell_word(directory)
             ),
-            "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk}MB/\" patroni.yml"
+            "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk:?}MB/\" patroni.yml"
                 .into(),
         ]);
     }
@@ -111,12 +111,11 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     commands.extend([
         "exclude_from_automatic_updates".into(),
         "wrap_base_backup".into(),
+        "configure_patronictl".into(),
+        "systemctl enable patroni".into(),
+        "# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit."
+            .into(),
         format!("add postgres patroni.yml {DEFAULT_PATRONI_FILE}"),
-        // Unlike an environment variable, patronictl's default file also works under sudo and cron.
-        format!(
-            "for user in root postgres; do\n    runuser -l $user -c 'mkdir -p .config/patroni && \
-             ln -sb {DEFAULT_PATRONI_FILE} .config/patroni/patronictl.yaml'\ndone"
-        ),
         "systemctl enable --now patroni".into(),
     ]);
     // At a new address, the DCS on this host has no quorum until the other hosts are updated.

@@ -3,6 +3,16 @@
 config=/etc/patroni/config.yml
 backup=/etc/patroni/before-patroni.tar
 
+# The conditions of both units test $config, so creating that file is the handover.
+report_failure() {
+    [ $? != 0 ] || return 0
+    if [ -e $config ]; then
+        echo 'Only Patroni can start PostgreSQL now, so a reboot leaves it down while Patroni fails. Run this script again.'
+    else
+        echo 'Patroni has not taken over, and a reboot starts PostgreSQL as before. You can run this script again.'
+    fi >&2
+}
+
 # has_recorded_start_time PID_FILE: Patroni's test of a postmaster that it has not started itself. If the
 # test fails, Patroni regards the running server as crashed. Setting the clock moves btime.
 has_recorded_start_time() {
