@@ -11,6 +11,7 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
+use super::Persistence;
 use super::format::{BLOCK, pad};
 
 use crate::util::limits::DISK_SEGMENT_BYTES;
@@ -41,9 +42,9 @@ pub(super) trait Storage: Send + Sync {
     fn lock(&self, path: &Path) -> io::Result<Lock>;
     /// A random number that peers cannot guess.
     fn nonce(&self) -> u64;
-    /// Returns `true` if a power cut erases `dir`.
-    fn is_volatile(&self, _dir: &Path) -> bool {
-        false
+    /// Returns the effect of a reboot on `dir`.
+    fn persistence(&self, _dir: &Path) -> Persistence {
+        Persistence::Durable
     }
     /// Minimum number of bytes to reserve for a segment.
     fn segment_bytes(&self) -> u64 {
@@ -115,20 +116,9 @@ pub fn create_folder(dir: &Path) -> io::Result<bool> {
     Ok(true)
 }
 
-/// Returns `true` if `dir` is on a file system in RAM, or would be if it were created.
-pub fn is_volatile(dir: &Path) -> bool {
-    /// `TMPFS_MAGIC` and `RAMFS_MAGIC` of `statfs(2)`. An initramfs is one of the two.
-    const IN_RAM: [u32; 2] = [0x0102_1994, 0x8584_58f6];
-    let dir = std::path::absolute(dir).unwrap_or_default();
-    let found = dir.ancestors().find_map(|it| rustix::fs::statfs(it).ok());
-    // The type is signed on some targets.
-    let kind = found.and_then(|it| u32::try_from(i128::from(it.f_type) & 0xffff_ffff).ok());
-    kind.is_some_and(|kind| IN_RAM.contains(&kind))
-}
-
 impl Storage for RealStorage {
-    fn is_volatile(&self, dir: &Path) -> bool {
-        is_volatile(dir)
+    fn persistence(&self, dir: &Path) -> Persistence {
+        Persistence::of(dir)
     }
 
     fn create_dir(&self, dir: &Path) -> io::Result<bool> {

@@ -123,9 +123,11 @@ fn write_storage_note(cluster: &ClusterConfig, text: &mut String) -> std::fmt::R
                 "\nnote: cluster {name}: the appliance stores the Raft state in {stored}, because data_dir is in its RAM"
             )?;
         }
-    } else if disk::is_volatile(directory) {
+    } else if let Some(concern) = Concern::of_storage(disk::Persistence::of(directory))
+        && concern != Concern::OverlayState
+    {
         let directory = directory.display().to_string();
-        let sentence = Concern::VolatileState.sentence(&directory, cluster.commands.subject());
+        let sentence = concern.sentence(&directory, cluster.commands.subject());
         writeln!(
             text,
             "\nwarning: cluster {name}: {sentence} Set data_dir to a directory on a disk."

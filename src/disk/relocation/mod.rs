@@ -18,7 +18,8 @@ use std::path::{Component, Path, PathBuf};
 
 use self::plan::{Found, Step};
 use super::directory::{HARD_STATE, SEGMENTS, is_our_file};
-use super::{create_folder, is_in_use, is_volatile, set_aside};
+use super::persistence::is_volatile;
+use super::{create_folder, is_in_use, set_aside};
 use crate::appliance::{host, update};
 use crate::config::ClusterConfig;
 use crate::config::appliance::DATA;

@@ -12,6 +12,8 @@ codes! {
         Volatile = "volatile",
         /// A recent write was slow.
         Slow = "slow",
+        /// The state is on an overlay in RAM, so a reboot restores an older one.
+        Reverting = "reverting",
         /// A recent write was so slow that a failover which needs this member may be late.
         Late = "late",
         /// A write has been pending for so long that the member cannot vote.
@@ -29,11 +31,18 @@ impl DiskFault {
 
     /// Returns the severity.
     pub fn level(self) -> Level {
-        if self.stops_writes() {
+        if self.stops_writes() || self == Self::Reverting {
             Level::Alarm
         } else {
             Level::Warning
         }
+    }
+
+    /// The reboot restores the old state once more, which is harmless only while the others have the current one.
+    pub(in crate::failover) fn overlay_remedy(host: &str) -> String {
+        format!(
+            "Turn off the overlay on {host}, and reboot it while both other members are up. On Raspberry Pi OS, that is the option Overlay File System of raspi-config"
+        )
     }
 
     /// Describes the fault on `host`, as a clause.
@@ -45,6 +54,12 @@ impl DiskFault {
                 format!(
                     "While all members are up, set data_dir on {host} to a directory on a disk, and restart pg-witness there"
                 ),
+            ),
+            Self::Reverting => Diagnosis::new(
+                format!(
+                    "pg-witness on {host} stores its Raft state on an overlay in RAM, so a failover after its reboot can lose commits"
+                ),
+                Self::overlay_remedy(host),
             ),
             Self::Slow | Self::Late => {
                 Diagnosis::new(format!("the disk of pg-witness on {host} is slow"), relieve)

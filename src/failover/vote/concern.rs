@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use super::{Level, NEW_CARD, Remedy, RemedyContext, START_ALL};
+use crate::disk::Persistence;
+use crate::failover::DiskFault;
 use crate::util::text::capital;
 
 /// How long a member may take to dial a witness that has had a power cut (H22), with a margin.
@@ -33,6 +35,10 @@ pub enum Concern {
     SlowDisk,
     /// `data_dir` is on a file system in RAM.
     VolatileState,
+    /// `data_dir` is on an overlay whose upper layer is in RAM.
+    RevertingState,
+    /// `data_dir` is on an overlay whose upper layer is unknown.
+    OverlayState,
     /// Two members that this witness hears do not hear each other.
     CutLine,
     /// Nobody hears a member, and the group can do without it.
@@ -76,6 +82,8 @@ impl Concern {
             Self::StoreNoPassword => "store-no-password",
             Self::SlowDisk => "slow-disk",
             Self::VolatileState => "volatile-state",
+            Self::RevertingState => "reverting-state",
+            Self::OverlayState => "overlay-state",
             Self::CutLine => "cut-line",
             Self::DeadMember => "dead-member",
             Self::Unresolved => "unresolved-name",
@@ -92,6 +100,16 @@ impl Concern {
         }
     }
 
+    /// Returns the concern about a `data_dir` that a reboot affects in this way.
+    pub const fn of_storage(persistence: Persistence) -> Option<Self> {
+        match persistence {
+            Persistence::Durable => None,
+            Persistence::Volatile => Some(Self::VolatileState),
+            Persistence::Reverting => Some(Self::RevertingState),
+            Persistence::UnknownOverlay => Some(Self::OverlayState),
+        }
+    }
+
     /// How severe it is.
     pub const fn level(self) -> Level {
         match self {
@@ -100,6 +118,7 @@ impl Concern {
             | Self::OldMember
             | Self::OwnAddress
             | Self::CopiedConfiguration
+            | Self::RevertingState
             | Self::StorePortUnusable => Level::Alarm,
             Self::PasswordMismatch
             | Self::NotListed
@@ -116,7 +135,9 @@ impl Concern {
             | Self::StoreTlsClient
             | Self::StoreTlsFailed
             | Self::DeadMember => Level::Warning,
-            Self::NoPassword | Self::StoreNoPassword | Self::VoteNotWanted => Level::Advice,
+            Self::NoPassword | Self::StoreNoPassword | Self::VoteNotWanted | Self::OverlayState => {
+                Level::Advice
+            }
         }
     }
 
@@ -203,6 +224,12 @@ impl Concern {
             Self::VolatileState => format!(
                 "The Raft state in {about} is in RAM. A reboot erases it, and {subject} then cannot vote until the other members are up."
             ),
+            Self::RevertingState => format!(
+                "The Raft state in {about} is on an overlay in RAM. A reboot restores an old state, with which a failover can lose commits."
+            ),
+            Self::OverlayState => {
+                format!("The Raft state in {about} is on an overlay, and may not survive a reboot.")
+            }
             Self::SlowDisk => format!(
                 "The disk is slow: {about}. While a server is down, each write of Patroni waits for it."
             ),
@@ -236,6 +263,10 @@ impl Concern {
             }
             Self::VolatileState => {
                 "While all members are up, set data_dir to a directory on a disk, and restart pg-witness"
+            }
+            Self::RevertingState => &DiskFault::overlay_remedy("this host"),
+            Self::OverlayState => {
+                "In a container, mount a volume there. Otherwise check that the overlay's upper layer is on a disk"
             }
             Self::StorePortUnusable if is_board => {
                 "Correct etcd3.listen in pg-witness.json on the SD card"

@@ -183,7 +183,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 23] = [
+const CONCERNS: [(Concern, [bool; 2]); 25] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -195,6 +195,8 @@ const CONCERNS: [(Concern, [bool; 2]); 23] = [
     (Concern::StoreNoPassword, [false, false]),
     (Concern::SlowDisk, [false, false]),
     (Concern::VolatileState, [false, false]),
+    (Concern::RevertingState, [false, false]),
+    (Concern::OverlayState, [false, false]),
     (Concern::Unresolved, [false, false]),
     (Concern::CutLine, [false, false]),
     (Concern::DeadMember, [false, false]),

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use crate::disk::Persistence;
 use crate::failover::{Concern, DiskFault};
 use crate::member::{Member, RebuildReason};
 use crate::reactor::Instant;
@@ -83,17 +84,16 @@ impl SlowDisk {
 impl Member {
     /// Returns the most severe fault of this member's disk.
     pub(in crate::member) fn disk_fault(&self) -> Option<DiskFault> {
+        let persistence = self.local.borrow().disk.persistence();
         match self.disk.speed() {
             _ if self.supervisor.disk_error.is_some() => Some(DiskFault::Unusable),
             DiskSpeed::Hangs => Some(DiskFault::Hangs),
             _ if self.disk.may_delay_takeover() => Some(DiskFault::Late),
+            _ if persistence == Persistence::Reverting => Some(DiskFault::Reverting),
             DiskSpeed::Slow => Some(DiskFault::Slow),
-            DiskSpeed::Usual => self
-                .local
-                .borrow()
-                .disk
-                .is_volatile()
-                .then_some(DiskFault::Volatile),
+            DiskSpeed::Usual => {
+                (persistence == Persistence::Volatile).then_some(DiskFault::Volatile)
+            }
         }
     }
 

@@ -81,9 +81,9 @@ impl Member {
         if let Some(about) = self.slow_write().filter(|_| !self.is_disk_unavailable()) {
             add(Concern::SlowDisk, &about, None);
         }
-        if self.local.borrow().disk.is_volatile() {
+        if let Some(concern) = Concern::of_storage(self.local.borrow().disk.persistence()) {
             let directory = self.config.data_dir.display().to_string();
-            add(Concern::VolatileState, &directory, None);
+            add(concern, &directory, None);
         }
         if let Some(listen) = self.unused_store() {
             add(Concern::StoreUnused, &listen, None);

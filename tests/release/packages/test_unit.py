@@ -4,6 +4,7 @@ import ctypes
 import re
 
 import pytest
+from e2e.failover.test_overlay import overlayroot
 from release.packages.debian import Debian, ServedWitness
 from framework.raft.harness import LIMIT_S, Cluster
 from framework.process import await_that
@@ -48,3 +49,9 @@ def test_diagnose_tells_of_the_machine(cluster):
 
 def test_commands_find_the_password_in_the_credential(cluster):
     assert cluster.b.address in cluster.witness.debian("pg-witness", "raft", "members", cluster.a.address).stdout
+
+
+def test_overlay_in_ram_is_recognized_inside_the_sandbox(cluster):
+    debian = cluster.witness.debian
+    debian("sh", "-ec", f"systemctl stop pg-witness; {overlayroot('/var/lib')}; systemctl start pg-witness")
+    await_that(lambda: "reverting-state" in debian("pg-witness", "status", "--json", check=False).stdout, LIMIT_S, debian.journal)
