@@ -251,6 +251,10 @@ impl StoreRecords<'_> {
 }
 
 impl LossRecords for StoreRecords<'_> {
+    fn initialized(&self, path: &str) -> Option<i64> {
+        self.0.record(&Key::Initialize.at(path))?.written()
+    }
+
     fn recovery(&self, path: &str) -> Option<RecoveryRecord> {
         last_recovery(self.0, path)
     }

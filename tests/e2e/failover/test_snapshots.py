@@ -3,7 +3,7 @@
 import subprocess
 
 from framework import paths
-from framework.patroni import faults
+from framework.patroni import advice, faults, judgement
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, SCOPE
 from framework.patroni.options import LIGHT
@@ -14,6 +14,7 @@ from framework.patroni.trouble import cluster, page
 
 #: The sizes of two WAL records: a logical message without its content, and a checkpoint.
 MESSAGE_HEADER_BYTES, CHECKPOINT_BYTES = 51, 120
+RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 
 
 def await_verdict(s, reason):
@@ -71,33 +72,77 @@ def missing_commits(dump, applications):
     return {(write.client, str(write.id)) for application in applications for write in application.acknowledged()} - rows
 
 
-@scenario(**LIGHT, segments=[0, 3])
-def test_reverted_primary_is_critical_and_the_runbook_keeps_the_standbys_commits(s, segments):
+@scenario(**LIGHT)
+def test_reverted_primary_is_critical_and_the_dump_has_the_standbys_commits(s):
+    """Patroni starts no rewind, because the standby's position is below the start of the new timeline."""
     primary, standby = s.primary(), s.standby()
     dump = s.folder / "standby.sql"
-    book = Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)})
-    # The operator is faster than Patroni's rewind. The next two tests have the other order.
-    book.run(through=1)
-    running = revert(s, primary, segments)
+    running = revert(s, primary, segments=0)
     await_alarm_without_reinit(s)
-
-    book.run(through=2)
+    Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
     assert not missing_commits(dump, running)
+    s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
+    for application in {*running, primary.application}:
+        application.forget()
+        application.start()
+    assert s.await_well() is primary
 
-    if segments:
-        # An operator is slower than the standby, which copies the history of the primary's new timeline.
-        await_that(lambda: standby.host.shell(f"ls {DATA_DIR}/pg_wal/*.history", check=False).returncode == 0, 60, s.describe)
-        keep_data_of(s, standby)
-    else:
-        s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
-        running = [*running, primary.application]
-        for application in set(running):
-            application.forget()
+
+def lose_both_servers(s, reverted):
+    """Returns the stopped applications, once the leader key has expired and only the `reverted` server runs, as the primary."""
+    take_snapshot(s, reverted)
+    for _ in range(3):
+        s.query(s.await_well(), "SELECT pg_switch_wal()")
+        s.application.await_writes(15)
+    running = [application for application in s.applications() if application.process]
+    for application in running:
+        application.stop()
+    for node in s.nodes.values():
+        node.machine.unplug()
+    for node in s.nodes.values():
+        node.crash()
+        node.has_application = False
+    reverted.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+    reverted.machine.plug()
+    reverted.store.start()
+    await_that(lambda: s.witness.host.shell("key=$(pg-witness dcs get --if-exists leader) && test -z \"$key\"", check=False).returncode == 0,
+               90, "the leader key to expire", every_s=1)
+    reverted.patroni.start()
+    advice.await_role(s, reverted, "primary")
+    return running
+
+
+@scenario(**RECOMMENDED)
+def test_running_standby_takes_over_from_a_reverted_primary(s):
+    primary, standby = s.primary(), s.standby()
+    for application in revert(s, primary, segments=3):
+        application.start()
+    await_that(lambda: s.well() is standby, 120, s.describe)
+    assert "lost commits" not in page(s, "status.json")
+
+
+@scenario(**RECOMMENDED, standby_is=["down", "started"])
+def test_revert_is_reported_after_the_key_has_expired(s, standby_is):
+    primary, standby = s.primary(), s.standby()
+    running = lose_both_servers(s, primary)
+    await_that(lambda: f"{primary} has lost commits" in page(s, "status.json"), 60, lambda: page(s, "status.txt"))
+    standby.machine.plug()
+    standby.store.start()
+    if standby_is == "started":
+        standby.patroni.start()
+        await_that(lambda: "pg_rewind exit code=1" in standby.log.read_text(), 60, s.describe)
+        s.endure(s.timing["ttl"] + 10)
+        await_alarm_without_reinit(s)
+    keep_data_of(s, standby)
     for application in running:
         application.start()
-    assert s.await_well() is (standby if segments else primary)
-    book.run()
-    assert "use_pg_rewind: true" in s.patronictl("show-config")
+    assert s.await_well() is standby and "lost commits" not in page(s, "status.json")
+
+
+@scenario(**RECOMMENDED, ends_degraded=True)
+def test_reverted_standby_that_boots_first_loses_commits(s):
+    lose_both_servers(s, s.standby())
+    assert judgement.lost_writes(s), "the guarantee names a loss that no longer occurs"
 
 
 @scenario(**LIGHT)

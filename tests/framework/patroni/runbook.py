@@ -159,6 +159,7 @@ class Runbook:
                     lambda: cluster.witness.host.shell("pg-witness status", check=False).stdout + cluster.describe())
         redundant = clock.now()
         application.await_writes(3)
+        assert "primary-reverted" not in cluster.witness.host.shell("pg-witness status --json", check=False).stdout
         times = [self.began, *(write.end for write in application.acknowledged() if write.end > self.began)]
         resumed = max((later for earlier, later in pairwise(times) if later - earlier > 1), default=self.began)
         figures = {"commands": self.commands, "writes_s": round(resumed - self.began, 1),

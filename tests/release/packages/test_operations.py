@@ -276,11 +276,10 @@ def reset_system_id(d, hosts):
 
 def test_standbys_data_is_kept(d):
     hosts = roles(d)
-    d.follow("A reverted primary", hosts, steps=[1, 2], page=RECOVERY)
+    d.follow("A reverted primary", hosts, page=RECOVERY)
     hosts["STANDBY"].type("grep 'CREATE TABLE public.kept' standby.sql")
     d.follow("Keeping the standby's data", hosts, page=RECOVERY)
     reset_system_id(d, hosts | {"PRIMARY": hosts["STANDBY"], "STANDBY": hosts["PRIMARY"]})
-    d.follow("A reverted primary", hosts, steps=[4], page=RECOVERY)
 
 
 def test_cold_backup_is_restored(d):

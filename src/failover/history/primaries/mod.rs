@@ -68,6 +68,9 @@ pub trait LossRecords {
     /// Returns the `sync` key, without its standbys while the sync check has not confirmed them.
     fn sync(&self, path: &str) -> Option<Sync>;
 
+    /// Returns the log index at which Patroni has written the key `initialize`.
+    fn initialized(&self, path: &str) -> Option<i64>;
+
     /// Returns the last recovery of a cluster.
     fn recovery(&self, path: &str) -> Option<RecoveryRecord>;
 
@@ -181,6 +184,8 @@ impl Primaries {
             let change = known.compare(key, current, moment);
             known.note_trigger(path, records);
             known.note_sync(path, records);
+            let recovered = records.recovery(path).map(|it| it.at);
+            known.wal.set_origin((records.initialized(path), recovered));
             if let Some(key) = key {
                 let switchpoint = |timeline| records.switchpoint(path, timeline);
                 known.wal.observe(key, switchpoint, moment.now);

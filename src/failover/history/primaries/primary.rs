@@ -36,7 +36,7 @@ pub(super) struct Primary {
     pub(super) freed: Option<(Freed, Instant)>,
     /// The last WAL position that the leader key's most recent holder reported.
     lsn: Option<u64>,
-    /// Whether the holder has lost WAL while it held the leader key.
+    /// Whether the most recent holder has lost WAL, also while the leader key was free.
     pub(super) wal: WalWatch,
     /// The synchronous standbys of the last promoted primary.
     in_sync: Vec<Name>,
@@ -112,10 +112,6 @@ impl Primary {
     ) -> Option<PrimaryChange> {
         let holder = key.map(|key| key.holder);
         let changed = holder != self.holder.as_deref();
-        // A deliberate restore releases the key.
-        if changed {
-            self.wal = WalWatch::default();
-        }
         let Some(key) = key else {
             self.holder = None;
             let how = self.freed.map(|(how, _)| how);
@@ -146,6 +142,7 @@ impl Primary {
         if same {
             return Some(PrimaryChange::Back(by));
         }
+        self.wal = WalWatch::default();
         self.changes = self.changes.saturating_add(1);
         let from = std::mem::replace(&mut self.last, by.clone());
         let (cause, lost) = match freed {

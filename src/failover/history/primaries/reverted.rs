@@ -1,6 +1,8 @@
 //! Detects that the holder of the leader key has lost WAL that it had reported, as after its virtual
 //! machine was reverted to a snapshot. Patroni does not notice that, and keeps the server the primary.
 
+use std::time::SystemTime;
+
 use super::LeaderKey;
 use crate::failover::RevertedWal;
 use crate::reactor::Instant;
@@ -9,9 +11,15 @@ use crate::reactor::Instant;
 /// discards without losing a commit.
 const PAGE_BYTES: u64 = 8192;
 
-/// The positions that one holder has reported since it took the leader key.
+/// The last write of the key `initialize`, and the time of the last `recover`. A restore, a major upgrade and
+/// a recovery each change one of them, and may lower the position on purpose.
+pub(super) type Origin = (Option<i64>, Option<SystemTime>);
+
+/// The positions that one holder has reported since it took the leader key from another server.
 #[derive(Debug, Clone, Default)]
 pub(super) struct WalWatch {
+    /// The database to which the positions belong.
+    origin: Origin,
     /// The timeline of its first report as a primary.
     pub(super) first_timeline: Option<u64>,
     /// The timeline and the position of its last report as a primary.
@@ -23,6 +31,16 @@ pub(super) struct WalWatch {
 }
 
 impl WalWatch {
+    /// Forgets all positions if `origin` has changed.
+    pub(super) fn set_origin(&mut self, origin: Origin) {
+        if self.origin != origin {
+            *self = Self {
+                origin,
+                ..Self::default()
+            };
+        }
+    }
+
     /// Records a report. `switchpoint` returns the position at which a timeline ended.
     pub(super) fn observe(
         &mut self,
@@ -34,7 +52,11 @@ impl WalWatch {
             return;
         };
         self.first_timeline.get_or_insert(timeline);
-        let (old_timeline, from) = self.mark.unwrap_or((timeline, 0));
+        // The timeline in between may be that of another primary, which this member has not observed.
+        let mark = self
+            .mark
+            .filter(|(old, _)| timeline.saturating_sub(*old) <= 1);
+        let (old_timeline, from) = mark.unwrap_or((timeline, 0));
         let is_same_timeline = timeline <= old_timeline;
         // Patroni restarts a crashed primary as a standby and promotes it, and records that a cycle later.
         let ended = switchpoint(old_timeline).filter(|_| !is_same_timeline);
@@ -100,6 +122,7 @@ mod tests {
             (&[(1, 900), (2, 950), (2, 990)][..], Some(900)),
             (&[(1, 900), (1, 8192), (2, 1100), (2, 1200)], Some(1000)),
             (&[(1, 900), (1, 500), (1, 900)], None),
+            (&[(1, 900), (3, 950)], Some(800)),
         ] {
             assert_eq!(reverted(reports, end), None, "{reports:?}");
         }

@@ -5,6 +5,8 @@ use crate::failover::LossKind;
 use crate::failover::checks::reverted::is_left_behind;
 use crate::patroni::servers::of_store;
 
+mod reverted;
+
 const PATH: &str = "/service/main";
 
 /// A simulated witness that observes one leader key.
@@ -24,6 +26,7 @@ struct FixedRecords {
     /// The WAL position at which each timeline ended, starting with timeline 1.
     switchpoints: Vec<u64>,
     diverged_at: Option<u64>,
+    initialized: Option<i64>,
     is_synchronous: bool,
     sync: Option<&'static str>,
     /// The creation time of a leader key that was handed over.
@@ -34,6 +37,10 @@ struct FixedRecords {
 }
 
 impl LossRecords for FixedRecords {
+    fn initialized(&self, _: &str) -> Option<i64> {
+        self.initialized
+    }
+
     fn recovery(&self, _: &str) -> Option<RecoveryRecord> {
         self.recovery.clone()
     }
