@@ -92,7 +92,8 @@ def test_exactly_one_unit_starts_postgresql_after_any_failure(server, tmp_path):
         if done.returncode != 0:
             outcomes.add(by_patroni)
             assert ("Only Patroni can start" in done.stderr) == by_patroni, failure
-            assert (done := install(None)).returncode == 0, (failure, done)
+            done = install(None)
+            assert done.returncode == 0, (failure, done)
         assert installed() == complete, failure
     print(f"{calls} commands have failed in turn")
     assert outcomes == {False, True}

@@ -18,7 +18,14 @@ from release.packages.conversion import (
     take_over,
 )
 from release.packages.deployment import VERSION_0_4
-from release.packages.new_cluster import PASSWORD, Case, NamedHost, admission, set_up, wait
+from release.packages.new_cluster import (
+    PASSWORD,
+    Case,
+    NamedHost,
+    admission,
+    set_up,
+    wait,
+)
 from release.packages.test_readme import commands
 
 pytestmark = pytest.mark.timeout(1800)
