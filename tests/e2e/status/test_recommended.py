@@ -8,6 +8,7 @@ from framework.patroni import faults
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, hosts, state
 from framework.patroni.options import LIGHT
+from framework.patroni.runbook import blocks
 from framework.patroni.scenario import scenario
 
 from e2e.status import view
@@ -16,7 +17,7 @@ from e2e.status.browser import Chromium
 RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 
 #: The command that Maintenance repeats until it succeeds.
-GATE = "pg-witness status --short | grep '^[^ ]* Yes'"
+(GATE,) = blocks("maintenance.md", "Minor upgrades and reboots")[0].lines
 
 #: Records each state of the servers' cards. It polls faster than the page, because some states last a second.
 RECORD_CARDS = """window.recorded = new Set();
