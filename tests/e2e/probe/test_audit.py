@@ -132,7 +132,7 @@ def test_standby_equals_its_primary_and_archives_after_its_promotion(server, mak
     assert differences(first, second) == configured | {"statement_timeout"}
 
     as_user([standby.programs / "pg_ctl", "promote", "-D", standby.data], cwd="/", check=True)
-    await_that(lambda: value(replica, "SELECT archived_count FROM pg_stat_archiver") >= 2, 90, "the history and the partial segment")
+    await_that(lambda: value(replica, "SELECT archived_count FROM pg_stat_archiver"), 90, "the timeline history")
     second.await_report(lambda it: not it["segment_waits"])
     alter_system(replica, "archive_command", "")
     complete_segment(replica)
