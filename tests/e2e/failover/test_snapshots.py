@@ -32,7 +32,9 @@ def revert(s, primary, segments, first_record_bytes=256):
     take_snapshot(s, primary)
     for _ in range(segments):
         s.application.await_writes(1)
-        s.query(primary, f"SELECT pg_switch_wal(), pg_logical_emit_message(false, '', repeat('x', {first_record_bytes - MESSAGE_HEADER_BYTES}))")
+        # Without the lock, an application's record can become the first one of the segment.
+        s.query(primary, "LOCK writes IN SHARE MODE; "
+                f"SELECT pg_switch_wal(), pg_logical_emit_message(false, '', repeat('x', {first_record_bytes - MESSAGE_HEADER_BYTES}))")
     s.application.await_writes(25)
     with faults.HOST_KILLED(s, primary):
         # The runbook discards the commits of the reverted primary.
