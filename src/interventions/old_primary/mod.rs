@@ -201,9 +201,11 @@ impl<'a> ClusterKeys<'a> {
         name.raw().to_lowercase() == self.name.to_lowercase()
     }
 
-    /// Returns `true` if an operator has requested a failover to the claimant.
+    /// Returns `true` if an operator has requested a failover to the claimant. A schedule accepts no loss,
+    /// and can remain in the key for days.
     fn is_candidate(&self) -> bool {
-        let candidate = Requested::parse(self.value(Key::Failover)).and_then(|it| it.to);
+        let request = Requested::parse(self.value(Key::Failover));
+        let candidate = request.and_then(|it| it.to.filter(|_| it.scheduled_at.is_none()));
         candidate.is_some_and(|it| self.is_claimant(&it))
     }
 

@@ -94,6 +94,8 @@ fn member_that_sync_omits_acquires_the_key_only_for_a_current_reason() {
     let allowed = || Ruling::Allow;
     let config = |json| ("config", json);
     let failover = |json| ("failover", json);
+    let scheduled =
+        failover(r#"{"leader":"new","member":"old","scheduled_at":"2027-01-05T02:00:00+00:00"}"#);
     let follows = config(r#"{"synchronous_mode":true,"standby_cluster":{"host":"a"}}"#);
     let named = ("sync", r#"{"leader":"new","sync_standby":"third,OLD"}"#);
     let history = ("history", r#"[[1,96,"no recovery target specified"]]"#);
@@ -113,6 +115,8 @@ fn member_that_sync_omits_acquires_the_key_only_for_a_current_reason() {
             &[SYNCHRONOUS, ONLY_NEW, failover(r#"{"member":"old"}"#)],
             allowed(),
         ),
+        (&[SYNCHRONOUS, ONLY_NEW, OLD_PRIMARY, scheduled], refused()),
+        (&[SYNCHRONOUS, named, scheduled], allowed()),
         (&[QUORUM, ONLY_NEW, OLD_STANDBY], allowed()),
         (&[SYNCHRONOUS, ONLY_NEW, PROMOTED], allowed()),
         (&[SYNCHRONOUS, named], allowed()),
