@@ -324,7 +324,8 @@ impl ClustersWatch {
             None => ProblemState::Absent,
         };
         watch.audit_alarms = cluster.audit_alarms().map(Note::with_next_step).collect();
-        let change = watch.audit.observe(problem, self.after, moment)?;
+        let change = watch.audit.observe(problem, self.after, moment);
+        let change = change.or(watch.audit.count_alarms(watch.audit_alarms.len()))?;
         let wording = Wording {
             witness: &self.witness,
             state,

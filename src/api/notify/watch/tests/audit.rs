@@ -8,15 +8,17 @@ fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
     let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
     let (start, mut reported) = (Instant::now(), Vec::new());
     watch.recall("orders", &Reported::default(), start);
-    // One character for each minute: `d` is a difference, `!` an alarm, and `-` an outage.
-    for (minute, event) in (0..).zip("d!!+!-----!++++".chars()) {
+    // One character for each minute: `d` is a difference, `!` an alarm, `2` a second one, and `-` an outage.
+    for (minute, event) in (0..).zip("d!!+2-----!++++".chars()) {
         let mut cluster = Assessment::default();
         cluster.writes.level = (event == '-').then_some(Level::Alarm);
         cluster.notes.extend(match event {
             'd' => Some(Note::new(Level::Warning, "").about(Topic::StandbyDiffers)),
-            '!' => Some(Note::new(Level::Alarm, "").about(Topic::RoleExpired)),
+            '!' | '2' => Some(Note::new(Level::Alarm, "").about(Topic::RoleExpired)),
             _ => None,
         });
+        let second = Note::new(Level::Alarm, "").about(Topic::ArchivingStalled);
+        cluster.notes.extend((event == '2').then_some(second));
         let state = ClusterState {
             name: "orders",
             condition: "",
@@ -33,5 +35,12 @@ fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
         let notification = watch.observe_audit(state, &cluster, moment);
         reported.extend(notification.map(|it| (minute, it.event.as_str())));
     }
-    assert_eq!(reported, [(1, "audit-alarm"), (14, "audit-cleared")]);
+    assert_eq!(
+        reported,
+        [
+            (1, "audit-alarm"),
+            (4, "audit-alarm"),
+            (14, "audit-cleared")
+        ]
+    );
 }
