@@ -266,7 +266,7 @@ impl Concern {
             }
             Self::RevertingState => &DiskFault::overlay_remedy("this host"),
             Self::OverlayState => {
-                "In a container, mount a volume there. Otherwise check that the overlay's upper layer is on a disk"
+                "Give a container a volume for that directory. Otherwise check that the overlay's upper layer is on a disk"
             }
             Self::StorePortUnusable if is_board => {
                 "Correct etcd3.listen in pg-witness.json on the SD card"

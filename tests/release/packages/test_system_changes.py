@@ -56,8 +56,8 @@ def test_only_a_manual_upgrade_replaces_postgresql(d):
 
 def test_patroni_does_not_start_without_its_volume(d):
     _, standby = d.await_redundancy()
-    # The data moves to a volume, and an old copy remains below the mount point.
-    standby.type(f"systemctl stop patroni && cp -a {HOME} /srv/volume && echo '/dev/absent {HOME} ext4 nofail 0 0' > /etc/fstab")
+    # The data moves to a volume, and an old copy remains below the mount point. In a container, systemd ignores a device in fstab.
+    standby.type(f"systemctl stop patroni && cp -a {HOME} /srv/volume && echo '/srv/absent.img {HOME} ext4 nofail 0 0' > /etc/fstab")
     standby.cut_power()
     standby.power_on()
     wait(d.members, lambda: "inactive" in standby.type("systemctl is-system-running --wait >/dev/null; systemctl is-active patroni || true"))
