@@ -222,6 +222,7 @@ def is_free(port: int) -> bool:
 
 def port_of(relation: Relation, relations: list[Relation]) -> int:
     """Returns the relation's port, or the lowest free one if it has none yet."""
+
     def assigned(candidate: Relation) -> int:
         # Juju discards the relation data of a failed hook; the file remains.
         if file_of(candidate.id).exists():
@@ -269,8 +270,10 @@ def relation_ids() -> list[str]:
 def read_relation(relation_id: str) -> Relation:
     remote_application = query("relation-list", "-r", relation_id, "--app")
     own_application = os.environ["JUJU_UNIT_NAME"].partition("/")[0]
-    remote, local = (query("relation-get", "-r", relation_id, "--app", "-", application) or {}
-                     for application in (remote_application, own_application))
+    remote, local = (
+        query("relation-get", "-r", relation_id, "--app", "-", application) or {}
+        for application in (remote_application, own_application)
+    )
     return Relation(relation_id, remote, local)
 
 

@@ -48,12 +48,16 @@ def ensure() -> Path:
     try:
         script = _script(fetched(_host(), *PACKAGES))
     except Fault as fault:
-        raise Fault(f"TLS needs a C compiler, and the pinned clang cannot be fetched: {fault}. To build without "
-                    "it, install clang and add the targets with rustup") from None
+        raise Fault(
+            f"TLS needs a C compiler, and the pinned clang cannot be fetched: {fault}. To build without "
+            "it, install clang and add the targets with rustup"
+        ) from None
     ran = subprocess.run([script, "--version"], capture_output=True, text=True, check=False)
     if ran.returncode != 0:
-        raise Fault(f"the pinned clang does not run ({ran.stderr.strip()}): it needs Debian 12 or later, "
-                    f"and `apt install {HOST_PACKAGES}`")
+        raise Fault(
+            f"the pinned clang does not run ({ran.stderr.strip()}): it needs Debian 12 or later, "
+            f"and `apt install {HOST_PACKAGES}`"
+        )
     return script
 
 
@@ -68,8 +72,10 @@ def _host() -> str:
 def _script(folder: Path) -> Path:
     script = folder / "clang"
     libraries = f"{folder}/usr/lib/llvm-19/lib{os.pathsep}{folder}/usr/lib/{platform.machine()}-linux-gnu"
-    text = (f"#!/bin/sh\nLD_LIBRARY_PATH={shlex.quote(libraries)} "
-            f"exec {shlex.quote(f'{folder}/usr/lib/llvm-19/bin/clang')} \"$@\"\n")
+    text = (
+        f"#!/bin/sh\nLD_LIBRARY_PATH={shlex.quote(libraries)} "
+        f'exec {shlex.quote(f"{folder}/usr/lib/llvm-19/bin/clang")} "$@"\n'
+    )
     if not script.exists() or script.read_text() != text:
         new = script.with_suffix(".new")
         new.write_text(text)

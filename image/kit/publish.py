@@ -18,8 +18,14 @@ from .release import FOR_BOARDS, entry
 CARD_LICENCES = "THIRD-PARTY-CARDS.txt"
 
 #: The kind in the manifest of each file that is added after `image/release`, by suffix.
-KINDS = {".img": "card", ".xz": "compressed-card", ".json": "imager", ".txt": "licences", ".pub": "key",
-         ".minisig": "signature"}
+KINDS = {
+    ".img": "card",
+    ".xz": "compressed-card",
+    ".json": "imager",
+    ".txt": "licences",
+    ".pub": "key",
+    ".minisig": "signature",
+}
 
 #: The name of an OS image from `image/cards`, with its version and architecture.
 SYSTEM = re.compile(rf"pg-witness-system-(.+)-({'|'.join(FOR_BOARDS)})")
@@ -70,16 +76,21 @@ def sources(control: str) -> list[str]:
     """Returns the addresses of a package's sources. A signed kernel or loader names its code in `Built-Using`."""
     fields = message_from_string(control)
     name, _, version = fields.get("Source", fields["Package"]).partition(" ")
-    used = [(name, version.strip("()") or fields["Version"]),
-            *re.findall(r"([^\s,]+) \(= ([^)]+)\)", fields.get("Built-Using", ""))]
+    used = [
+        (name, version.strip("()") or fields["Version"]),
+        *re.findall(r"([^\s,]+) \(= ([^)]+)\)", fields.get("Built-Using", "")),
+    ]
     return [f"https://snapshot.debian.org/package/{source}/{quote(release, safe='')}/" for source, release in used]
 
 
 def copyright_of(deb: Path, listed: list[str]) -> str:
     """Returns a package's copyright file. `listed` names the packages whose files the caller includes."""
-    with (subprocess.Popen(["dpkg-deb", "--fsys-tarfile", deb], stdout=subprocess.PIPE,
-                           stderr=subprocess.DEVNULL) as unpacking,
-          tarfile.open(fileobj=unpacking.stdout, mode="r|") as tar):
+    with (
+        subprocess.Popen(
+            ["dpkg-deb", "--fsys-tarfile", deb], stdout=subprocess.PIPE, stderr=subprocess.DEVNULL
+        ) as unpacking,
+        tarfile.open(fileobj=unpacking.stdout, mode="r|") as tar,
+    ):
         for member in tar:
             if re.fullmatch(r"\./usr/share/doc/[^/]+/copyright", member.name) and (file := tar.extractfile(member)):
                 return file.read().decode()
@@ -130,13 +141,24 @@ def sign_folder(folder: Path, secret_key: str, password: str) -> None:
     with tempfile.TemporaryDirectory() as private:
         key = Path(private, "MINISIGN_SECRET_KEY")
         key.write_text(secret_key.strip() + "\n")
-        run("minisign", "-R", "-f", "-s", key, "-p", folder / "minisign.pub",
-            input=f"{password}\n", capture_output=True, text=True)
+        run(
+            "minisign",
+            "-R",
+            "-f",
+            "-s",
+            key,
+            "-p",
+            folder / "minisign.pub",
+            input=f"{password}\n",
+            capture_output=True,
+            text=True,
+        )
         for update, comment in comments.items():
             sign.sign(update, key, password, comment)
         names = sorted(file.name for file in folder.iterdir() if file.name not in LISTS)
         manifest["files"] = [listed.get(name) or entry(folder / name, kind_of(folder / name)) for name in names]
         (folder / "manifest.json").write_text(json.dumps(manifest, indent=1, sort_keys=True) + "\n")
         (folder / "SHA256SUMS").write_text(
-            "".join(f"{sha256(folder / name)}  {name}\n" for name in sorted([*names, "manifest.json"])))
+            "".join(f"{sha256(folder / name)}  {name}\n" for name in sorted([*names, "manifest.json"]))
+        )
         sign.sign(folder / "SHA256SUMS", key, password, f"pg-witness {version}, all files")

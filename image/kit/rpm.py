@@ -40,10 +40,28 @@ def package(program: bytes, architecture: str, version: str, licences: str, epoc
         stage(top / "SOURCES", program, version, licences, epoch)
         (top / "pg-witness.spec").write_text(spec(version, epoch))
         # The builder's ~/.rpmmacros, locale and time zone must not affect the package.
-        environment = {"PATH": os.environ["PATH"], "HOME": folder, "LC_ALL": "C.UTF-8", "TZ": "UTC",
-                       "SOURCE_DATE_EPOCH": str(epoch)}
-        run("rpmbuild", "-bb", "--quiet", "--target", f"{architecture}-linux", "--define", f"_topdir {top}",
-            "--define", f"_tmppath {top}", top / "pg-witness.spec", env=environment, capture_output=True, text=True)
+        environment = {
+            "PATH": os.environ["PATH"],
+            "HOME": folder,
+            "LC_ALL": "C.UTF-8",
+            "TZ": "UTC",
+            "SOURCE_DATE_EPOCH": str(epoch),
+        }
+        run(
+            "rpmbuild",
+            "-bb",
+            "--quiet",
+            "--target",
+            f"{architecture}-linux",
+            "--define",
+            f"_topdir {top}",
+            "--define",
+            f"_tmppath {top}",
+            top / "pg-witness.spec",
+            env=environment,
+            capture_output=True,
+            text=True,
+        )
         (built,) = top.glob("RPMS/*/*.rpm")
         # GitHub would rename a release asset with a tilde, and SHA256SUMS would no longer list it.
         return Path(shutil.copyfile(built, to / built.name.replace("~", "-")))

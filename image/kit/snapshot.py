@@ -41,8 +41,9 @@ def _file_names(package: str, version: str, arch: str) -> list[str]:
     """Returns the server's names (SHA-1 digests) for the files of a package."""
     path = f"/mr/binary/{quote(package)}/{quote(version)}/binfiles"
     try:
-        return [quote(file["hash"], safe="") for file in json.loads(_get(path))["result"]
-                if file["architecture"] == arch]
+        return [
+            quote(file["hash"], safe="") for file in json.loads(_get(path))["result"] if file["architecture"] == arch
+        ]
     except (ValueError, KeyError, TypeError):
         raise Fault(f"{SERVER}{path}: the response is not a list of files") from None
 

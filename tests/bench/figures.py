@@ -21,8 +21,12 @@ def table(results: list[dict[str, Any]]) -> str:
     lines = ["| test | witness | runs | failed | median / worst |", "|---|---|--:|--:|---|"]
     for (test, witness), runs in sorted(rows.items()):
         names = dict.fromkeys(name for run in runs for name in run["figures"])
-        cells = (f"{name} {summary([run['figures'][name] for run in runs if name in run['figures']])}" for name in names)
-        lines.append(f"| {test} | {witness} | {len(runs)} | {sum(run['outcome'] == 'failed' for run in runs)} | {'; '.join(cells)} |")
+        cells = (
+            f"{name} {summary([run['figures'][name] for run in runs if name in run['figures']])}" for name in names
+        )
+        lines.append(
+            f"| {test} | {witness} | {len(runs)} | {sum(run['outcome'] == 'failed' for run in runs)} | {'; '.join(cells)} |"
+        )
     return "\n".join(lines)
 
 

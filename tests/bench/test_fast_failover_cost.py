@@ -17,17 +17,26 @@ MEASURED_S = 60
 def _measure(s: Cluster) -> tuple[dict[str, dict[str, float]], set[str]]:
     """Returns the CPU seconds per hour and the RSS in MB of each pg-witness, and the lines that the servers
     have logged meanwhile, without their numbers."""
-    processes = {"witness": s.witness.program.process,
-                 **{role: s.in_role(role).store.process for role in ("primary", "standby")}}
+    processes = {
+        "witness": s.witness.program.process,
+        **{role: s.in_role(role).store.process for role in ("primary", "standby")},
+    }
     ends = {node: node.log.stat().st_size for node in s.nodes.values()}
     before, began = {role: process.cpu_s() for role, process in processes.items()}, time.monotonic()
     s.endure(MEASURED_S)
     hours = (time.monotonic() - began) / 3600
-    used = {role: {"cpu": round((process.cpu_s() - before[role]) / hours, 1),
-                   "rss": round(process.rss_kib() * 1024 / 1e6, 2)} for role, process in processes.items()}
+    used = {
+        role: {
+            "cpu": round((process.cpu_s() - before[role]) / hours, 1),
+            "rss": round(process.rss_kib() * 1024 / 1e6, 2),
+        }
+        for role, process in processes.items()
+    }
     lines = [line for node, end in ends.items() for line in node.log.read_bytes()[end:].decode().split("\n")[:-1]]
     # Checkpoints have their own schedule.
-    return used, {re.sub(r"\d+", "", line) for line in lines if not re.search("checkpoint|restartpoint|restart point", line)}
+    return used, {
+        re.sub(r"\d+", "", line) for line in lines if not re.search("checkpoint|restartpoint|restart point", line)
+    }
 
 
 @scenario(**ARCHIVING, tier="benchmark", security="plain text")
@@ -39,8 +48,11 @@ def test_fast_failover_costs_little(s: Cluster, security: str) -> None:
     patronictl("edit-config --force -s pg_witness.fast_failover=true")(s)
     await_reason(s, "armed")
     armed, lines = _measure(s)
-    s.seen = {"off": off, "armed": armed,
-              "raft": {role: statuses(s)[s.in_role(role).name]["raft"]["state"] for role in off}}
+    s.seen = {
+        "off": off,
+        "armed": armed,
+        "raft": {role: statuses(s)[s.in_role(role).name]["raft"]["state"] for role in off},
+    }
     assert lines <= usual, f"additional log lines with {security}: {lines - usual}"
     for role in off:
         assert armed[role]["cpu"] <= 2 * off[role]["cpu"], f"on the {role}: {s.seen}"

@@ -71,7 +71,9 @@ WORK = {
     "switchover": Work(lambda _, primary, __: primary.type("patronictl switchover --force"), 20, 2.5),
     "restart of the primary": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 3, 4),
     "reboot of the primary": Work(reboot_primary, 3, 4),
-    "restart of the primary with 20 s of dirty buffers": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True),
+    "restart of the primary with 20 s of dirty buffers": Work(
+        lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True
+    ),
     "reboot of the primary with 20 s of dirty buffers": Work(reboot_primary, 1, 4, is_dirty=True),
     "reboot of the standby": Work(lambda _, __, standby: reboot(standby), 3, 1),
     "reboot of the witness": Work(lambda d, *_: reboot(d.witness), 3, 1),
@@ -120,11 +122,17 @@ def test_planned_work(d: Deployment, name: str, record_property) -> None:
         record_property(client, f"{median(values):.2f} / {max(values):.2f}")
     assert not d.lost_commits()
     assert all(median(seconds[client]) <= work.limit_s and max(seconds[client]) <= 10 for client in PROXIED), seconds
-    assert all(max(seconds[client]) <= worst_s + NOISE_S for client, worst_s in published_worst_s(name).items()), seconds
+    assert all(max(seconds[client]) <= worst_s + NOISE_S for client, worst_s in published_worst_s(name).items()), (
+        seconds
+    )
     if work.is_unnoticed:
         assert not any(errors for _, errors in runs), runs
     if name == "switchover":
         # HikariCP waits longer after each failed login.
         # PgBouncer reconnects every 0.33 s, and can lose one attempt to the old primary.
         allowed_s = {client: 0.63 if client == "pgbouncer" else 0.3 for client in PROXIED}
-        assert all(median(seconds[client]) <= median(seconds["libpq"]) + allowed_s[client] for client in PROXIED if client != "jdbc"), seconds
+        assert all(
+            median(seconds[client]) <= median(seconds["libpq"]) + allowed_s[client]
+            for client in PROXIED
+            if client != "jdbc"
+        ), seconds

@@ -33,22 +33,49 @@ CEILINGS_S = {
 }
 
 #: systemd or Patroni restarts these processes, so redundancy is timed from the fault.
-SELF_HEALING = [faults.POSTGRES_KILLED, faults.restarted(faults.PATRONI_KILLED), DCS_KILLED := faults.restarted(faults.DCS_KILLED)]
-OF_DATA_NODE = [faults.POWER_CUT, faults.UNPLUGGED, faults.HOST_FROZEN, *SELF_HEALING, faults.POSTGRES_FROZEN,
-                faults.POSTMASTER_FROZEN, faults.PATRONI_FROZEN, faults.DCS_FROZEN, faults.DISK_HANGS, faults.DISK_READ_ONLY,
-                faults.DISK_FULL]
-OF_WITNESS = [faults.POWER_CUT, faults.UNPLUGGED, DCS_KILLED, faults.DCS_FROZEN, faults.link_cut("primary"),
-              faults.link_cut("standby")]
+SELF_HEALING = [
+    faults.POSTGRES_KILLED,
+    faults.restarted(faults.PATRONI_KILLED),
+    DCS_KILLED := faults.restarted(faults.DCS_KILLED),
+]
+OF_DATA_NODE = [
+    faults.POWER_CUT,
+    faults.UNPLUGGED,
+    faults.HOST_FROZEN,
+    *SELF_HEALING,
+    faults.POSTGRES_FROZEN,
+    faults.POSTMASTER_FROZEN,
+    faults.PATRONI_FROZEN,
+    faults.DCS_FROZEN,
+    faults.DISK_HANGS,
+    faults.DISK_READ_ONLY,
+    faults.DISK_FULL,
+]
+OF_WITNESS = [
+    faults.POWER_CUT,
+    faults.UNPLUGGED,
+    DCS_KILLED,
+    faults.DCS_FROZEN,
+    faults.link_cut("primary"),
+    faults.link_cut("standby"),
+]
 #: The rows of the README's table, by their names in RESULTS.md.
-README_ROWS = {"primary: power cut": "the primary loses power", "primary: disk hangs": "the primary's disk hangs",
-               "primary: disk read-only": "the primary's disk becomes read-only"}
+README_ROWS = {
+    "primary: power cut": "the primary loses power",
+    "primary: disk hangs": "the primary's disk hangs",
+    "primary: disk read-only": "the primary's disk becomes read-only",
+}
 MEASURED = {**LIGHT, **STALLS, "fast_failover": True, "tier": "benchmark", "peer": "etcd", "leader": ANY_ROLE}
 
 
 def published_worst_s(row: str) -> float:
     """Returns the worst run through HAProxy; infinity if writes resume only after the repair."""
-    file, start = ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", f"{row} ")
-    [(seconds, needs_repair)] = re.findall(rf"^\| {start}\| [\d.]+ / ([\d.]+)(\+?) ", (paths.ROOT / file).read_text(), re.MULTILINE)
+    file, start = (
+        ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", f"{row} ")
+    )
+    [(seconds, needs_repair)] = re.findall(
+        rf"^\| {start}\| [\d.]+ / ([\d.]+)(\+?) ", (paths.ROOT / file).read_text(), re.MULTILINE
+    )
     return float("inf" if needs_repair else seconds)
 
 
@@ -63,7 +90,9 @@ def test_each_row_of_the_readme_is_a_limit() -> None:
 
 def test_each_fault_has_a_published_limit() -> None:
     of_role = {"primary": OF_DATA_NODE, "standby": [*OF_DATA_NODE, faults.link_cut("primary")], "witness": OF_WITNESS}
-    limits = {row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]}
+    limits = {
+        row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]
+    }
     assert len(limits) == 33 and CEILINGS_S.keys() <= limits.keys()
     assert [row for row, seconds in limits.items() if seconds == float("inf")] == ["primary: disk full"]
 

@@ -21,7 +21,9 @@ def test_status_and_check_config_warn_of_state_on_a_tmpfs():
 
         def run(*words):
             """Returns the output if the command succeeds."""
-            done = witness.machine.run(os.path.abspath(paths.pg_witness()), *words, check=False, capture_output=True, text=True)
+            done = witness.machine.run(
+                os.path.abspath(paths.pg_witness()), *words, check=False, capture_output=True, text=True
+            )
             return " ".join(done.stdout.split()) if done.returncode == 0 else None
 
         for words in (["status"], ["check-config", witness.folder / "witness.yml"]):

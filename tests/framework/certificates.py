@@ -36,31 +36,62 @@ class Authority:
     def __init__(self, folder: Path, name: str = "ca") -> None:
         self.folder = folder
         # Python 3.13 rejects a CA without keyUsage.
-        self.cert, self._key = self._request(name, *KEYS["ec"], "-days", "3650",
-                                             "-addext", "keyUsage=critical,keyCertSign")
+        self.cert, self._key = self._request(
+            name, *KEYS["ec"], "-days", "3650", "-addext", "keyUsage=critical,keyCertSign"
+        )
 
-    def issue(self, name: str, *hosts: str, key: str = "ec", days: int = 365, age_days: int = 0,
-              valid_s: int | None = None) -> Identity:
+    def issue(
+        self, name: str, *hosts: str, key: str = "ec", days: int = 365, age_days: int = 0, valid_s: int | None = None
+    ) -> Identity:
         """Writes NAME.crt and NAME.key, valid for a server with these names or addresses, and for a client.
         The validity began `age_days` ago, so the certificate has expired if that exceeds `days`.
         With `valid_s`, it expires that many seconds from now."""
         age_s = age_days * DAY_S if valid_s is None else days * DAY_S - valid_s
         names = ",".join(f"{'IP' if _is_address(host) else 'DNS'}:{host}" for host in hosts or [name])
-        return self._request(name, *KEYS[key], "-days", str(days), "-CA", self.cert, "-CAkey", self._key,
-                             "-addext", "basicConstraints=critical,CA:FALSE", "-addext", f"subjectAltName={names}",
-                             age_s=age_s)
+        return self._request(
+            name,
+            *KEYS[key],
+            "-days",
+            str(days),
+            "-CA",
+            self.cert,
+            "-CAkey",
+            self._key,
+            "-addext",
+            "basicConstraints=critical,CA:FALSE",
+            "-addext",
+            f"subjectAltName={names}",
+            age_s=age_s,
+        )
 
     def _request(self, name: str, *options: str | Path, age_s: int = 0) -> Identity:
         made = Identity(self.folder / f"{name}.crt", self.folder / f"{name}.key")
         clock = ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={-age_s:+d}"] if age_s else []
-        subprocess.run([*clock, "openssl", "req", "-x509", "-noenc", "-subj", f"/CN={name}", "-out", made.cert,
-                        "-keyout", made.key, *options], check=True, capture_output=True)
+        subprocess.run(
+            [
+                *clock,
+                "openssl",
+                "req",
+                "-x509",
+                "-noenc",
+                "-subj",
+                f"/CN={name}",
+                "-out",
+                made.cert,
+                "-keyout",
+                made.key,
+                *options,
+            ],
+            check=True,
+            capture_output=True,
+        )
         return made
 
 
 @contextlib.contextmanager
-def https_server(address: str, port: int, identity: Identity, folder: Path,
-                 machine: Machine | None = None) -> Iterator[Path]:
+def https_server(
+    address: str, port: int, identity: Identity, folder: Path, machine: Machine | None = None
+) -> Iterator[Path]:
     """Serves the files in `folder`. Yields the server's log, which contains the body of each POST."""
     log = identity.cert.with_suffix(".log")
     script = Path(__file__).with_name("https_server.py")

@@ -1,6 +1,6 @@
 """Forwards Ethernet frames between two tap devices, late and with losses. Not every kernel has netem.
 
-    delay_line.py TAP TAP DELAY_MS LOSS_PERCENT"""
+delay_line.py TAP TAP DELAY_MS LOSS_PERCENT"""
 
 import fcntl
 import os

@@ -32,7 +32,9 @@ def generate(directory: Path, *options: str) -> list[list[str]]:
     hosts = [f"{name}={host_name(name)}" for name in HOSTS]
     output = subprocess.check_output(
         [os.path.abspath(pg_witness()), "new-cluster", "orders", *hosts, "--tls", "--fast-failover", *options],
-        cwd=directory, text=True)
+        cwd=directory,
+        text=True,
+    )
     return follow_first_steps(output, directory)
 
 
@@ -47,8 +49,14 @@ def shell(script: str, directory: Path) -> subprocess.CompletedProcess[str]:
     """Runs commands in `directory`, with pg-witness on the PATH."""
     with tempfile.TemporaryDirectory() as programs:
         Path(programs, "pg-witness").symlink_to(os.path.abspath(pg_witness()))
-        return subprocess.run(["sh", "-ec", script], cwd=directory, env={"PATH": f"{programs}:/usr/bin:/bin"},
-                              capture_output=True, text=True, check=False)
+        return subprocess.run(
+            ["sh", "-ec", script],
+            cwd=directory,
+            env={"PATH": f"{programs}:/usr/bin:/bin"},
+            capture_output=True,
+            text=True,
+            check=False,
+        )
 
 
 def prepare_card(command: str, directory: Path, image: Path, card: Path) -> None:
@@ -70,8 +78,11 @@ class Host:
         (self.root / "etc/hosts").write_text(hosts_file({**addresses, self.name: "127.0.1.1"}))
         script = "mount --bind etc /etc && mount --bind lib /var/lib && touch ready && exec sleep infinity"
         self.log = self.root / "log"
-        holder = Process(["nsenter", f"--net=/run/netns/{machine.namespace}", "unshare", "--mount", "sh", "-c", script],
-                         self.log, cwd=self.root)
+        holder = Process(
+            ["nsenter", f"--net=/run/netns/{machine.namespace}", "unshare", "--mount", "sh", "-c", script],
+            self.log,
+            cwd=self.root,
+        )
         await_that((self.root / "ready").exists, LIMIT_S, self.log.read_text)
         #: The prefix of a command that runs here, in the generated directory.
         self.enter = ["nsenter", f"--target={holder.pid}", "--net", "--mount", f"--wd={directory / 'orders'}"]
@@ -86,8 +97,10 @@ class Server(Host):
     process: Process | None = None
 
     def start(self) -> None:
-        script = (f"install -D -m 600 -t /etc/pg-witness {self.name}/* && "
-                  "mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config")
+        script = (
+            f"install -D -m 600 -t /etc/pg-witness {self.name}/* && "
+            "mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config"
+        )
         subprocess.run([*self.enter, "sh", "-c", script], check=True)
         self.process = Process([os.path.abspath(pg_witness()), "run"], self.log, self)
 
@@ -97,16 +110,32 @@ class Server(Host):
 
     def witness_status(self) -> str:
         """Returns the witness's status, which this host reads over TLS with its token."""
-        return self.run(os.path.abspath(pg_witness()), "status", "--json", "--url", f"https://{host_name('witness')}:8272",
-                        "--ca-file", "/etc/pg-witness/ca.crt", "--token-file", "/etc/pg-witness/token").stdout
+        return self.run(
+            os.path.abspath(pg_witness()),
+            "status",
+            "--json",
+            "--url",
+            f"https://{host_name('witness')}:8272",
+            "--ca-file",
+            "/etc/pg-witness/ca.crt",
+            "--token-file",
+            "/etc/pg-witness/token",
+        ).stdout
 
     def await_witness_commit(self, after: int = 0) -> int:
         """Waits until the witness votes and has committed an entry after the index `after`. Returns its commit index."""
+
         def committed() -> int:
             status = self.witness_status()
             clusters = json.loads(status).get("status", {}).get("clusters", []) if status else []
-            return next((it["raft"]["commit-index"] for it in clusters
-                         if it["raft"]["votes"] and it["raft"]["quorum"] and it["raft"]["commit-index"] > after), 0)
+            return next(
+                (
+                    it["raft"]["commit-index"]
+                    for it in clusters
+                    if it["raft"]["votes"] and it["raft"]["quorum"] and it["raft"]["commit-index"] > after
+                ),
+                0,
+            )
 
         index: int = await_that(committed, LIMIT_S, lambda: self.witness_status() + self.log.read_text(), every_s=1)
         return index

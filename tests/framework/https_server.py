@@ -1,6 +1,6 @@
 """An HTTPS server that serves the files of a directory and prints the body of each POST.
 
-    https_server.py ADDRESS PORT CERT KEY DIRECTORY"""
+https_server.py ADDRESS PORT CERT KEY DIRECTORY"""
 
 import contextlib
 import functools

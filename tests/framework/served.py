@@ -51,10 +51,24 @@ class ServedWitness(Standalone):
             section.update({key: str(file) for key, file in files.items()})
 
     def write(self) -> Path:
-        self.file.write_text(json.dumps({
-            "data_dir": str(self.file.with_suffix(".data")), "http": self.settings["http"],
-            "clusters": [{"name": "main", "self_addr": self.address, "bind_addr": self.address, "bootstrap": "new",
-                          "partner_addrs": self.partners, "etcd3": self.settings["etcd3"]}]}))
+        self.file.write_text(
+            json.dumps(
+                {
+                    "data_dir": str(self.file.with_suffix(".data")),
+                    "http": self.settings["http"],
+                    "clusters": [
+                        {
+                            "name": "main",
+                            "self_addr": self.address,
+                            "bind_addr": self.address,
+                            "bootstrap": "new",
+                            "partner_addrs": self.partners,
+                            "etcd3": self.settings["etcd3"],
+                        }
+                    ],
+                }
+            )
+        )
         return self.file
 
     def start(self) -> "ServedWitness":
@@ -85,7 +99,9 @@ class ServedWitness(Standalone):
         connection.connect()
         return connection
 
-    def request(self, section: str, path: str, body: dict | None = None, client: Identity | None = None) -> tuple[int, str]:
+    def request(
+        self, section: str, path: str, body: dict | None = None, client: Identity | None = None
+    ) -> tuple[int, str]:
         """Sends GET or, with `body`, POST. Returns the status code and the body of the response."""
         with contextlib.closing(self.connect(section, client)) as connection:
             connection.request("POST" if body else "GET", path, body and json.dumps(body))
@@ -104,8 +120,13 @@ class ServedWitness(Standalone):
         """Requests the port's health with curl. Returns the exit status and all output."""
         trust: list[str | Path] = ["--cacert", self.authority.cert] if self.authority else []
         url = f"{scheme}://localhost:{self.ports[section]}{HEALTH[section]}"
-        done = subprocess.run(["curl", "-sS", "--fail-with-body", "--noproxy", "*", *trust, *options, url],
-                              capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        done = subprocess.run(
+            ["curl", "-sS", "--fail-with-body", "--noproxy", "*", *trust, *options, url],
+            capture_output=True,
+            text=True,
+            timeout=LIMIT_S,
+            check=False,
+        )
         return done.returncode, done.stdout + done.stderr
 
 

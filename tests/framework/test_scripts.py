@@ -28,8 +28,14 @@ def bare():
             (root / "bin" / program).symlink_to(shutil.which(program))
 
         def run(*argv, user=()):
-            return subprocess.run([*user, "env", "-i", f"PATH={root}/bin", f"PG_WITNESS_VENVS={root}/venvs", *argv],
-                                  check=False, cwd=root, capture_output=True, text=True, timeout=60)
+            return subprocess.run(
+                [*user, "env", "-i", f"PATH={root}/bin", f"PG_WITNESS_VENVS={root}/venvs", *argv],
+                check=False,
+                cwd=root,
+                capture_output=True,
+                text=True,
+                timeout=60,
+            )
 
         yield run
 
@@ -52,8 +58,12 @@ def test_without_root_the_first_line_says_so(bare, script):
     assert done.returncode == 1 and "run this as root" in done.stderr.splitlines()[0]
 
 
-@pytest.mark.parametrize(("stage", "majors"), [("", "10 18"), ("--quick", ""), ("--images", "14 16 18"), ("pg-upgrade", "18")])
+@pytest.mark.parametrize(
+    ("stage", "majors"), [("", "10 18"), ("--quick", ""), ("--images", "14 16 18"), ("pg-upgrade", "18")]
+)
 def test_each_stage_fetches_the_postgresql_versions_of_its_tests(stage, majors):
-    (choice,) = [it for it in re.findall(r"(?ms)^case .*?^esac", (ROOT / "tests/setup").read_text()) if "fetch_postgres" in it]
+    (choice,) = [
+        it for it in re.findall(r"(?ms)^case .*?^esac", (ROOT / "tests/setup").read_text()) if "fetch_postgres" in it
+    ]
     script = f'fetch_postgres() {{ echo "$@"; }}\n{choice}'
     assert subprocess.check_output(["bash", "-c", script, "setup", *stage.split()], text=True).strip() == majors

@@ -36,9 +36,24 @@ def run(tmp_path):
 
     def run(*options):
         earlier = len(read_results(results))
-        done = subprocess.run([sys.executable, "-m", "pytest", "-c", paths.TESTS / "pytest.ini", "--rootdir=.", "--basetemp=tmp",
-                               f"--results={results}", *options, "test_example.py"],
-                              cwd=tmp_path, capture_output=True, text=True, check=False)
+        done = subprocess.run(
+            [
+                sys.executable,
+                "-m",
+                "pytest",
+                "-c",
+                paths.TESTS / "pytest.ini",
+                "--rootdir=.",
+                "--basetemp=tmp",
+                f"--results={results}",
+                *options,
+                "test_example.py",
+            ],
+            cwd=tmp_path,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         outcomes = {it["test"].partition("::test_")[2]: it["outcome"] for it in read_results(results)[earlier:]}
         assert done.returncode == ("failed" in outcomes.values()), done.stdout + done.stderr
         return outcomes
@@ -56,7 +71,9 @@ def test_shards_run_each_test_once_and_a_resumed_run_repeats_only_the_failure(ru
 
 
 def test_failed_teardown_keeps_the_report_of_the_failed_test(run, tmp_path):
-    (tmp_path / "conftest.py").write_text("import pytest\n@pytest.fixture(autouse=True)\ndef check():\n    yield\n    raise OSError('later')\n")
+    (tmp_path / "conftest.py").write_text(
+        "import pytest\n@pytest.fixture(autouse=True)\ndef check():\n    yield\n    raise OSError('later')\n"
+    )
     run("-k", "fails_once")
     [cause], [later] = (list(tmp_path.glob(f"results/*/{name}")) for name in ("failure", "teardown-failure"))
     assert "repaired" in cause.read_text() and "OSError: later" in later.read_text()
@@ -71,12 +88,17 @@ def test_consecutive_turns_give_each_case_every_variant():
     keywords = {"fault": ["kill", "pause"], "leader": rotate(1, 2, 3), "timers": rotate("short", "long")}
     turns = [list(expand(keywords, "test_example", turn)) for turn in range(6)]
     assert all([case["fault"] for case in cases] == keywords["fault"] for cases in turns)
-    assert sorted(str(case) for cases in turns for case in cases) == sorted(map(str, expand(keywords, "test_example", None)))
+    assert sorted(str(case) for cases in turns for case in cases) == sorted(
+        map(str, expand(keywords, "test_example", None))
+    )
 
 
 def test_each_guarantee_that_cites_a_scenario_has_one_in_the_default_tier():
-    listed = subprocess.check_output([sys.executable, "-m", "pytest", "--collect-only", "-q", "--tier=default", "e2e/failover"],
-                                     cwd=paths.TESTS, text=True)
+    listed = subprocess.check_output(
+        [sys.executable, "-m", "pytest", "--collect-only", "-q", "--tier=default", "e2e/failover"],
+        cwd=paths.TESTS,
+        text=True,
+    )
     rows = (paths.TESTS / "README.md").read_text().partition("## Tests for each guarantee")[2].splitlines()
     cited = [tests for row in rows if (tests := re.findall(r"`tests/(e2e/failover/\S+)`", row))]
     assert cited and [tests for tests in cited if not any(f"{test}[" in listed for test in tests)] == []

@@ -12,8 +12,14 @@ import pytest
 from xdist.scheduler import LoadScopeScheduling
 
 #: For each value of `--tier`, the marks that select a test. Every test has one of them; see `marks_of`.
-TIERS = {"quick": {"quick"}, "default": {"default"}, "smoke": {"smoke"}, "long": {"default", "long"},
-         "images": {"images"}, "benchmarks": {"benchmark", "timed"}}
+TIERS = {
+    "quick": {"quick"},
+    "default": {"default"},
+    "smoke": {"smoke"},
+    "long": {"default", "long"},
+    "images": {"images"},
+    "benchmarks": {"benchmark", "timed"},
+}
 #: The tiers of the directories whose tests need no mark.
 DIRECTORIES = {"release": "images", "model": "long"}
 #: In these paths, the tests of a file share a cluster or a server. They stay in one shard and on one worker.
@@ -26,13 +32,23 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group = parser.getgroup("pg-witness")
     group.addoption("--tier", choices=list(TIERS), help="only the tests of this tier (default: all that are named)")
     group.addoption("--shard", metavar="K/N", type=shard, default=(1, 1), help="only the K-th of N parts")
-    group.addoption("--results", metavar="DIRECTORY", type=Path,
-                    help="append each result to results.jsonl there, and keep the logs of failures")
+    group.addoption(
+        "--results",
+        metavar="DIRECTORY",
+        type=Path,
+        help="append each result to results.jsonl there, and keep the logs of failures",
+    )
     group.addoption("--resume", action="store_true", help="omit the tests whose last result in --results is no failure")
-    group.addoption("--turn", metavar="N", type=int, default=0, help="advance the rotating releases, timers and Raft leaders")
+    group.addoption(
+        "--turn", metavar="N", type=int, default=0, help="advance the rotating releases, timers and Raft leaders"
+    )
     group.addoption("--all-variants", action="store_true", help="run every combination of the rotating values")
-    group.addoption("--production", action="store_true", help="run the scenarios on the production profile, where they can")
-    group.addoption("--soak-minutes", metavar="N", type=float, default=2, help="the duration of each soak test (default: 2)")
+    group.addoption(
+        "--production", action="store_true", help="run the scenarios on the production profile, where they can"
+    )
+    group.addoption(
+        "--soak-minutes", metavar="N", type=float, default=2, help="the duration of each soak test (default: 2)"
+    )
     group.addoption("--faults", metavar="N", type=int, help="the number of faults of the nemesis, from --seed on")
     group.addoption("--stalls", action="store_true", help="with --faults, add hung disks and stall failover")
 
@@ -67,9 +83,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     groups = list(dict.fromkeys(_group(item.nodeid) for item in chosen))
     if tier == "images":
         # Neighbouring tests need the same binaries and images, which take longer to build than to test.
-        groups = groups[len(groups) * (number - 1) // count:len(groups) * number // count]
+        groups = groups[len(groups) * (number - 1) // count : len(groups) * number // count]
     else:
-        groups = groups[number - 1::count]
+        groups = groups[number - 1 :: count]
     chosen = [item for item in chosen if _group(item.nodeid) in groups]
     if config.getoption("--resume"):
         outcomes = {result["test"]: result["outcome"] for result in read_results(config.getoption("--results"))}
@@ -123,8 +139,13 @@ class Recorder:
             return
         phases = self._phases.pop(report.nodeid)
         outcome = next(it for it in ("failed", "skipped", "passed") if any(phase.outcome == it for phase in phases))
-        result = {"test": report.nodeid, "witness": self._witness, "outcome": outcome,
-                  "seconds": round(sum(phase.duration for phase in phases), 1), "figures": dict(report.user_properties)}
+        result = {
+            "test": report.nodeid,
+            "witness": self._witness,
+            "outcome": outcome,
+            "seconds": round(sum(phase.duration for phase in phases), 1),
+            "figures": dict(report.user_properties),
+        }
         with open(self._file, "a") as file:
             print(json.dumps(result), file=file)
 
@@ -163,7 +184,9 @@ def speed_limit(request: pytest.FixtureRequest) -> Callable[[str, float, float],
 
     def check(name: str, seconds: float, limit_s: float) -> None:
         request.node.user_properties.append((name, seconds))
-        assert seconds <= limit_s or request.config.getoption("--tier") != "benchmarks", f"{name}: {seconds} s exceeds {limit_s} s"
+        assert seconds <= limit_s or request.config.getoption("--tier") != "benchmarks", (
+            f"{name}: {seconds} s exceeds {limit_s} s"
+        )
 
     return check
 

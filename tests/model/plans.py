@@ -90,9 +90,16 @@ def record(mode: str, situation: Situation, failing_step: int | None = None) -> 
     ha = Ha.__new__(Ha)
     ha._promote_timestamp = 0
     ha.cluster = Cluster(
-        initialize=None, leader=None, status=Status.empty(), members=[], failover=None, history=None, failsafe=None,
+        initialize=None,
+        leader=None,
+        status=Status.empty(),
+        members=[],
+        failover=None,
+        history=None,
+        failsafe=None,
         config=ClusterConfig.from_node(1, json.dumps({"synchronous_mode": mode})),
-        sync=sync_key(versions[-1], leader, [standby] if situation.sync_has_standby else []))
+        sync=sync_key(versions[-1], leader, [standby] if situation.sync_has_standby else []),
+    )
     global_config.update(ha.cluster)
     ha.dcs = Mock(spec=["loop_wait", "write_sync_state"], loop_wait=3600, write_sync_state=write_sync_state)
     ha.state_handler = Mock(supports_multiple_sync=True)
@@ -117,7 +124,7 @@ def option(mode: str, situation: Situation) -> str:
     # The model ends a plan at its first failed step.
     for number, step in enumerate(steps):
         if step in (*WRITES, "CONFIRM"):
-            assert record(mode, situation, number) == steps[:number + 1], (situation, steps, number)
+            assert record(mode, situation, number) == steps[: number + 1], (situation, steps, number)
     # The model keeps no value of `sync` for a further round: it names this node and no standby.
     if "NEXT_ROUND" in steps:
         assert "NAME" not in steps and ("DROP" in steps or situation.sync_is_mine and not situation.sync_has_standby)

@@ -37,8 +37,19 @@ def counterexample(folder: Path, variant: str, mode: str = "on", optimize: bool 
     (folder / "plans.h").write_text(plans(mode))
     spin = ["spin", *(f"-D{macro}" for macro in variant.split()), *(["-DQUORUM"] if mode == "quorum" else [])]
     output(*spin, "-a", "model.pml", cwd=folder)
-    output("gcc", "-w", "-O1" if optimize else "-O0", "-DSAFETY", "-DBFS", "-DNOREDUCE", "-DMEMLIM=2000",
-           "-o", "pan", "pan.c", cwd=folder)
+    output(
+        "gcc",
+        "-w",
+        "-O1" if optimize else "-O0",
+        "-DSAFETY",
+        "-DBFS",
+        "-DNOREDUCE",
+        "-DMEMLIM=2000",
+        "-o",
+        "pan",
+        "pan.c",
+        cwd=folder,
+    )
     report = output("./pan", "-E", "-n", "-w22", cwd=folder)
     print(f"\n{mode} {variant}: {re.search(r'[0-9]+ states, stored', report)[0]}")
     if "errors: 0" in report:
@@ -61,7 +72,9 @@ def test_old_primary_takes_the_key_back_without_the_guard(tmp_path, mode):
     assert counterexample(tmp_path, "NO_GUARD NO_RELEASE", mode)[-1].startswith("LOST")
 
 
-@pytest.mark.parametrize("variant, mode", [("NO_SYNC_CHECK", "on"), ("NO_SYNC_CHECK", "quorum"), ("BUSY_PROMOTION", "quorum")])
+@pytest.mark.parametrize(
+    "variant, mode", [("NO_SYNC_CHECK", "on"), ("NO_SYNC_CHECK", "quorum"), ("BUSY_PROMOTION", "quorum")]
+)
 def test_busy_checkpointer_loses_a_commit_without_the_sync_check(tmp_path, variant, mode):
     assert counterexample(tmp_path, f"NO_RELEASE {variant}", mode)[-1].startswith("LOST")
 
@@ -70,17 +83,20 @@ def test_release_leads_to_a_failover(tmp_path):
     assert DELETION in counterexample(tmp_path, "RELEASE_ONLY REACH_FAILOVER")
 
 
-@pytest.mark.parametrize("bug", [
-    "NO_REWRITE",
-    "UNCONDITIONAL_REWRITE",
-    "DELETE_IGNORES_RENEWALS",
-    "INDEX_READ_AFTER_REWRITE",
-    # Without etcd3's leases, so that the counterexample differs from the next one.
-    "NO_SETTLING RAFT",
-    "SETTLING_IGNORES_LEASE",
-    "NO_CONFIRMATION UNSEEN_NAME",
-    "NO_CATCH_UP UNSEEN_NAME",
-])
+@pytest.mark.parametrize(
+    "bug",
+    [
+        "NO_REWRITE",
+        "UNCONDITIONAL_REWRITE",
+        "DELETE_IGNORES_RENEWALS",
+        "INDEX_READ_AFTER_REWRITE",
+        # Without etcd3's leases, so that the counterexample differs from the next one.
+        "NO_SETTLING RAFT",
+        "SETTLING_IGNORES_LEASE",
+        "NO_CONFIRMATION UNSEEN_NAME",
+        "NO_CATCH_UP UNSEEN_NAME",
+    ],
+)
 def test_release_without_a_precondition_loses_a_commit(tmp_path, bug):
     assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {bug}")
 
@@ -94,19 +110,22 @@ def test_handover_leads_to_a_failover(tmp_path):
     assert HANDOVER in counterexample(tmp_path, "HANDOVER_ONLY RELEASE_ONLY REACH_FAILOVER")
 
 
-@pytest.mark.parametrize("bug", [
-    "RELEASE_ONLY UNCONFIRMED_REWRITE",
-    "RELEASE_ONLY DELETE_IGNORES_RENEWALS",
-    "RELEASE_ONLY NO_REWRITE",
-    "RELEASE_ONLY UNCONDITIONAL_REWRITE",
-    "RELEASE_ONLY INDEX_READ_AFTER_REWRITE",
-    "RAFT PROMPT_NODES NO_SETTLING",
-    "RELEASE_ONLY SETTLING_IGNORES_LEASE",
-    "RELEASE_ONLY NO_CONFIRMATION UNSEEN_NAME",
-    "RELEASE_ONLY NO_CATCH_UP UNSEEN_NAME",
-    "RELEASE_ONLY RAFT PHANTOM_WRITE=0",
-    "HOLDER_NOT_RECORDED",
-])
+@pytest.mark.parametrize(
+    "bug",
+    [
+        "RELEASE_ONLY UNCONFIRMED_REWRITE",
+        "RELEASE_ONLY DELETE_IGNORES_RENEWALS",
+        "RELEASE_ONLY NO_REWRITE",
+        "RELEASE_ONLY UNCONDITIONAL_REWRITE",
+        "RELEASE_ONLY INDEX_READ_AFTER_REWRITE",
+        "RAFT PROMPT_NODES NO_SETTLING",
+        "RELEASE_ONLY SETTLING_IGNORES_LEASE",
+        "RELEASE_ONLY NO_CONFIRMATION UNSEEN_NAME",
+        "RELEASE_ONLY NO_CATCH_UP UNSEEN_NAME",
+        "RELEASE_ONLY RAFT PHANTOM_WRITE=0",
+        "HOLDER_NOT_RECORDED",
+    ],
+)
 def test_handover_without_a_precondition_loses_a_commit(tmp_path, bug):
     steps = counterexample(tmp_path, f"HANDOVER_ONLY {bug}")
     assert HANDOVER in steps and steps[-1].startswith("LOST")
@@ -121,46 +140,58 @@ def test_other_form_of_handover_leaves_no_leader(tmp_path, bug):
     assert counterexample(tmp_path, f"HANDOVER_ONLY RECOVERY {bug}")[-1].startswith("LEADERLESS")
 
 
-@pytest.mark.parametrize("variant, mode", [
-    ("HANDOVER_ONLY RELEASE_ONLY", "on"),
-    *(("HANDOVER", mode) for mode in ("on", "quorum")),
-])
+@pytest.mark.parametrize(
+    "variant, mode",
+    [
+        ("HANDOVER_ONLY RELEASE_ONLY", "on"),
+        *(("HANDOVER", mode) for mode in ("on", "quorum")),
+    ],
+)
 def test_interrupted_handover_leaves_a_leader(tmp_path, variant, mode):
     assert counterexample(tmp_path, f"{variant} RECOVERY", mode, optimize=True) is None
 
 
-@pytest.mark.parametrize("variant", [
-    "RAFT PHANTOM_WRITE=1",
-    "RAFT PHANTOM_WRITE=0 ONLY_AS_RAFT_LEADER",
-    "RAFT PHANTOM_WRITE=1 ONLY_AS_RAFT_LEADER",
-    "RAFT ROLLBACK POWER_CUT_OF_BOTH",
-])
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "RAFT PHANTOM_WRITE=1",
+        "RAFT PHANTOM_WRITE=0 ONLY_AS_RAFT_LEADER",
+        "RAFT PHANTOM_WRITE=1 ONLY_AS_RAFT_LEADER",
+        "RAFT ROLLBACK POWER_CUT_OF_BOTH",
+    ],
+)
 def test_release_loses_a_commit_outside_its_assumptions(tmp_path, variant):
     assert DELETION in counterexample(tmp_path, f"RELEASE_ONLY {variant}")
 
 
 @pytest.mark.parametrize("mode", ["on", "quorum"])
-@pytest.mark.parametrize("variant", [
-    "NO_RELEASE",
-    "RAFT PROMPT_NODES",
-    "NO_GUARD PROMPT_NODES",
-    "HANDOVER RELEASE_ONLY UNSEEN_NAME",
-])
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "NO_RELEASE",
+        "RAFT PROMPT_NODES",
+        "NO_GUARD PROMPT_NODES",
+        "HANDOVER RELEASE_ONLY UNSEEN_NAME",
+    ],
+)
 def test_variant_loses_no_commit(tmp_path, variant, mode):
     assert counterexample(tmp_path, variant, mode, optimize=True) is None
 
 
-@pytest.mark.parametrize("variant", [
-    "LONG_STALL",
-    "STALE_RACE",
-    "STALE_RELOAD",
-    "UNSEEN_NAME",
-    "RESTART_EMPTIES_NAMES",
-    "ONLY_UPDATES_GUARDED",
-    "UNVALIDATED_WRITE",
-    "RAFT",
-    "RAFT PROMPT_NODES PHANTOM_WRITE=0",
-    "RAFT PROMPT_NODES ROLLBACK",
-])
+@pytest.mark.parametrize(
+    "variant",
+    [
+        "LONG_STALL",
+        "STALE_RACE",
+        "STALE_RELOAD",
+        "UNSEEN_NAME",
+        "RESTART_EMPTIES_NAMES",
+        "ONLY_UPDATES_GUARDED",
+        "UNVALIDATED_WRITE",
+        "RAFT",
+        "RAFT PROMPT_NODES PHANTOM_WRITE=0",
+        "RAFT PROMPT_NODES ROLLBACK",
+    ],
+)
 def test_patroni_alone_loses_a_commit_outside_the_assumptions(tmp_path, variant):
     assert counterexample(tmp_path, f"NO_RELEASE {variant}")[-1].startswith("LOST")

@@ -30,8 +30,9 @@ def card(published, tmp_path_factory):
             fcntl.flock(lock, fcntl.LOCK_EX)
             if not image.exists():
                 words = ["--program", build.trial(target(CARDS[name].target))] if trial else []
-                subprocess.run([ROOT / "image/cards", name, "--drivers", driver, *words, "--to", image.parent],
-                               check=True)
+                subprocess.run(
+                    [ROOT / "image/cards", name, "--drivers", driver, *words, "--to", image.parent], check=True
+                )
         return image
 
     return made

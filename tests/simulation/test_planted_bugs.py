@@ -91,11 +91,14 @@ def test_every_bug_has_a_case():
 
 
 @pytest.mark.timeout(240, func_only=True)
-@pytest.mark.parametrize(("bug", "target", "name"), [
-    pytest.param(bug, target, name, id=bug, marks=[pytest.mark.long] if bug in SLOW else [])
-    for target, tests in [("pg_witness", UNIT_TESTS), ("integration", INTEGRATION_TESTS)]
-    for bug, name in tests.items()
-])
+@pytest.mark.parametrize(
+    ("bug", "target", "name"),
+    [
+        pytest.param(bug, target, name, id=bug, marks=[pytest.mark.long] if bug in SLOW else [])
+        for target, tests in [("pg_witness", UNIT_TESTS), ("integration", INTEGRATION_TESTS)]
+        for bug, name in tests.items()
+    ],
+)
 def test_rust_test_detects(rust_tests, bug, target, name):
     command = rust_tests[target], f"::{name}"
     assert "test result: ok. 1 passed;" in run(*command).stdout

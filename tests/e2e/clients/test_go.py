@@ -18,7 +18,10 @@ DRIVERS = {"pgx": "pgx", "lib/pq": "postgres"}
 
 @scenario(**LIGHT, dynamic={"synchronous_mode_strict": True})
 def test_only_lib_pq_reports_an_unreplicated_commit_as_a_success(s):
-    binary, variables = s.folder / "commit", {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"}
+    binary, variables = (
+        s.folder / "commit",
+        {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"},
+    )
     assert not subprocess.check_output(["gofmt", "-l", SOURCE])
     subprocess.run(["go", "build", "-o", binary, SOURCE], env=variables, check=True)
 

@@ -23,8 +23,10 @@ from kit.debian import Archive, unpack
 
 pytestmark = pytest.mark.long
 
-LIBRARIES = ("libc6 libssl3t64 libcrypt1 liblua5.4-0 libpcre2-8-0 libopentracing-c-wrapper0t64 libopentracing1 libjemalloc2 "
-             "libstdc++6 libgcc-s1 zlib1g libzstd1")
+LIBRARIES = (
+    "libc6 libssl3t64 libcrypt1 liblua5.4-0 libpcre2-8-0 libopentracing-c-wrapper0t64 libopentracing1 libjemalloc2 "
+    "libstdc++6 libgcc-s1 zlib1g libzstd1"
+)
 #: The manual's login timeout is 3 s, and its `hard-stop-after` 5 s.
 LIMIT_S = 8
 
@@ -82,8 +84,12 @@ def site(haproxy, tmp_path):
         old, new = (Server(network.machine(name, byte), cleanup) for name, byte in (("pg1", 11), ("pg2", 12)))
         app, old.is_primary = network.machine("app", 20), True
         hosts = [f"{it.machine.name}={it.machine.address}" for it in (old, new)]
-        subprocess.run([paths.pg_witness(), "new-cluster", "orders", *hosts, f"witness={network.subnet}.13"], cwd=tmp_path,
-                       check=True, capture_output=True)
+        subprocess.run(
+            [paths.pg_witness(), "new-cluster", "orders", *hosts, f"witness={network.subnet}.13"],
+            cwd=tmp_path,
+            check=True,
+            capture_output=True,
+        )
         file = tmp_path / "orders/haproxy.cfg"
         file.write_text(re.sub(r"(?m)^ +(user|group|log) .*\n", "", file.read_text()))
 
@@ -159,17 +165,24 @@ def _application(kind):
 
 
 def _pgbouncer(s, cleanup):
-    recipe = re.search(r"^    \[databases\]\n(    .*\n)+", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)[0]
+    recipe = re.search(
+        r"^    \[databases\]\n(    .*\n)+", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE
+    )[0]
     (s.folder / "userlist.txt").write_text('"app" "PASSWORD"\n')
-    (s.folder / "pgbouncer.ini").write_text(textwrap.dedent(recipe).replace("/etc/pgbouncer/", "") + "unix_socket_dir =\n")
+    (s.folder / "pgbouncer.ini").write_text(
+        textwrap.dedent(recipe).replace("/etc/pgbouncer/", "") + "unix_socket_dir =\n"
+    )
     s.folder.chmod(0o755)
     client = 'while :; do "$0" -X -d "host=127.0.0.1 port=6432 user=app password=PASSWORD" -c "SELECT 1"; done'
     for command in (["/usr/sbin/pgbouncer", "pgbouncer.ini"], ["sh", "-c", client, paths.POSTGRES_BIN / "psql"]):
         cleanup.callback(Process(command, s.folder / "pgbouncer.log", s.outside, "postgres", cwd=s.folder).kill)
 
 
-@pytest.mark.parametrize("start", [_psycopg, _application(JdbcApplication), _application(NodeApplication), _pgbouncer],
-                         ids=["psycopg", "JDBC", "node-postgres", "PgBouncer"])
+@pytest.mark.parametrize(
+    "start",
+    [_psycopg, _application(JdbcApplication), _application(NodeApplication), _pgbouncer],
+    ids=["psycopg", "JDBC", "node-postgres", "PgBouncer"],
+)
 def test_recipe_abandons_a_stranded_connection(start, tmp_path):
     with Network("c") as network, ExitStack() as cleanup:
         app = network.machine("app", 20)

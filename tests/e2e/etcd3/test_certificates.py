@@ -27,7 +27,9 @@ def node(tmp_path) -> Iterator[ServedWitness]:
 def watched(member: ServedWitness) -> dict[str, str]:
     """Returns the kind and state of each client's certificate, by its subject."""
     [cluster] = json.loads(member.request("http", "/status.json")[1])["status"]["clusters"]
-    return {it["subject"]: f"{it['kind']} {it['state']}" for it in cluster["certificates"] if it["kind"] != "etcd3-server"}
+    return {
+        it["subject"]: f"{it['kind']} {it['state']}" for it in cluster["certificates"] if it["kind"] != "etcd3-server"
+    }
 
 
 def await_watched(member: ServedWitness, expected: dict[str, str]) -> None:
@@ -36,6 +38,7 @@ def await_watched(member: ServedWitness, expected: dict[str, str]) -> None:
 
 def write_member_key(node: ServedWitness, client) -> None:
     """Does what a server's Patroni does at its start."""
+
     def is_written() -> bool:
         lease = json.loads(node.request("etcd3", "/v3/lease/grant", {"TTL": 300}, client)[1]).get("ID")
         record = {"key": encoded("/service/main/members/pg2"), "value": encoded("{}"), "lease": lease}
@@ -60,8 +63,14 @@ def test_patronis_certificate_is_reported_by_the_peer_until_it_is_replaced(node,
         for member in (node, partner):
             await_watched(member, {"soon": "patroni-client expiring"})
             assert warning in command("status", member.file)[1]
-            assert re.search(rf'^{METRIC}{{.*kind="patroni-client".*subject="soon"}} \d+$', member.request("http", "/metrics")[1], re.MULTILINE)
-        await_that(lambda: re.search(f"certificate-expiring .*{warning}", events.read_text()), LIMIT_S, events.read_text)
+            assert re.search(
+                rf'^{METRIC}{{.*kind="patroni-client".*subject="soon"}} \d+$',
+                member.request("http", "/metrics")[1],
+                re.MULTILINE,
+            )
+        await_that(
+            lambda: re.search(f"certificate-expiring .*{warning}", events.read_text()), LIMIT_S, events.read_text
+        )
         write_member_key(node, node.authority.issue("renewed"))
         await_watched(partner, {"renewed": "patroni-client valid"})
         await_that(lambda: "certificate-renewed" in events.read_text(), LIMIT_S, events.read_text)
@@ -71,8 +80,11 @@ def test_patronis_certificate_is_reported_by_the_peer_until_it_is_replaced(node,
 def test_only_authenticated_clients_are_watched_and_their_number_is_bounded(node, tmp_path):
     node.settings["etcd3"].update(user="patroni", password="hunter2")
     node.start()
-    strangers = [Authority(tmp_path, "other").issue("foreign", days=1), node.authority.issue("expired", days=1, age_days=2),
-                 node.authority.issue("without-password", days=1)]
+    strangers = [
+        Authority(tmp_path, "other").issue("foreign", days=1),
+        node.authority.issue("expired", days=1, age_days=2),
+        node.authority.issue("without-password", days=1),
+    ]
     for stranger in strangers:
         with contextlib.suppress(ssl.SSLError, ConnectionError):
             assert node.request("etcd3", "/v3/kv/range", READ, stranger)[0] != 200

@@ -27,10 +27,26 @@ def test_health_equals_that_of_etcd_with_and_without_quorum(tmp_path):
     with contextlib.ExitStack() as stack:
         for name, port in clients.items():
             url = f"http://127.0.0.1:{port}"
-            etcd = Process([paths.ETCD, "--name", name, "--data-dir", tmp_path / name, "--listen-client-urls", url,
-                            "--advertise-client-urls", url, "--listen-peer-urls", peers[name],
-                            "--initial-advertise-peer-urls", peers[name],
-                            "--initial-cluster", ",".join(f"{it}={peers[it]}" for it in peers)], tmp_path / f"{name}.log")
+            etcd = Process(
+                [
+                    paths.ETCD,
+                    "--name",
+                    name,
+                    "--data-dir",
+                    tmp_path / name,
+                    "--listen-client-urls",
+                    url,
+                    "--advertise-client-urls",
+                    url,
+                    "--listen-peer-urls",
+                    peers[name],
+                    "--initial-advertise-peer-urls",
+                    peers[name],
+                    "--initial-cluster",
+                    ",".join(f"{it}={peers[it]}" for it in peers),
+                ],
+                tmp_path / f"{name}.log",
+            )
             stack.callback(etcd.kill)
         witness = stack.enter_context(ServedWitness(tmp_path, None))
         partner = stack.enter_context(partner_of(witness))
@@ -38,8 +54,11 @@ def test_health_equals_that_of_etcd_with_and_without_quorum(tmp_path):
 
         def await_health(expected: tuple[int, str]) -> None:
             for port in ports:
-                await_that(lambda port=port: health(port) == expected, LIMIT_S,
-                           lambda port=port: f"{expected}, not {health(port)} at {port}")
+                await_that(
+                    lambda port=port: health(port) == expected,
+                    LIMIT_S,
+                    lambda port=port: f"{expected}, not {health(port)} at {port}",
+                )
 
         await_health((200, "true"))
         etcd.kill()

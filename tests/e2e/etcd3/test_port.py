@@ -46,10 +46,24 @@ def checked(file: Path, subject: str) -> str:
 def configure(directory: Path, page: str, raft_port: int, store_port: int, **more: object) -> Path:
     directory.mkdir(exist_ok=True)
     file = directory / "config.json"
-    file.write_text(json.dumps({
-        "data_dir": str(directory / "data"), "http": {"listen": page},
-        "clusters": [{"name": "main", "self_addr": f"127.0.0.1:{raft_port}", "bind_addr": f"127.0.0.1:{raft_port}",
-                      "bootstrap": "new", "etcd3": {"listen": f"127.0.0.1:{store_port}"}, **more}]}))
+    file.write_text(
+        json.dumps(
+            {
+                "data_dir": str(directory / "data"),
+                "http": {"listen": page},
+                "clusters": [
+                    {
+                        "name": "main",
+                        "self_addr": f"127.0.0.1:{raft_port}",
+                        "bind_addr": f"127.0.0.1:{raft_port}",
+                        "bootstrap": "new",
+                        "etcd3": {"listen": f"127.0.0.1:{store_port}"},
+                        **more,
+                    }
+                ],
+            }
+        )
+    )
     return file
 
 
@@ -71,7 +85,9 @@ def test_etcd_on_the_store_port_is_an_alarm_until_it_stops(tmp_path):
             note = await_that(lambda: notes(page).get("store-port-unusable"), LIMIT_S, "the note")
             assert note["level"] == "alarm" and subject in note["text"]
             assert "systemctl disable --now etcd" in " ".join(run("status", file).stdout.split())
-            assert checked(file, subject).startswith(f"failed  main: etcd3 {subject}: another program is using this port")
+            assert checked(file, subject).startswith(
+                f"failed  main: etcd3 {subject}: another program is using this port"
+            )
 
             etcd.process.kill()
             await_that(lambda: "store-port-unusable" not in notes(page), LIMIT_S, "the note to disappear")
@@ -110,10 +126,13 @@ def test_a_witness_that_excludes_the_test_by_allow_from_passes(tmp_path):
 
 
 @pytest.mark.parametrize("pysyncobj", ["0.3.11", paths.NEWEST])
-@pytest.mark.parametrize("section, keys, reason, remedy", [
-    ("etcd", {}, "store-v2-client", "Remove the section etcd"),
-    ("etcd3", {"protocol": "https"}, "store-tls-client", "remove protocol: https"),
-])
+@pytest.mark.parametrize(
+    "section, keys, reason, remedy",
+    [
+        ("etcd", {}, "store-v2-client", "Remove the section etcd"),
+        ("etcd3", {"protocol": "https"}, "store-tls-client", "remove protocol: https"),
+    ],
+)
 def test_a_leftover_setting_is_named_in_status_and_log(tmp_path, pysyncobj, section, keys, reason, remedy):
     page = f"127.0.0.1:{free_port()}"
     store = PgWitness(tmp_path, page)
@@ -135,7 +154,10 @@ def test_a_grpc_client_is_named_in_the_status(tmp_path):
     store = PgWitness(tmp_path, page)
 
     def is_reported():
-        subprocess.run(["curl", "-s", "--http2-prior-knowledge", f"http://127.0.0.1:{store.port}/etcdserverpb.KV/Range"], check=False)
+        subprocess.run(
+            ["curl", "-s", "--http2-prior-knowledge", f"http://127.0.0.1:{store.port}/etcdserverpb.KV/Range"],
+            check=False,
+        )
         return "store-grpc-client" in notes(page)
 
     try:

@@ -8,7 +8,11 @@ from framework.served import LIMIT_S, ServedWitness, command
 
 
 def test_a_service_that_starts_during_the_survey_is_not_taken_for_another_host(tmp_path):
-    with ServedWitness(tmp_path, None).start() as witness, socket.create_server(("127.0.0.1", 0)) as partner, ThreadPoolExecutor() as pool:
+    with (
+        ServedWitness(tmp_path, None).start() as witness,
+        socket.create_server(("127.0.0.1", 0)) as partner,
+        ThreadPoolExecutor() as pool,
+    ):
         await_that(lambda: witness.request("etcd3", "/health")[0] == 200, LIMIT_S, "a quorum")
         # The command finds no lock at first, as in the first moments of the service.
         (lock,) = tmp_path.rglob("lock")

@@ -27,11 +27,21 @@ def issue(tmp_path):
         signer = f"-CA {issuer}.crt -CAkey {issuer}.key" if issuer else f"-signkey {name}.key"
         # Newer versions of openssl refuse a negative number of days.
         clock = [] if days > 0 else ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={days - 1}d"]
-        subprocess.run([*clock, "sh", "-ec", f"""
+        subprocess.run(
+            [
+                *clock,
+                "sh",
+                "-ec",
+                f"""
             openssl req -new -noenc -newkey ec -pkeyopt ec_paramgen_curve:{curve} -subj /CN={name} \
               -keyout {name}.key -out request
             openssl x509 -req -in request -{digest} -days {max(days, 1)} {signer} -extfile extensions -out {name}.crt
-            """], cwd=tmp_path, check=True, capture_output=True)
+            """,
+            ],
+            cwd=tmp_path,
+            check=True,
+            capture_output=True,
+        )
         return Identity(tmp_path / f"{name}.crt", tmp_path / f"{name}.key")
 
     return write
@@ -44,9 +54,20 @@ def admitted(witness: ServedWitness, client: Identity) -> list[bool]:
 def check_online(witness: ServedWitness, patroni: Identity) -> tuple[int, str]:
     """Runs `check-config --online` on a host whose Patroni has this client certificate."""
     patroni_file: Path = witness.file.with_name("patroni.yml")
-    patroni_file.write_text(json.dumps({"scope": "main", "etcd3": {
-        "hosts": f"127.0.0.1:{witness.ports['etcd3']}", "protocol": "https", "cacert": str(witness.authority.cert),
-        "cert": str(patroni.cert), "key": str(patroni.key)}}))
+    patroni_file.write_text(
+        json.dumps(
+            {
+                "scope": "main",
+                "etcd3": {
+                    "hosts": f"127.0.0.1:{witness.ports['etcd3']}",
+                    "protocol": "https",
+                    "cacert": str(witness.authority.cert),
+                    "cert": str(patroni.cert),
+                    "key": str(patroni.key),
+                },
+            }
+        )
+    )
     config = json.loads(witness.file.read_text())
     config["clusters"][0]["patroni_config"] = str(patroni_file)
     witness.file.write_text(json.dumps(config))
@@ -64,10 +85,14 @@ def test_pinned_certificate_admits_itself_and_issues_nothing(witness, issue):
     assert status == 0 and "pinned.crt: accepted" in output and "ok warning" not in output, output
 
 
-@pytest.mark.parametrize("properties, reason", [
-    ({"extensions": CA, "days": -1}, "expired on"),
-    ({"extensions": f"{CA}\nkeyUsage=digitalSignature"}, "has a key usage without keyCertSign"),
-], ids=["expired", "key-usage"])
+@pytest.mark.parametrize(
+    "properties, reason",
+    [
+        ({"extensions": CA, "days": -1}, "expired on"),
+        ({"extensions": f"{CA}\nkeyUsage=digitalSignature"}, "has a key usage without keyCertSign"),
+    ],
+    ids=["expired", "key-usage"],
+)
 def test_ca_that_openssl_rejects_still_admits_clients_with_a_warning(witness, issue, properties, reason):
     witness.configure(client_ca_file=issue("clients", **properties).cert)
     witness.start()
@@ -84,12 +109,21 @@ def test_ca_that_openssl_rejects_still_admits_clients_with_a_warning(witness, is
     assert "OpenSSL" not in command("status", witness.file)[1]
 
 
-@pytest.mark.parametrize("ca_curve, properties, cause, logged", [
-    ("P-521", {}, '"clients" has a P-521 key', None),
-    ("P-256", {"curve": "P-521"}, '"patroni" has a P-521 key', "such as P-521"),
-    ("P-256", {"digest": "sha512"}, "ECDSA with SHA-512", None),
-    ("P-256", {"extensions": f"{LEAF}\ncertificatePolicies=critical,1.2.3.4"}, "extension certificatePolicies", None),
-], ids=["p521-ca", "p521-client", "sha512", "policies"])
+@pytest.mark.parametrize(
+    "ca_curve, properties, cause, logged",
+    [
+        ("P-521", {}, '"clients" has a P-521 key', None),
+        ("P-256", {"curve": "P-521"}, '"patroni" has a P-521 key', "such as P-521"),
+        ("P-256", {"digest": "sha512"}, "ECDSA with SHA-512", None),
+        (
+            "P-256",
+            {"extensions": f"{LEAF}\ncertificatePolicies=critical,1.2.3.4"},
+            "extension certificatePolicies",
+            None,
+        ),
+    ],
+    ids=["p521-ca", "p521-client", "sha512", "policies"],
+)
 def test_unsupported_client_certificate_is_reported_with_its_cause(witness, issue, ca_curve, properties, cause, logged):
     witness.configure(client_ca_file=issue("clients", extensions=CA, curve=ca_curve).cert)
     witness.start()

@@ -84,11 +84,27 @@ def test_patronictl_reads_the_store_with_the_settings_for_etcd(witness, tmp_path
     record = {"key": encoded("/service/main/config"), "value": encoded('{"ttl": 47}')}
     await_that(lambda: witness.request("etcd3", "/v3/kv/put", record, client)[0] == 200, LIMIT_S, witness.log.read_text)
     file = tmp_path / "patroni.yml"
-    file.write_text(json.dumps({"scope": "main", "etcd3": {
-        "hosts": f"127.0.0.1:{witness.ports['etcd3']}", "protocol": "https", "cacert": str(witness.authority.cert),
-        "cert": str(client.cert), "key": str(client.key)}}))
-    done = subprocess.run([paths.venv(pysyncobj) / "bin/patronictl", "-c", file, "show-config"],
-                          capture_output=True, text=True, timeout=60, check=False)
+    file.write_text(
+        json.dumps(
+            {
+                "scope": "main",
+                "etcd3": {
+                    "hosts": f"127.0.0.1:{witness.ports['etcd3']}",
+                    "protocol": "https",
+                    "cacert": str(witness.authority.cert),
+                    "cert": str(client.cert),
+                    "key": str(client.key),
+                },
+            }
+        )
+    )
+    done = subprocess.run(
+        [paths.venv(pysyncobj) / "bin/patronictl", "-c", file, "show-config"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert (done.returncode, done.stdout.strip()) == (0, "ttl: 47"), done.stderr
 
 

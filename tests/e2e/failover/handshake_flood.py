@@ -17,7 +17,9 @@ THREADS_PER_PORT, STALLED_PER_PORT = 8, 300
 def client_hello() -> bytes:
     outgoing = ssl.MemoryBIO()
     with contextlib.suppress(ssl.SSLWantReadError):
-        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(ssl.MemoryBIO(), outgoing, server_hostname="flood").do_handshake()
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).wrap_bio(
+            ssl.MemoryBIO(), outgoing, server_hostname="flood"
+        ).do_handshake()
     return outgoing.read()
 
 
@@ -47,7 +49,9 @@ def stall(address: tuple[str, int], hello: bytes, end: float) -> int:
 
 def main() -> None:
     end, hello = time.monotonic() + float(sys.argv[1]), client_hello()
-    jobs = [(work, (sys.argv[2], int(port))) for port in sys.argv[3:] for work in [stall, *[abandon] * THREADS_PER_PORT]]
+    jobs = [
+        (work, (sys.argv[2], int(port))) for port in sys.argv[3:] for work in [stall, *[abandon] * THREADS_PER_PORT]
+    ]
     with ThreadPoolExecutor(len(jobs)) as pool:
         counts = [pool.submit(work, address, hello, end) for work, address in jobs]
     print(sum(count.result() for count in counts))

@@ -46,7 +46,9 @@ class Harmless:
         return as_application(s, self.query, **self.login) == "t"
 
     def await_application(self, s):
-        await_that(lambda: self.works(s), 60, lambda: f"{self}: {as_application(s, self.query, **self.login)}", every_s=1)
+        await_that(
+            lambda: self.works(s), 60, lambda: f"{self}: {as_application(s, self.query, **self.login)}", every_s=1
+        )
 
     def run(self, s):
         s.step(f"DBA: {self}")
@@ -91,7 +93,9 @@ class Limitation(Harmless):
     logged: str = ""
 
     def after_failover(self, s, old):
-        limitations = (paths.ROOT / "src/manual/monitoring.md").read_text().partition("# Limitations")[2].partition("\n#")[0]
+        limitations = (
+            (paths.ROOT / "src/manual/monitoring.md").read_text().partition("# Limitations")[2].partition("\n#")[0]
+        )
         assert self.manual in " ".join(limitations.split())
         await_that(lambda: re.search(self.lead, status(s.witness)), NOTICE_S, lambda: status(s.witness), every_s=2)
         if self.logged:
@@ -120,9 +124,12 @@ def recipe(heading, words, through=None):
 
 def edit_list(name, change):
     """Changes one of Patroni's lists, as in the editor of `patronictl edit-config`."""
+
     def edit(s):
         entries = yaml.safe_load(s.patronictl("show-config"))["postgresql"][name]
-        s.patronictl("edit-config", "--force", "--apply", "-", input=yaml.safe_dump({"postgresql": {name: change(entries)}}))
+        s.patronictl(
+            "edit-config", "--force", "--apply", "-", input=yaml.safe_dump({"postgresql": {name: change(entries)}})
+        )
 
     return edit
 
@@ -131,7 +138,9 @@ def restore_entry(s):
     name, entry = re.search(r'begin the list (\w+) with "(.*?)"', status(s.witness)).groups()
     edit_list(name, lambda entries: [entry.replace("ROLE", "replicator"), *entries])(s)
     for node in s.nodes.values():
-        Runbook(s, PAGE, "Admitting a client").execute(node, [f'grep -F "{entry.replace("ROLE", "replicator")}" $PGCONF/{name}.conf'], True)
+        Runbook(s, PAGE, "Admitting a client").execute(
+            node, [f'grep -F "{entry.replace("ROLE", "replicator")}" $PGCONF/{name}.conf'], True
+        )
 
 
 def restart_with_pg_ctl(s):
@@ -144,14 +153,25 @@ def restart_with_pg_ctl(s):
 def replace_library(s):
     """Like that of a newer minor release, the library needs a symbol that the running server lacks."""
     for node in s.nodes.values():
-        shell(node, f"cd {LIBRARIES}; mv plpgsql.so /srv; "
-                    "echo 'extern int newer; int get(void) { return newer; }' | cc -shared -fPIC -xc -o plpgsql.so -")
+        shell(
+            node,
+            f"cd {LIBRARIES}; mv plpgsql.so /srv; "
+            "echo 'extern int newer; int get(void) { return newer; }' | cc -shared -fPIC -xc -o plpgsql.so -",
+        )
 
 
 def restart_with_matching_library(s):
     for node in (s.standby(), s.primary()):
-        book = Runbook(s, "maintenance.md", "Minor upgrades and reboots", {"HOST": node}, {
-            "apt update && apt upgrade -y": f"mv /srv/plpgsql.so {LIBRARIES}", "systemctl reboot": "systemctl start patroni"})
+        book = Runbook(
+            s,
+            "maintenance.md",
+            "Minor upgrades and reboots",
+            {"HOST": node},
+            {
+                "apt update && apt upgrade -y": f"mv /srv/plpgsql.so {LIBRARIES}",
+                "systemctl reboot": "systemctl start patroni",
+            },
+        )
         book.run()
         s.await_well()
 
@@ -164,11 +184,17 @@ def enable_archiving(s):
 
 def admit_in_the_file(s):
     sql(s.primary(), "CREATE ROLE reports LOGIN", "GRANT app TO reports")
-    shell(s.primary(), f"sed -i '1i host app reports {s.outside.address}/32 trust' $PGCONF/pg_hba.conf; dba $PGBIN/pg_ctl reload")
+    shell(
+        s.primary(),
+        f"sed -i '1i host app reports {s.outside.address}/32 trust' $PGCONF/pg_hba.conf; dba $PGBIN/pg_ctl reload",
+    )
 
 
 def admit_by_the_manual(s):
-    recipe("Admitting a client", {"app app": "app reports", "10.0.4.0/24": f"{s.outside.address}/32", "scram-sha-256": "trust"})(s)
+    recipe(
+        "Admitting a client",
+        {"app app": "app reports", "10.0.4.0/24": f"{s.outside.address}/32", "scram-sha-256": "trust"},
+    )(s)
 
 
 def set_by_the_manual(undo):
@@ -181,8 +207,10 @@ DIFFERS = "(?i)the standby differs from the primary"
 LOAD_DUMP = """cd ~postgres; echo other > password; dba $PGBIN/initdb -N --pwfile password other
     dba $PGBIN/pg_ctl start -D other -l other.log -o '-p 5440'
     dba pg_dumpall -p 5440 | dba psql; dba $PGBIN/pg_ctl stop -D other"""
-EXTENSION = (f"cd {SHARED}/extension; sed 's/pg_trgm/extra/' pg_trgm.control > extra.control; cp {LIBRARIES}/pg_trgm.so {LIBRARIES}/extra.so;"
-             "for it in pg_trgm--*; do cp $it extra${it#pg_trgm}; done")
+EXTENSION = (
+    f"cd {SHARED}/extension; sed 's/pg_trgm/extra/' pg_trgm.control > extra.control; cp {LIBRARIES}/pg_trgm.so {LIBRARIES}/extra.so;"
+    "for it in pg_trgm--*; do cp $it extra${it#pg_trgm}; done"
+)
 DICTIONARY = f"echo 'postgres pgsql' > {SHARED}/tsearch_data/ours.syn"
 ARCHIVE = "install -d -o postgres /srv/archive"
 
@@ -192,69 +220,193 @@ HARMLESS = {
         Harmless("a password for postgres", in_sql("ALTER USER postgres PASSWORD 'changed'")),
         Harmless("the pg_dumpall of another server", on("primary", LOAD_DUMP)),
         Harmless("postgres expires", in_sql("ALTER USER postgres PASSWORD NULL VALID UNTIL 'yesterday'")),
-        Harmless("a new role and database", in_sql(f"CREATE USER shop PASSWORD '{APPLICATION_PASSWORD}'", "CREATE DATABASE shop OWNER shop"),
-                 login={"user": "shop", "dbname": "shop"}),
+        Harmless(
+            "a new role and database",
+            in_sql(f"CREATE USER shop PASSWORD '{APPLICATION_PASSWORD}'", "CREATE DATABASE shop OWNER shop"),
+            login={"user": "shop", "dbname": "shop"},
+        ),
         Harmless("a setting of a database", in_sql("ALTER DATABASE app SET work_mem = '9MB'"), HAS_WORK_MEM),
     ],
     "hardening": [
         Harmless("PUBLIC cannot connect", in_sql("REVOKE ALL ON DATABASE postgres, template1, app FROM PUBLIC")),
-        Harmless("PUBLIC loses its schema and PL/pgSQL", in_sql("REVOKE ALL ON SCHEMA public FROM PUBLIC", "REVOKE ALL ON LANGUAGE plpgsql FROM PUBLIC")),
-        Harmless("timeouts for all roles", in_sql(*(f"ALTER ROLE ALL SET {it}_timeout = '30s'"
-                                                    for it in ("statement", "lock", "idle_session", "idle_in_transaction_session")))),
-        Harmless("all sessions are terminated", in_sql("SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
-                                                       "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()")),
-        Harmless("root copies a file in the primary's data directory", on("primary", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf")),
+        Harmless(
+            "PUBLIC loses its schema and PL/pgSQL",
+            in_sql("REVOKE ALL ON SCHEMA public FROM PUBLIC", "REVOKE ALL ON LANGUAGE plpgsql FROM PUBLIC"),
+        ),
+        Harmless(
+            "timeouts for all roles",
+            in_sql(
+                *(
+                    f"ALTER ROLE ALL SET {it}_timeout = '30s'"
+                    for it in ("statement", "lock", "idle_session", "idle_in_transaction_session")
+                )
+            ),
+        ),
+        Harmless(
+            "all sessions are terminated",
+            in_sql(
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+                "WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+            ),
+        ),
+        Harmless(
+            "root copies a file in the primary's data directory",
+            on("primary", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
+        ),
     ],
     "routine": [
-        Harmless("an extension that both servers have", in_sql("CREATE EXTENSION pgcrypto", database="app"), "SELECT digest('', 'md5') > ''"),
+        Harmless(
+            "an extension that both servers have",
+            in_sql("CREATE EXTENSION pgcrypto", database="app"),
+            "SELECT digest('', 'md5') > ''",
+        ),
         Harmless("VACUUM FULL and REINDEX", on("primary", "dba vacuumdb --all --full; dba reindexdb --all")),
         Harmless("pg_basebackup", on("primary", "cd ~postgres; dba pg_basebackup -c fast -D backup; rm -r backup")),
-        Harmless("statistics are reset", in_sql("SELECT pg_stat_reset(), pg_stat_reset_shared('archiver'), pg_switch_wal()")),
+        Harmless(
+            "statistics are reset", in_sql("SELECT pg_stat_reset(), pg_stat_reset_shared('archiver'), pg_switch_wal()")
+        ),
         Harmless("pg_ctl restart", restart_with_pg_ctl),
     ],
 }
 
 REPORTED = [
-    *(Reported(f"{role} expires", in_sql(f"ALTER ROLE {role} VALID UNTIL 'yesterday'"), report=f"{role}[^.]* expired",
-               repair=in_sql(f"ALTER ROLE {role} VALID UNTIL 'infinity'")) for role in ("replicator", "patroni_rewind")),
-    Reported("replicator loses LOGIN", in_sql("ALTER ROLE replicator NOLOGIN"), report="! [^.]*replicator", repair=in_sql("ALTER ROLE replicator LOGIN")),
-    Reported("a password for write_check", in_sql("ALTER ROLE write_check PASSWORD 'changed'"), report="! [^!]*check[^!]*(log in|login|password)",
-             repair=lambda s: change_password(s, "write_check"), delay_s=300),
-    Reported("ALTER SYSTEM", in_sql("ALTER SYSTEM SET work_mem = '9MB'", RELOAD), HAS_WORK_MEM, report=f"{DIFFERS}.*work_mem",
-             repair=set_by_the_manual(in_sql("ALTER SYSTEM RESET work_mem", RELOAD))),
-    Reported("postgresql.conf is edited", on("primary", "echo work_mem=9MB >> $PGCONF/postgresql.conf; dba $PGBIN/pg_ctl reload"), HAS_WORK_MEM,
-             report=f"{DIFFERS}.*work_mem", repair=set_by_the_manual(on("primary", "sed -i /^work_mem/d $PGCONF/postgresql.conf"))),
-    Reported("an extension only on the primary", steps(on("primary", EXTENSION), in_sql("CREATE EXTENSION extra", database="app")),
-             "SELECT similarity('a', 'a') = 1", report=f"{DIFFERS}.*extra", repair=on("standby", EXTENSION)),
-    Reported("a package update under the running servers", replace_library, "DO 'BEGIN END'; SELECT true", report="! [^!]*librar",
-             repair=restart_with_matching_library),
-    Reported("archiving to a missing directory", enable_archiving, report="! [^!]*rchiv", delay_s=300,
-             repair=steps(on("primary", ARCHIVE), on("standby", ARCHIVE))),
-    Reported("a tablespace only on the primary",
-             steps(on("primary", "install -d -o postgres /srv/fast/orders"), in_sql("CREATE TABLESPACE fast LOCATION '/srv/fast/orders'")),
-             report=f"{SCOPE}: No\\.", repair=recipe("Adding a tablespace", {"orders": "orders"}, through=1)),
-    Reported("pg_ident is replaced", edit_list("pg_ident", lambda _: ["admins root postgres"]), report="pg_ident rejects", repair=restore_entry),
-    Reported("local replication is removed from pg_hba", edit_list("pg_hba", lambda records: [it for it in records if "local repl" not in it]),
-             report="pg_hba rejects", repair=restore_entry),
+    *(
+        Reported(
+            f"{role} expires",
+            in_sql(f"ALTER ROLE {role} VALID UNTIL 'yesterday'"),
+            report=f"{role}[^.]* expired",
+            repair=in_sql(f"ALTER ROLE {role} VALID UNTIL 'infinity'"),
+        )
+        for role in ("replicator", "patroni_rewind")
+    ),
+    Reported(
+        "replicator loses LOGIN",
+        in_sql("ALTER ROLE replicator NOLOGIN"),
+        report="! [^.]*replicator",
+        repair=in_sql("ALTER ROLE replicator LOGIN"),
+    ),
+    Reported(
+        "a password for write_check",
+        in_sql("ALTER ROLE write_check PASSWORD 'changed'"),
+        report="! [^!]*check[^!]*(log in|login|password)",
+        repair=lambda s: change_password(s, "write_check"),
+        delay_s=300,
+    ),
+    Reported(
+        "ALTER SYSTEM",
+        in_sql("ALTER SYSTEM SET work_mem = '9MB'", RELOAD),
+        HAS_WORK_MEM,
+        report=f"{DIFFERS}.*work_mem",
+        repair=set_by_the_manual(in_sql("ALTER SYSTEM RESET work_mem", RELOAD)),
+    ),
+    Reported(
+        "postgresql.conf is edited",
+        on("primary", "echo work_mem=9MB >> $PGCONF/postgresql.conf; dba $PGBIN/pg_ctl reload"),
+        HAS_WORK_MEM,
+        report=f"{DIFFERS}.*work_mem",
+        repair=set_by_the_manual(on("primary", "sed -i /^work_mem/d $PGCONF/postgresql.conf")),
+    ),
+    Reported(
+        "an extension only on the primary",
+        steps(on("primary", EXTENSION), in_sql("CREATE EXTENSION extra", database="app")),
+        "SELECT similarity('a', 'a') = 1",
+        report=f"{DIFFERS}.*extra",
+        repair=on("standby", EXTENSION),
+    ),
+    Reported(
+        "a package update under the running servers",
+        replace_library,
+        "DO 'BEGIN END'; SELECT true",
+        report="! [^!]*librar",
+        repair=restart_with_matching_library,
+    ),
+    Reported(
+        "archiving to a missing directory",
+        enable_archiving,
+        report="! [^!]*rchiv",
+        delay_s=300,
+        repair=steps(on("primary", ARCHIVE), on("standby", ARCHIVE)),
+    ),
+    Reported(
+        "a tablespace only on the primary",
+        steps(
+            on("primary", "install -d -o postgres /srv/fast/orders"),
+            in_sql("CREATE TABLESPACE fast LOCATION '/srv/fast/orders'"),
+        ),
+        report=f"{SCOPE}: No\\.",
+        repair=recipe("Adding a tablespace", {"orders": "orders"}, through=1),
+    ),
+    Reported(
+        "pg_ident is replaced",
+        edit_list("pg_ident", lambda _: ["admins root postgres"]),
+        report="pg_ident rejects",
+        repair=restore_entry,
+    ),
+    Reported(
+        "local replication is removed from pg_hba",
+        edit_list("pg_hba", lambda records: [it for it in records if "local repl" not in it]),
+        report="pg_hba rejects",
+        repair=restore_entry,
+    ),
 ]
 
 LIMITATIONS = [
-    *(Limitation(f"a password for {role}", in_sql(f"ALTER ROLE {role} PASSWORD 'changed'"), manual="is changed only in SQL", lead="rejected login",
-                 logged=f'password authentication failed for user "{role}"', repair=lambda s, role=role: change_password(s, role))
-      for role in ("replicator", "patroni_rewind")),
-    Limitation("an invalid record in pg_hba", edit_list("pg_hba", lambda records: ["host app app 10.0.4.7 scram-sha-256", *records]),
-               manual="invalid record", lead="invalid configuration", logged="could not load", repair=edit_list("pg_hba", lambda records: records[1:])),
-    Limitation("root copies a file in the standby's data directory", on("standby", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
-               manual="that `postgres` cannot read", lead="[Cc]heck the logs", logged='saved.conf" for reading: Permission denied',
-               repair=steps(on("primary", "rm $PGDATA/saved.conf"), lambda s: s.patronictl("reinit", "--force", SCOPE, s.standby().name))),
-    Limitation("pg_hba.conf is edited", admit_in_the_file, login={"user": "reports"}, manual="edit of `pg_hba.conf`",
-               lead="such as pg_hba.conf", repair=admit_by_the_manual),
-    Limitation("a dictionary only on the primary",
-               steps(on("primary", DICTIONARY), in_sql("CREATE TEXT SEARCH DICTIONARY ours (TEMPLATE = synonym, SYNONYMS = ours)", database="app")),
-               "SELECT ts_lexize('ours', 'postgres') = '{pgsql}'", manual="dictionary", lead="changes to the files of", repair=on("primary", DICTIONARY)),
-    Limitation("an unlogged table", in_sql("SET ROLE app", "CREATE UNLOGGED TABLE cache AS SELECT true", database="app"), "TABLE cache",
-               manual="unlogged table", lead="empties unlogged tables",
-               repair=in_sql("ALTER TABLE cache SET LOGGED", "INSERT INTO cache VALUES (true)", database="app")),
+    *(
+        Limitation(
+            f"a password for {role}",
+            in_sql(f"ALTER ROLE {role} PASSWORD 'changed'"),
+            manual="is changed only in SQL",
+            lead="rejected login",
+            logged=f'password authentication failed for user "{role}"',
+            repair=lambda s, role=role: change_password(s, role),
+        )
+        for role in ("replicator", "patroni_rewind")
+    ),
+    Limitation(
+        "an invalid record in pg_hba",
+        edit_list("pg_hba", lambda records: ["host app app 10.0.4.7 scram-sha-256", *records]),
+        manual="invalid record",
+        lead="invalid configuration",
+        logged="could not load",
+        repair=edit_list("pg_hba", lambda records: records[1:]),
+    ),
+    Limitation(
+        "root copies a file in the standby's data directory",
+        on("standby", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
+        manual="that `postgres` cannot read",
+        lead="[Cc]heck the logs",
+        logged='saved.conf" for reading: Permission denied',
+        repair=steps(
+            on("primary", "rm $PGDATA/saved.conf"), lambda s: s.patronictl("reinit", "--force", SCOPE, s.standby().name)
+        ),
+    ),
+    Limitation(
+        "pg_hba.conf is edited",
+        admit_in_the_file,
+        login={"user": "reports"},
+        manual="edit of `pg_hba.conf`",
+        lead="such as pg_hba.conf",
+        repair=admit_by_the_manual,
+    ),
+    Limitation(
+        "a dictionary only on the primary",
+        steps(
+            on("primary", DICTIONARY),
+            in_sql("CREATE TEXT SEARCH DICTIONARY ours (TEMPLATE = synonym, SYNONYMS = ours)", database="app"),
+        ),
+        "SELECT ts_lexize('ours', 'postgres') = '{pgsql}'",
+        manual="dictionary",
+        lead="changes to the files of",
+        repair=on("primary", DICTIONARY),
+    ),
+    Limitation(
+        "an unlogged table",
+        in_sql("SET ROLE app", "CREATE UNLOGGED TABLE cache AS SELECT true", database="app"),
+        "TABLE cache",
+        manual="unlogged table",
+        lead="empties unlogged tables",
+        repair=in_sql("ALTER TABLE cache SET LOGGED", "INSERT INTO cache VALUES (true)", database="app"),
+    ),
 ]
 
 CLUSTERS = HARMLESS | {it.name: [it] for it in [*REPORTED, *LIMITATIONS]}

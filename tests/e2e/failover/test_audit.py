@@ -27,12 +27,22 @@ def notes(s, member):
 
 
 def await_topics(s, topics, limit_s):
-    await_that(lambda: all(set(notes(s, it)) == topics for it in hosts(s)), limit_s, lambda: [notes(s, it) for it in hosts(s)], every_s=3)
+    await_that(
+        lambda: all(set(notes(s, it)) == topics for it in hosts(s)),
+        limit_s,
+        lambda: [notes(s, it) for it in hosts(s)],
+        every_s=3,
+    )
 
 
 def assert_no_finding(s, seconds):
     end = clock.now() + seconds
-    found = await_that(lambda: [found for it in hosts(s) if (found := notes(s, it))] or clock.now() > end, seconds + 60, "the end", every_s=3)
+    found = await_that(
+        lambda: [found for it in hosts(s) if (found := notes(s, it))] or clock.now() > end,
+        seconds + 60,
+        "the end",
+        every_s=3,
+    )
     assert found is True, found
 
 
@@ -52,7 +62,9 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
     began = clock.now()
     standby.host.install("/var/lib/hstore.control", "default_version = '1.4'\n", mode="644")
     unloadable_library(standby.host.path("/var/lib/plpgsql.so"))
-    standby.host.shell(f"mount --bind /var/lib/plpgsql.so {library} && mount --bind /var/lib/hstore.control {extension}")
+    standby.host.shell(
+        f"mount --bind /var/lib/plpgsql.so {library} && mount --bind /var/lib/hstore.control {extension}"
+    )
 
     await_topics(s, TOPICS - {"archiving-stalled"}, CONFIRMED_S + 30)
     await_topics(s, TOPICS, 400)
@@ -60,8 +72,14 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
     await_nagios(s, 1, "archiving has stalled", 30)
     for member in hosts(s):
         status = " ".join(member.host.shell("pg-witness status").stdout.split())
-        for words in ("Yes. Running with a problem", f"The role {role},", f"on {standby.name} cannot load", "undefined symbol",
-                      "The standby differs from the primary", "extensions (hstore), settings (archive_command)."):
+        for words in (
+            "Yes. Running with a problem",
+            f"The role {role},",
+            f"on {standby.name} cannot load",
+            "undefined symbol",
+            "The standby differs from the primary",
+            "extensions (hstore), settings (archive_command).",
+        ):
             assert words in status
         assert "hunter2" not in status
         assert re.search(r"^pg_witness_patroni_audit_alarms\S* 3$", page(s, "metrics", member), re.MULTILINE)
@@ -81,9 +99,21 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
 def test_planned_work_causes_no_finding(s):
     s.switch_over(s.primary(), s.standby())
     s.await_well()
-    s.patronictl("edit-config", "--force", "-p", "work_mem=8MB", "-p", "max_connections=120", "-p", "shared_buffers=64MB",
-                 "-p", "shared_preload_libraries=pg_stat_statements")
-    await_that(lambda: s.query(s.standby(), "SELECT 1 FROM pg_settings WHERE pending_restart"), 60, "the pending restart")
+    s.patronictl(
+        "edit-config",
+        "--force",
+        "-p",
+        "work_mem=8MB",
+        "-p",
+        "max_connections=120",
+        "-p",
+        "shared_buffers=64MB",
+        "-p",
+        "shared_preload_libraries=pg_stat_statements",
+    )
+    await_that(
+        lambda: s.query(s.standby(), "SELECT 1 FROM pg_settings WHERE pending_restart"), 60, "the pending restart"
+    )
     for server in (s.standby(), s.primary()):
         s.patronictl("restart", "--force", SCOPE, server.name, limit_s=180)
         assert_no_finding(s, CONFIRMED_S)
@@ -92,7 +122,10 @@ def test_planned_work_causes_no_finding(s):
 @scenario(**LIGHT, formed=False)
 def test_converted_cluster_needs_its_own_roles_only(s):
     layouts.start_converted(s)
-    s.query(s.primary(), "ALTER ROLE postgres VALID UNTIL 'yesterday'; CREATE ROLE replicator REPLICATION VALID UNTIL 'yesterday'")
+    s.query(
+        s.primary(),
+        "ALTER ROLE postgres VALID UNTIL 'yesterday'; CREATE ROLE replicator REPLICATION VALID UNTIL 'yesterday'",
+    )
     assert_no_finding(s, CONFIRMED_S)
     s.query(s.primary(), "ALTER ROLE patroni_rewind NOLOGIN")
     await_nagios(s, 1, "The role patroni_rewind, which pg_rewind needs, lacks LOGIN", CONFIRMED_S)

@@ -21,7 +21,9 @@ from e2e.probe.postgres import majors
 
 from .test_runbooks import restart_history
 
-pytestmark = pytest.mark.skipif(not shutil.which("pgbackrest"), reason="pgBackRest is not installed; run tests/setup --long")
+pytestmark = pytest.mark.skipif(
+    not shutil.which("pgbackrest"), reason="pgBackRest is not installed; run tests/setup --long"
+)
 
 PAGE, SETUP, RESTORE = "backups.md", "Setting up pgBackRest", "Restoring to a point in time"
 EXAMPLE_TIME = "2026-03-01 14:30:00+00"
@@ -42,7 +44,9 @@ def use_debian_13(s):
     shutil.rmtree(root / "var")
     (loader,) = root.glob("usr/lib/*-linux-*/ld-linux*")
     wrapper = root / "pgbackrest"
-    wrapper.write_text(f'#!/bin/sh\nexec {loader} --argv0 pgbackrest --library-path {loader.parent} {root}/usr/bin/pgbackrest "$@"\n')
+    wrapper.write_text(
+        f'#!/bin/sh\nexec {loader} --argv0 pgbackrest --library-path {loader.parent} {root}/usr/bin/pgbackrest "$@"\n'
+    )
     wrapper.chmod(0o755)
     for node in s.nodes.values():
         node.host.shell(f"mount --bind {wrapper} /usr/bin/pgbackrest && pgbackrest version")
@@ -65,8 +69,10 @@ def set_up(s, release, layout="generated"):
     shutil.chown(storage, "postgres")
     for node in s.nodes.values():
         # Each server has its own locks and logs.
-        node.host.shell("install -d -o postgres /tmp/pgbackrest && mkdir -p /etc/cron.d && "
-                        "for it in /tmp/pgbackrest /var/log/pgbackrest /mnt; do mount -t tmpfs tmpfs $it; done && mkdir /mnt/backup")
+        node.host.shell(
+            "install -d -o postgres /tmp/pgbackrest && mkdir -p /etc/cron.d && "
+            "for it in /tmp/pgbackrest /var/log/pgbackrest /mnt; do mount -t tmpfs tmpfs $it; done && mkdir /mnt/backup"
+        )
     with pytest.raises(CommandFailed, match="is not a mountpoint"):
         setup_book(s).run()
     for node in s.nodes.values():
@@ -85,8 +91,22 @@ def run_schedule(s):
         before = backups(node)
         user, command = node.host.path("/etc/cron.d/pgbackrest").read_text().split(maxsplit=6)[5:]
         assert "%" not in command
-        done = node.machine.run("runuser", "-u", user, "--", "env", "-i", "PATH=/usr/bin:/bin", "sh", "-c", command,
-                                check=False, capture_output=True, text=True, timeout=300)
+        done = node.machine.run(
+            "runuser",
+            "-u",
+            user,
+            "--",
+            "env",
+            "-i",
+            "PATH=/usr/bin:/bin",
+            "sh",
+            "-c",
+            command,
+            check=False,
+            capture_output=True,
+            text=True,
+            timeout=300,
+        )
         assert (done.returncode, done.stdout + done.stderr) == (0, "")
         assert backups(node) == before + (node is s.primary())
 
@@ -118,9 +138,13 @@ def restore_again(s, primary, time):
 
 def dump(s):
     [line] = re.findall(r"^    (pg_dump .*)", (paths.ROOT / "src/manual" / PAGE).read_text(), re.MULTILINE)
-    line = line.replace(EXAMPLE_ADDRESSES["pg1"], s.standby().machine.address).replace(EXAMPLE_ADDRESSES["pg2"], s.primary().machine.address)
+    line = line.replace(EXAMPLE_ADDRESSES["pg1"], s.standby().machine.address).replace(
+        EXAMPLE_ADDRESSES["pg2"], s.primary().machine.address
+    )
     bin_dir = s.primary().settings()["postgresql"]["bin_dir"]
-    return s.client_host.shell(f"cd /var/lib && PATH={bin_dir} && PGPASSWORD={APPLICATION_PASSWORD} {line} && pg_restore -l app.dump").stdout
+    return s.client_host.shell(
+        f"cd /var/lib && PATH={bin_dir} && PGPASSWORD={APPLICATION_PASSWORD} {line} && pg_restore -l app.dump"
+    ).stdout
 
 
 @scenario(**LIGHT, formed=False, release=RELEASES, layout=["generated", "converted"])
@@ -198,13 +222,15 @@ def test_restart_ends_although_the_storage_hangs(s):
         await_that(lambda: s.query(primary, "SHOW archive_command") == command, 60, command, every_s=1)
 
     # The status advises the limit to a cluster with the command of version 0.6.0.
-    unbounded = bounded[bounded.index("pgbackrest"):]
+    unbounded = bounded[bounded.index("pgbackrest") :]
     s.configure({"postgresql": {"parameters": {"archive_command": unbounded}}})
     await_command(unbounded)
     paste(s, "patronictl edit-config")
     await_command(bounded)
     # Opening a FIFO blocks, as every access to a hard NFS mount does.
-    primary.host.shell("mkfifo -m 666 /var/lib/hangs && mount --bind /var/lib/hangs /mnt/backup/pgbackrest/archive/*/archive.info")
+    primary.host.shell(
+        "mkfifo -m 666 /var/lib/hangs && mount --bind /var/lib/hangs /mnt/backup/pgbackrest/archive/*/archive.info"
+    )
     s.query(primary, "SELECT pg_switch_wal()")
     began = clock.now()
     s.patronictl("restart", "stereo", primary.name, "--force", limit_s=200)

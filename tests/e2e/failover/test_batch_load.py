@@ -37,8 +37,9 @@ def test_forced_failover_stays_on_offer_while_the_lag_limit_prevents_a_promotion
 
     def is_offered() -> bool:
         status = cluster(s)
-        return ("maximum_lag_on_failover (1 MB)" in status["failover"]["sentence"]
-                and [offer["name"] for offer in offers(status)] == ["patronictl failover"])
+        return "maximum_lag_on_failover (1 MB)" in status["failover"]["sentence"] and [
+            offer["name"] for offer in offers(status)
+        ] == ["patronictl failover"]
 
     await_that(is_offered, 60, lambda: page(s, "status.txt"), every_s=1)
     s.seen["status"] = page(s, "status.txt")
@@ -65,7 +66,9 @@ def cut_power_while_standby_lags(s: Cluster) -> tuple[Node, Node, float]:
     """Returns the primary, the standby and the time of the power cut."""
     old = s.await_well()
     new = s.other(old)
-    old.machine.run("tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", LINK, "burst", "256kb", "latency", "50ms")
+    old.machine.run(
+        "tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", LINK, "burst", "256kb", "latency", "50ms"
+    )
     s.batches.batch_mb = BATCH_MB
     s.batches.start()
     s.batches.await_writes(1)

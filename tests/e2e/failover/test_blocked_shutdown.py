@@ -14,7 +14,11 @@ def test_partitioned_primary_with_a_temporary_table_rejoins(s, is_older):
     old = s.primary()
 
     def advised():
-        return [line for line in old.host.shell("pg-witness status -v", check=False).stdout.splitlines() if "watch-shutdown" in line]
+        return [
+            line
+            for line in old.host.shell("pg-witness status -v", check=False).stdout.splitlines()
+            if "watch-shutdown" in line
+        ]
 
     assert cluster(s) and not advised()
     if is_older:
@@ -22,7 +26,11 @@ def test_partitioned_primary_with_a_temporary_table_rejoins(s, is_older):
         reloads = old.log.read_text().count("the leader with the lock")
         old.host.shell(await_that(advised, 30, "the advice")[0])
         assert not advised()
-        await_that(lambda: old.log.read_text().count("the leader with the lock") > reloads + 3, 30, "Patroni to read the setting")
+        await_that(
+            lambda: old.log.read_text().count("the leader with the lock") > reloads + 3,
+            30,
+            "Patroni to read the setting",
+        )
     session = s.outside.do(lambda: psycopg.connect(s.conninfo([old.machine.address]), autocommit=True))
     session.execute("CREATE TEMPORARY TABLE scratch ()")
     with faults.PARTITIONED(s, old):

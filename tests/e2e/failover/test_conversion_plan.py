@@ -34,7 +34,9 @@ def host(tmp_path):
 
 @pytest.fixture
 def server(host):
-    host.shell(f"rm -rf /etc/postgresql/*; mount -t tmpfs tmpfs /var/log; pg_createcluster --start {INSTANCE} -- --no-sync")
+    host.shell(
+        f"rm -rf /etc/postgresql/*; mount -t tmpfs tmpfs /var/log; pg_createcluster --start {INSTANCE} -- --no-sync"
+    )
     return host
 
 
@@ -58,12 +60,26 @@ REFUSED = {
     "full_page_writes": (f"pg_conftool {INSTANCE} set full_page_writes off; {RESTART}", "could not be rewound", None),
     "altered certificate": (sql("ALTER SYSTEM SET ssl_key_file = 'a.key'"), "override the certificates", None),
     "invalid setting": (f"echo 'work_mem = much' > {ETC}/conf.d/a.conf", "work_mem", f"rm {ETC}/conf.d/a.conf"),
-    "invalid record": (f"sed -i '1i host all' {ETC}/pg_hba.conf", "line 1 of pg_hba.conf", f"sed -i 1d {ETC}/pg_hba.conf"),
-    "pg_wal in a directory of root": (move_wal("/var/lib/wal"), "move the WAL into a subdirectory", move_wal("/var/lib/postgresql/wal")),
-    "no room for WAL": (f"pg_conftool {INSTANCE} set max_wal_size 20GB; {RESTART}", "lower max_wal_size",
-                        f"pg_conftool {INSTANCE} set max_wal_size 2GB; {RESTART}"),
-    "ident_file": (f"mv {ETC}/pg_ident.conf /etc; pg_conftool {INSTANCE} set ident_file /etc/pg_ident.conf; {RESTART}", "move the file there",
-                   f"mv /etc/pg_ident.conf {ETC}; pg_conftool {INSTANCE} remove ident_file; {RESTART}"),
+    "invalid record": (
+        f"sed -i '1i host all' {ETC}/pg_hba.conf",
+        "line 1 of pg_hba.conf",
+        f"sed -i 1d {ETC}/pg_hba.conf",
+    ),
+    "pg_wal in a directory of root": (
+        move_wal("/var/lib/wal"),
+        "move the WAL into a subdirectory",
+        move_wal("/var/lib/postgresql/wal"),
+    ),
+    "no room for WAL": (
+        f"pg_conftool {INSTANCE} set max_wal_size 20GB; {RESTART}",
+        "lower max_wal_size",
+        f"pg_conftool {INSTANCE} set max_wal_size 2GB; {RESTART}",
+    ),
+    "ident_file": (
+        f"mv {ETC}/pg_ident.conf /etc; pg_conftool {INSTANCE} set ident_file /etc/pg_ident.conf; {RESTART}",
+        "move the file there",
+        f"mv /etc/pg_ident.conf {ETC}; pg_conftool {INSTANCE} remove ident_file; {RESTART}",
+    ),
 }
 
 
@@ -83,7 +99,10 @@ def test_server_is_refused_until_the_remedy_has_run(server, variation):
 
 def test_postgresql_reads_the_same_rules_from_the_carried_records(server):
     file = server.path(f"{ETC}/pg_hba.conf")
-    file.write_text(file.read_text() + '#host all old \\\n  10.1.0.0/16 md5\nhost all new\\\r\n  10.2.0.0/16 md5\nhostssl\tall "a\tb" 10.3.0.0/16 md5\n')
+    file.write_text(
+        file.read_text()
+        + '#host all old \\\n  10.1.0.0/16 md5\nhost all new\\\r\n  10.2.0.0/16 md5\nhostssl\tall "a\tb" 10.3.0.0/16 md5\n'
+    )
     # A record that cannot match, and a setting that awaits a restart, do not keep PostgreSQL from starting.
     server.shell(f"pg_conftool {INSTANCE} set ssl off; {RESTART}; pg_conftool {INSTANCE} set shared_buffers 64MB")
     rules = sql("SELECT type, database, user_name, address, auth_method, error FROM pg_hba_file_rules")
@@ -96,7 +115,9 @@ def test_postgresql_reads_the_same_rules_from_the_carried_records(server):
 
 @pytest.mark.parametrize("through", ["/run/postgresql", "127.0.0.1", "HERE"])
 def test_plan_names_local_sessions_and_overriding_settings(server, tmp_path, through):
-    server.shell(f"pg_conftool {INSTANCE} set listen_addresses '*'; sed -i '1i host shop all all trust' {ETC}/pg_hba.conf; {RESTART}")
+    server.shell(
+        f"pg_conftool {INSTANCE} set listen_addresses '*'; sed -i '1i host shop all all trust' {ETC}/pg_hba.conf; {RESTART}"
+    )
     through = through.replace("HERE", server.machine.address)
     assert "WARNING" not in plan(server).stdout
     server.shell(sql("ALTER SYSTEM SET work_mem = '8MB'", "CREATE DATABASE shop"))
@@ -117,13 +138,16 @@ def test_existing_server_must_be_named_first(server):
     assert refusal.returncode == 1 and "lacks the address 10.0.2.1" in refusal.stderr, refusal
 
 
-@pytest.mark.parametrize("system, hosts, options, expected", [
-    (13, "pg1=10.0.1.1 pg2=HERE witness=10.0.3.9", "", "17 on Debian 13"),
-    (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--postgresql 15", "15 on Debian 13"),
-    (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--os debian-12", "15 on Debian 12"),
-    (13, "pg1=10.0.1.1 pg2=10.0.2.1 witness=HERE", "", "15 on Debian 12"),
-    (11, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "", "15 on Debian 12"),
-])
+@pytest.mark.parametrize(
+    "system, hosts, options, expected",
+    [
+        (13, "pg1=10.0.1.1 pg2=HERE witness=10.0.3.9", "", "17 on Debian 13"),
+        (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--postgresql 15", "15 on Debian 13"),
+        (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--os debian-12", "15 on Debian 12"),
+        (13, "pg1=10.0.1.1 pg2=10.0.2.1 witness=HERE", "", "15 on Debian 12"),
+        (11, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "", "15 on Debian 12"),
+    ],
+)
 def test_server_supplies_the_default_system(host, system, hosts, options, expected):
     host.shell(f"rm /etc/os-release; printf 'ID=debian\\nVERSION_ID={system}\\n' > /etc/os-release")
     assert f"PostgreSQL {expected}" in plan(host, options, hosts).stdout

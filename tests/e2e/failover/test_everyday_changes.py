@@ -36,7 +36,12 @@ def test_setting_restarts_the_standby_first(s):
     # A value with which PostgreSQL cannot start stops only the standby.
     setting(s, "shared_preload_libraries", "missing").run(through=1)
     restart = f"patronictl -c /etc/patroni/config.yml restart stereo {standby} --pending --force"
-    await_that(lambda: standby.host.shell(restart, check=False) and 'file "missing"' in standby.log.read_text(), 60, s.describe, every_s=1)
+    await_that(
+        lambda: standby.host.shell(restart, check=False) and 'file "missing"' in standby.log.read_text(),
+        60,
+        s.describe,
+        every_s=1,
+    )
     setting(s, "shared_preload_libraries", "null").run(through=1)
     await_redundancy(s)
     assert sql(primary, STARTED) == started
@@ -62,10 +67,13 @@ def test_client_extension_tablespace_and_dump_survive_a_failover(s):
     Runbook(s, PAGE, "Adding a tablespace").run()
 
     dump = s.folder / "dump.sql"
-    shell(primary, f"""cd ~postgres; export PGPORT=5440 PGDATA=other; dba $PGBIN/initdb -N; dba $PGBIN/pg_ctl start -l other.log
+    shell(
+        primary,
+        f"""cd ~postgres; export PGPORT=5440 PGDATA=other; dba $PGBIN/initdb -N; dba $PGBIN/pg_ctl start -l other.log
         dba psql -c "CREATE USER replicator PASSWORD 'other'" -c 'CREATE DATABASE shop'
         dba psql shop -c "CREATE TABLE lines AS SELECT 'CREATE ROLE postgres;'" -c 'GRANT SELECT ON lines TO PUBLIC'
-        dba pg_dumpall > {dump}; dba $PGBIN/pg_ctl stop""")
+        dba pg_dumpall > {dump}; dba $PGBIN/pg_ctl stop""",
+    )
     with pytest.raises(CommandFailed, match="read-only"):
         Runbook(s, PAGE, "Loading a dump", {"pg1": standby, "pg2": primary}, {"dump.sql": str(dump)}).run()
     Runbook(s, PAGE, "Loading a dump", words={"dump.sql": str(dump)}).run()

@@ -53,7 +53,9 @@ def test_status_is_healthy_then_down_then_without_redundancy(s: Cluster) -> None
     await_condition("healthy", ": Yes. Healthy.")
     old.crash()
     down = await_condition("down", "Down: writes are not accepted.")
-    after = await_condition("no-redundancy", f"after a successful failover to {new.name}. {new.name} has been the primary")
+    after = await_condition(
+        "no-redundancy", f"after a successful failover to {new.name}. {new.name} has been the primary"
+    )
     assert "former primary" in after and "replica" not in after, after
     warnings = [line for line in (down + after).splitlines() if line.startswith("  ! ")]
     # The hosts' directories may be on a tmpfs.
@@ -71,7 +73,9 @@ def test_stopped_standby_is_not_blamed_on_a_tag(s: Cluster) -> None:
     def is_down() -> bool:
         verdict = cluster(s)["failover"]
         assert "Remove the tag" not in (verdict["remedy"] or ""), verdict
-        return "has been down" in verdict["sentence"] and verdict["remedy"].startswith(f"Start Patroni on {standby.name}")
+        return "has been down" in verdict["sentence"] and verdict["remedy"].startswith(
+            f"Start Patroni on {standby.name}"
+        )
 
     await_that(is_down, 60, lambda: page(s, "status.txt"), every_s=0.2)
     standby.patroni.start()

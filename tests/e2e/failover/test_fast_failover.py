@@ -57,14 +57,21 @@ def test_fast_failover_is_reported(s: Cluster, failure: faults.Fault) -> None:
     for host in hosts(s):
         assert "About 5 s: fast failover is armed." in page(s, "status.txt", host), page(s, "status.txt", host)
         assert re.search(r"^pg_witness_patroni_fast_failover_armed\S* 1$", page(s, "metrics", host), re.MULTILINE)
-        assert re.search(r"^pg_witness_patroni_failover_expected_seconds\S* 5\.0", page(s, "metrics", host), re.MULTILINE)
+        assert re.search(
+            r"^pg_witness_patroni_failover_expected_seconds\S* 5\.0", page(s, "metrics", host), re.MULTILINE
+        )
     old = s.await_well()
     with failure(s, old):
         failed, new = s.steps[-1][0], s.other(old)
         s.await_failover(old)
-        expect_early_release(s, new, failure, await_that(lambda: new.application.first_after(failed), 60, s.describe) - failed)
-        await_that(lambda: f"Fast failover released the leader key of {old}" in s.addon(Syslog).notifications(), 60,
-                   s.addon(Syslog).notifications)
+        expect_early_release(
+            s, new, failure, await_that(lambda: new.application.first_after(failed), 60, s.describe) - failed
+        )
+        await_that(
+            lambda: f"Fast failover released the leader key of {old}" in s.addon(Syslog).notifications(),
+            60,
+            s.addon(Syslog).notifications,
+        )
         assert re.search(r"^pg_witness_patroni_fast_failover_armed\S* 0$", page(s, "metrics"), re.MULTILINE)
     await_reason(s, "armed")
     assert s.primary() is new, s.describe()
@@ -123,10 +130,21 @@ def _no_release(s: Cluster, keeps_primary: bool = True, leader: str | None = Non
         s.await_unchanged(primary)
 
 
-@scenario(**ARMED, leader=ANY_ROLE, role="primary",
-          fault=[faults.link_cut("standby"), faults.link_cut("standby", one_way=True), faults.link_cut("witness")])
-@scenario(**ARMED, leader=ANY_ROLE, role="standby", fault=[faults.link_cut("primary", one_way=True), faults.link_cut("witness")])
-@scenario(**ARMED, leader=rotate("primary", "witness"), role="witness", fault=[faults.UNPLUGGED, faults.PACKETS_REJECTED])
+@scenario(
+    **ARMED,
+    leader=ANY_ROLE,
+    role="primary",
+    fault=[faults.link_cut("standby"), faults.link_cut("standby", one_way=True), faults.link_cut("witness")],
+)
+@scenario(
+    **ARMED,
+    leader=ANY_ROLE,
+    role="standby",
+    fault=[faults.link_cut("primary", one_way=True), faults.link_cut("witness")],
+)
+@scenario(
+    **ARMED, leader=rotate("primary", "witness"), role="witness", fault=[faults.UNPLUGGED, faults.PACKETS_REJECTED]
+)
 def test_no_release_if_a_link_is_cut(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
     with _no_release(s, leader=leader), fault(s, s.in_role(role)):
         s.endure(FAULT_S)

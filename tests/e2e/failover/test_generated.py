@@ -35,11 +35,14 @@ def dynamic_configuration(s: Cluster) -> dict[str, Any]:
 
 def set_parameter(s: Cluster, name: str, value: str) -> None:
     s.configure({"postgresql": {"parameters": {name: value}}})
-    await_that(lambda: all(s.query(node, f"SHOW {name}") == value for node in s.nodes.values()), 60, f"{name} to change")
+    await_that(
+        lambda: all(s.query(node, f"SHOW {name}") == value for node in s.nodes.values()), 60, f"{name} to change"
+    )
 
 
 def follow_advice(s: Cluster, setting: str) -> None:
     """Runs on the standby the command for this setting that the witness prints."""
+
     def offered() -> str | None:
         return next((it["command"] for it in offers(cluster(s), advice=True) if setting in it["command"]), None)
 
@@ -83,8 +86,16 @@ def write_wal(s: Cluster, primary: Node, segments: int) -> None:
 
 def hold(s: Cluster, node: Node, database: str, statement: str) -> Process:
     """Returns a session that has run the statement, and holds its locks for longer than `STALL_S`."""
-    session = Process([paths.POSTGRES_BIN / "psql", "-Xc", f"BEGIN; {statement}; SELECT pg_sleep({STALL_S + 2}); ROLLBACK",
-                       f"host={node.machine.address} user=postgres dbname={database}"], s.folder / "psql.out", s.outside)
+    session = Process(
+        [
+            paths.POSTGRES_BIN / "psql",
+            "-Xc",
+            f"BEGIN; {statement}; SELECT pg_sleep({STALL_S + 2}); ROLLBACK",
+            f"host={node.machine.address} user=postgres dbname={database}",
+        ],
+        s.folder / "psql.out",
+        s.outside,
+    )
     await_that(lambda: s.query(node, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), 30, "the lock")
     return session
 
@@ -173,14 +184,35 @@ def test_credentials_survive_restarts(s: Cluster) -> None:
 def test_verdict_follows_the_lag_rule(s: Cluster) -> None:
     primary = s.await_well()
     s.configure({"maximum_lag_on_failover": None})
-    primary.machine.run("tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "256kb", "latency", "50ms")
+    primary.machine.run(
+        "tc", "qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "256kb", "latency", "50ms"
+    )
     await_yes(s)
     # 2 MB/s in small transactions: more than the limit between two reports, and little lag.
     script = s.folder / "steady.sql"
     script.write_text("SELECT pg_logical_emit_message(true, '', repeat('x', 40000))")
     start = int(s.query(primary, "SELECT pg_current_wal_lsn() - '0/0'"))
-    steady = Process([paths.POSTGRES_BIN / "pgbench", "-n", "-f", script, "-R", 50, "-c", 2, "-T", 90, "-U", "postgres",
-                      "-h", primary.machine.address, "postgres"], s.folder / "pgbench.log", s.outside)
+    steady = Process(
+        [
+            paths.POSTGRES_BIN / "pgbench",
+            "-n",
+            "-f",
+            script,
+            "-R",
+            50,
+            "-c",
+            2,
+            "-T",
+            90,
+            "-U",
+            "postgres",
+            "-h",
+            primary.machine.address,
+            "postgres",
+        ],
+        s.folder / "pgbench.log",
+        s.outside,
+    )
     during_steady = answers(s, 60)
     steady.kill()
     assert int(s.query(primary, "SELECT pg_current_wal_lsn() - '0/0'")) - start > 60e6, "the load was too light"
@@ -205,8 +237,12 @@ def test_waiting_session_ends_after_a_power_cut(s: Cluster) -> None:
     await_reason(s, "armed")
     old = s.await_well()
     conninfo = s.conninfo([node.machine.address for node in s.nodes.values()])
-    session = Process([paths.POSTGRES_BIN / "psql", "-Xc", "SELECT pg_sleep(600)", conninfo], s.folder / "psql.out", s.outside)
-    await_that(lambda: s.query(old, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), 30, "the query to run")
+    session = Process(
+        [paths.POSTGRES_BIN / "psql", "-Xc", "SELECT pg_sleep(600)", conninfo], s.folder / "psql.out", s.outside
+    )
+    await_that(
+        lambda: s.query(old, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), 30, "the query to run"
+    )
     old.crash()
     failed = s.steps[-1][0]
     await_that(lambda: not session.alive(), 8, "the session to end")
@@ -226,7 +262,9 @@ def test_blocked_copy_needs_haproxy(s: Cluster) -> None:
     def completes(conninfo: str) -> bool:
         # The first row of the COPY waits for this transaction.
         lock = hold(s, primary, s.database, "INSERT INTO bulk VALUES (0)")
-        copy = Process([paths.POSTGRES_BIN / "psql", "-Xc", f"\\copy bulk FROM {rows}", conninfo], s.folder / "psql.out", s.outside)
+        copy = Process(
+            [paths.POSTGRES_BIN / "psql", "-Xc", f"\\copy bulk FROM {rows}", conninfo], s.folder / "psql.out", s.outside
+        )
         await_that(lambda: not lock.alive() and not copy.alive(), 120, "the COPY to end")
         s.query(primary, "TRUNCATE bulk")
         return copy.exit_status == 0
@@ -290,7 +328,9 @@ def test_slot_of_an_absent_standby_is_kept_for_a_week(s: Cluster) -> None:
     def has_slot_after(days: int) -> bool:
         primary.host.shell(f"echo {days * 86400} >{CLOCK}.new && chmod 644 {CLOCK}.new && mv {CLOCK}.new {CLOCK}")
         loops = primary.log.read_text().count("the leader with the lock")
-        await_that(lambda: primary.log.read_text().count("the leader with the lock") > loops + 3, 90, "Patroni's next loops")
+        await_that(
+            lambda: primary.log.read_text().count("the leader with the lock") > loops + 3, 90, "Patroni's next loops"
+        )
         return s.query(primary, "SELECT slot_name FROM pg_replication_slots") == standby.name
 
     assert has_slot_after(days=6)
@@ -308,7 +348,10 @@ def test_slots_keep_wal_up_to_their_limit(s: Cluster) -> None:
     s.configure({"ignore_slots": [{"name": "subscriber"}]})
 
     def slots() -> dict[str, str]:
-        return dict(row.split() for row in s.query(primary, "SELECT slot_name, wal_status FROM pg_replication_slots").splitlines())
+        return dict(
+            row.split()
+            for row in s.query(primary, "SELECT slot_name, wal_status FROM pg_replication_slots").splitlines()
+        )
 
     standby.stop()
     await_that(lambda: standby.name not in s.view(primary), 60, s.describe)
@@ -361,11 +404,17 @@ def test_slow_subscriber_stays_connected(s: Cluster) -> None:
         s.query(primary, "CREATE TABLE events (id int)", database)
     s.query(primary, "CREATE PUBLICATION events FOR TABLE events")
     s.query(primary, "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')")
-    s.query(primary, f"CREATE SUBSCRIPTION copy CONNECTION 'host=/run/postgresql dbname={s.database}' PUBLICATION events "
-                     "WITH (create_slot = false, copy_data = false)", "copy")
+    s.query(
+        primary,
+        f"CREATE SUBSCRIPTION copy CONNECTION 'host=/run/postgresql dbname={s.database}' PUBLICATION events "
+        "WITH (create_slot = false, copy_data = false)",
+        "copy",
+    )
 
     def sender() -> str:
-        return s.query(primary, "SELECT pid FROM pg_stat_replication WHERE application_name = 'copy' AND state = 'streaming'")
+        return s.query(
+            primary, "SELECT pid FROM pg_stat_replication WHERE application_name = 'copy' AND state = 'streaming'"
+        )
 
     def survives_a_lock() -> bool:
         before = await_that(sender, 60, "the subscriber to connect")
@@ -389,9 +438,23 @@ def test_stalled_base_backup_needs_the_documented_override(s: Cluster) -> None:
     password = standby.settings()["postgresql"]["authentication"]["replication"]["password"]
 
     def completes(directory: str, **env: str) -> bool:
-        backup = Process([paths.POSTGRES_BIN / "pg_basebackup", "-h", primary.machine.address, "-U", "replicator", "-c", "fast",
-                          "--max-rate=4M", "-D", directory], s.folder / "backup.out", standby.machine,
-                         env={"PGPASSWORD": password, **env})
+        backup = Process(
+            [
+                paths.POSTGRES_BIN / "pg_basebackup",
+                "-h",
+                primary.machine.address,
+                "-U",
+                "replicator",
+                "-c",
+                "fast",
+                "--max-rate=4M",
+                "-D",
+                directory,
+            ],
+            s.folder / "backup.out",
+            standby.machine,
+            env={"PGPASSWORD": password, **env},
+        )
         streams = "SELECT 1 FROM pg_stat_replication WHERE application_name = 'pg_basebackup' AND state = 'streaming'"
         await_that(lambda: s.query(primary, streams), 60, "the backup to stream WAL")
         standby.host.shell(f"kill -STOP $(ps -o pid= --ppid {backup.pid})")
@@ -462,8 +525,10 @@ class Restored(Addon):
     """Bootstraps from a backup of a generated cluster, which has the role of pg-witness with another password."""
 
     def customize(self, patroni, node) -> None:
-        script = (f'{paths.POSTGRES_BIN}/initdb -k -E UTF8 "${{2#*=}}" && echo "CREATE ROLE write_check LOGIN PASSWORD \'old\'" | '
-                  f'{paths.POSTGRES_BIN}/postgres --single -D "${{2#*=}}" postgres')
+        script = (
+            f'{paths.POSTGRES_BIN}/initdb -k -E UTF8 "${{2#*=}}" && echo "CREATE ROLE write_check LOGIN PASSWORD \'old\'" | '
+            f'{paths.POSTGRES_BIN}/postgres --single -D "${{2#*=}}" postgres'
+        )
         node.host.install("/usr/local/bin/restore", f"#!/bin/sh\n{script}\n", mode="755")
         patroni["bootstrap"] |= {"method": "restore", "restore": {"command": "/usr/local/bin/restore"}}
 
@@ -471,5 +536,11 @@ class Restored(Addon):
 @scenario(addons=(Restored,), stall_failover=True)
 def test_restored_database_keeps_its_role_and_gets_the_new_password(s: Cluster) -> None:
     primary = s.await_well()
-    await_that(lambda: "The write check commits" in " ".join(primary.host.shell("pg-witness status", check=False).stdout.split()),
-               60, s.describe, every_s=1)
+    await_that(
+        lambda: (
+            "The write check commits" in " ".join(primary.host.shell("pg-witness status", check=False).stdout.split())
+        ),
+        60,
+        s.describe,
+        every_s=1,
+    )

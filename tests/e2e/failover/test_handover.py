@@ -28,7 +28,8 @@ while read -r pid name; do number=$((number + 1)); [ "$pid" != $$ ] || break; do
 exec "${{0##*/}}" "$@"
 """
 STAND_INS = {
-    "apt-get": "", "sleep": "",
+    "apt-get": "",
+    "sleep": "",
     "systemctl": f"""case $* in
         *is-active*) exit 3 ;;
         show*) cat {STATE}/started 2>/dev/null || echo 0 ;;
@@ -69,10 +70,14 @@ def test_exactly_one_unit_starts_postgresql_after_any_failure(server, tmp_path):
         return server.shell(f"{shims} /bin/sh /var/lib/orders/pg1/install.sh", check=False)
 
     def reset():
-        server.shell(f"cd /var/lib; rm -rf {STATE} {FILES} /etc/pg-witness orders; mkdir {STATE}; cp -a generated orders")
+        server.shell(
+            f"cd /var/lib; rm -rf {STATE} {FILES} /etc/pg-witness orders; mkdir {STATE}; cp -a generated orders"
+        )
 
     def installed():
-        return server.shell(f"grep -r --exclude='*.tar' '' {FILES} /etc/pg-witness | sort; ls {STATE}/enabled {STATE}/started").stdout
+        return server.shell(
+            f"grep -r --exclude='*.tar' '' {FILES} /etc/pg-witness | sort; ls {STATE}/enabled {STATE}/started"
+        ).stdout
 
     def is_started_at_boot(unit_files):
         conditions = re.findall(r"ConditionPathExists=(!?)(.*)", server.shell(f"cat {unit_files}", check=False).stdout)
@@ -106,7 +111,10 @@ def test_plan_removes_a_physical_slot_only_with_its_command(s):
     layouts.convert(s)
 
     def counts():
-        return {s.query(node, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'former'") for node in s.nodes.values()}
+        return {
+            s.query(node, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'former'")
+            for node in s.nodes.values()
+        }
 
     await_that(lambda: counts() == {"1"}, 60, counts)
     s.patronictl(*re.search(r"The slot former .* run: patronictl (.*)", s.printed)[1].split())

@@ -30,7 +30,9 @@ def await_nagios(s, status, words, limit_s):
     def results():
         return [it.host.shell("pg-witness status --nagios", check=False) for it in hosts(s)]
 
-    await_that(lambda: all(it.returncode == status and words in it.stdout for it in results()), limit_s, results, every_s=5)
+    await_that(
+        lambda: all(it.returncode == status and words in it.stdout for it in results()), limit_s, results, every_s=5
+    )
 
 
 def await_alarm(s, words):
@@ -73,7 +75,9 @@ def test_asynchronous_commits_are_reported_on_every_host(s):
     def pages():
         return [" ".join(page(s, "status.txt", it).split()) for it in hosts(s)]
 
-    await_that(lambda: all("(synchronous_commit)" in it and "in sync" not in it for it in pages()), 60, pages, every_s=1)
+    await_that(
+        lambda: all("(synchronous_commit)" in it and "in sync" not in it for it in pages()), 60, pages, every_s=1
+    )
     with faults.PATRONI_STOPPED(s, old):
         assert await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
 
@@ -82,7 +86,9 @@ def test_asynchronous_commits_are_reported_on_every_host(s):
 def test_scheduled_switchover_is_a_lapse_until_it_is_cancelled(s):
     await_reason(s, "armed")
     at = (datetime.now(UTC) + timedelta(days=3)).isoformat(timespec="minutes")
-    s.patronictl("switchover", "--force", "--leader", s.primary().name, "--candidate", s.standby().name, "--scheduled", at)
+    s.patronictl(
+        "switchover", "--force", "--leader", s.primary().name, "--candidate", s.standby().name, "--scheduled", at
+    )
     await_reason(s, "switchover")
     await_alarm(s, "Fast failover and stall failover cannot act, because a switchover is scheduled for")
     status = s.witness.host.shell("pg-witness status").stdout

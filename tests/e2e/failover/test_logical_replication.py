@@ -12,7 +12,9 @@ from framework.process import Process
 
 from e2e.probe.postgres import majors
 
-pytestmark = pytest.mark.skipif(not {17, 18} <= set(majors()), reason="PostgreSQL 17 or 18 is missing; run tests/setup --long")
+pytestmark = pytest.mark.skipif(
+    not {17, 18} <= set(majors()), reason="PostgreSQL 17 or 18 is missing; run tests/setup --long"
+)
 
 PAGE, DATABASE, PASSWORD = "logical-replication.md", "shop", "only-for-the-subscriber"
 #: Without a primary key, a repeated change becomes a further row.
@@ -29,12 +31,18 @@ class Subscriber:
         self.s, self.node, self._last_id = s, s.add_server("subscriber", 14), 0
         del s.nodes["subscriber"]
         run = f"runuser -u postgres -- {majors()[major]}"
-        self.node.host.shell(f"cd /var/lib/postgresql && {run}/initdb --no-sync -E UTF8 data && "
-                             f"{run}/pg_ctl start -D data -l log -o '-k /run/postgresql' && {run}/createdb -h /run/postgresql {DATABASE}")
+        self.node.host.shell(
+            f"cd /var/lib/postgresql && {run}/initdb --no-sync -E UTF8 data && "
+            f"{run}/pg_ctl start -D data -l log -o '-k /run/postgresql' && {run}/createdb -h /run/postgresql {DATABASE}"
+        )
         self.sql(TABLE)
         s.query(primary, f"CREATE DATABASE {DATABASE}", "postgres")
-        s.query(primary, f"{TABLE}; CREATE PUBLICATION cdc FOR TABLE items; CREATE ROLE cdc LOGIN REPLICATION PASSWORD '{PASSWORD}'; "
-                         "GRANT SELECT ON items TO cdc", DATABASE)
+        s.query(
+            primary,
+            f"{TABLE}; CREATE PUBLICATION cdc FOR TABLE items; CREATE ROLE cdc LOGIN REPLICATION PASSWORD '{PASSWORD}'; "
+            "GRANT SELECT ON items TO cdc",
+            DATABASE,
+        )
 
     def sql(self, statement):
         return self.node.host.shell(f'runuser -u postgres -- psql -AtF " " -c "{statement}" {DATABASE}').stdout.strip()
@@ -53,7 +61,9 @@ class Subscriber:
     def await_equal(self, primary):
         self.insert(primary)
         rows = self.s.query(primary, ROWS, DATABASE)
-        await_that(lambda: self.sql(ROWS) == rows, 120, lambda: f"{rows}, not {self.sql(ROWS)}\n{self.log()}", every_s=1)
+        await_that(
+            lambda: self.sql(ROWS) == rows, 120, lambda: f"{rows}, not {self.sql(ROWS)}\n{self.log()}", every_s=1
+        )
 
     def await_blocked(self, primary):
         before = self.sql(ROWS)
@@ -85,8 +95,11 @@ def await_row(s, node, source):
 
 
 def begin_statement(s, node, statement):
-    return Process([paths.POSTGRES_BIN / "psql", "-Xc", statement, f"host={node.machine.address} user=postgres dbname={DATABASE}"],
-                   s.folder / "psql.out", s.outside)
+    return Process(
+        [paths.POSTGRES_BIN / "psql", "-Xc", statement, f"host={node.machine.address} user=postgres dbname={DATABASE}"],
+        s.folder / "psql.out",
+        s.outside,
+    )
 
 
 def subscribe(s, major):
@@ -94,7 +107,13 @@ def subscribe(s, major):
     primary = s.primary()
     subscriber = Subscriber(s, primary, major)
     records = primary.settings()["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
-    s.configure({"postgresql": {"pg_hba": [*records, f"host {DATABASE} cdc {subscriber.node.machine.address}/32 scram-sha-256"]}})
+    s.configure(
+        {
+            "postgresql": {
+                "pg_hba": [*records, f"host {DATABASE} cdc {subscriber.node.machine.address}/32 scram-sha-256"]
+            }
+        }
+    )
     with pytest.raises(CommandFailed, match="grep"):
         subscriber.book("Changing a slot into a failover slot", primary).run()
     subscriber.book("Preparing the servers", primary).run()

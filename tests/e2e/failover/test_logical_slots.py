@@ -18,15 +18,27 @@ def restart_lsn(s: Cluster, node: Node) -> int:
 
 
 def begin_transaction(s: Cluster, primary: Node, name: str) -> None:
-    session = Process([paths.POSTGRES_BIN / "psql", "-Xc", "SELECT pg_logical_emit_message(true, '', ''), pg_sleep(600)",
-                       f"host={primary.machine.address} user=postgres dbname={s.database} application_name={name}"],
-                      s.folder / "psql.out", s.outside)
+    session = Process(
+        [
+            paths.POSTGRES_BIN / "psql",
+            "-Xc",
+            "SELECT pg_logical_emit_message(true, '', ''), pg_sleep(600)",
+            f"host={primary.machine.address} user=postgres dbname={s.database} application_name={name}",
+        ],
+        s.folder / "psql.out",
+        s.outside,
+    )
     is_open = f"SELECT 1 FROM pg_stat_activity WHERE application_name = '{name}' AND wait_event = 'PgSleep'"
     await_that(lambda: s.query(primary, is_open), 30, session.log.read_text)
 
 
 def end_transaction(s: Cluster, primary: Node, name: str) -> None:
-    assert s.query(primary, f"SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = '{name}'") == "t"
+    assert (
+        s.query(
+            primary, f"SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_activity WHERE application_name = '{name}'"
+        )
+        == "t"
+    )
 
 
 def consume_until_advanced(s: Cluster, primary: Node, node: Node, beyond: int) -> None:
@@ -44,7 +56,9 @@ def test_copied_slot_skips_changes_until_it_has_advanced(s: Cluster, copy_is: st
     standby.stop()
     s.configure({"slots": {"cdc": {"type": "logical", "database": s.database, "plugin": "test_decoding"}}})
     await_that(lambda: restart_lsn(s, primary), 60, s.describe)
-    await_that(lambda: "logical-slots" in [note["reason"] for note in cluster(s).get("notes", [])], 30, "the status note")
+    await_that(
+        lambda: "logical-slots" in [note["reason"] for note in cluster(s).get("notes", [])], 30, "the status note"
+    )
 
     # As on a busy server, transactions overlap. The second holds `restart_lsn` at a point where the first was running.
     begin_transaction(s, primary, "first")

@@ -17,6 +17,7 @@ from framework.patroni.scenario import scenario
 
 def migrate(s, node, *options):
     """Runs each step that `pg-witness migrate` prints. Returns its last output."""
+
     def last_output():
         output = node.host.shell(shlex.join(["pg-witness", "migrate", *options, PATRONI_CONFIG])).stdout
         if step := re.search("^next  (.*)", output, re.MULTILINE):
@@ -51,8 +52,22 @@ def is_open(node):
     """Returns True if the node's `etcd3` port serves a client without a login."""
     url = f"http://127.0.0.1:{STORE_PORT}/v3/kv/range"
     # A reload reopens the port, and can cause an election. curl prints the body of each attempt, but only the last status.
-    done = node.machine.run("curl", "-s", "--retry", 5, "--retry-all-errors", "-o", "/dev/null", "-w", "%{http_code}",
-                            "-d", '{"key": "Lw=="}', url, capture_output=True, text=True)
+    done = node.machine.run(
+        "curl",
+        "-s",
+        "--retry",
+        5,
+        "--retry-all-errors",
+        "-o",
+        "/dev/null",
+        "-w",
+        "%{http_code}",
+        "-d",
+        '{"key": "Lw=="}',
+        url,
+        capture_output=True,
+        text=True,
+    )
     return {"200": True, "400": False}[done.stdout]
 
 

@@ -10,15 +10,24 @@ SHORT = Schedule(seed=127, faults=2)
 
 
 def case(schedule, **keywords):
-    return {"schedule": schedule, "fast_failover": schedule.is_fast, **(STALLS if schedule.has_stalls else {}), **keywords}
+    return {
+        "schedule": schedule,
+        "fast_failover": schedule.is_fast,
+        **(STALLS if schedule.has_stalls else {}),
+        **keywords,
+    }
 
 
 def cases(config):
     seed = config.getoption("--seed") or 1 + 4 * config.getoption("--turn")
     if count := config.getoption("--faults"):
         return [case(it) for it in schedules(seed, count, config.getoption("--stalls"))]
-    return [case(SHORT, tier="default"), *map(case, schedules(seed, 30)), case(Schedule(seed + 2, 6, has_stalls=True)),
-            case(Schedule(seed + 3, 6, has_stalls=True), production=True)]
+    return [
+        case(SHORT, tier="default"),
+        *map(case, schedules(seed, 30)),
+        case(Schedule(seed + 2, 6, has_stalls=True)),
+        case(Schedule(seed + 3, 6, has_stalls=True), production=True),
+    ]
 
 
 @scenario(**LIGHT, cases=cases)

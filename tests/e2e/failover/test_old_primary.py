@@ -36,7 +36,9 @@ def _lose_the_successor(s: Cluster, fault: str, end: str) -> tuple[Node, Node]:
         old.resume()
     # The old primary has had its chance by then, unless it commits sooner.
     returned, chance_s = clock.now(), s.timing["ttl"] + 5 if end == "power cut" else s.timing["retry_timeout"] + 6
-    await_that(lambda: old.application.first_after(returned) or clock.now() > returned + chance_s, chance_s + 30, s.describe)
+    await_that(
+        lambda: old.application.first_after(returned) or clock.now() > returned + chance_s, chance_s + 30, s.describe
+    )
     return old, new
 
 
@@ -142,8 +144,10 @@ def test_outage_of_the_whole_network_does_not_crash_the_primary(s: Cluster) -> N
     primary = s.await_well()
     standby = s.other(primary)
     s.step("the whole network fails")
-    with (primary.machine.partitioned([standby.machine, s.witness.machine], "drop"),
-          standby.machine.partitioned([s.witness.machine], "drop")):
+    with (
+        primary.machine.partitioned([standby.machine, s.witness.machine], "drop"),
+        standby.machine.partitioned([s.witness.machine], "drop"),
+    ):
         await_that(lambda: "Demoting self" in primary.log.read_text(errors="replace"), 30, s.describe)
         s.seen = {"demoted_s": round(clock.now() - s.steps[-1][0], 1)}
         await_that(lambda: "database system is shut down" in primary.log.read_text(errors="replace"), 30, s.describe)

@@ -23,13 +23,19 @@ def test_overlay_is_reported_according_to_its_upper_layer(s):
         s.witness.host.shell(f"set -e; umount {STORE_DIR} || true; mount -t tmpfs -o size=1m tmpfs /media; {script}")
         s.witness.start()
         await_that(s.witness.votes, 60, s.describe)
-        return {it["reason"]: it["level"] for it in advice.status(s.witness)["notes"] if (it["reason"] or "").endswith("-state")}
+        return {
+            it["reason"]: it["level"]
+            for it in advice.status(s.witness)["notes"]
+            if (it["reason"] or "").endswith("-state")
+        }
 
     assert boot(overlayroot(STORE_DIR)) == {"reverting-state": "alarm"}
     await_status(s, "Yes. Running with a problem.*overlay in RAM.*raspi-config")
     assert {it.host.shell("pg-witness status --nagios", check=False).returncode for it in s.members.values()} == {1}
     # With the default size, the tmpfs of this host's other overlay would pass for the hidden layer.
-    assert boot(f"{overlayroot(STORE_DIR, '-t tmpfs -o size=64m hidden')}; umount -l /media/root-rw") == {"overlay-state": "advice"}
+    assert boot(f"{overlayroot(STORE_DIR, '-t tmpfs -o size=64m hidden')}; umount -l /media/root-rw") == {
+        "overlay-state": "advice"
+    }
     disk = s.folder / "upper.img"
     assert boot(f"truncate -s 64M {disk}; mkfs.ext4 -q {disk}; {overlayroot(STORE_DIR, f'-o loop {disk}')}") == {}
     # The remedy. These hosts have their files on tmpfs.

@@ -42,8 +42,12 @@ def test_profile_has_its_properties_and_survives_a_power_cut(s):
     def longest_checkpoint_s():
         return max(map(float, re.findall(r"checkpoint complete.* total=([\d.]+) s", old.log.read_text())))
 
-    await_that(lambda: longest_checkpoint_s() > 0.9 * production.CHECKPOINT_S, 4 * production.CHECKPOINT_S, "a long checkpoint",
-               every_s=1)
+    await_that(
+        lambda: longest_checkpoint_s() > 0.9 * production.CHECKPOINT_S,
+        4 * production.CHECKPOINT_S,
+        "a long checkpoint",
+        every_s=1,
+    )
     old.host.shell(f"cd {DATABASE_DISK} && echo kept >synced && sync synced . && echo dropped >unsynced")
     with faults.POWER_CUT(s, old):
         assert old.host.shell(f"cat {DATABASE_DISK}/*synced").stdout == "kept\n"

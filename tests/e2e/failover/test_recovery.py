@@ -70,12 +70,19 @@ def test_sole_survivor(s, survivor, others, speed_limit):
     _await_well_after_restart(s)
     for member in (s.witness, other):
         member.crash() if others == "return" else _lose_state(member)
-    await_that(lambda: events.exists() and "writes-down" in events.read_text(), 90, lambda: _status(survivor)["writes"], every_s=1)
+    await_that(
+        lambda: events.exists() and "writes-down" in events.read_text(),
+        90,
+        lambda: _status(survivor)["writes"],
+        every_s=1,
+    )
     nagios = survivor.host.shell("pg-witness status --nagios", check=False)
     assert nagios.returncode == 2 and "From here" in nagios.stdout, nagios
     preview = advice.recover(book, survivor)
     assert f"Last known primary of {SCOPE}: {primary.name}." in preview, preview
-    assert f"Is {survivor.name} the right server? Unknown." in preview and ("WARNING" in preview) == (survivor is not primary), preview
+    assert f"Is {survivor.name} the right server? Unknown." in preview and ("WARNING" in preview) == (
+        survivor is not primary
+    ), preview
     _await_primary(s, survivor)
     s.application.await_writes(3)
     other.start()
@@ -90,8 +97,12 @@ def test_sole_survivor(s, survivor, others, speed_limit):
 
 
 def _await_well_after_restart(s):
-    await_that(lambda: all(it.host.shell("pg-witness status", check=False).returncode == 0 for it in s.members.values()), 90,
-               s.describe, every_s=1)
+    await_that(
+        lambda: all(it.host.shell("pg-witness status", check=False).returncode == 0 for it in s.members.values()),
+        90,
+        s.describe,
+        every_s=1,
+    )
 
 
 @pytest.mark.timed
@@ -122,7 +133,9 @@ def test_witness_of_release_0_4_0_cannot_send_its_state(s):
     _await_started(s, primary)
     refused = primary.host.shell(f"pg-witness recover {SCOPE}", check=False)
     assert refused.returncode == 1 and "has not sent it" in refused.stderr, refused
-    advice.while_stopped(book, s.witness, re.search(r"pg-witness recover --.*", refused.stderr)[0].replace("NAME", primary.name))
+    advice.while_stopped(
+        book, s.witness, re.search(r"pg-witness recover --.*", refused.stderr)[0].replace("NAME", primary.name)
+    )
     _await_primary(s, primary)
     standby.start()
     book.skip()
@@ -153,9 +166,16 @@ def test_recovery_after_a_temporary_table_has_blocked_the_demotion(s):
     """The cluster is an older one, without `watch-shutdown`."""
     s.configure({"postgresql": {"before_stop": None}})
     primary, lost = s.primary(), (s.standby(), s.witness)
-    book, abort = (Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "If PostgreSQL does not finish its shutdown"))
-    session = await_that(lambda: s.query(primary, "SELECT pid FROM pg_stat_activity WHERE application_name = 'monitoring' "
-                                                  "AND query LIKE 'INSERT%'"), 30, "the monitoring session")
+    book, abort = (
+        Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "If PostgreSQL does not finish its shutdown")
+    )
+    session = await_that(
+        lambda: s.query(
+            primary, "SELECT pid FROM pg_stat_activity WHERE application_name = 'monitoring' AND query LIKE 'INSERT%'"
+        ),
+        30,
+        "the monitoring session",
+    )
     for member in lost:
         _lose_state(member)
     _await_read_only(s, primary)
@@ -194,9 +214,17 @@ def test_stale_standby_starts_first(s, mode):
     """The standby's host has the only state, whose `sync` key predates the primary's last commits."""
     primary, standby = s.primary(), s.standby()
     s.configure({"synchronous_mode": mode})
-    book = Runbook(s, PAGE, "Loss of quorum", {"pg1": standby}, {"--accept-loss": f"--accept-loss --primary {primary.name}"})
-    await_that(lambda: f"synchronous_mode: {str(mode).lower()}" in standby.host.shell(
-        "patronictl -c /etc/patroni/config.yml show-config").stdout, 30, s.describe)
+    book = Runbook(
+        s, PAGE, "Loss of quorum", {"pg1": standby}, {"--accept-loss": f"--accept-loss --primary {primary.name}"}
+    )
+    await_that(
+        lambda: (
+            f"synchronous_mode: {str(mode).lower()}"
+            in standby.host.shell("patronictl -c /etc/patroni/config.yml show-config").stdout
+        ),
+        30,
+        s.describe,
+    )
     standby.crash()
     s.application.await_writes(100)
     _lose_state(primary)
@@ -281,7 +309,11 @@ def _move_all(s):
     standby.patroni.stop()
     s.application.await_writes(100)
     primary.patroni.stop()
-    for member, last_byte, example in ((primary, 33, "10.9.1.1"), (standby, 31, "10.9.2.1"), (s.witness, 32, "10.9.3.9")):
+    for member, last_byte, example in (
+        (primary, 33, "10.9.1.1"),
+        (standby, 31, "10.9.2.1"),
+        (s.witness, 32, "10.9.3.9"),
+    ):
         if member.store:
             member.store.stop()
         old = member.machine.address

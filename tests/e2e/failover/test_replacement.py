@@ -21,7 +21,10 @@ def assert_shut_out(s, old, survivor):
     def has_passed():
         if old.name != "witness":
             old.supervise()
-            assert old.host.shell("runuser -u postgres -- psql -XAtc 'SELECT pg_is_in_recovery()'", check=False).stdout != "f\n"
+            assert (
+                old.host.shell("runuser -u postgres -- psql -XAtc 'SELECT pg_is_in_recovery()'", check=False).stdout
+                != "f\n"
+            )
         members = survivor.host.shell("pg-witness raft members").stdout
         assert not re.search(rf"(?m)^{old.raft_address} +connected", members) and members.count(":2222") == 3, members
         return clock.now() > end
@@ -37,7 +40,12 @@ def test_old_host_stays_out(s, role, address):
     survivor = s.standby() if role == "primary" else s.primary()
     await_status(s, "Yes")
     old.isolate("unplug")
-    await_that(lambda: "replace-host" in survivor.host.shell("pg-witness status", check=False).stdout, 90, s.describe, every_s=1)
+    await_that(
+        lambda: "replace-host" in survivor.host.shell("pg-witness status", check=False).stdout,
+        90,
+        s.describe,
+        every_s=1,
+    )
     new, directory = replacement.replace(s, old, is_moved=address == "new")
     began = clock.now()
     replacement.change_password(s, directory)
@@ -66,7 +74,12 @@ def end_the_overlap(s, node, is_real):
     """A restart has the effect of the hour's end, and also closes the connections."""
     if not is_real:
         return node.store.restart()
-    await_that(lambda: "old password is no longer accepted" in (node.folder / "store.log").read_text(), 3700, "the hour", every_s=5)
+    await_that(
+        lambda: "old password is no longer accepted" in (node.folder / "store.log").read_text(),
+        3700,
+        "the hour",
+        every_s=5,
+    )
     node.machine.run("ss", "--kill", "--tcp", "sport = 2222 or dport = 2222", capture_output=True)
 
 
@@ -81,7 +94,9 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
     def assert_refused(member, option, words):
         before = member.host.path(WITNESS_CONFIG).read_text()
         done = replacement.attempt(s, member, f"{script} {option}")
-        assert done.returncode == 1 and words in done.stderr and member.host.path(WITNESS_CONFIG).read_text() == before, done
+        assert (
+            done.returncode == 1 and words in done.stderr and member.host.path(WITNESS_CONFIG).read_text() == before
+        ), done
 
     s.witness.stop()
     assert_refused(standby, "", "three of three")
@@ -98,7 +113,12 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
         replacement.run(s, primary, script)
     for node in [standby] if changed == "standby" else [standby, primary]:
         end_the_overlap(s, node, pytestconfig.getoption("--soak-minutes") >= 60)
-    await_that(lambda: "without redundancy" in primary.host.shell("pg-witness status", check=False).stdout, 90, s.describe, every_s=1)
+    await_that(
+        lambda: "without redundancy" in primary.host.shell("pg-witness status", check=False).stdout,
+        90,
+        s.describe,
+        every_s=1,
+    )
     s.endure(s.timing["ttl"] + 5)
 
     replacement.change_password(s, directory)

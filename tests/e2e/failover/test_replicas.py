@@ -30,21 +30,34 @@ class Replica:
         self.hosts = {"pg1": s.primary(), "pg2": s.standby(), "pg3": self.node}
 
     def book(self, heading, file="read-replicas.md"):
-        words = {NEW_ADDRESS: self.node.machine.address, "VERSION": str(paths.POSTGRES_MAJOR), "REPLICA_PASSWORD": "5f3a" * 12}
+        words = {
+            NEW_ADDRESS: self.node.machine.address,
+            "VERSION": str(paths.POSTGRES_MAJOR),
+            "REPLICA_PASSWORD": "5f3a" * 12,
+        }
         return Runbook(self.s, file, heading, self.hosts, words)
 
     def sql(self, query, check=True):
-        return self.node.host.shell(f'runuser -l postgres -c "psql -p {self.port} -Atc \'{query}\' {self.s.database}"', check).stdout.strip()
+        return self.node.host.shell(
+            f"runuser -l postgres -c \"psql -p {self.port} -Atc '{query}' {self.s.database}\"", check
+        ).stdout.strip()
 
     def await_current(self):
         self.s.application.await_writes(1)
         last = self.s.application.acknowledged()[-1]
-        await_that(lambda: f"{last.client}|{last.id}" in self.sql("SELECT client, id FROM writes", check=False).split(), 150,
-                   "the replica to have the last commit", every_s=2)
+        await_that(
+            lambda: f"{last.client}|{last.id}" in self.sql("SELECT client, id FROM writes", check=False).split(),
+            150,
+            "the replica to have the last commit",
+            every_s=2,
+        )
 
     def copy_again(self):
         lines = blocks("read-replicas.md", "A replica without Patroni")[-1].lines
-        return self.node.host.shell("\n".join(lines).replace("VERSION", str(paths.POSTGRES_MAJOR)), check=False).returncode == 0
+        return (
+            self.node.host.shell("\n".join(lines).replace("VERSION", str(paths.POSTGRES_MAJOR)), check=False).returncode
+            == 0
+        )
 
     def start_with_patroni(self):
         self.book("Adding a server", "maintenance.md").run(through=2)
@@ -85,7 +98,9 @@ def test_replica_without_patroni(s):
     await_reason(s, "armed")
     with new.machine.partitioned([old.machine, s.witness.machine, s.outside], "drop"):
         s.await_promotion(old)
-    await_that(lambda: replica.node.host.shell("grep -r 'forked off' /var/log", check=False).stdout, 150, s.describe, every_s=2)
+    await_that(
+        lambda: replica.node.host.shell("grep -r 'forked off' /var/log", check=False).stdout, 150, s.describe, every_s=2
+    )
     await_that(replica.copy_again, 60, s.describe, every_s=2)
     s.await_well()
 
@@ -97,8 +112,10 @@ def test_replica_without_patroni(s):
     assert not replica.copy_again()
     replica.sql("TABLE after_the_disaster")
     replica.sql("DROP ROLE write_check")
-    plan = replica.node.host.shell(f"cd /var/lib && PGPORT={replica.port} pg-witness new-cluster next pg3={replica.node.machine.address} "
-                                   "pg4=10.0.5.1 witness=10.0.6.1 --existing")
+    plan = replica.node.host.shell(
+        f"cd /var/lib && PGPORT={replica.port} pg-witness new-cluster next pg3={replica.node.machine.address} "
+        "pg4=10.0.5.1 witness=10.0.6.1 --existing"
+    )
     assert "/replica is unchanged" in plan.stdout
 
 

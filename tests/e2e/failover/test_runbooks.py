@@ -186,8 +186,12 @@ def test_runbook_major_upgrade(s):
     primary, before = s.primary(), dynamic_configuration(s)
     settings = "SELECT * FROM pg_db_role_setting"
     old_settings, old_id = s.query(primary, settings), dcs(s.witness, "get initialize")
-    book = Runbook(s, "upgrading.md", "Upgrading PostgreSQL to a new major version",
-                   words={"/usr/lib/postgresql/18/bin": str(majors()[18])})
+    book = Runbook(
+        s,
+        "upgrading.md",
+        "Upgrading PostgreSQL to a new major version",
+        words={"/usr/lib/postgresql/18/bin": str(majors()[18])},
+    )
     book.run(through=6)
     reset_system_id(s, book)
     book.run()
@@ -196,7 +200,9 @@ def test_runbook_major_upgrade(s):
     assert all(s.query(node, "SHOW server_version_num").startswith("18") for node in s.nodes.values())
     assert dcs(s.witness, "get initialize") != old_id
     assert (dynamic_configuration(s), s.query(primary, settings)) == (before, old_settings)
-    acknowledged = {f"{write.client} {write.id}" for application in s.applications() for write in application.acknowledged()}
+    acknowledged = {
+        f"{write.client} {write.id}" for application in s.applications() for write in application.acknowledged()
+    }
     assert acknowledged <= rows(s, primary)
     restart_history(s)
 
@@ -212,20 +218,28 @@ def test_runbook_restore(s, backup):
         target.host.shell(f"{AS_POSTGRES}/pg_basebackup -c fast -D /var/lib/postgresql/backup")
         raise_timeline(s)
     s.query(s.primary(), "CREATE TABLE after_the_backup ()")
-    book = Runbook(s, "recovery.md", "Restoring the data directory",
-                   hosts={"pg1": target, "pg2": s.primary(), "witness": s.witness})
+    book = Runbook(
+        s,
+        "recovery.md",
+        "Restoring the data directory",
+        hosts={"pg1": target, "pg2": s.primary(), "witness": s.witness},
+    )
     book.run()
 
     pg_ctl = f"{AS_POSTGRES}/pg_ctl -D {DATA_DIR} -l /var/lib/postgresql/restore.log -o '-c listen_addresses='"
     if backup == "dump":
-        target.host.shell(f"{AS_POSTGRES}/initdb --no-sync --data-checksums -E UTF8 {DATA_DIR} && {pg_ctl} start && "
-                          f"{AS_POSTGRES}/psql -f /var/lib/postgresql/backup && {pg_ctl} stop")
+        target.host.shell(
+            f"{AS_POSTGRES}/initdb --no-sync --data-checksums -E UTF8 {DATA_DIR} && {pg_ctl} start && "
+            f"{AS_POSTGRES}/psql -f /var/lib/postgresql/backup && {pg_ctl} stop"
+        )
         target.patroni.start()
         await_that(lambda: target.patroni.died, 90, s.describe)
         assert f"system ID mismatch, node {target.name} belongs to a different cluster" in target.log.read_text()
     else:
-        target.host.shell(f"mv -T /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
-                          f"{pg_ctl} start && {pg_ctl} stop")
+        target.host.shell(
+            f"mv -T /var/lib/postgresql/backup {DATA_DIR} && rm {DATA_DIR}/standby.signal && "
+            f"{pg_ctl} start && {pg_ctl} stop"
+        )
 
     reset_system_id(s, book)
     book.report()
@@ -250,7 +264,9 @@ def use_dcs_command_on_each_host(s):
     for member in s.members.values():
         assert dcs(member, "get leader") == primary.name
         keys = {key["key"].rpartition("/stereo/")[2]: key for key in json.loads(dcs(member, "list --json"))["keys"]}
-        assert {"config", "sync", "members/pg1", "members/pg2"} <= set(keys) and keys["leader"]["ttl-s"] == s.timing["ttl"]
+        assert {"config", "sync", "members/pg1", "members/pg2"} <= set(keys) and keys["leader"]["ttl-s"] == s.timing[
+            "ttl"
+        ]
         assert member.host.shell("pg-witness dcs delete leader", check=False).returncode == 2
         assert dcs(member, "delete initialize").endswith(keys["initialize"]["value"])
         # The primary's Patroni notices the deletion, and writes the key again.

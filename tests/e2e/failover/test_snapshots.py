@@ -18,7 +18,9 @@ RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 
 
 def await_verdict(s, reason):
-    await_that(lambda: cluster(s).get("failover", {}).get("reason") == reason, 60, lambda: page(s, "status.txt"), every_s=0.5)
+    await_that(
+        lambda: cluster(s).get("failover", {}).get("reason") == reason, 60, lambda: page(s, "status.txt"), every_s=0.5
+    )
 
 
 def take_snapshot(s, node):
@@ -33,8 +35,11 @@ def revert(s, primary, segments, first_record_bytes=256):
     for _ in range(segments):
         s.application.await_writes(1)
         # Without the lock, an application's record can become the first one of the segment.
-        s.query(primary, "LOCK writes IN SHARE MODE; "
-                f"SELECT pg_switch_wal(), pg_logical_emit_message(false, '', repeat('x', {first_record_bytes - MESSAGE_HEADER_BYTES}))")
+        s.query(
+            primary,
+            "LOCK writes IN SHARE MODE; "
+            f"SELECT pg_switch_wal(), pg_logical_emit_message(false, '', repeat('x', {first_record_bytes - MESSAGE_HEADER_BYTES}))",
+        )
     s.application.await_writes(25)
     with faults.HOST_KILLED(s, primary):
         # The runbook discards the commits of the reverted primary.
@@ -71,7 +76,9 @@ def keep_data_of(s, standby):
 
 def missing_commits(dump, applications):
     rows = {tuple(line.split("\t")[:2]) for line in dump.read_text().splitlines()}
-    return {(write.client, str(write.id)) for application in applications for write in application.acknowledged()} - rows
+    return {
+        (write.client, str(write.id)) for application in applications for write in application.acknowledged()
+    } - rows
 
 
 @scenario(**LIGHT)
@@ -107,8 +114,17 @@ def lose_both_servers(s, reverted):
     reverted.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
     reverted.machine.plug()
     reverted.store.start()
-    await_that(lambda: s.witness.host.shell("key=$(pg-witness dcs get --if-exists leader) && test -z \"$key\"", check=False).returncode == 0,
-               90, "the leader key to expire", every_s=1)
+    await_that(
+        lambda: (
+            s.witness.host.shell(
+                'key=$(pg-witness dcs get --if-exists leader) && test -z "$key"', check=False
+            ).returncode
+            == 0
+        ),
+        90,
+        "the leader key to expire",
+        every_s=1,
+    )
     reverted.patroni.start()
     advice.await_role(s, reverted, "primary")
     return running
@@ -184,18 +200,41 @@ def test_copy_that_streams_in_place_of_the_standby_is_reported(s):
     primary, standby = s.primary(), s.standby()
     take_snapshot(s, standby)
     # The witness's host stands for any other.
-    s.configure({"postgresql": {"pg_hba": ["host replication replicator all trust",
-                                           *standby.settings()["bootstrap"]["dcs"]["postgresql"]["pg_hba"]]}})
+    s.configure(
+        {
+            "postgresql": {
+                "pg_hba": [
+                    "host replication replicator all trust",
+                    *standby.settings()["bootstrap"]["dcs"]["postgresql"]["pg_hba"],
+                ]
+            }
+        }
+    )
     copy = s.witness.host.path("/var/lib/postgresql/copy")
     subprocess.run(["cp", "-a", standby.host.path(f"{DATA_DIR}.snapshot"), copy], check=True)
-    command = [paths.POSTGRES_BIN / "postgres", "-D", "/var/lib/postgresql/copy", "-c", "listen_addresses=",
-               "-c", "hba_file=/var/lib/postgresql/copy/pg_hba.conf", "-c", "ident_file=/var/lib/postgresql/copy/pg_ident.conf"]
+    command = [
+        paths.POSTGRES_BIN / "postgres",
+        "-D",
+        "/var/lib/postgresql/copy",
+        "-c",
+        "listen_addresses=",
+        "-c",
+        "hba_file=/var/lib/postgresql/copy/pg_hba.conf",
+        "-c",
+        "ident_file=/var/lib/postgresql/copy/pg_ident.conf",
+    ]
     server = Program("the copy", lambda: command, s.folder / "copy.log", s.witness.machine, s.step, user="postgres")
     server.start()
     # The copy takes the replication slot when the standby's connection is interrupted.
     with faults.RECEIVER_FROZEN(s, standby):
-        await_that(lambda: s.query(primary, "SELECT host(client_addr) FROM pg_stat_replication WHERE state = 'streaming'")
-                   == s.witness.machine.address, 60, server.log.read_text)
+        await_that(
+            lambda: (
+                s.query(primary, "SELECT host(client_addr) FROM pg_stat_replication WHERE state = 'streaming'")
+                == s.witness.machine.address
+            ),
+            60,
+            server.log.read_text,
+        )
     # Until the primary has reported the copy, the same reason says only that the standby does not replicate.
     duplicate = f"shares its name with a server at {s.witness.machine.address}"
     await_that(lambda: duplicate in cluster(s)["failover"]["sentence"], 60, lambda: page(s, "status.txt"), every_s=0.5)

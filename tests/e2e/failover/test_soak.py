@@ -40,8 +40,14 @@ def test_soak(s: Cluster, bytes_per_s: int, soak_s: float) -> None:
                     print(json.dumps({"time": clock.now(), host: sample[host]}), file=unusual)
         time.sleep(1 - (clock.now() - began) % 1)
     seconds = clock.now() - began
-    s.seen = {"minutes": round(seconds / 60), "kb_per_s": round((_lsn(s) - first_lsn) / seconds / 1000), "samples": samples,
-              "not_yes": dict(not_yes), "marked": dict(marked), "not_writable": dict(not_writable)}
+    s.seen = {
+        "minutes": round(seconds / 60),
+        "kb_per_s": round((_lsn(s) - first_lsn) / seconds / 1000),
+        "samples": samples,
+        "not_yes": dict(not_yes),
+        "marked": dict(marked),
+        "not_writable": dict(not_writable),
+    }
     assert not not_yes and not not_writable, f"not Yes: {dict(not_yes)}; writes not yes: {dict(not_writable)}"
 
 

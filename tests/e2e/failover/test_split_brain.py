@@ -21,8 +21,15 @@ def _commit_on(s, node):
 
 def _await_alone_in_failsafe(s, primary):
     """The old primary then outlasts the loss of its DCS."""
-    await_that(lambda: s.other(primary).name not in primary.host.shell("pg-witness dcs get failsafe", check=False).stdout
-               and s.query(primary, "SHOW synchronous_standby_names") == "", 60, s.describe, every_s=1)
+    await_that(
+        lambda: (
+            s.other(primary).name not in primary.host.shell("pg-witness dcs get failsafe", check=False).stdout
+            and s.query(primary, "SHOW synchronous_standby_names") == ""
+        ),
+        60,
+        s.describe,
+        every_s=1,
+    )
 
 
 @contextmanager
@@ -46,8 +53,12 @@ def _two_sites(s, old_site):
 
 def _await_split_brain(*members):
     for member in members:
-        await_that(lambda: advice.status(member)["condition"]["state"] == "split-brain", 60,  # noqa: B023
-                   lambda: f"split brain on {member}: {advice.status(member)['failover']}", every_s=1)  # noqa: B023
+        await_that(
+            lambda: advice.status(member)["condition"]["state"] == "split-brain",  # noqa: B023
+            60,
+            lambda: f"split brain on {member}: {advice.status(member)['failover']}",  # noqa: B023
+            every_s=1,
+        )
 
 
 def _check_no_commit_is_gone(s, loser):
@@ -126,15 +137,23 @@ def test_recovery_on_both_servers(s):
 def test_mistaken_recovery_on_the_witness_leaves_writes_running(s):
     primary, witness, book = s.primary(), s.witness, Runbook(s, PAGE, RETURNING)
     with witness.machine.partitioned([node.machine for node in s.nodes.values()], "drop"):
-        await_that(lambda: "never on the witness" in (advice.status(witness)["failover"]["remedy"] or ""), 60,
-                   lambda: advice.status(witness)["failover"], every_s=1)
+        await_that(
+            lambda: "never on the witness" in (advice.status(witness)["failover"]["remedy"] or ""),
+            60,
+            lambda: advice.status(witness)["failover"],
+            every_s=1,
+        )
         assert not advice.offered(witness)
         refused = witness.host.shell(f"pg-witness recover --accept-loss {SCOPE}", check=False)
         assert refused.returncode == 1 and "this host is the witness" in refused.stderr, refused
         advice.while_stopped(book, witness, f"pg-witness recover --accept-loss --primary {primary.name} {SCOPE}")
     for node in s.nodes.values():
-        await_that(lambda: any(note["reason"] == "old-member" for note in advice.status(node)["notes"]), 60,  # noqa: B023
-                   s.describe, every_s=1)
+        await_that(
+            lambda: any(note["reason"] == "old-member" for note in advice.status(node)["notes"]),  # noqa: B023
+            60,
+            s.describe,
+            every_s=1,
+        )
     s.standby().store.restart()
     advice.await_offer(witness, "reset")
     s.commit_something()

@@ -74,8 +74,11 @@ def test_stall_failover_from_a_hung_disk(s, leader, mode):
         # The old primary must learn of the handover from its DCS, and not wait for its own timeouts.
         # Between two of Patroni's cycles it reads the new owner; within one, the DCS rejects its renewal.
         lines = f"Lock owner: {new}; I am {old}", "failed to update leader lock"
-        await_that(lambda: any(line in old.log.read_text()[logged:] for line in lines) and not _passes_health_check(s, old),
-                   10, lambda: f"{old} to learn of the handover, and {s.describe()}")
+        await_that(
+            lambda: any(line in old.log.read_text()[logged:] for line in lines) and not _passes_health_check(s, old),
+            10,
+            lambda: f"{old} to learn of the handover, and {s.describe()}",
+        )
     returned = clock.now()
     await_that(lambda: s.well() is new, 150, s.describe)
     s.seen["redundant"] = round(clock.now() - returned, 1)
@@ -109,8 +112,12 @@ def test_stall_failover_from_a_silent_primary(s, fault, leader):
         _expect_failover(s, new, "stalled-silent", s.steps[-1][0])
 
 
-@scenario(**STALLS, fast_failover=True, parameters={"wal_sender_timeout": "60s"},
-          dynamic={"pg_witness": {"stall_timeout": 5, "fast_failover": True}})
+@scenario(
+    **STALLS,
+    fast_failover=True,
+    parameters={"wal_sender_timeout": "60s"},
+    dynamic={"pg_witness": {"stall_timeout": 5, "fast_failover": True}},
+)
 def test_cut_link_between_the_servers_is_no_silence(s):
     primary, standby = _arm(s, "witness")
     with faults.link_cut("standby")(s, primary):
@@ -151,7 +158,9 @@ def test_shared_storage_that_returns_first_for_the_standby_causes_no_handover(s)
     with faults.DISK_HANGS(s, primary):
         with faults.DISK_HANGS(s, standby):
             s.endure(STALL_TIMEOUT_S + 2)
-        await_that(lambda: "has been slow" in stalls.state(s, standby).get("sentence", ""), 4, lambda: stalls.state(s, standby))
+        await_that(
+            lambda: "has been slow" in stalls.state(s, standby).get("sentence", ""), 4, lambda: stalls.state(s, standby)
+        )
         s.endure(2)
     await_whole(s)
     assert not attempts(s, s.began), attempts(s, s.began)[0].text
@@ -245,8 +254,16 @@ def test_handover_defeats_the_primarys_write_of_sync(s):
     await_that(lambda: s.well() is new, 150, s.describe)
 
 
-@scenario(**SEPARATE, event=["the disk returns", "the disk returns after the transfer", "the Raft leader fails",
-          "the standby's pg-witness is killed", "the standby's Patroni is killed"])
+@scenario(
+    **SEPARATE,
+    event=[
+        "the disk returns",
+        "the disk returns after the transfer",
+        "the Raft leader fails",
+        "the standby's pg-witness is killed",
+        "the standby's Patroni is killed",
+    ],
+)
 def test_handover_is_interrupted(s, event):
     # The Raft leader's store shows the rewrite of `sync` 0.2 s before the standby's member can learn of it.
     s.slow(s.nodes["pg2"], 200)
@@ -296,8 +313,10 @@ def test_stall_soak(s, soak_s):
         s.addon(Production).begin_busy_checkpoint(primary, seconds=30)
         with faults.DISK_HANGS(s, primary):
             s.endure(3)
-        busy = [Process(["timeout", "15", "sh", "-c", "while :; do :; done"], s.folder / "busy.log", primary.machine)
-                for _ in range(4 * os.cpu_count())]
+        busy = [
+            Process(["timeout", "15", "sh", "-c", "while :; do :; done"], s.folder / "busy.log", primary.machine)
+            for _ in range(4 * os.cpu_count())
+        ]
         await_that(lambda busy=busy: not any(process.alive() for process in busy), 60, "the busy processes to end")
         # Clusters on one host start their rounds together. Otherwise the starvation would never end, and keep them disarmed.
         s.endure(-clock.now() % 60)

@@ -24,6 +24,7 @@ WITH_QUORUM = rotate(NEWEST, "4.0.6")
 
 def await_status(s, words):
     """Waits until the status of every host has these words."""
+
     def pages():
         return [" ".join(page(s, "status.txt", host).split()) for host in early_release.hosts(s)]
 
@@ -114,7 +115,11 @@ def test_lagging_standby_is_refused_until_it_has_flushed(s):
             lag.enter_context(faults.RECEIVER_FROZEN(s, standby))
             # The standby lacks these commits, although Patroni has seen it catch up.
             s.application.await_writes(3)
-        await_that(lambda: s.query(primary, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"), 30, "commits to wait")
+        await_that(
+            lambda: s.query(primary, "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"),
+            30,
+            "commits to wait",
+        )
         await_refusals(primary, 3)
         assert not recorded_standby(s)
     await_status(s, "(in sync) takes over")
@@ -228,6 +233,8 @@ def test_runbook_enables_the_check(s):
     with rejoining_during_a_checkpoint(s):
         await_status(s, PENDING)
         await_refusals(primary, 1)
-        switchover = primary.host.shell(f"patronictl -c {PATRONI_CONFIG} switchover {SCOPE} --force --candidate {s.standby()}", check=False)
+        switchover = primary.host.shell(
+            f"patronictl -c {PATRONI_CONFIG} switchover {SCOPE} --force --candidate {s.standby()}", check=False
+        )
         assert "Successfully" not in switchover.stdout and "sync" in switchover.stdout + switchover.stderr
     s.await_unchanged(primary)

@@ -64,12 +64,20 @@ def _text(s: Cluster, member: Machine | None = None) -> str:
 
 def _await_verified_yes(s: Cluster) -> None:
     """Waits for an unmarked Yes on every host, whose probes have logged in and verified both servers."""
+
     def is_verified(status: Status) -> bool:
-        seen = [(probe.get("tls"), probe.get("rest-api-tls"), probe.get("in-recovery") is not None) for probe in _probes(status)]
+        seen = [
+            (probe.get("tls"), probe.get("rest-api-tls"), probe.get("in-recovery") is not None)
+            for probe in _probes(status)
+        ]
         return seen == [("verified", "verified", True)] * 2 and truth.label(status["failover"]) == "Yes, in sync"
 
-    await_that(lambda: sum(map(is_verified, statuses(s).values())) == len(s.members), NOTICE_S,
-               lambda: f"a verified Yes on every host:\n{_text(s)}", every_s=1)
+    await_that(
+        lambda: sum(map(is_verified, statuses(s).values())) == len(s.members),
+        NOTICE_S,
+        lambda: f"a verified Yes on every host:\n{_text(s)}",
+        every_s=1,
+    )
 
 
 def _fails_over(s: Cluster, make: Callable[[Cluster], object] = nothing, watch_s: float = 0) -> None:
@@ -80,21 +88,26 @@ def _fails_over(s: Cluster, make: Callable[[Cluster], object] = nothing, watch_s
 
 def _watch_connection(node: Node) -> str:
     """Returns the local address of Patroni's watch: the one connection that receives long after its request."""
+
     def response_delay_ms(line: str) -> int:
         ago = dict(re.findall(r"last(snd|rcv):(\d+)", line))
         return int(ago.get("snd", 0)) - int(ago.get("rcv", 0))
 
-    listed = node.machine.run("ss", "-HtniO", "state", "established", f"dport = :{STORE_PORT}",
-                              capture_output=True, text=True).stdout
+    listed = node.machine.run(
+        "ss", "-HtniO", "state", "established", f"dport = :{STORE_PORT}", capture_output=True, text=True
+    ).stdout
     return str(max(listed.splitlines(), key=response_delay_ms).split()[2])
 
 
 @contextlib.contextmanager
 def _undisturbed(s: Cluster) -> Iterator[None]:
     """Asserts that the block causes no election, no demotion, no new watch and no delayed write."""
+
     def state() -> object:
-        return (await_that(s.leadership, 30, "a Raft leader"),
-                [(node.demotions(), _watch_connection(node)) for node in s.nodes.values()])
+        return (
+            await_that(s.leadership, 30, "a Raft leader"),
+            [(node.demotions(), _watch_connection(node)) for node in s.nodes.values()],
+        )
 
     before, began = state(), clock.now()
     yield
@@ -113,21 +126,34 @@ def _check_online(s: Cluster) -> None:
         done = member.host.shell("pg-witness check-config --online", check=False)
         (member.folder / "check-config.txt").write_text(done.stdout + done.stderr)
         expected = [rf"127\.0\.0\.1:{port}: TLS handshake completed" for port in _our_ports(s, member)]
-        expected += [rf"{node.machine.address}:{port}\S*: TLS, verified" for node in s.nodes.values()
-                     for port in (POSTGRES_PORT, REST_PORT)]
+        expected += [
+            rf"{node.machine.address}:{port}\S*: TLS, verified"
+            for node in s.nodes.values()
+            for port in (POSTGRES_PORT, REST_PORT)
+        ]
         missing = [pattern for pattern in expected if not re.search(pattern, done.stdout)]
-        assert done.returncode == 0 and not missing, f"check-config on {member} lacks {missing}:\n{done.stdout}{done.stderr}"
+        assert done.returncode == 0 and not missing, (
+            f"check-config on {member} lacks {missing}:\n{done.stdout}{done.stderr}"
+        )
 
 
 def _await_served(s: Cluster, member: Machine, host: str, ports: list[int], identity: Identity) -> None:
-    await_that(lambda: all(_pki(s).serves(member, host, port, identity) for port in ports), 30,
-               f"{member} to serve {identity.cert.name} on {ports}", every_s=0.5)
+    await_that(
+        lambda: all(_pki(s).serves(member, host, port, identity) for port in ports),
+        30,
+        f"{member} to serve {identity.cert.name} on {ports}",
+        every_s=0.5,
+    )
 
 
 def _open_stores(s: Cluster) -> None:
     for node in s.nodes.values():
-        s.edit(node, lambda config, node=node:
-               config["clusters"][0]["etcd3"].update(listen=f"{node.machine.address}:{STORE_PORT}"))
+        s.edit(
+            node,
+            lambda config, node=node: config["clusters"][0]["etcd3"].update(
+                listen=f"{node.machine.address}:{STORE_PORT}"
+            ),
+        )
 
 
 def _renew(s: Cluster) -> None:
@@ -150,8 +176,11 @@ def _renew(s: Cluster) -> None:
         for node, bad in ((s.standby(), unfit), (s.primary(), expired)):
             _pki(s).install_identity(node, f"{OURS}/server", bad)
             _pki(s).reload(node.store)
-            await_that(lambda node=node: "previous certificate stays in use" in " ".join(page(s, "status.txt", node).split()),
-                       30, lambda node=node, bad=bad: f"{node} to report {bad.cert.name}:\n{page(s, 'status.txt', node)}")
+            await_that(
+                lambda node=node: "previous certificate stays in use" in " ".join(page(s, "status.txt", node).split()),
+                30,
+                lambda node=node, bad=bad: f"{node} to report {bad.cert.name}:\n{page(s, 'status.txt', node)}",
+            )
             assert all(_pki(s).serves(node, "127.0.0.1", port, renewed[node]) for port in _our_ports(s, node))
     _await_verified_yes(s)
 
@@ -165,8 +194,12 @@ def test_tls_renewed(s: Cluster) -> None:
 def test_tls_store_named_localhost(s: Cluster) -> None:
     for node in s.nodes.values():
         _pki(s).install_identity(node, f"{OURS}/store", _pki(s).authority.issue("store", "localhost"))
-        s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(cert_file=f"{OURS}/store.crt",
-                                                                          key_file=f"{OURS}/store.key"))
+        s.edit(
+            node,
+            lambda config: config["clusters"][0]["etcd3"].update(
+                cert_file=f"{OURS}/store.crt", key_file=f"{OURS}/store.key"
+            ),
+        )
         node.update("etcd3", hosts=f"localhost:{STORE_PORT}")
     s.start()
     _fails_over(s, _await_verified_yes)
@@ -200,8 +233,11 @@ def test_tls_standby_without_watchdog(s: Cluster) -> None:
     standby.patroni.stop()
     standby.edit(watchdog={"mode": "required", "device": "/nonexistent"})
     standby.patroni.start()
-    await_that(lambda: s.roles()[standby.name] == "standby" and s.view(standby).get(standby.name) == "sync_standby",
-               90, s.describe)
+    await_that(
+        lambda: s.roles()[standby.name] == "standby" and s.view(standby).get(standby.name) == "sync_standby",
+        90,
+        s.describe,
+    )
 
     def expect(verdict: str, protection: str | None, says: str) -> None:
         witness.stop()
@@ -209,8 +245,11 @@ def test_tls_standby_without_watchdog(s: Cluster) -> None:
 
         def is_shown() -> bool:
             status = cluster(s)
-            return ([probe.get("rest-api-tls") for probe in _probes(status)] == [protection] * 2
-                    and truth.label(status["failover"]) == verdict and re.search(says, _text(s)) is not None)
+            return (
+                [probe.get("rest-api-tls") for probe in _probes(status)] == [protection] * 2
+                and truth.label(status["failover"]) == verdict
+                and re.search(says, _text(s)) is not None
+            )
 
         await_that(is_shown, NOTICE_S, lambda: f"{verdict}, {protection}, {says!r}:\n{_text(s)}", every_s=1)
 
@@ -220,8 +259,11 @@ def test_tls_standby_without_watchdog(s: Cluster) -> None:
     expect(no, "unverified", "watchdog.* is not verified")
 
     copy = yaml.safe_load(primary.config.read_text())
-    copy["raft"].update(self_addr=witness.raft_address, data_dir=f"/var/lib/pg-witness/{SCOPE}",
-                        partner_addrs=[node.raft_address for node in s.nodes.values()])
+    copy["raft"].update(
+        self_addr=witness.raft_address,
+        data_dir=f"/var/lib/pg-witness/{SCOPE}",
+        partner_addrs=[node.raft_address for node in s.nodes.values()],
+    )
     witness.host.install(WITNESS_CONFIG, yaml.safe_dump(copy))
     witness.status_tls = None
     for name in ("ca.crt", "client.crt", "client.key"):
@@ -243,7 +285,9 @@ def test_tls_rest_api_expired(s: Cluster) -> None:
     def expire(s: Cluster) -> None:
         _await_verified_yes(s)
         for node in s.nodes.values():
-            _pki(s).install_identity(node, f"{PATRONIS}/expired", _pki(s).authority.issue("expired", node.machine.address, age_days=400))
+            _pki(s).install_identity(
+                node, f"{PATRONIS}/expired", _pki(s).authority.issue("expired", node.machine.address, age_days=400)
+            )
             node.update("restapi", certfile=f"{PATRONIS}/expired.crt", keyfile=f"{PATRONIS}/expired.key")
             _pki(s).reload(node.patroni)
 
@@ -256,6 +300,7 @@ def test_tls_rest_api_expired(s: Cluster) -> None:
 @scenario(**SECURED, formed=False)
 def test_tls_handshake_flood(s: Cluster) -> None:
     """The flooded pg-witness leads the Raft group, and is the only store of the primary's Patroni."""
+
     def flood(s: Cluster) -> None:
         _await_verified_yes(s)
         primary, log = s.primary(), s.folder / "flood.log"
@@ -263,15 +308,28 @@ def test_tls_handshake_flood(s: Cluster) -> None:
         def leads() -> bool:
             leader, _ = await_that(s.leadership, 30, "a Raft leader")
             if leader != primary.raft_address:
-                s.ask(next(it for it in s.members.values() if it.raft_address == leader), "transfer", primary.raft_address)
+                s.ask(
+                    next(it for it in s.members.values() if it.raft_address == leader), "transfer", primary.raft_address
+                )
             return bool(leader == primary.raft_address)
 
         await_that(leads, 60, f"{primary} to lead the Raft group", every_s=2)
         _await_verified_yes(s)
         with _undisturbed(s):
             s.step(f"a flood of handshakes at {primary}")
-            program = Process([paths.python(), "-I", Path(__file__).with_name("handshake_flood.py"), FLOOD_S,
-                               primary.machine.address, STORE_PORT, STATUS_PORT], log, s.outside)
+            program = Process(
+                [
+                    paths.python(),
+                    "-I",
+                    Path(__file__).with_name("handshake_flood.py"),
+                    FLOOD_S,
+                    primary.machine.address,
+                    STORE_PORT,
+                    STATUS_PORT,
+                ],
+                log,
+                s.outside,
+            )
             while program.alive():
                 answers = {host: status["failover"]["answer"] for host, status in statuses(s).items()}
                 assert answers == dict.fromkeys(s.members, "yes"), answers
@@ -293,8 +351,12 @@ def test_tls_witness_clock_in_1970(s: Cluster) -> None:
     s.witness.program.clock_ahead_s = 3600 - int(time.time())
     s.witness.start()
     # Its status page rejects the operator's certificate, which is not yet valid.
-    await_that(lambda: re.search(r"Yes\..*clock shows the year 1970", _text(s)), NOTICE_S,
-               lambda: f"a Yes, and the clock as the cause:\n{_text(s)}", every_s=1)
+    await_that(
+        lambda: re.search(r"Yes\..*clock shows the year 1970", _text(s)),
+        NOTICE_S,
+        lambda: f"a Yes, and the clock as the cause:\n{_text(s)}",
+        every_s=1,
+    )
     old = s.primary()
     old.crash()
     s.await_failover(old)
@@ -302,17 +364,25 @@ def test_tls_witness_clock_in_1970(s: Cluster) -> None:
 
 def _await_verdicts(s: Cluster, verdict: str, says: str = "", limit_s: float = NOTICE_S) -> None:
     """Waits until every host has this verdict, and a text that matches `says`."""
-    def seen() -> list[tuple[str, bool]]:
-        return [(truth.label(status["failover"]), re.search(says, _text(s, s.members[host])) is not None)
-                for host, status in statuses(s).items()]
 
-    await_that(lambda: seen() == [(verdict, True)] * len(s.members), limit_s,
-               lambda: f"{verdict} and {says!r} on every host, not {seen()}:\n{_text(s)}", every_s=1)
+    def seen() -> list[tuple[str, bool]]:
+        return [
+            (truth.label(status["failover"]), re.search(says, _text(s, s.members[host])) is not None)
+            for host, status in statuses(s).items()
+        ]
+
+    await_that(
+        lambda: seen() == [(verdict, True)] * len(s.members),
+        limit_s,
+        lambda: f"{verdict} and {says!r} on every host, not {seen()}:\n{_text(s)}",
+        every_s=1,
+    )
 
 
 @scenario(**SECURED)
 def test_tls_needed_certificates_expire(s: Cluster) -> None:
     """Each certificate expires while Patroni's connections stay open, and is then renewed as the remedy says."""
+
     def expire(s: Cluster) -> None:
         standby, valid_s = s.standby(), 45
         _pki(s).install_identity(standby, f"{PATRONIS}/client", _pki(s).authority.issue("brief", valid_s=valid_s))
@@ -326,17 +396,28 @@ def test_tls_needed_certificates_expire(s: Cluster) -> None:
         standby.store.start()
         _await_verdicts(s, "Yes, in sync", "^(?!.*brief)")
 
-        _pki(s).install_identity(standby, f"{OURS}/server", _pki(s).authority.issue("port", standby.machine.address, "127.0.0.1", valid_s=10))
+        _pki(s).install_identity(
+            standby, f"{OURS}/server", _pki(s).authority.issue("port", standby.machine.address, "127.0.0.1", valid_s=10)
+        )
         _pki(s).reload(standby.store)
-        await_that(lambda: truth.label(cluster(s)["failover"]) == "Unknown (certificate-expired)", NOTICE_S, lambda: _text(s), every_s=1)
+        await_that(
+            lambda: truth.label(cluster(s)["failover"]) == "Unknown (certificate-expired)",
+            NOTICE_S,
+            lambda: _text(s),
+            every_s=1,
+        )
         assert "etcd3.cert_file" in _text(s)
         _pki(s).issue(standby, OURS)
         _pki(s).reload(standby.store)
         _await_verified_yes(s)
 
-        _pki(s).install_identity(standby, f"{PATRONIS}/server", _pki(s).authority.issue("old", standby.machine.address, age_days=400))
+        _pki(s).install_identity(
+            standby, f"{PATRONIS}/server", _pki(s).authority.issue("old", standby.machine.address, age_days=400)
+        )
         _pki(s).reload(standby.patroni)
-        _await_verdicts(s, "Unknown (certificate-expired)", f'"old" of PostgreSQL on {standby.name} expired on.*ssl_cert_file')
+        _await_verdicts(
+            s, "Unknown (certificate-expired)", f'"old" of PostgreSQL on {standby.name} expired on.*ssl_cert_file'
+        )
         _pki(s).issue(standby, PATRONIS)
         _pki(s).reload(standby.patroni)
         _await_verified_yes(s)

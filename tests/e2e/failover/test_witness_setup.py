@@ -20,8 +20,12 @@ def test_fast_failover_works_with_tls_while_the_witness_has_no_time(s):
     s.witness.program.clock_ahead_s = 3600 - int(time.time())
     s.witness.stop()
     s.witness.start()
-    await_that(lambda: {"clock-not-set", "probe-tls-failed"} <= {it.get("reason") for it in cluster(s).get("notes", [])}, 60,
-               lambda: page(s, "status.txt?verbose"), every_s=1)
+    await_that(
+        lambda: {"clock-not-set", "probe-tls-failed"} <= {it.get("reason") for it in cluster(s).get("notes", [])},
+        60,
+        lambda: page(s, "status.txt?verbose"),
+        every_s=1,
+    )
     await_reason(s, "armed")
     stalls.await_reason(s, "armed")
     old, began = s.primary(), clock.now()

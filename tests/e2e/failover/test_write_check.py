@@ -38,10 +38,14 @@ def _results(s):
 
 def _await_commits(s):
     """Returns the primary, once the witness has no outage to report and a failover would work."""
+
     def is_well():
         told, sent = cluster(s), s.addon(Syslog).notifications()
-        return (_results(s) == {"commits", "standby"} and told["writes"]["answer"] == told["failover"]["answer"] == "yes"
-                and sent.rfind("accepts writes again") >= sent.rfind("accepts no writes"))
+        return (
+            _results(s) == {"commits", "standby"}
+            and told["writes"]["answer"] == told["failover"]["answer"] == "yes"
+            and sent.rfind("accepts writes again") >= sent.rfind("accepts no writes")
+        )
 
     await_that(is_well, 150, lambda: page(s, "status.txt"), every_s=1)
     return s.await_well()
@@ -57,7 +61,9 @@ def _expect_report(s, speed_limit, primary, reason, state, remedy):
     assert remedy in " ".join(page(s, "status.txt").split()), page(s, "status.txt")
     assert page(s, "status.txt?format=nagios").startswith("PG-WITNESS CRITICAL"), page(s, "status.txt?format=nagios")
     assert re.search(r"^pg_witness_patroni_accepts_writes\S* 0$", metrics, re.MULTILINE)
-    assert re.search(rf'^pg_witness_postgresql_write_check\S*server="{primary}",state="({state})"\S* 1$', metrics, re.MULTILINE)
+    assert re.search(
+        rf'^pg_witness_postgresql_write_check\S*server="{primary}",state="({state})"\S* 1$', metrics, re.MULTILINE
+    )
 
 
 def _sessions(s, node):
@@ -87,7 +93,10 @@ def test_write_check_reports_other_faults(s, speed_limit):
     primary = _await_commits(s)
     with faults.CONNECTIONS_EXHAUSTED(s, primary):
         _expect_report(s, speed_limit, primary, "primary-full", "connections-exhausted", "pg_terminate_backend")
-        s.query(primary, f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{s.role}' AND state = 'idle'")
+        s.query(
+            primary,
+            f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{s.role}' AND state = 'idle'",
+        )
         assert _await_commits(s) is primary
     with faults.POSTMASTER_FROZEN(s, primary):
         _expect_report(s, speed_limit, primary, "primary-refuses", "unresponsive", "SIGCONT")
@@ -98,7 +107,9 @@ def test_write_check_reports_other_faults(s, speed_limit):
     # A running Patroni releases the leader key before there is an outage to report; see the next test.
     with faults.PATRONI_FROZEN(s, primary), faults.DISK_READ_ONLY(s, primary):
         # An application's commit crashes the server, unless the check writes first.
-        _expect_report(s, speed_limit, primary, "primary-not-running|disk-error", "crashed|disk-error", f"power off {primary}")
+        _expect_report(
+            s, speed_limit, primary, "primary-not-running|disk-error", "crashed|disk-error", f"power off {primary}"
+        )
     _await_commits(s)
 
 
@@ -112,6 +123,7 @@ def test_patroni_releases_the_key_of_a_read_only_disk(s):
 
 def _wal(s, primary, seconds):
     """Returns the bytes of WAL and the number of segment switches in this time."""
+
     def position():
         return int(s.query(primary, "SELECT pg_current_wal_insert_lsn() - '0/0'"))
 

@@ -16,8 +16,12 @@ class Chat(Recorder):
 
     def respond(self, path: str, headers: Message, body: str) -> tuple[int, str]:
         message = json.loads(body)
-        is_valid = (headers.get_content_type() == "application/json" and set(message) == {"text"}
-                    and isinstance(message["text"], str) and message["text"])
+        is_valid = (
+            headers.get_content_type() == "application/json"
+            and set(message) == {"text"}
+            and isinstance(message["text"], str)
+            and message["text"]
+        )
         return (200, "ok") if is_valid else (400, "invalid_payload")
 
 
@@ -32,11 +36,25 @@ class PagerDuty(Recorder):
     """The Events API v2. `open` has the payload of each unresolved alert by its `dedup_key`."""
 
     EVENT: ClassVar[dict[str, type]] = {
-        "routing_key": str, "event_action": str, "dedup_key": str, "payload": dict, "client": str,
-        "client_url": str, "links": list, "images": list}
+        "routing_key": str,
+        "event_action": str,
+        "dedup_key": str,
+        "payload": dict,
+        "client": str,
+        "client_url": str,
+        "links": list,
+        "images": list,
+    }
     PAYLOAD: ClassVar[dict[str, type]] = {
-        "summary": str, "severity": str, "source": str, "timestamp": str, "component": str, "group": str,
-        "class": str, "custom_details": dict}
+        "summary": str,
+        "severity": str,
+        "source": str,
+        "timestamp": str,
+        "component": str,
+        "group": str,
+        "class": str,
+        "custom_details": dict,
+    }
 
     def __init__(self, tls: ssl.SSLContext) -> None:
         self.open: dict[str, dict] = {}

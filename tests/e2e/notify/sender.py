@@ -20,12 +20,18 @@ class Witness(Standalone):
         self.configure(notify)
 
     def configure(self, notify):
-        self.file.write_text(json.dumps({
-            "data_dir": str(self.file.parent / "data"),
-            "http": {"listen": self.page},
-            "clusters": [{"name": "orders", "self_addr": self.address, "bind_addr": self.address, "bootstrap": "new"}],
-            "notify": notify,
-        }))
+        self.file.write_text(
+            json.dumps(
+                {
+                    "data_dir": str(self.file.parent / "data"),
+                    "http": {"listen": self.page},
+                    "clusters": [
+                        {"name": "orders", "self_addr": self.address, "bind_addr": self.address, "bootstrap": "new"}
+                    ],
+                    "notify": notify,
+                }
+            )
+        )
 
     def reload(self, notify):
         self.configure(notify)
@@ -38,8 +44,11 @@ class Witness(Standalone):
                 text = answer.read().decode()
         except OSError:
             return 0
-        [value] = [line.split()[1] for line in text.splitlines()
-                   if line.startswith(f'pg_witness_notifications_total{{target="http-1",result="{result}"}}')]
+        [value] = [
+            line.split()[1]
+            for line in text.splitlines()
+            if line.startswith(f'pg_witness_notifications_total{{target="http-1",result="{result}"}}')
+        ]
         return int(value)
 
     def send_test(self, *words, prefix=()):
@@ -58,8 +67,17 @@ class Witness(Standalone):
 
 def member(role, state, timeline=1):
     """What Patroni writes under a member's key."""
-    return json.dumps({"role": role, "state": state, "xlog_location": 1000, "timeline": timeline, "version": "4.1.5",
-                       "conn_url": "postgres://127.0.0.1:5432/postgres", "api_url": "http://127.0.0.1:8008/patroni"})
+    return json.dumps(
+        {
+            "role": role,
+            "state": state,
+            "xlog_location": 1000,
+            "timeline": timeline,
+            "version": "4.1.5",
+            "conn_url": "postgres://127.0.0.1:5432/postgres",
+            "api_url": "http://127.0.0.1:8008/patroni",
+        }
+    )
 
 
 def secret_file(file: Path, secret: str) -> str:

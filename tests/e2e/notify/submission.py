@@ -25,12 +25,20 @@ async def main(port: str, maildir: str, tls: str, cert: str, key: str, login: st
     def connection() -> SMTP:
         starttls = tls == "starttls"
         # With `off` it offers AUTH in plain text, as after an attacker has removed STARTTLS.
-        return SMTP(mailbox, hostname="localhost", tls_context=context if starttls else None, require_starttls=starttls,
-                    authenticator=authenticate, auth_required=bool(login), auth_require_tls=starttls,
-                    auth_exclude_mechanism={"PLAIN", "LOGIN"} - {mechanism})
+        return SMTP(
+            mailbox,
+            hostname="localhost",
+            tls_context=context if starttls else None,
+            require_starttls=starttls,
+            authenticator=authenticate,
+            auth_required=bool(login),
+            auth_require_tls=starttls,
+            auth_exclude_mechanism={"PLAIN", "LOGIN"} - {mechanism},
+        )
 
     server = await asyncio.get_running_loop().create_server(
-        connection, "127.0.0.1", int(port), ssl=context if tls == "implicit" else None)
+        connection, "127.0.0.1", int(port), ssl=context if tls == "implicit" else None
+    )
     await server.serve_forever()
 
 

@@ -43,15 +43,25 @@ def write(cluster, **values):
 
 
 def make_healthy(cluster):
-    write(cluster, config=json.dumps(CONFIG), status=json.dumps({"optime": 1000}),
-          members_pg1=member("primary", "running"), members_pg2=member("replica", "streaming"), leader="pg1")
+    write(
+        cluster,
+        config=json.dumps(CONFIG),
+        status=json.dumps({"optime": 1000}),
+        members_pg1=member("primary", "running"),
+        members_pg2=member("replica", "streaming"),
+        leader="pg1",
+    )
 
 
 @pytest.fixture
 def target(start, monkeypatch):
     server = start(Unreliable)
-    for name, value in {"NOTIFY_AFTER": "1", "NOTIFY_HTTP_URL": url(server.port)["url"],
-                        "HTTP_LISTEN": "off", "PROBE_ENABLED": "false"}.items():
+    for name, value in {
+        "NOTIFY_AFTER": "1",
+        "NOTIFY_HTTP_URL": url(server.port)["url"],
+        "HTTP_LISTEN": "off",
+        "PROBE_ENABLED": "false",
+    }.items():
         monkeypatch.setenv(f"PG_WITNESS_{name}", value)
     return server
 
@@ -107,7 +117,12 @@ def test_resolution_and_failover_survive_a_crash_in_order(tmp_path, target):
         target.is_down = True
         make_healthy(cluster)
         await_that(lambda: "not sent, retrying" in cluster.witness.output(), LIMIT_S, cluster.describe)
-        write(cluster, leader="pg2", members_pg2=member("primary", "running", 2), members_pg1=member("replica", "streaming", 2))
+        write(
+            cluster,
+            leader="pg2",
+            members_pg2=member("primary", "running", 2),
+            members_pg1=member("replica", "streaming", 2),
+        )
         await_that(lambda: "pg1 -> pg2" in cluster.witness.output(), LIMIT_S, cluster.describe)
         cluster.witness.kill()
         target.is_down = False

@@ -21,8 +21,14 @@ UNTRUSTED = "not issued by a trusted CA"
 
 
 def mail_target(server: Submission, folder: Path, password: str = SECRET, **more: str) -> dict:
-    return {"relay": f"localhost:{server.port}", "from": "witness@example.org", "to": ["dba@example.org"],
-            "user": "witness", "password_file": secret_file(folder / "password", password), **more}
+    return {
+        "relay": f"localhost:{server.port}",
+        "from": "witness@example.org",
+        "to": ["dba@example.org"],
+        "user": "witness",
+        "password_file": secret_file(folder / "password", password),
+        **more,
+    }
 
 
 def failures(output: str) -> list[str]:
@@ -116,7 +122,7 @@ def test_a_webhook_that_requires_a_client_certificate(tmp_path, start, authority
 def test_only_the_most_specific_source_of_trust_counts(tmp_path, start, authority, identity, trusting):
     server, other = start(Recorder, None, identity.server_context()), Authority(tmp_path, "other")
     sources = ["target", "notify", "SSL_CERT_FILE", "system"]
-    sources = sources[sources.index(trusting):]
+    sources = sources[sources.index(trusting) :]
     for first, others, expected in ((other, authority, UNTRUSTED), (authority, other, ": accepted")):
         files = {source: str((first if source == trusting else others).cert) for source in sources}
         target, notify = ({"ca_file": files[it]} if it in files else {} for it in ("target", "notify"))
@@ -124,7 +130,8 @@ def test_only_the_most_specific_source_of_trust_counts(tmp_path, start, authorit
         variable = [f"SSL_CERT_FILE={files['SSL_CERT_FILE']}"] if "SSL_CERT_FILE" in files else ["-u", "SSL_CERT_FILE"]
         mount = 'mount --bind "$0" /etc/ssl/certs/ca-certificates.crt && exec "$@"'
         _, results, errors = witness.send_test(
-            prefix=["env", *variable, "unshare", "--mount", "sh", "-c", mount, files["system"]])
+            prefix=["env", *variable, "unshare", "--mount", "sh", "-c", mount, files["system"]]
+        )
         assert expected in results["http-1"], errors
     assert len(server.requests) == 1
 
@@ -141,12 +148,15 @@ def test_a_running_witness_reads_a_replaced_ca_file(tmp_path, start, authority, 
     assert len(server.requests) == 1 and "hunter2" not in witness.log.read_text()
 
 
-@pytest.mark.parametrize("defect, cause", [
-    ("untrusted", UNTRUSTED),
-    ("expired", "certificate expired on "),
-    ("mismatched", 'is for "other.example.org", not for localhost'),
-    ("plain text", "plain text"),
-])
+@pytest.mark.parametrize(
+    "defect, cause",
+    [
+        ("untrusted", UNTRUSTED),
+        ("expired", "certificate expired on "),
+        ("mismatched", 'is for "other.example.org", not for localhost'),
+        ("plain text", "plain text"),
+    ],
+)
 def test_a_bad_server_gets_nothing_and_the_cause_is_named(tmp_path, start, authority, identity, defect, cause):
     if defect == "untrusted":
         identity = Authority(tmp_path, "other").issue("bad", "localhost")
@@ -159,12 +169,17 @@ def test_a_bad_server_gets_nothing_and_the_cause_is_named(tmp_path, start, autho
     mail = start(Submission, tmp_path, "off" if is_plain else "starttls", identity, LOGIN)
     rsyslog = start(TlsRsyslog, tmp_path, identity, authority.cert)
     url = f"https://localhost:{web.port}/hunter2"
-    witness = Witness(tmp_path, {
-        "ca_file": str(authority.cert), "alive_url": url,
-        "http": [{"url": url, "token_file": secret_file(tmp_path / "token", "hunter2")}],
-        "smtp": [mail_target(mail, tmp_path, tls="implicit" if is_plain else "starttls")],
-        # Without TLS, rsyslog never responds: see the next test.
-        "syslog": [] if is_plain else [f"tls://localhost:{rsyslog.port}"]})
+    witness = Witness(
+        tmp_path,
+        {
+            "ca_file": str(authority.cert),
+            "alive_url": url,
+            "http": [{"url": url, "token_file": secret_file(tmp_path / "token", "hunter2")}],
+            "smtp": [mail_target(mail, tmp_path, tls="implicit" if is_plain else "starttls")],
+            # Without TLS, rsyslog never responds: see the next test.
+            "syslog": [] if is_plain else [f"tls://localhost:{rsyslog.port}"],
+        },
+    )
     (status, results, errors), (check_status, output) = witness.send_test(), witness.check("--online")
     assert (status, check_status) == (1, 1)
     assert len(results) == len(failures(output)) == 4 - is_plain
@@ -176,8 +191,14 @@ def test_a_bad_server_gets_nothing_and_the_cause_is_named(tmp_path, start, autho
 @pytest.mark.long
 def test_a_peer_that_waits_in_the_other_protocol_is_named_after_the_time_limit(tmp_path, start, authority, identity):
     rsyslog, mail = start(Rsyslog, tmp_path), start(Submission, tmp_path, "implicit", identity, LOGIN)
-    witness = Witness(tmp_path, {"ca_file": str(authority.cert), "syslog": [f"tls://localhost:{rsyslog.port}"],
-                                 "smtp": [mail_target(mail, tmp_path)]})
+    witness = Witness(
+        tmp_path,
+        {
+            "ca_file": str(authority.cert),
+            "syslog": [f"tls://localhost:{rsyslog.port}"],
+            "smtp": [mail_target(mail, tmp_path)],
+        },
+    )
     status, results, _ = witness.send_test()
     assert status == 1 and "TLS handshake did not complete within 10 s" in results["syslog-1"]
     assert "implicit" in results["smtp-1"], results
@@ -185,12 +206,19 @@ def test_a_peer_that_waits_in_the_other_protocol_is_named_after_the_time_limit(t
 
 
 def test_plain_text_to_a_tls_port_fails_and_suggests_tls(tmp_path, start, authority, identity):
-    web, rsyslog = start(Recorder, None, identity.server_context()), start(TlsRsyslog, tmp_path, identity, authority.cert)
-    witness = Witness(tmp_path, {"http": [{"url": f"http://localhost:{web.port}/hunter2"}],
-                                 "syslog": [f"tcp://localhost:{rsyslog.port}"]})
+    web, rsyslog = (
+        start(Recorder, None, identity.server_context()),
+        start(TlsRsyslog, tmp_path, identity, authority.cert),
+    )
+    witness = Witness(
+        tmp_path,
+        {"http": [{"url": f"http://localhost:{web.port}/hunter2"}], "syslog": [f"tcp://localhost:{rsyslog.port}"]},
+    )
     status, results, _ = witness.send_test()
     assert (status, web.requests, rsyslog.lines()) == (1, [], [])
-    assert "FAILED" in results["http-1"] and "https" in results["http-1"] and "hunter2" not in results["http-1"], results
+    assert "FAILED" in results["http-1"] and "https" in results["http-1"] and "hunter2" not in results["http-1"], (
+        results
+    )
     assert "FAILED" in results["syslog-1"] and "tls://" in results["syslog-1"], results
 
 

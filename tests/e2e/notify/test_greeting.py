@@ -14,7 +14,10 @@ def test_host_without_a_domain_greets_with_the_address_that_the_relay_sees(tmp_p
         witness = Witness(tmp_path, {"smtp": [{"relay": relay.address, "from": "a@b", "to": ["a@b"]}]})
         with relay.do(lambda: socket.create_server((relay.address, 25))) as server:
             server.settimeout(30)
-            pool.submit(witness.send_test, prefix=[*host.enter, "unshare", "--uts", "sh", "-c", 'hostname w1 && exec "$@"', "sh"])
+            pool.submit(
+                witness.send_test,
+                prefix=[*host.enter, "unshare", "--uts", "sh", "-c", 'hostname w1 && exec "$@"', "sh"],
+            )
             connection, (client, _) = server.accept()
             with connection, connection.makefile() as lines:
                 connection.sendall(b"220 ready\r\n")

@@ -19,8 +19,10 @@ class Proxy:
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         config = folder / "tinyproxy.conf"
-        config.write_text(f"Port {self.port}\nListen 127.0.0.1\nLogLevel Connect\nConnectPort {tunnel_port}\n"
-                          f"BasicAuth witness {PASSWORD}\n")
+        config.write_text(
+            f"Port {self.port}\nListen 127.0.0.1\nLogLevel Connect\nConnectPort {tunnel_port}\n"
+            f"BasicAuth witness {PASSWORD}\n"
+        )
         self.process = Process([TOOLS / "usr/bin/tinyproxy", "-d", "-c", config], folder / "tinyproxy.log")
         await_that(lambda: is_open(self.port), LIMIT_S, self.process.log.read_text)
 
@@ -38,11 +40,17 @@ def proxy(start, tmp_path, secure):
 @pytest.fixture
 def notify(tmp_path, authority, recorder, secure, proxy):
     token = secret_file(tmp_path / "token", "tk_4711")
-    return {"ca_file": str(authority.cert), "proxy": proxy.url, "proxy_user": "witness",
-            "proxy_password_file": secret_file(tmp_path / "password", PASSWORD),
-            "http": [{"url": f"http://127.0.0.1:{recorder.port}/plain?a=b", "token_file": token},
-                     {"url": f"https://localhost:{secure.port}/private", "token_file": token}],
-            "alive_url": f"https://localhost:{secure.port}/alive"}
+    return {
+        "ca_file": str(authority.cert),
+        "proxy": proxy.url,
+        "proxy_user": "witness",
+        "proxy_password_file": secret_file(tmp_path / "password", PASSWORD),
+        "http": [
+            {"url": f"http://127.0.0.1:{recorder.port}/plain?a=b", "token_file": token},
+            {"url": f"https://localhost:{secure.port}/private", "token_file": token},
+        ],
+        "alive_url": f"https://localhost:{secure.port}/alive",
+    }
 
 
 def test_http_and_https_targets_are_reached_through_the_proxy(tmp_path, notify, recorder, secure, proxy):
@@ -61,7 +69,9 @@ def test_http_and_https_targets_are_reached_through_the_proxy(tmp_path, notify, 
     assert PASSWORD not in f"{results} {errors} {output}"
 
 
-def test_running_witness_takes_the_proxy_from_its_variables(tmp_path, start, notify, recorder, secure, proxy, monkeypatch):
+def test_running_witness_takes_the_proxy_from_its_variables(
+    tmp_path, start, notify, recorder, secure, proxy, monkeypatch
+):
     for key in ("proxy", "proxy_user", "proxy_password_file"):
         monkeypatch.setenv(f"PG_WITNESS_NOTIFY_{key.upper()}", notify.pop(key))
     monkeypatch.setenv("PG_WITNESS_NOTIFY_NO_PROXY", "example.org, 127.0.0.0/8")
@@ -71,14 +81,19 @@ def test_running_witness_takes_the_proxy_from_its_variables(tmp_path, start, not
     assert f"CONNECT localhost:{secure.port} " in proxy.process.log.read_text()
 
 
-@pytest.mark.parametrize("fault, plain, tunnelled", [
-    ("no login", "login required (HTTP 407); set proxy_user", "login required (HTTP 407); set proxy_user"),
-    ("wrong password", "the proxy 127.0.0.1", "login rejected"),
-    ("proxy down", "Connection refused", "FAILED: proxy 127.0.0.1"),
-    ("forbidden port", ": accepted", "(HTTP 403)"),
-    ("untrusted target", ": accepted", "not issued by a trusted CA"),
-])
-def test_failure_names_its_cause_and_never_bypasses_the_proxy(tmp_path, notify, recorder, secure, proxy, fault, plain, tunnelled):
+@pytest.mark.parametrize(
+    "fault, plain, tunnelled",
+    [
+        ("no login", "login required (HTTP 407); set proxy_user", "login required (HTTP 407); set proxy_user"),
+        ("wrong password", "the proxy 127.0.0.1", "login rejected"),
+        ("proxy down", "Connection refused", "FAILED: proxy 127.0.0.1"),
+        ("forbidden port", ": accepted", "(HTTP 403)"),
+        ("untrusted target", ": accepted", "not issued by a trusted CA"),
+    ],
+)
+def test_failure_names_its_cause_and_never_bypasses_the_proxy(
+    tmp_path, notify, recorder, secure, proxy, fault, plain, tunnelled
+):
     if fault == "no login":
         del notify["proxy_user"], notify["proxy_password_file"]
     elif fault == "wrong password":
@@ -98,8 +113,9 @@ def test_failure_names_its_cause_and_never_bypasses_the_proxy(tmp_path, notify, 
 
 def test_https_proxy_is_ignored_with_a_warning(tmp_path, start, authority, secure, proxy, monkeypatch):
     monkeypatch.setenv("https_proxy", f"http://witness:{PASSWORD}@127.0.0.1:{proxy.port}")
-    witness = Witness(tmp_path, {"after": 1, "ca_file": str(authority.cert),
-                                 "http": [{"url": f"https://localhost:{secure.port}/"}]})
+    witness = Witness(
+        tmp_path, {"after": 1, "ca_file": str(authority.cert), "http": [{"url": f"https://localhost:{secure.port}/"}]}
+    )
     status, _, errors = witness.send_test()
     start(witness.run)
     await_that(lambda: len(secure.requests) == 2, LIMIT_S, witness.log.read_text)

@@ -38,13 +38,22 @@ def test_a_lasting_alert_returns_after_a_restart_of_alertmanager(tmp_path, start
 
 
 @pytest.mark.parametrize("service", ["alertmanager", "pagerduty"])
-def test_a_problem_is_resolved_and_each_failover_is_an_alert(tmp_path, start, authority, identity, monkeypatch, service):
-    settings = {"NOTIFY_AFTER": "1", "NOTIFY_HTTP_FORMAT": service, "NOTIFY_HTTP_CA_FILE": str(authority.cert),
-                "HTTP_LISTEN": "off", "PROBE_ENABLED": "false"}
+def test_a_problem_is_resolved_and_each_failover_is_an_alert(
+    tmp_path, start, authority, identity, monkeypatch, service
+):
+    settings = {
+        "NOTIFY_AFTER": "1",
+        "NOTIFY_HTTP_FORMAT": service,
+        "NOTIFY_HTTP_CA_FILE": str(authority.cert),
+        "HTTP_LISTEN": "off",
+        "PROBE_ENABLED": "false",
+    }
     if service == "pagerduty":
         server = start(PagerDuty, identity.server_context())
-        settings |= {"NOTIFY_HTTP_URL": f"https://localhost:{server.port}/v2/enqueue",
-                     "NOTIFY_HTTP_TOKEN_FILE": secret_file(tmp_path / "routing-key", ROUTING_KEY)}
+        settings |= {
+            "NOTIFY_HTTP_URL": f"https://localhost:{server.port}/v2/enqueue",
+            "NOTIFY_HTTP_TOKEN_FILE": secret_file(tmp_path / "routing-key", ROUTING_KEY),
+        }
     else:
         server = start(Alertmanager, tmp_path, identity)
         settings["NOTIFY_HTTP_URL"] = server.url
@@ -63,8 +72,11 @@ def test_a_problem_is_resolved_and_each_failover_is_an_alert(tmp_path, start, au
         await_that(match, LIMIT_S, lambda: f"{texts} in {summaries()}\n{cluster.witness.output()}")
 
     def promote(primary: str, replica: str, timeline: int) -> None:
-        for key, value in {"leader": primary, f"members/{primary}": member("primary", "running", timeline),
-                           f"members/{replica}": member("replica", "streaming", timeline)}.items():
+        for key, value in {
+            "leader": primary,
+            f"members/{primary}": member("primary", "running", timeline),
+            f"members/{replica}": member("replica", "streaming", timeline),
+        }.items():
             cluster.must_write(cluster.a, f"/service/orders/{key}", value)
 
     with Cluster(tmp_path) as cluster:
@@ -84,11 +96,18 @@ def test_chat_and_pagerduty_accept_a_test_notification(tmp_path, start, authorit
     chat, pagerduty = start(Chat, None, identity.server_context()), start(PagerDuty, identity.server_context())
     hook = {"url": f"https://localhost:{chat.port}/services/T0/B0/hunter2"}
     events = {"url": f"https://localhost:{pagerduty.port}/v2/enqueue", "format": "pagerduty"}
-    witness = Witness(tmp_path, {"ca_file": str(authority.cert), "http": [
-        {**hook, "format": "slack"},
-        {**events, "token_file": secret_file(tmp_path / "right", ROUTING_KEY)},
-        {**hook, "format": "json"},
-        {**events, "token_file": secret_file(tmp_path / "wrong", "hunter2")}]})
+    witness = Witness(
+        tmp_path,
+        {
+            "ca_file": str(authority.cert),
+            "http": [
+                {**hook, "format": "slack"},
+                {**events, "token_file": secret_file(tmp_path / "right", ROUTING_KEY)},
+                {**hook, "format": "json"},
+                {**events, "token_file": secret_file(tmp_path / "wrong", "hunter2")},
+            ],
+        },
+    )
     status, results, errors = witness.send_test()
     outcomes = [result.rpartition("): ")[2] for result in results.values()]
     assert (status, outcomes) == (1, ["accepted", "accepted", "FAILED: HTTP 400", "FAILED: HTTP 400"])
@@ -100,10 +119,16 @@ def test_chat_and_pagerduty_accept_a_test_notification(tmp_path, start, authorit
     assert not any("Authorization" in headers for _, _, headers, _ in pagerduty.requests)
 
 
-@pytest.mark.parametrize("check, status, outcome", [("known", 0, ": accepted"), ("hunter2", 1, "does not know this check")])
-def test_alive_url_over_https_succeeds_only_for_a_known_check(tmp_path, start, authority, identity, check, status, outcome):
+@pytest.mark.parametrize(
+    "check, status, outcome", [("known", 0, ": accepted"), ("hunter2", 1, "does not know this check")]
+)
+def test_alive_url_over_https_succeeds_only_for_a_known_check(
+    tmp_path, start, authority, identity, check, status, outcome
+):
     service = start(Healthchecks, None, identity.server_context())
-    witness = Witness(tmp_path, {"alive_url": f"https://localhost:{service.port}/{check}", "ca_file": str(authority.cert)})
+    witness = Witness(
+        tmp_path, {"alive_url": f"https://localhost:{service.port}/{check}", "ca_file": str(authority.cert)}
+    )
     found, results, _ = witness.send_test()
     assert found == status and outcome in results["alive_url"] and "hunter2" not in results["alive_url"]
     assert [request[:2] for request in service.requests] == [("GET", f"/{check}")]

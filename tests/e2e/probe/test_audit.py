@@ -33,7 +33,7 @@ class Audit:
     def next(self):
         """Returns the report of an audit that has begun after this call."""
         count = len(self.reports())
-        return await_that(lambda: self.reports()[count + 1:], 60, "two audits")[0]
+        return await_that(lambda: self.reports()[count + 1 :], 60, "two audits")[0]
 
     def await_report(self, condition):
         await_that(lambda: (report := self.next()) and condition(report), 60, lambda: self.reports()[-1])
@@ -166,7 +166,11 @@ def test_roles_and_libraries_are_audited_despite_revoked_privileges(server, audi
         REVOKE ALL ON pg_settings, pg_stat_activity, pg_stat_archiver, pg_available_extensions FROM PUBLIC""")
     it = audit(server)
     report = it.next()
-    assert report["roles"] == {"postgres": ["login", "replication", "patroni"], "copier": ["expired", "login", "replication"], "rewinder": ["rewind"]}
+    assert report["roles"] == {
+        "postgres": ["login", "replication", "patroni"],
+        "copier": ["expired", "login", "replication"],
+        "rewinder": ["rewind"],
+    }
     assert set(report["inventories"]) == INVENTORIES and "ERROR" not in server.output()
 
     # The installed library is shared with other tests, so the catalog gets the path of another file.
@@ -193,6 +197,7 @@ def test_busy_server_causes_no_finding_and_keeps_no_session(server, audit):
         assert "lock timeout" in server.output()
         assert len(admin.execute(f"SELECT pid {OUR_SESSIONS} AND state = 'active'").fetchall()) <= 1
     with ExitStack() as sessions:
+
         def fill():
             with suppress(psycopg.OperationalError):
                 sessions.enter_context(connect(server, "plain"))

@@ -38,7 +38,9 @@ def checked(server, password):
             command = [asks(), "for=200", *option.split(), "user=scrammer", f"password_file={password}", server.url()]
             running.callback(Process(command, server.log.with_name("checks.log")).kill)
         with connect(server) as admin:
-            observers = f"SELECT count(*) {OUR_SESSIONS} AND query ~ 'conf_load_time|flush_lsn' AND query !~ '^SET LOCAL'"
+            observers = (
+                f"SELECT count(*) {OUR_SESSIONS} AND query ~ 'conf_load_time|flush_lsn' AND query !~ '^SET LOCAL'"
+            )
             await_that(lambda: value(admin, observers) == 2, 30, server.output)
         await_that(lambda: "audit: {" in server.log.with_name("checks.log").read_text(), 30, server.output)
         yield
@@ -48,7 +50,9 @@ def checked(server, password):
 def slow_flushes(server):
     """Delays each WAL flush of the sessions that start from now on by a second."""
     log = server.log.with_name("strace.log")
-    tracer = Process(["strace", "-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=1s", "-p", str(server.pid)], log)
+    tracer = Process(
+        ["strace", "-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=1s", "-p", str(server.pid)], log
+    )
     try:
         await_that(lambda: "attached" in log.read_text(), 30, log.read_text)
         yield lambda: log.read_text().count("(DELAYED)")
@@ -60,8 +64,14 @@ def checkpoint(server):
     with HTTPServer(("127.0.0.1", 0), PatroniOfPrimary) as patroni:
         threading.Thread(target=patroni.serve_forever, daemon=True).start()
         config = server.log.with_name("patroni.yml")
-        postgresql = {"data_dir": str(server.data), "bin_dir": str(server.programs), "authentication": {"superuser": {"username": "postgres"}}}
-        config.write_text(json.dumps({"restapi": {"listen": f"127.0.0.1:{patroni.server_port}"}, "postgresql": postgresql}))
+        postgresql = {
+            "data_dir": str(server.data),
+            "bin_dir": str(server.programs),
+            "authentication": {"superuser": {"username": "postgres"}},
+        }
+        config.write_text(
+            json.dumps({"restapi": {"listen": f"127.0.0.1:{patroni.server_port}"}, "postgresql": postgresql})
+        )
         done = subprocess.run([paths.pg_witness(), "checkpoint", config], capture_output=True, text=True, check=False)
         patroni.shutdown()
     return done.stdout + done.stderr
@@ -69,8 +79,21 @@ def checkpoint(server):
 
 def inspect(server):
     """Runs in a network namespace that has the first server's address. The Unix socket is reachable from there."""
-    command = ["unshare", "--net", "sh", "-ec", 'ip link set lo up; ip address add 10.0.1.1/32 dev lo; exec "$@"', "sh",
-               paths.pg_witness(), "new-cluster", "orders", "pg1=10.0.1.1", "pg2=10.0.2.1", "witness=10.0.3.9", "--existing"]
+    command = [
+        "unshare",
+        "--net",
+        "sh",
+        "-ec",
+        'ip link set lo up; ip address add 10.0.1.1/32 dev lo; exec "$@"',
+        "sh",
+        paths.pg_witness(),
+        "new-cluster",
+        "orders",
+        "pg1=10.0.1.1",
+        "pg2=10.0.2.1",
+        "witness=10.0.3.9",
+        "--existing",
+    ]
     variables = {**os.environ, "PGHOST": "/tmp", "PGPORT": str(server.port)}
     done = subprocess.run(command, cwd=server.log.parent, env=variables, capture_output=True, text=True, check=False)
     return done.stdout + done.stderr
@@ -85,7 +108,11 @@ def start_primary(server):
 def start_standby(standby, primary):
     shutil.rmtree(standby.data)
     shutil.chown(standby.data.parent, "postgres")
-    as_user([primary.programs / "pg_basebackup", "-NR", "-c", "fast", "-D", standby.data, "-d", primary.url()], cwd="/", check=True)
+    as_user(
+        [primary.programs / "pg_basebackup", "-NR", "-c", "fast", "-D", standby.data, "-d", primary.url()],
+        cwd="/",
+        check=True,
+    )
     standby.set(port=standby.port, fsync="on", max_standby_streaming_delay=-1, max_standby_archive_delay=-1)
     return connect(standby.start())
 
@@ -107,7 +134,11 @@ def test_statements_succeed_on_both_servers_and_delay_no_promotion(server, make,
         # The promotion must replay this cleanup, which waits for every older snapshot on the standby.
         replica.execute("SELECT pg_wal_replay_pause()")
         admin.execute("UPDATE hot SET n = 1")
-        await_that(lambda: admin.execute("VACUUM hot") and not value(admin, "SELECT pg_stat_get_dead_tuples('hot'::regclass)"), 30, "the cleanup")
+        await_that(
+            lambda: admin.execute("VACUUM hot") and not value(admin, "SELECT pg_stat_get_dead_tuples('hot'::regclass)"),
+            30,
+            "the cleanup",
+        )
         end = value(admin, "SELECT pg_switch_wal()")
         await_that(lambda: value(replica, f"SELECT pg_last_wal_receive_lsn() >= '{end}'"), 30, standby.output)
         replica.execute("SELECT pg_wal_replay_resume()")
@@ -128,15 +159,26 @@ def test_sessions_stay_small_while_flushes_are_slow(server, password):
             watching = f"SELECT count(*) {OUR_SESSIONS} AND state = 'active' AND query ~ '2000 ms'"
             await_that(lambda: value(admin, watching), 60, "the longest observation")
             await_that(lambda: not value(admin, watching), 10, "the end of the observation")
-            sessions = admin.execute(f"SELECT pid {OUR_SESSIONS} AND query ~ 'emit_message|pg_stat_get_activity' AND query !~ '^SET LOCAL'")
+            sessions = admin.execute(
+                f"SELECT pid {OUR_SESSIONS} AND query ~ 'emit_message|pg_stat_get_activity' AND query !~ '^SET LOCAL'"
+            )
             peaks = [peak_kb(pid) for (pid,) in sessions]
             assert flushes() and len(peaks) == 4 and max(peaks) < SESSION_KB_MAX, peaks
     assert not re.findall(".*(?:ERROR|duration:).*", server.output())
 
 
 def test_audit_stays_small(server, password):
-    start(server, archive_mode="on", archive_command="true", log_statement_stats="on", log_min_duration_statement=STATEMENT_MS_MAX)
-    subprocess.run([asks(), "for=0.5", "audit=true", "interval=0.5", "user=scrammer", f"password_file={password}", server.url()], check=True)
+    start(
+        server,
+        archive_mode="on",
+        archive_command="true",
+        log_statement_stats="on",
+        log_min_duration_statement=STATEMENT_MS_MAX,
+    )
+    subprocess.run(
+        [asks(), "for=0.5", "audit=true", "interval=0.5", "user=scrammer", f"password_file={password}", server.url()],
+        check=True,
+    )
     peaks = [int(kb) for kb in re.findall(r"(\d+) kB max resident size", server.output())]
     assert server.major == 10 or max(peaks) < SESSION_KB_MAX, peaks
     assert "plpgsql_validator" in server.output() and not re.findall(".*(?:ERROR|duration:).*", server.output())
@@ -154,12 +196,14 @@ def test_probe_leaves_no_session_behind_a_lock(server, ask, password):
 
 def test_checkpoint_outlasts_the_timeouts_of_the_server(server):
     admin, outputs = start_primary(server), []
-    for name in ["statement_timeout", "transaction_timeout"][:1 + (server.major >= 17)]:
+    for name in ["statement_timeout", "transaction_timeout"][: 1 + (server.major >= 17)]:
         admin.execute(f"ALTER ROLE ALL SET {name} = '2s'")
     command = threading.Thread(target=lambda: outputs.append(checkpoint(server)))
     with stopped(checkpointer(server)):
         command.start()
-        lasts = "SELECT count(*) FROM pg_stat_activity WHERE query = 'CHECKPOINT' AND query_start < now() - interval '3s'"
+        lasts = (
+            "SELECT count(*) FROM pg_stat_activity WHERE query = 'CHECKPOINT' AND query_start < now() - interval '3s'"
+        )
         await_that(lambda: outputs or value(admin, lasts), 30, server.output)
     command.join()
     assert outputs[0].startswith("The checkpoint took"), outputs

@@ -19,7 +19,11 @@ def check(password, tmp_path):
     started, log = [], tmp_path / "check.log"
 
     def begin(server):
-        started.append(Process([asks(), "for=120", "sync_check=true", "user=scrammer", f"password_file={password}", server.url()], log))
+        started.append(
+            Process(
+                [asks(), "for=120", "sync_check=true", "user=scrammer", f"password_file={password}", server.url()], log
+            )
+        )
         return lambda: re.findall(r"^result: (.*)\n", log.read_text(), re.MULTILINE)
 
     yield begin
@@ -33,9 +37,22 @@ def primary(server, tmp_path):
     admin = start(server)
     server.hba("host replication postgres all trust", "host all all all scram-sha-256")
     (tmp_path / "wal").mkdir()
-    standby = Process([server.programs / "pg_receivewal", "--synchronous", "-D", tmp_path / "wal", "-U", "postgres", "-d", server.url()],
-                      tmp_path / "standby.log")
-    await_that(lambda: value(admin, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"), 30, server.output)
+    standby = Process(
+        [
+            server.programs / "pg_receivewal",
+            "--synchronous",
+            "-D",
+            tmp_path / "wal",
+            "-U",
+            "postgres",
+            "-d",
+            server.url(),
+        ],
+        tmp_path / "standby.log",
+    )
+    await_that(
+        lambda: value(admin, "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"), 30, server.output
+    )
     yield admin, standby
     standby.kill()
 
@@ -54,7 +71,11 @@ def checkpointer(server):
 def set_names(admin, names, sync_state):
     admin.execute(f"ALTER SYSTEM SET synchronous_standby_names = '{names}'")
     admin.execute("SELECT pg_reload_conf()")
-    await_that(lambda: value(admin, "SELECT sync_state FROM pg_stat_replication") == sync_state, 30, f"the standby to be {sync_state}")
+    await_that(
+        lambda: value(admin, "SELECT sync_state FROM pg_stat_replication") == sync_state,
+        30,
+        f"the standby to be {sync_state}",
+    )
 
 
 def await_result(results, expected):
@@ -131,7 +152,9 @@ def test_check_waits_for_a_server_only_after_a_login(make, check):
     admin = start(server)
     await_result(results, "Completes")
     before = len(results())
-    admin.execute("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'scrammer' AND query ~ 'emit_message'")
+    admin.execute(
+        "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'scrammer' AND query ~ 'emit_message'"
+    )
     await_result(lambda: results()[before:], "Completes")
     server.stop()
     await_that(lambda: "refused" in results()[-1], 30, results)

@@ -30,10 +30,15 @@ openssl x509 -req -in root.csr -text -days 3650 -extfile /etc/ssl/openssl.cnf -e
   -signkey root.key -out root.crt
 openssl req -new -nodes -text -out server.csr -keyout server.key -subj "/CN=localhost"
 """
-ROOT_AND_SERVER = ROOT + """
+ROOT_AND_SERVER = (
+    ROOT
+    + """
 openssl x509 -req -in server.csr -text -days 365 -CA root.crt -CAkey root.key -CAcreateserial -out server.crt
 """
-WITH_INTERMEDIATE = ROOT + """
+)
+WITH_INTERMEDIATE = (
+    ROOT
+    + """
 openssl req -new -nodes -text -out intermediate.csr -keyout intermediate.key -subj "/CN=intermediate.yourdomain.com"
 openssl x509 -req -in intermediate.csr -text -days 1825 -extfile /etc/ssl/openssl.cnf -extensions v3_ca \
   -CA root.crt -CAkey root.key -CAcreateserial -out intermediate.crt
@@ -41,6 +46,7 @@ openssl x509 -req -in server.csr -text -days 365 -CA intermediate.crt -CAkey int
   -out server.crt
 cat intermediate.crt >> server.crt
 """
+)
 
 Ask = Callable[..., dict[str, Any]]
 
@@ -58,16 +64,25 @@ def psql_uses_tls(server: Server, host: str, options: dict[str, object]) -> bool
     """Returns None if psql cannot log in."""
     settings = {"host": host, "port": server.port, "user": "scrammer", "dbname": "postgres", **options}
     done = subprocess.run(
-        [paths.POSTGRES_BIN / "psql", "-XAtc", "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
-         " ".join(f"{name}={value}" for name, value in settings.items())],
-        env={"PGPASSWORD": "pass word", "HOME": "/nonexistent"}, capture_output=True, text=True, timeout=60,
-        check=False)
+        [
+            paths.POSTGRES_BIN / "psql",
+            "-XAtc",
+            "SELECT ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()",
+            " ".join(f"{name}={value}" for name, value in settings.items()),
+        ],
+        env={"PGPASSWORD": "pass word", "HOME": "/nonexistent"},
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     return {"t": True, "f": False}.get(done.stdout.strip())
 
 
 @pytest.fixture
 def like_psql(ask: Ask, password: Path) -> Ask:
     """Logs in with the probe and with psql, and asserts that both succeed or fail, with the same transport."""
+
     def compare(server: Server, host: str = "127.0.0.1", **options: object) -> dict[str, Any]:
         said = ask(server.url(host), user="scrammer", password_file=password, **options)
         uses_tls = said["tls"] != "off" if said["login"] == "primary" else None
@@ -81,12 +96,16 @@ def await_probes(server: Server, count: int) -> None:
     await_that(lambda: server.output().count("connection received") >= count, 30, server.output)
 
 
-@pytest.mark.parametrize("has_tls, line, expected", [
-    (False, "host", ["off", "off", "off", "tls-failed", "tls-failed", "tls-failed"]),
-    (True, "host", ["off", "off", "unverified", "unverified", "verified", "verified"]),
-    (True, "hostssl", ["28000", "unverified", "unverified", "unverified", "verified", "verified"]),
-    (True, "hostnossl", ["off", "off", "off", "28000", "28000", "28000"]),
-], ids=["no-tls", "host", "hostssl", "hostnossl"])
+@pytest.mark.parametrize(
+    "has_tls, line, expected",
+    [
+        (False, "host", ["off", "off", "off", "tls-failed", "tls-failed", "tls-failed"]),
+        (True, "host", ["off", "off", "unverified", "unverified", "verified", "verified"]),
+        (True, "hostssl", ["28000", "unverified", "unverified", "unverified", "verified", "verified"]),
+        (True, "hostnossl", ["off", "off", "off", "28000", "28000", "28000"]),
+    ],
+    ids=["no-tls", "host", "hostssl", "hostnossl"],
+)
 def test_each_sslmode_connects_as_psql_does(secured, authority, like_psql, has_tls, line, expected):
     secured.set(ssl="on" if has_tls else "off")
     secured.hba(f"{line} {SCRAM}")
@@ -112,10 +131,13 @@ def test_hostssl_server_logs_nothing_at_default_settings(server, authority, ask,
     assert (said["login"], said["tls"]) == ("primary", "verified"), said
     # A smart shutdown waits for the backends, so the log is then complete.
     server.stop(signal.SIGTERM)
-    added = server.output()[len(before):].splitlines()
+    added = server.output()[len(before) :].splitlines()
     assert "database system is shut down" in added[-1]
-    assert [line for line in added if f"[{server.pid}]" not in line and "shutting down" not in line
-            and "checkpoint" not in line] == []
+    assert [
+        line
+        for line in added
+        if f"[{server.pid}]" not in line and "shutting down" not in line and "checkpoint" not in line
+    ] == []
 
 
 def test_rejected_login_is_reported(secured, ask, password, tmp_path):
@@ -151,16 +173,21 @@ def test_probe_returns_to_tls_when_plain_text_is_no_longer_admitted(secured, wat
     assert answers() == ["accepting"]
 
 
-@pytest.mark.parametrize("recipe", [SELF_SIGNED, ROOT_AND_SERVER, WITH_INTERMEDIATE],
-                         ids=["self-signed", "root", "intermediate"])
-def test_certificates_of_the_postgresql_manual_are_verified_as_psql_does(secured, authority, like_psql, tmp_path, recipe):
+@pytest.mark.parametrize(
+    "recipe", [SELF_SIGNED, ROOT_AND_SERVER, WITH_INTERMEDIATE], ids=["self-signed", "root", "intermediate"]
+)
+def test_certificates_of_the_postgresql_manual_are_verified_as_psql_does(
+    secured, authority, like_psql, tmp_path, recipe
+):
     subprocess.run(["sh", "-ec", recipe], cwd=tmp_path, check=True, capture_output=True)
     secured.use_tls(Identity(tmp_path / "server.crt", tmp_path / "server.key"))
     secured.start()
     root = tmp_path / "root.crt"
     for host, sslmode, ca, is_accepted in [
-        ("localhost", "verify-full", root, True), ("127.0.0.1", "verify-ca", root, True),
-        ("127.0.0.1", "verify-full", root, False), ("localhost", "verify-ca", authority.cert, False),
+        ("localhost", "verify-full", root, True),
+        ("127.0.0.1", "verify-ca", root, True),
+        ("127.0.0.1", "verify-full", root, False),
+        ("localhost", "verify-ca", authority.cert, False),
         ("localhost", "require", authority.cert, False),
     ]:
         said = like_psql(secured, host, sslmode=sslmode, sslrootcert=ca)
@@ -170,13 +197,18 @@ def test_certificates_of_the_postgresql_manual_are_verified_as_psql_does(secured
 
 @pytest.mark.parametrize("version", ["TLSv1.2", "TLSv1.3"])
 def test_client_certificate_is_presented(secured, authority, like_psql, tmp_path, version):
-    secured.set(ssl_ca_file=f"'{secured.install(authority.cert, 'root.crt')}'",
-                ssl_min_protocol_version=f"'{version}'", ssl_max_protocol_version=f"'{version}'")
+    secured.set(
+        ssl_ca_file=f"'{secured.install(authority.cert, 'root.crt')}'",
+        ssl_min_protocol_version=f"'{version}'",
+        ssl_max_protocol_version=f"'{version}'",
+    )
     secured.hba(f"hostssl {SCRAM} clientcert=verify-full")
     secured.start()
 
     def log_in(identity: Identity) -> dict[str, Any]:
-        return like_psql(secured, sslmode="verify-full", sslrootcert=authority.cert, sslcert=identity.cert, sslkey=identity.key)
+        return like_psql(
+            secured, sslmode="verify-full", sslrootcert=authority.cert, sslcert=identity.cert, sslkey=identity.key
+        )
 
     assert log_in(authority.issue("scrammer"))["login"] == "primary"
     assert f"SSL enabled (protocol={version}" in secured.output()
@@ -188,13 +220,19 @@ def test_client_certificate_is_presented(secured, authority, like_psql, tmp_path
     assert "does not trust the CA of our certificate" in said["tls_failure"]
 
 
-@pytest.mark.parametrize("issuer, host, age_days, cause", [
-    ("ca", "127.0.0.1", 400, "certificate expired on"),
-    ("ca", "127.0.0.1", -2, "is not valid before"),
-    ("other", "127.0.0.1", 0, "not issued by a trusted CA"),
-    ("ca", "db.example.org", 0, 'is for "db.example.org", not for 127.0.0.1'),
-], ids=["expired", "not-yet-valid", "untrusted", "mismatched"])
-def test_bad_certificate_leaves_the_health_unknown(secured, authority, like_psql, tmp_path, issuer, host, age_days, cause):
+@pytest.mark.parametrize(
+    "issuer, host, age_days, cause",
+    [
+        ("ca", "127.0.0.1", 400, "certificate expired on"),
+        ("ca", "127.0.0.1", -2, "is not valid before"),
+        ("other", "127.0.0.1", 0, "not issued by a trusted CA"),
+        ("ca", "db.example.org", 0, 'is for "db.example.org", not for 127.0.0.1'),
+    ],
+    ids=["expired", "not-yet-valid", "untrusted", "mismatched"],
+)
+def test_bad_certificate_leaves_the_health_unknown(
+    secured, authority, like_psql, tmp_path, issuer, host, age_days, cause
+):
     signer = authority if issuer == "ca" else Authority(tmp_path, issuer)
     secured.use_tls(signer.issue("server", host, age_days=age_days))
     secured.start()
@@ -205,25 +243,46 @@ def test_bad_certificate_leaves_the_health_unknown(secured, authority, like_psql
     assert like_psql(secured)["tls"] == "unverified"
 
 
-def issue_chain(folder: Path, name: str = "localhost", alt_names: str = "DNS:localhost", ca_key: str = "P-256",
-                key: str = "P-256", ca_options: str = "", options: str = "") -> Identity:
+def issue_chain(
+    folder: Path,
+    name: str = "localhost",
+    alt_names: str = "DNS:localhost",
+    ca_key: str = "P-256",
+    key: str = "P-256",
+    ca_options: str = "",
+    options: str = "",
+) -> Identity:
     """Writes root.crt, and returns a server certificate that it has issued."""
     request = "openssl req -x509 -noenc -newkey ec -pkeyopt ec_paramgen_curve"
-    subprocess.run(["sh", "-ec", f"""
+    subprocess.run(
+        [
+            "sh",
+            "-ec",
+            f"""
         {request}:{ca_key} -subj /CN=root -keyout root.key -out root.crt {ca_options}
         {request}:{key} -subj /CN={name} -keyout server.key -out server.crt -CA root.crt -CAkey root.key \
           -addext basicConstraints=CA:FALSE -addext subjectAltName={alt_names} {options}
-        """], cwd=folder, check=True, capture_output=True)
+        """,
+        ],
+        cwd=folder,
+        check=True,
+        capture_output=True,
+    )
     return Identity(folder / "server.crt", folder / "server.key")
 
 
-@pytest.mark.parametrize("name, alt_names, accepted", [
-    ("localhost", "IP:127.0.0.1", ["localhost", "127.0.0.1"]),
-    ("127.0.0.1", "DNS:localhost", ["localhost", "127.0.0.1"]),
-    ("localhost", "DNS:127.0.0.1", ["127.0.0.1"]),
-    ("127.0.0.1", "IP:127.0.0.2", []),
-])
-def test_common_name_beside_alternative_names_is_matched_as_psql_does(secured, like_psql, tmp_path, name, alt_names, accepted):
+@pytest.mark.parametrize(
+    "name, alt_names, accepted",
+    [
+        ("localhost", "IP:127.0.0.1", ["localhost", "127.0.0.1"]),
+        ("127.0.0.1", "DNS:localhost", ["localhost", "127.0.0.1"]),
+        ("localhost", "DNS:127.0.0.1", ["127.0.0.1"]),
+        ("127.0.0.1", "IP:127.0.0.2", []),
+    ],
+)
+def test_common_name_beside_alternative_names_is_matched_as_psql_does(
+    secured, like_psql, tmp_path, name, alt_names, accepted
+):
     secured.use_tls(issue_chain(tmp_path, name, alt_names))
     secured.start()
     for host in ("localhost", "127.0.0.1"):
@@ -238,12 +297,16 @@ def test_certificate_marked_ca_false_issues_nothing(secured, like_psql, tmp_path
     assert '"root" is marked CA:FALSE' in said["tls_failure"], said
 
 
-@pytest.mark.parametrize("properties, cause", [
-    ({"ca_key": "P-521"}, '"root" has a P-521 key'),
-    ({"key": "P-521"}, "does not support, such as P-521"),
-    ({"options": "-sha512"}, "ECDSA with SHA-512"),
-    ({"options": "-addext certificatePolicies=critical,1.2.3.4"}, "critical extension certificatePolicies"),
-], ids=["p521-ca", "p521-server", "sha512", "policies"])
+@pytest.mark.parametrize(
+    "properties, cause",
+    [
+        ({"ca_key": "P-521"}, '"root" has a P-521 key'),
+        ({"key": "P-521"}, "does not support, such as P-521"),
+        ({"options": "-sha512"}, "ECDSA with SHA-512"),
+        ({"options": "-addext certificatePolicies=critical,1.2.3.4"}, "critical extension certificatePolicies"),
+    ],
+    ids=["p521-ca", "p521-server", "sha512", "policies"],
+)
 def test_unsupported_chain_that_psql_accepts_is_rejected_with_its_cause(secured, ask, tmp_path, properties, cause):
     secured.use_tls(issue_chain(tmp_path, **properties))
     secured.start()

@@ -19,10 +19,16 @@ class Check:
     def __init__(self, server, password, log, **options):
         options = {"user": "scrammer", "password_file": password, "write_interval": 0.2, **options}
         self._log = log
-        self.process = Process([asks(), "for=120", *(f"{key}={value}" for key, value in options.items()), server.url()], log)
+        self.process = Process(
+            [asks(), "for=120", *(f"{key}={value}" for key, value in options.items()), server.url()], log
+        )
 
     def results(self):
-        lines = [line for line in self._log.read_text().splitlines(keepends=True) if line.startswith("{") and line.endswith("\n")]
+        lines = [
+            line
+            for line in self._log.read_text().splitlines(keepends=True)
+            if line.startswith("{") and line.endswith("\n")
+        ]
         return [result for line in lines if (result := json.loads(line)["write_check"])]
 
     def await_result(self, condition):
@@ -106,7 +112,13 @@ def test_frozen_postmaster_is_a_stall_only_while_no_session_commits(make, check)
     await_both_sessions(admin)
     admin.execute("CREATE TABLE writes (id int)")
     os.kill(server.pid, signal.SIGSTOP)
-    await_that(lambda: value(admin, "INSERT INTO writes VALUES (1) RETURNING true") and it.results()[-1]["state"] == "unresponsive", 40, it.results)
+    await_that(
+        lambda: (
+            value(admin, "INSERT INTO writes VALUES (1) RETURNING true") and it.results()[-1]["state"] == "unresponsive"
+        ),
+        40,
+        it.results,
+    )
     assert max(result["stalled_s"] or 0 for result in it.results()) < 3
     it.await_result(lambda result: (result["stalled_s"] or 0) >= 3)
     os.kill(server.pid, signal.SIGCONT)

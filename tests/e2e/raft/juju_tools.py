@@ -76,8 +76,13 @@ def systemctl() -> None:
     elif verb != "stop":
         with (SERVICE / "log").open("a") as log:
             service = subprocess.Popen(
-                ["pg-witness", "run", "/etc/pg-witness/config"], user="pg-witness", cwd="/var/lib/pg-witness",
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
+                ["pg-witness", "run", "/etc/pg-witness/config"],
+                user="pg-witness",
+                cwd="/var/lib/pg-witness",
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
         file.write_text(str(service.pid))
 
 

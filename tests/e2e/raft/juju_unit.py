@@ -11,8 +11,18 @@ from pathlib import Path
 from framework import paths
 from framework.network import Machine
 
-TOOLS = ("is-leader", "juju-log", "network-get", "relation-get", "relation-ids", "relation-list", "relation-set",
-         "secret-get", "status-set", "systemctl")
+TOOLS = (
+    "is-leader",
+    "juju-log",
+    "network-get",
+    "relation-get",
+    "relation-ids",
+    "relation-list",
+    "relation-set",
+    "secret-get",
+    "status-set",
+    "systemctl",
+)
 UID = 61999
 ENTER = """mount --bind "$1" "$2/lib/tools/pg-witness" && mount --rbind "$2/lib" /var/lib &&
 mount --bind "$2/etc" /etc && cd "$2/charm" && PATH=/var/lib/tools:/usr/bin:/bin exec ./dispatch"""
@@ -23,8 +33,14 @@ class Unit:
         self.folder, self.machine = folder, machine
         self.clusters = folder / "etc/pg-witness/conf.d"
         self.state = folder / "lib/pg-witness"
-        self.model: dict = {"leader": True, "address": machine.address, "relations": {}, "secrets": {},
-                            "tracked": {}, "log": []}
+        self.model: dict = {
+            "leader": True,
+            "address": machine.address,
+            "relations": {},
+            "secrets": {},
+            "tracked": {},
+            "log": [],
+        }
         tools, charm = folder / "lib/tools", folder / "charm"
         for made in (self.clusters, self.state, tools, charm, folder / "lib/service"):
             made.mkdir(parents=True)
@@ -46,10 +62,20 @@ class Unit:
     def relate(self, number: int, hosts: list[str], password: str, port: int = 2222) -> dict:
         """Adds a relation with the data that the PostgreSQL charm publishes. Returns that databag."""
         self.model["secrets"][f"secret:{number}"] = {"raft-password": password, "watcher-password": "unused"}
-        remote = {"cluster-name": "postgresql", "raft-secret-id": f"secret:{number}", "raft-port": str(port),
-                  "raft-partner-addrs": json.dumps(hosts), "standby-clusters": "[]", "tls-enabled": "false"}
+        remote = {
+            "cluster-name": "postgresql",
+            "raft-secret-id": f"secret:{number}",
+            "raft-port": str(port),
+            "raft-partner-addrs": json.dumps(hosts),
+            "standby-clusters": "[]",
+            "tls-enabled": "false",
+        }
         self.model["relations"][f"watcher:{number}"] = {
-            "application": f"remote-{number}", "remote": remote, "app": {}, "unit": {}}
+            "application": f"remote-{number}",
+            "remote": remote,
+            "app": {},
+            "unit": {},
+        }
         return remote
 
     def relation(self, number: int) -> dict:
@@ -59,13 +85,29 @@ class Unit:
         """Runs one hook. As in Juju, the relation data of a failed hook is discarded."""
         file = self.folder / "model.json"
         file.write_text(json.dumps(self.model))
-        env = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "MODEL": str(file), "JUJU_UNIT_NAME": "witness/0",
-               "JUJU_DISPATCH_PATH": f"hooks/{name}"}
+        env = {
+            "PATH": "/usr/sbin:/usr/bin:/sbin:/bin",
+            "MODEL": str(file),
+            "JUJU_UNIT_NAME": "witness/0",
+            "JUJU_DISPATCH_PATH": f"hooks/{name}",
+        }
         if number is not None:
             env["JUJU_RELATION_ID"] = f"watcher:{number}"
         done = self.machine.run(
-            "unshare", "--mount", "sh", "-c", ENTER, "sh", Path(paths.pg_witness()).resolve(), self.folder,
-            env=env, check=False, stdin=subprocess.DEVNULL, capture_output=True, text=True)
+            "unshare",
+            "--mount",
+            "sh",
+            "-c",
+            ENTER,
+            "sh",
+            Path(paths.pg_witness()).resolve(),
+            self.folder,
+            env=env,
+            check=False,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+        )
         assert (done.returncode != 0) == fails, f"{done.stderr}\n{self.describe()}"
         if fails:
             return

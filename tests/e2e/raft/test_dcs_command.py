@@ -15,8 +15,13 @@ PATH = "/service/orders/"
 
 def dcs(cluster, *words, status=0):
     """Runs the command with the witness's configuration."""
-    done = subprocess.run([paths.pg_witness(), "dcs", *words, "-c", cluster.witness.folder / "witness.yml"],
-                          capture_output=True, text=True, timeout=60, check=False)
+    done = subprocess.run(
+        [paths.pg_witness(), "dcs", *words, "-c", cluster.witness.folder / "witness.yml"],
+        capture_output=True,
+        text=True,
+        timeout=60,
+        check=False,
+    )
     assert done.returncode == status, done
     return done
 

@@ -37,8 +37,11 @@ def depose_unnoticed(cluster, leader):
         cluster.must_write(a, f"/later/{number}")
     # A restarted node applies its log up to the commit index that it saves once a second.
     commit = a.status()["commit_idx"]
-    await_that(lambda: any(pickle.loads(meta.read_bytes())["raftCommitIndex"] >= commit
-                           for meta in a.data.glob("*.meta")), LIMIT_S, cluster.describe)
+    await_that(
+        lambda: any(pickle.loads(meta.read_bytes())["raftCommitIndex"] >= commit for meta in a.data.glob("*.meta")),
+        LIMIT_S,
+        cluster.describe,
+    )
     a.kill()
 
 

@@ -58,8 +58,12 @@ def test_witness_joins_leaves_and_serves_a_recreated_group(network, unit, tmp_pa
             await_members(address)
             cluster.must_write(a, "/joined", address)
             commit = a.status()["commit_idx"]
-            await_that(lambda: (status(unit, address) or {}).get("last_applied", 0) >= commit,
-                       LIMIT_S, unit.describe, every_s=0.2)
+            await_that(
+                lambda: (status(unit, address) or {}).get("last_applied", 0) >= commit,
+                LIMIT_S,
+                unit.describe,
+                every_s=0.2,
+            )
 
         def await_vote(times):
             await_that(lambda: unit.service_log().count("is a voter now") == times, LIMIT_S, unit.describe)

@@ -10,10 +10,22 @@ from framework.raft.harness import Cluster, Member
 
 def check_paths(witness: Member) -> tuple[int, dict[str, str]]:
     """Returns the exit status, and the line about the path to each partner by the partner's name."""
-    done = witness.machine.run(paths.pg_witness(), "check-config", "--online", witness.folder / "witness.yml",
-                               check=False, stdout=subprocess.PIPE, text=True, timeout=120)
-    return done.returncode, {member.name: line for member in witness.cluster.members
-                             for line in done.stdout.splitlines() if f"path to {member.address}:" in line}
+    done = witness.machine.run(
+        paths.pg_witness(),
+        "check-config",
+        "--online",
+        witness.folder / "witness.yml",
+        check=False,
+        stdout=subprocess.PIPE,
+        text=True,
+        timeout=120,
+    )
+    return done.returncode, {
+        member.name: line
+        for member in witness.cluster.members
+        for line in done.stdout.splitlines()
+        if f"path to {member.address}:" in line
+    }
 
 
 def drop_large_packets(receiver: Member, sender: Member) -> None:
@@ -24,7 +36,10 @@ def drop_large_packets(receiver: Member, sender: Member) -> None:
 @pytest.mark.sets("0.3.11", "0.3.17-password")
 def test_a_black_hole_is_found_in_each_direction(versions, tmp_path):
     a, b, password, witness_dials = versions
-    with Network("m") as network, Cluster(tmp_path, (a, b), password, "rust", witness_dials, network=network) as cluster:
+    with (
+        Network("m") as network,
+        Cluster(tmp_path, (a, b), password, "rust", witness_dials, network=network) as cluster,
+    ):
         witness = cluster.witness
         for member in cluster.members:
             # Without segmentation offload, nftables sees the packets that a wire would carry.

@@ -36,7 +36,9 @@ def witness(tmp_path) -> Iterator[ServedWitness]:
 
 def elected(witness: ServedWitness) -> ServedWitness:
     witness.start()
-    await_that(lambda: NO_CLUSTER in command("status", witness.file)[1], LIMIT_S, lambda: command("status", witness.file))
+    await_that(
+        lambda: NO_CLUSTER in command("status", witness.file)[1], LIMIT_S, lambda: command("status", witness.file)
+    )
     return witness
 
 
@@ -56,8 +58,13 @@ def test_prometheus_scrapes_with_a_token_or_a_client_certificate_and_alerts_befo
     mutual.configure(client_ca_file=authority.cert)
 
     def job(name: str, target: ServedWitness, tls: dict, **more: dict) -> dict:
-        return {"job_name": name, "scheme": "https", "tls_config": {"ca_file": str(authority.cert), **tls},
-                "static_configs": [{"targets": [f"localhost:{target.ports['http']}"]}], **more}
+        return {
+            "job_name": name,
+            "scheme": "https",
+            "tls_config": {"ca_file": str(authority.cert), **tls},
+            "static_configs": [{"targets": [f"localhost:{target.ports['http']}"]}],
+            **more,
+        }
 
     def query(expression: str) -> dict[str, float]:
         url = f"http://127.0.0.1:{port}/api/v1/query?{urllib.parse.urlencode({'query': expression})}"
@@ -67,20 +74,37 @@ def test_prometheus_scrapes_with_a_token_or_a_client_certificate_and_alerts_befo
         except OSError:
             return {}
 
-    (tmp_path / "prometheus.yml").write_text(json.dumps({
-        "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
-        "rule_files": [str(paths.ROOT / "image/monitoring/alerts.yml")],
-        "scrape_configs": [job("token", witness, {}, authorization={"credentials_file": str(token)}),
-                           job("certificate", mutual, {"cert_file": str(client.cert), "key_file": str(client.key)}),
-                           job("no token", witness, {}), job("no certificate", mutual, {})]}))
-    prometheus = Process([PROMETHEUS, f"--config.file={tmp_path}/prometheus.yml", f"--storage.tsdb.path={tmp_path}/tsdb",
-                          f"--web.listen-address=127.0.0.1:{port}"], tmp_path / "prometheus.log")
+    (tmp_path / "prometheus.yml").write_text(
+        json.dumps(
+            {
+                "global": {"scrape_interval": "2s", "evaluation_interval": "1s"},
+                "rule_files": [str(paths.ROOT / "image/monitoring/alerts.yml")],
+                "scrape_configs": [
+                    job("token", witness, {}, authorization={"credentials_file": str(token)}),
+                    job("certificate", mutual, {"cert_file": str(client.cert), "key_file": str(client.key)}),
+                    job("no token", witness, {}),
+                    job("no certificate", mutual, {}),
+                ],
+            }
+        )
+    )
+    prometheus = Process(
+        [
+            PROMETHEUS,
+            f"--config.file={tmp_path}/prometheus.yml",
+            f"--storage.tsdb.path={tmp_path}/tsdb",
+            f"--web.listen-address=127.0.0.1:{port}",
+        ],
+        tmp_path / "prometheus.log",
+    )
     try:
         with witness.start(), mutual.start():
             expected = {"token": 1, "certificate": 1, "no token": 0, "no certificate": 0}
             await_that(lambda: query("up") == expected, 60, lambda: f"{query('up')}\n{prometheus.log.read_text()}", 0.2)
-            assert query(f'{EXPIRY}{{key="http.cert_file"}}') == {"token": not_after(witness.identity.cert),
-                                                                   "certificate": not_after(mutual.identity.cert)}
+            assert query(f'{EXPIRY}{{key="http.cert_file"}}') == {
+                "token": not_after(witness.identity.cert),
+                "certificate": not_after(mutual.identity.cert),
+            }
             alerts = 'ALERTS{alertname="PgWitnessCertificateExpires"}'
             assert set(await_that(lambda: query(alerts), LIMIT_S, "the alert", 0.2)) == {"token"}
     finally:
@@ -108,7 +132,10 @@ def test_a_browser_that_trusts_the_ca_shows_the_page_and_the_warning_until_the_r
         # The browser does verify.
         Authority(tmp_path, "other").issue("witness", "localhost")
         witness.reload()
-        assert browser.call("Page.navigate", url=f"{witness.url()}/livez")["errorText"] == "net::ERR_CERT_AUTHORITY_INVALID"
+        assert (
+            browser.call("Page.navigate", url=f"{witness.url()}/livez")["errorText"]
+            == "net::ERR_CERT_AUTHORITY_INVALID"
+        )
 
 
 @pytest.mark.parametrize("key", ["cert_file", "client_ca_file"])
@@ -140,7 +167,9 @@ def test_commands_on_the_same_host_need_no_options(witness, tmp_path, case):
     assert status == (case == "expired") and output.count("TLS handshake completed") == 2, output
     bundle = tmp_path / "bundle.txt"
     assert command("diagnose", "-c", witness.file, bundle)[0] == 0
-    assert NO_CLUSTER in bundle.read_text() and witness.identity.key.read_text().splitlines()[1] not in bundle.read_text()
+    assert (
+        NO_CLUSTER in bundle.read_text() and witness.identity.key.read_text().splitlines()[1] not in bundle.read_text()
+    )
 
 
 def test_status_with_url_verifies_and_nagios_is_critical_only_for_a_verdict_or_no_response(witness, tmp_path):
@@ -164,7 +193,11 @@ def test_status_with_url_verifies_and_nagios_is_critical_only_for_a_verdict_or_n
         ({"--ca-file": other.cert}, "UNKNOWN", "not issued by a trusted CA"),
         ({"--url": f"https://127.0.0.1:{port}"}, "UNKNOWN", 'is for "localhost", not for 127.0.0.1'),
         ({"--cert-file": None, "--key-file": None}, "UNKNOWN", "requires a client certificate"),
-        ({"--cert-file": foreign.cert, "--key-file": foreign.key}, "UNKNOWN", "does not trust the CA of our certificate"),
+        (
+            {"--cert-file": foreign.cert, "--key-file": foreign.key},
+            "UNKNOWN",
+            "does not trust the CA of our certificate",
+        ),
         ({"--key-file": foreign.key}, "UNKNOWN", "does not match the certificate"),
         ({**plain, "--url": f"http://localhost:{port}"}, "UNKNOWN", "Use https://"),
     ]:

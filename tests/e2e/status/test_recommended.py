@@ -29,7 +29,9 @@ def await_on_every_host(s, command, beginning):
     def results():
         return [it.host.shell(command, check=False) for it in hosts(s)]
 
-    await_that(lambda: all(it.returncode == 0 and it.stdout.startswith(beginning) for it in results()), 90, results, every_s=1)
+    await_that(
+        lambda: all(it.returncode == 0 and it.stdout.startswith(beginning) for it in results()), 90, results, every_s=1
+    )
 
 
 @scenario(**RECOMMENDED)

@@ -42,18 +42,25 @@ README: dict[str, Any] = {**LIGHT, "fast_failover": True, "stall_failover": True
 
 def shell(node: Node, script: str) -> str:
     """Runs commands as root. `dba` runs one as `postgres`."""
-    done = node.host.shell(with_variables(f'set -e; umask 022; dba() {{ runuser -u postgres -- "$@"; }}\n{script}'), check=False)
+    done = node.host.shell(
+        with_variables(f'set -e; umask 022; dba() {{ runuser -u postgres -- "$@"; }}\n{script}'), check=False
+    )
     assert done.returncode == 0, f"{node}: {script}: {done.stdout}{done.stderr}"
     return done.stdout.strip()
 
 
 def sql(node: Node, *statements: str, database: str = "postgres") -> str:
-    return shell(node, f"dba psql -XAtq -v ON_ERROR_STOP=1 -d {database} " + " ".join(f"-c {shlex.quote(it)}" for it in statements))
+    return shell(
+        node,
+        f"dba psql -XAtq -v ON_ERROR_STOP=1 -d {database} " + " ".join(f"-c {shlex.quote(it)}" for it in statements),
+    )
 
 
 def as_application(s: Cluster, query: str, **login: str) -> str:
     """Returns the result or the error of a new session through HAProxy."""
-    done = s.client_host.shell(shlex.join(["psql", "-XAtqc", query, s.conninfo(["127.0.0.1"], PROXY_PORT, **login)]), check=False)
+    done = s.client_host.shell(
+        shlex.join(["psql", "-XAtqc", query, s.conninfo(["127.0.0.1"], PROXY_PORT, **login)]), check=False
+    )
     return (done.stdout + done.stderr).strip()
 
 
@@ -61,24 +68,44 @@ def status(member: Member, options: str = "") -> str:
     return " ".join(member.host.shell(f"pg-witness status {options}", check=False).stdout.split())
 
 
-def await_status(s: Cluster, pattern: str, is_present: bool = True, limit_s: float = NOTICE_S, options: str = "") -> None:
+def await_status(
+    s: Cluster, pattern: str, is_present: bool = True, limit_s: float = NOTICE_S, options: str = ""
+) -> None:
     """Waits until the status of every host matches `pattern`, or that of none."""
+
     def others() -> list[str]:
         texts = (status(it, options) for it in s.members.values())
         return [it for it in texts if not it or bool(re.search(pattern, it)) != is_present]
 
-    await_that(lambda: not others(), limit_s, lambda: f"{pattern!r} to be {'shown' if is_present else 'absent'}: {others()[:1]}", every_s=3)
+    await_that(
+        lambda: not others(),
+        limit_s,
+        lambda: f"{pattern!r} to be {'shown' if is_present else 'absent'}: {others()[:1]}",
+        every_s=3,
+    )
 
 
 def change_password(s: Cluster, role: str) -> None:
     primary, standby, new = s.primary(), s.standby(), secrets.token_hex(24)
     files = "".join(primary.host.path(it).read_text() for it in (PATRONI_CONFIG, WITNESS_CONFIG))
-    (old,) = map("".join, re.findall(rf'password: \W?(\w+)\W?\s+username: {role}\n|"{role}",\s+"password": "(\w+)"', files))
+    (old,) = map(
+        "".join, re.findall(rf'password: \W?(\w+)\W?\s+username: {role}\n|"{role}",\s+"password": "(\w+)"', files)
+    )
     for node in (primary, standby):
         # The test has reformatted the generated file, in which each password has quotes.
         node.config.write_text(node.config.read_text().replace(f" {old}\n", f' "{old}"\n'))
-    book = Runbook(s, PAGE, "Changing a password", words={"runuser": f"yes {new} | runuser", "ROLE": role, "OLD_PASSWORD": old,
-                                                          "NEW_PASSWORD": new, "false": str(role == "replicator")})
+    book = Runbook(
+        s,
+        PAGE,
+        "Changing a password",
+        words={
+            "runuser": f"yes {new} | runuser",
+            "ROLE": role,
+            "OLD_PASSWORD": old,
+            "NEW_PASSWORD": new,
+            "false": str(role == "replicator"),
+        },
+    )
     book.run(through=3)
     # These hosts have no journal, and only the password of the `etcd3` port depends on this step.
     book.skip(through=4)

@@ -27,6 +27,7 @@ def offered(member: Host) -> dict[str, Any]:
 
 def await_offer(member: Host, name: str) -> str:
     """Waits until the status offers the command `name` for its own host, and returns that."""
+
     def is_offered() -> str | None:
         action = offered(member)
         return str(action["command"]) if action.get("name") == name and action["arguments"] == [SCOPE] else None
@@ -70,6 +71,7 @@ def recover_from_the_witness(cluster: Cluster) -> tuple[Node, Runbook]:
 
 def await_role(cluster: Cluster, node: Node, role: str, limit_s: float = 120) -> None:
     """Waits for `primary` or `standby`, and meanwhile restarts each Patroni that exits, as systemd does."""
+
     def has_role() -> bool:
         for each in cluster.nodes.values():
             each.supervise()

@@ -19,7 +19,7 @@ HBA_ROLE = "pg_witness_probe"
 ARCHIVE_WAL, RESTORE_WAL = "/usr/local/bin/archive-wal", "/usr/local/bin/restore-wal"
 _SCRIPTS = {
     ARCHIVE_WAL: f'cp "$1" "{ARCHIVE}/.$2" && cd {ARCHIVE} && mv ".$2" "$2" || exit 1\n'
-                 "ls -t | grep -v history | tail -n +9 | xargs rm -f",
+    "ls -t | grep -v history | tail -n +9 | xargs rm -f",
     RESTORE_WAL: f'exec cp "{ARCHIVE}/$1" "$2" 2>/dev/null',
 }
 _LOAD_COMMITS_PER_S = 5
@@ -41,20 +41,46 @@ class Archiving(Addon):
         patroni["namespace"] = NAMESPACE
         postgresql = patroni["bootstrap"]["dcs"]["postgresql"]
         postgresql["recovery_conf"] = {"restore_command": f"{RESTORE_WAL} %f %p"}
-        postgresql["parameters"].update(archive_mode="on", archive_command=f"{ARCHIVE_WAL} %p %f",
-                                        shared_buffers="16MB", max_wal_size="128MB", wal_keep_size="32MB")
+        postgresql["parameters"].update(
+            archive_mode="on",
+            archive_command=f"{ARCHIVE_WAL} %p %f",
+            shared_buffers="16MB",
+            max_wal_size="128MB",
+            wal_keep_size="32MB",
+        )
 
 
 #: The options of the scenarios that test the verdict. They have one writer, and leave the cluster broken.
-ARCHIVING: dict[str, Any] = {**LIGHT, "addons": (Archiving,), "clients": (), "statement_limit_s": 5, "ends_degraded": True}
+ARCHIVING: dict[str, Any] = {
+    **LIGHT,
+    "addons": (Archiving,),
+    "clients": (),
+    "statement_limit_s": 5,
+    "ends_degraded": True,
+}
 
 
 def begin_load(s: Cluster, bytes_per_s: int) -> None:
     """Writes WAL at this rate to the current primary. No table grows."""
     s.step(f"a load of {bytes_per_s} bytes of WAL a second")
     script = s.folder / "load.sql"
-    script.write_text(f"SELECT pg_logical_emit_message(true, 'load', repeat('x', {bytes_per_s // _LOAD_COMMITS_PER_S}))")
+    script.write_text(
+        f"SELECT pg_logical_emit_message(true, 'load', repeat('x', {bytes_per_s // _LOAD_COMMITS_PER_S}))"
+    )
     Process(
-        ["sh", "-c", 'while :; do "$@"; sleep 1; done', "sh", paths.POSTGRES_BIN / "pgbench", "--no-vacuum",
-         "--time=86400", f"--rate={_LOAD_COMMITS_PER_S}", "--latency-limit=2000", f"--file={script}",
-         s.conninfo([node.machine.address for node in s.nodes.values()])], s.folder / "load.log", s.outside)
+        [
+            "sh",
+            "-c",
+            'while :; do "$@"; sleep 1; done',
+            "sh",
+            paths.POSTGRES_BIN / "pgbench",
+            "--no-vacuum",
+            "--time=86400",
+            f"--rate={_LOAD_COMMITS_PER_S}",
+            "--latency-limit=2000",
+            f"--file={script}",
+            s.conninfo([node.machine.address for node in s.nodes.values()]),
+        ],
+        s.folder / "load.log",
+        s.outside,
+    )

@@ -42,7 +42,11 @@ class DcsProxy:
             threading.Thread(target=self._serve, args=(client,), daemon=True).start()
 
     def _serve(self, client: socket.socket) -> None:
-        with suppress(OSError), client, self._node.machine.do(lambda: socket.create_connection(("127.0.0.1", STORE_PORT))) as store:
+        with (
+            suppress(OSError),
+            client,
+            self._node.machine.do(lambda: socket.create_connection(("127.0.0.1", STORE_PORT))) as store,
+        ):
             responses = threading.Thread(target=self._respond, args=(store, client), daemon=True)
             responses.start()
             while request := _read_message(client):
@@ -76,7 +80,9 @@ def _read_message(source: socket.socket) -> bytes:
     message = b""
     while True:
         head, separator, body = message.partition(b"\r\n\r\n")
-        lengths = [int(line[15:]) for line in head.lower().split(b"\r\n") if separator and line.startswith(b"content-length:")]
+        lengths = [
+            int(line[15:]) for line in head.lower().split(b"\r\n") if separator and line.startswith(b"content-length:")
+        ]
         if separator and len(body) >= sum(lengths):
             return message
         if not (data := source.recv(65536)):
@@ -91,7 +97,9 @@ class DcsKey:
         self._key = base64.b64encode(f"/service/{SCOPE}/{name}".encode()).decode()
         self._node, login = node, node.settings()["etcd3"]
         self._headers = {"Content-Type": "application/json"}
-        self._headers["Authorization"] = self._post("auth/authenticate", name=login["username"], password=login["password"])["token"]
+        self._headers["Authorization"] = self._post(
+            "auth/authenticate", name=login["username"], password=login["password"]
+        )["token"]
 
     def revision(self) -> int:
         return int(self._read()["mod_revision"])
@@ -104,7 +112,9 @@ class DcsKey:
 
     def _post(self, path: str, **body: object) -> dict:
         def post() -> dict:
-            request = urllib.request.Request(f"http://127.0.0.1:{STORE_PORT}/v3/{path}", json.dumps(body).encode(), self._headers)
+            request = urllib.request.Request(
+                f"http://127.0.0.1:{STORE_PORT}/v3/{path}", json.dumps(body).encode(), self._headers
+            )
             with urllib.request.urlopen(request, timeout=10) as response:
                 return dict(json.load(response))
 

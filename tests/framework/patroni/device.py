@@ -20,16 +20,33 @@ _NAME = Path(IMAGE).name
 class Device(Disk):
     """`scratch` is a new directory. `bytes_per_s` limits the writes."""
 
-    def __init__(self, host: Host, scratch: Path, also: tuple[str, ...] = (), path: str = DATABASE_DISK,
-                 bytes_per_s: int | None = None) -> None:
+    def __init__(
+        self,
+        host: Host,
+        scratch: Path,
+        also: tuple[str, ...] = (),
+        path: str = DATABASE_DISK,
+        bytes_per_s: int | None = None,
+    ) -> None:
         self._stored, self._served, self._log = scratch / "stored", scratch / "served", scratch / "log"
         self._options = [f"--write-rate={bytes_per_s}"] if bytes_per_s else []
         self._server: Process | None = None
         for directory in (self._stored, self._served):
             directory.mkdir(parents=True)
         # As the last process of the host's namespace, bindfs would unmount the file system, and wait for itself.
-        self._holder = Process(["unshare", "--mount", "--propagation", "slave", "sh", "-ec",
-                                'mount -t tmpfs tmpfs "$0"; echo mounted; exec sleep infinity', self._stored], self._log)
+        self._holder = Process(
+            [
+                "unshare",
+                "--mount",
+                "--propagation",
+                "slave",
+                "sh",
+                "-ec",
+                'mount -t tmpfs tmpfs "$0"; echo mounted; exec sleep infinity',
+                self._stored,
+            ],
+            self._log,
+        )
         await_that(lambda: "mounted\n" in self._log.read_text(), 60, self._log.read_text)
         self._enter = ["nsenter", "--target", str(self._holder.pid), "--mount"]
         super().__init__(host, also, path)
@@ -65,8 +82,9 @@ class Device(Disk):
     def _attach(self) -> None:
         image = self._served / _NAME
         if not self._server:
-            self._server = Process([*self._enter, "bindfs", "-f", *self._options, self._stored, self._served],
-                                   self._log)
+            self._server = Process(
+                [*self._enter, "bindfs", "-f", *self._options, self._stored, self._served], self._log
+            )
             await_that(Path(f"/proc/{self._holder.pid}/root{image}").exists, 60, self._log.read_text)
         device = self._run("/usr/sbin/losetup", "--find", "--show", image)
         try:

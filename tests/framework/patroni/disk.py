@@ -58,8 +58,13 @@ class Disk:
         root = self._open_root()
         try:
             # Not a `Process`: it must outlive a test that is killed, in order to end the hang.
-            freezer = subprocess.Popen(["sh", "-c", _FREEZE, "sh", f"/proc/self/fd/{root}", str(HANG_LIMIT_S)], pass_fds=[root],
-                                       stdin=subprocess.PIPE, stdout=subprocess.PIPE, start_new_session=True)
+            freezer = subprocess.Popen(
+                ["sh", "-c", _FREEZE, "sh", f"/proc/self/fd/{root}", str(HANG_LIMIT_S)],
+                pass_fds=[root],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                start_new_session=True,
+            )
         finally:
             os.close(root)
         with freezer:
@@ -71,8 +76,10 @@ class Disk:
         """Leaves no free block until the end of the `with`."""
         os.close(self._open_root())
         # ext4 releases reserved blocks after a failed allocation and after a sync.
-        self._host.shell(f"fallocate -l {SIZE} {FILLER}; for n in 1 2; do cat /dev/zero >{FILLER}$n; sync -f {FILLER}; done",
-                         check=False)
+        self._host.shell(
+            f"fallocate -l {SIZE} {FILLER}; for n in 1 2; do cat /dev/zero >{FILLER}$n; sync -f {FILLER}; done",
+            check=False,
+        )
         try:
             yield
         finally:
@@ -93,5 +100,7 @@ class Disk:
         root = os.open(self._host.path(self._path), os.O_RDONLY | os.O_DIRECTORY)
         device = os.fstat(root).st_dev
         backing = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/loop/backing_file")
-        assert backing.exists() and backing.read_text().strip().endswith(Path(IMAGE).name), f"{self._path} is not on {IMAGE}"
+        assert backing.exists() and backing.read_text().strip().endswith(Path(IMAGE).name), (
+            f"{self._path} is not on {IMAGE}"
+        )
         return root

@@ -38,8 +38,10 @@ class JdbcApplication(Application):
         super().__init__(name, s.outside, s.folder, pause_s=1)
         self._query_timeout_s = query_timeout_s
         timeouts = "" if query_timeout_s else f"&{safe_timeouts('JDBC')}"
-        self.conninfo = lambda hosts: (f"jdbc:postgresql://{','.join(f'{host}:{port}' for host in hosts)}/{s.database}"
-                                       f"?targetServerType=primary&user={s.role}&password={APPLICATION_PASSWORD}{timeouts}")
+        self.conninfo = lambda hosts: (
+            f"jdbc:postgresql://{','.join(f'{host}:{port}' for host in hosts)}/{s.database}"
+            f"?targetServerType=primary&user={s.role}&password={APPLICATION_PASSWORD}{timeouts}"
+        )
 
     def tell(self, hosts: list[str]) -> None:
         """A pool reads its URL only once, so a running application is restarted."""
@@ -49,9 +51,21 @@ class JdbcApplication(Application):
             self.start()
 
     def _command(self) -> list[object]:
-        return ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp", _JARS,
-                Path(__file__).with_name("PooledWriter.java"), self.name, self.journal, self.conninfo_file, self.pause_s,
-                self._query_timeout_s, _INSERT.replace("%s", "?")]
+        return [
+            "java",
+            "-XX:TieredStopAtLevel=1",
+            "-XX:+UseSerialGC",
+            "-XX:-UsePerfData",
+            "-cp",
+            _JARS,
+            Path(__file__).with_name("PooledWriter.java"),
+            self.name,
+            self.journal,
+            self.conninfo_file,
+            self.pause_s,
+            self._query_timeout_s,
+            _INSERT.replace("%s", "?"),
+        ]
 
 
 class NodeApplication(Application):
@@ -62,5 +76,15 @@ class NodeApplication(Application):
         self.conninfo = lambda hosts: f"postgresql://{s.role}:{APPLICATION_PASSWORD}@{hosts[0]}:{port}/{s.database}"
 
     def _command(self) -> list[object]:
-        return ["env", f"NODE_PATH={paths.NODE_MODULES}", "node", Path(__file__).with_name("pooled_writer.js"), self.name, self.journal,
-                self.conninfo_file, self.pause_s, safe_timeouts("node-postgres"), _INSERT % ("$1::text", "$2::bigint")]
+        return [
+            "env",
+            f"NODE_PATH={paths.NODE_MODULES}",
+            "node",
+            Path(__file__).with_name("pooled_writer.js"),
+            self.name,
+            self.journal,
+            self.conninfo_file,
+            self.pause_s,
+            safe_timeouts("node-postgres"),
+            _INSERT % ("$1::text", "$2::bigint"),
+        ]

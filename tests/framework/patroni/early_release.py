@@ -58,11 +58,16 @@ def state(s: Cluster, host: Member) -> dict[str, Any]:
 
 def await_reason(s: Cluster, reason: str) -> None:
     """Waits until every host gives this reason."""
+
     def states() -> dict[str, dict[str, Any]]:
         return {host.name: state(s, host) for host in hosts(s)}
 
-    await_that(lambda: {it.get("reason") for it in states().values()} == {reason}, s.timing["ttl"] + 120,
-               lambda: f"{reason} on every host: {states()}", every_s=1)
+    await_that(
+        lambda: {it.get("reason") for it in states().values()} == {reason},
+        s.timing["ttl"] + 120,
+        lambda: f"{reason} on every host: {states()}",
+        every_s=1,
+    )
 
 
 def arm(s: Cluster) -> None:
@@ -78,6 +83,7 @@ def releases(s: Cluster, since: float) -> list[LogLine]:
 
 def await_history(s: Cluster, host: Member, new: Node) -> dict[str, Any]:
     """Returns the entry of the host's history for the promotion of `new`."""
+
     def entry() -> dict[str, Any] | None:
         entries = json.loads(page(s, "history.json", host))["clusters"][0]["failovers"]
         return next((it for it in entries if it["from"] and it["to"] == new.name), None)

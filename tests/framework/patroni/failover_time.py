@@ -21,7 +21,11 @@ from .node import Node
 FAILURE_TIMEOUT_S = 2
 
 #: The failures of the primary that release its key early, and the cause that the history gives.
-CAUSES = {faults.POWER_CUT: "early-unreachable", faults.UNPLUGGED: "early-unreachable", faults.SERVER_KILLED: "early-stopped"}
+CAUSES = {
+    faults.POWER_CUT: "early-unreachable",
+    faults.UNPLUGGED: "early-unreachable",
+    faults.SERVER_KILLED: "early-stopped",
+}
 
 
 def measure(s: Cluster, failure: faults.Fault, leader: str, is_fast: bool) -> None:
@@ -39,11 +43,17 @@ def measure(s: Cluster, failure: faults.Fault, leader: str, is_fast: bool) -> No
     load, logged = os.getloadavg()[0], new.log.stat().st_size
     with failure(s, old):
         failed = s.steps[-1][0]
-        last_read = old.machine.do(lambda: _last_read(old, 3 * s.timing["ttl"])) if failure is faults.UNPLUGGED else None
+        last_read = (
+            old.machine.do(lambda: _last_read(old, 3 * s.timing["ttl"])) if failure is faults.UNPLUGGED else None
+        )
         s.await_failover(old)
         client, proxied, local = (first_commit(it, new, failed) for it in (s.application, s.proxied, new.application))
-    times = {"commit": (commit := min(client, proxied, local)), "client": client, "proxied": proxied,
-             "taken": _key_taken(new, logged)}
+    times = {
+        "commit": (commit := min(client, proxied, local)),
+        "client": client,
+        "proxied": proxied,
+        "taken": _key_taken(new, logged),
+    }
     if elected := elections(s, failed):
         times["elected"] = elected[0].time
     if released := releases(s, failed):
@@ -65,8 +75,11 @@ def expect_early_release(s: Cluster, new: Node, failure: faults.Fault, promoted_
 
 def first_commit(application: Application, node: Node, since: float) -> float:
     """Waits until the node acknowledges a commit of the application after `since`. Returns the time of the first."""
+
     def first() -> float | None:
-        return next((it.end for it in application.acknowledged() if it.end > since and it.server == node.machine.address), None)
+        return next(
+            (it.end for it in application.acknowledged() if it.end > since and it.server == node.machine.address), None
+        )
 
     return float(await_that(first, 60, f"{node} to acknowledge a commit of {application.name}"))
 

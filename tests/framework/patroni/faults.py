@@ -49,11 +49,15 @@ def _between(begin: Callable[[Any], object], end: Callable[[Any], object] = lamb
 
 def _of_program(name: str, program: Callable[[Cluster, Any], Program]) -> tuple[Fault, Fault, Fault]:
     """Returns the faults that stop, kill and freeze a program."""
+
     def fault(state: str, steps: Steps) -> Fault:
         return Fault(f"{name} {state}", lambda s, member: steps(s, program(s, member)))
 
-    return (fault("stopped", _between(Program.stop, Program.start)), fault("killed", _between(Program.kill, Program.start)),
-            fault("frozen", _between(Program.pause, Program.resume)))
+    return (
+        fault("stopped", _between(Program.stop, Program.start)),
+        fault("killed", _between(Program.kill, Program.start)),
+        fault("frozen", _between(Program.pause, Program.resume)),
+    )
 
 
 def _pause_machine(s: Cluster, member: Any) -> Iterator[None]:
@@ -77,9 +81,10 @@ def _kill_patroni_and_postgres(s: Cluster, node: Node) -> Iterator[None]:
 
 def _signal_postgres(number: signal.Signals, only_postmaster: bool = True) -> Steps:
     """Patroni itself restarts a server that has exited."""
+
     def steps(s: Cluster, node: Node) -> Iterator[None]:
         s.step(f"{node.postgres.name}: {number.name} to {'the postmaster' if only_postmaster else 'all processes'}")
-        pids = node.postgres.processes()[:1 if only_postmaster else None]
+        pids = node.postgres.processes()[: 1 if only_postmaster else None]
         signal_all(pids, number)
         yield
         if number == signal.SIGSTOP:
@@ -102,6 +107,7 @@ def _freeze_child(title: str) -> Steps:
 
 def _exhaust_connections(s: Cluster, node: Node) -> Iterator[None]:
     """Idle sessions of the application take every free connection slot."""
+
     def fill(sessions: ExitStack) -> None:
         with suppress(psycopg.OperationalError):
             while True:
@@ -181,6 +187,7 @@ DISK_READ_ONLY = Fault("disk read-only", _fail_disk)
 
 def link_cut(role: str, one_way: bool = False) -> Fault:
     """Cuts the link to the member in `role`. With `one_way`, only the packets to that member are lost."""
+
     def steps(s: Cluster, member: Any) -> Iterator[None]:
         s.cut(member, s.in_role(role), one_way)
         yield
@@ -191,6 +198,7 @@ def link_cut(role: str, one_way: bool = False) -> Fault:
 
 def restarted(fault: Fault) -> Fault:
     """Returns the fault of a process that systemd restarts at once."""
+
     def steps(s: Cluster, member: Any) -> Iterator[None]:
         with fault(s, member):
             s.endure(RESTART_S)

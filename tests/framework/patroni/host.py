@@ -38,12 +38,33 @@ class Host:
         scratch, log = folder / "mounts", folder / "mounts.log"
         scratch.mkdir(exist_ok=True)
         log.write_text("")
-        self._holder = Process(["unshare", "--mount", "--ipc", "--propagation", "slave", "sh", "-c", _MOUNT, "sh", scratch,
-                                paths.venv(patroni) / "bin", Path(paths.pg_witness()).resolve()], log)
+        self._holder = Process(
+            [
+                "unshare",
+                "--mount",
+                "--ipc",
+                "--propagation",
+                "slave",
+                "sh",
+                "-c",
+                _MOUNT,
+                "sh",
+                scratch,
+                paths.venv(patroni) / "bin",
+                Path(paths.pg_witness()).resolve(),
+            ],
+            log,
+        )
         await_that(lambda: "mounted\n" in log.read_text() or not self._holder.alive(), 60, log.read_text)
         assert self._holder.alive(), log.read_text()
-        machine.enter = ["nsenter", "--target", str(self._holder.pid), "--mount", "--ipc",
-                         f"--net=/run/netns/{machine.namespace}"]
+        machine.enter = [
+            "nsenter",
+            "--target",
+            str(self._holder.pid),
+            "--mount",
+            "--ipc",
+            f"--net=/run/netns/{machine.namespace}",
+        ]
 
     def close(self) -> None:
         self._machine.enter = self._enter
@@ -58,8 +79,19 @@ class Host:
 
     def shell(self, command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
         """Runs `command` as root, with no environment variable except PATH and with no input."""
-        return self._machine.run("env", "-i", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "sh", "-c", command, check=check,
-                                 stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=120)
+        return self._machine.run(
+            "env",
+            "-i",
+            "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            "sh",
+            "-c",
+            command,
+            check=check,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            timeout=120,
+        )
 
 
 class LimitedDisk:

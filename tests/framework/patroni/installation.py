@@ -31,9 +31,14 @@ def documented_conninfo() -> str:
 
 def generate(s: "Cluster") -> tuple[str, str]:
     """Runs `new-cluster`. Returns the steps that it prints, and the password of the Raft group."""
-    command = [str(Path(paths.pg_witness()).resolve()), "new-cluster", SCOPE,
-               *(f"{name}={address}" for name, address in s.first_addresses.items()),
-               "--postgresql", str(paths.POSTGRES_MAJOR)]
+    command = [
+        str(Path(paths.pg_witness()).resolve()),
+        "new-cluster",
+        SCOPE,
+        *(f"{name}={address}" for name, address in s.first_addresses.items()),
+        "--postgresql",
+        str(paths.POSTGRES_MAJOR),
+    ]
     if s.options.fast_failover:
         command.append("--fast-failover")
     if s.options.stall_failover:
@@ -70,14 +75,18 @@ def install_node(s: "Cluster", node: Node) -> None:
     for addon in s.addons:
         addon.customize(patroni, node)
     s.failsafe = patroni["bootstrap"]["dcs"].get("failsafe_mode", False)
-    [node.restart_s] = map(int, re.findall(r"^Restart=on-failure\nRestartSec=(\d+)$", read("patroni.service"), re.MULTILINE))
+    [node.restart_s] = map(
+        int, re.findall(r"^Restart=on-failure\nRestartSec=(\d+)$", read("patroni.service"), re.MULTILINE)
+    )
     node.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
 
 
 def install_haproxy(s: "Cluster") -> Program:
     s.client_host.shell("id haproxy || /usr/sbin/useradd --system --user-group --no-log-init haproxy")
     s.client_host.install(HAPROXY_CONFIG, (s.generated / "haproxy.cfg").read_text().replace("/dev/log", "stdout"))
-    return Program("HAProxy", lambda: [paths.HAPROXY, "-db", "-f", HAPROXY_CONFIG], s.folder / "haproxy.log", s.outside, s.step)
+    return Program(
+        "HAProxy", lambda: [paths.HAPROXY, "-db", "-f", HAPROXY_CONFIG], s.folder / "haproxy.log", s.outside, s.step
+    )
 
 
 def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
@@ -87,8 +96,13 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
     observer = f"host all postgres {s.outside.address}/32 trust"
     if s.options.patroni_defaults:
         del bootstrap["post_bootstrap"]
-        records = ["local all all peer", "local replication all scram-sha-256", observer,
-                   f"host all all {subnet} scram-sha-256", f"host replication all {subnet} scram-sha-256"]
+        records = [
+            "local all all peer",
+            "local replication all scram-sha-256",
+            observer,
+            f"host all all {subnet} scram-sha-256",
+            f"host replication all {subnet} scram-sha-256",
+        ]
         bootstrap["dcs"] = {"postgresql": {"use_pg_rewind": True, "parameters": {}, "pg_hba": records}}
     else:
         bootstrap["dcs"]["postgresql"]["pg_hba"] += [f"host {s.database} {s.role} {subnet} scram-sha-256", observer]
@@ -96,8 +110,12 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
     bootstrap["dcs"]["postgresql"]["parameters"].update(s.options.parameters)
     if not node.store:
         del patroni["etcd3"]
-        patroni["raft"] = {"self_addr": node.raft_address, "partner_addrs": s.partners(node), "password": s.password,
-                           "data_dir": RAFT_DIR}
+        patroni["raft"] = {
+            "self_addr": node.raft_address,
+            "partner_addrs": s.partners(node),
+            "password": s.password,
+            "data_dir": RAFT_DIR,
+        }
     if s.options.dcs == "two hosts":
         stores = patroni["etcd3"]["hosts"] = [f"{it.machine.address}:{STORE_PORT}" for it in (node, s.other(node))]
         s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(listen=stores[0]))

@@ -27,15 +27,26 @@ def start_single_server(s: Cluster, bin_dir: Path, *settings: str) -> Node:
         runuser -u postgres -- {bin_dir}/initdb --no-sync -E UTF8 {DATA}
         mv {DATA}/pg_*.conf {DATA}/postgresql.conf {CONFIGURATION}""")
     files = {
-        "postgresql.conf": [f"data_directory = '{DATA}'", f"hba_file = '{CONFIGURATION}/pg_hba.conf'", "listen_addresses = '*'",
-                            f"ident_file = '{CONFIGURATION}/pg_ident.conf'", "unix_socket_directories = '/var/run/postgresql'", *settings],
-        "pg_hba.conf": ["local all all peer", f"host all postgres {s.outside.address}/32 trust",
-                        f"host all {s.role},cdc {s.network.subnet}.0/24 scram-sha-256"],
+        "postgresql.conf": [
+            f"data_directory = '{DATA}'",
+            f"hba_file = '{CONFIGURATION}/pg_hba.conf'",
+            "listen_addresses = '*'",
+            f"ident_file = '{CONFIGURATION}/pg_ident.conf'",
+            "unix_socket_directories = '/var/run/postgresql'",
+            *settings,
+        ],
+        "pg_hba.conf": [
+            "local all all peer",
+            f"host all postgres {s.outside.address}/32 trust",
+            f"host all {s.role},cdc {s.network.subnet}.0/24 scram-sha-256",
+        ],
     }
     for name, lines in files.items():
         node.host.install(f"{CONFIGURATION}/{name}", "\n".join(lines) + "\n", "postgres")
-    node.host.shell(f"runuser -u postgres -- {bin_dir}/pg_ctl start -D {DATA} -l {DATABASE_DISK}/log "
-                    f"-o '-c config_file={CONFIGURATION}/postgresql.conf'")
+    node.host.shell(
+        f"runuser -u postgres -- {bin_dir}/pg_ctl start -D {DATA} -l {DATABASE_DISK}/log "
+        f"-o '-c config_file={CONFIGURATION}/postgresql.conf'"
+    )
     return node
 
 
@@ -43,7 +54,9 @@ def convert(s: Cluster) -> None:
     """Starts the cluster with the files of `new-cluster --existing`. Their scripts need systemd, so this function replaces them."""
     first, second = s.nodes.values()
     hosts = " ".join(f"{name}={address}" for name, address in s.first_addresses.items())
-    done = first.host.shell(f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False)
+    done = first.host.shell(
+        f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False
+    )
     assert done.returncode == 0, done.stderr
     s.printed = done.stdout
     for name, member in s.members.items():
@@ -52,7 +65,9 @@ def convert(s: Cluster) -> None:
     for node in (first, second):
         node.host.install(PATRONI_CONFIG, (s.generated / node.name / "patroni.yml").read_text(), "postgres")
     first.host.shell(f"runuser -u postgres -- psql -v ON_ERROR_STOP=1 < {s.generated}/pg1/roles.sql")
-    second.host.shell(f"umask 022; install -d -o postgres -g postgres -m 700 {DATA} && tar -xPf {s.generated}/pg2/*.tar")
+    second.host.shell(
+        f"umask 022; install -d -o postgres -g postgres -m 700 {DATA} && tar -xPf {s.generated}/pg2/*.tar"
+    )
     _start(s)
     s.patronictl("restart", SCOPE, first.name, "--force")
     s.application.await_writes(3)

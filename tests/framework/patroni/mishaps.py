@@ -44,11 +44,17 @@ def alter_system(role: str, setting: str) -> Step:
 
 def parameters(**values: object) -> Step:
     """Sets PostgreSQL's parameters in the dynamic configuration, and waits until Patroni has written them."""
+
     def make(s: Cluster) -> None:
         s.configure({"postgresql": {"parameters": values}})
         files = [node.postgres_data / "postgresql.conf" for node in s.nodes.values()]
-        await_that(lambda: any(all(f"{name} = '{value}'" in file.read_text() for name, value in values.items())
-                               for file in files), 30, f"Patroni to set {values}")
+        await_that(
+            lambda: any(
+                all(f"{name} = '{value}'" in file.read_text() for name, value in values.items()) for file in files
+            ),
+            30,
+            f"Patroni to set {values}",
+        )
 
     return make
 
@@ -108,18 +114,24 @@ def standby_tagged(**tags: object) -> Step:
 def _session(s: Cluster, server: Node, *statements: str) -> None:
     """Starts a session that runs the statements in the background."""
     options = [word for statement in statements for word in ("-c", statement)]
-    Process([paths.POSTGRES_BIN / "psql", "-X", "-h", server.machine.address, "-U", "postgres", *options, s.database],
-            s.folder / "sessions.log", s.outside)
+    Process(
+        [paths.POSTGRES_BIN / "psql", "-X", "-h", server.machine.address, "-U", "postgres", *options, s.database],
+        s.folder / "sessions.log",
+        s.outside,
+    )
 
 
 def query_conflict(seconds: int) -> Step:
     """A query on the standby reads a table that the primary then alters."""
+
     def make(s: Cluster) -> None:
         primary, standby = _server(s, "primary"), _server(s, "standby")
         s.query(primary, "CREATE TABLE report AS SELECT 1 AS n")
         await_that(lambda: s.query(standby, "SELECT to_regclass('report')"), 30, "the table on the standby")
         _session(s, standby, f"SELECT pg_sleep({seconds}) FROM report")
-        await_that(lambda: s.query(standby, "SELECT pid FROM pg_locks WHERE relation = 'report'::regclass"), 30, "the query")
+        await_that(
+            lambda: s.query(standby, "SELECT pid FROM pg_locks WHERE relation = 'report'::regclass"), 30, "the query"
+        )
         sql("primary", "ALTER TABLE report ADD m int")(s)
 
     return make
@@ -151,8 +163,11 @@ def wal_removed(s: Cluster) -> None:
     parameters(max_slot_wal_keep_size="16MB", archive_command="true")(s)
     primary, standby = _server(s, "primary"), _server(s, "standby")
     primary.machine.close_port(POSTGRES_PORT, standby.machine, "reject")
-    sql("primary", "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_replication",
-        *["SELECT pg_switch_wal()", "CHECKPOINT"] * 6)(s)
+    sql(
+        "primary",
+        "SELECT pg_terminate_backend(pid, 10000) FROM pg_stat_replication",
+        *["SELECT pg_switch_wal()", "CHECKPOINT"] * 6,
+    )(s)
     s.heal()
 
 
@@ -167,12 +182,19 @@ def restarted(role: str) -> Step:
 
 def apply_delay(s: Cluster) -> None:
     s.configure({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1h"}}})
-    await_that(lambda: s.query(_server(s, "standby"), "SHOW recovery_min_apply_delay") == "1h", 30, "the delay", every_s=1)
+    await_that(
+        lambda: s.query(_server(s, "standby"), "SHOW recovery_min_apply_delay") == "1h", 30, "the delay", every_s=1
+    )
 
 
 def open_transaction(s: Cluster) -> None:
-    _session(s, _server(s, "primary"), "BEGIN", "CREATE TABLE draft AS SELECT generate_series(1, 500)",
-             "SELECT pg_sleep(600)")
+    _session(
+        s,
+        _server(s, "primary"),
+        "BEGIN",
+        "CREATE TABLE draft AS SELECT generate_series(1, 500)",
+        "SELECT pg_sleep(600)",
+    )
 
 
 def primary_renamed(s: Cluster) -> None:
@@ -205,6 +227,7 @@ def rewind_failed(s: Cluster) -> None:
 
 def witness_behind_black_hole(s: Cluster) -> None:
     """Large packets to the witness are dropped, and after a restart it needs them to catch up."""
+
     def committed() -> int:
         return int(cluster(s, s.nodes["pg1"])["raft"]["commit-index"])
 
@@ -220,8 +243,11 @@ def _replace_probe_line(s: Cluster, *lines: str) -> None:
     """Replaces the line for the witness that `new-cluster` has put into pg_hba."""
     written = yaml.safe_load(_server(s, "primary").config.read_text())["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
     s.configure({"postgresql": {"pg_hba": [*(line for line in written if HBA_ROLE not in line), *lines]}})
-    await_that(lambda: all(HBA_ROLE not in (node.postgres_data / "pg_hba.conf").read_text() for node in s.nodes.values()),
-               30, "Patroni to write pg_hba.conf")
+    await_that(
+        lambda: all(HBA_ROLE not in (node.postgres_data / "pg_hba.conf").read_text() for node in s.nodes.values()),
+        30,
+        "Patroni to write pg_hba.conf",
+    )
 
 
 def probe_rejected(s: Cluster) -> None:
@@ -229,11 +255,14 @@ def probe_rejected(s: Cluster) -> None:
     promoted, and a witness that cannot see the shutdown offers a forced failover that does not restore writes."""
     s.configure({"check_timeline": False})
     _replace_probe_line(s)
-    await_that(lambda: all(map(Node.rejected_logins, s.nodes.values())), 60, "both servers to reject the probe", every_s=1)
+    await_that(
+        lambda: all(map(Node.rejected_logins, s.nodes.values())), 60, "both servers to reject the probe", every_s=1
+    )
 
 
 def probe_unnoticed(s: Cluster) -> None:
     """No fault. Asserts that PostgreSQL has rejected no probe so far, after each was answered."""
+
     def answers() -> list[str]:
         return [server["probe"]["answer"] for server in cluster(s)["postgresql"][0]["members"]]
 
@@ -258,8 +287,11 @@ def probe_logs_in(s: Cluster) -> None:
         await_that(member.votes, 60, f"{member} to vote")
     # After a restart of its store, Patroni may need its whole retry_timeout to refresh the leader key.
     restarted = len(primary.log.read_bytes())
-    await_that(lambda: b"the leader with the lock" in primary.log.read_bytes()[restarted:], 60,
-               "Patroni to refresh the leader key")
+    await_that(
+        lambda: b"the leader with the lock" in primary.log.read_bytes()[restarted:],
+        60,
+        "Patroni to refresh the leader key",
+    )
     s.await_well()
     await_yes(s)
 
@@ -271,13 +303,20 @@ def application_reconnects(s: Cluster) -> None:
 
 def rest_api(mode: str) -> Step:
     """The witness reaches both REST APIs through `rest_proxy.py`."""
+
     def make(s: Cluster) -> None:
         s.step(f"the REST APIs, seen from the witness: {mode}")
         machine = s.witness.machine
-        Process([paths.python(), Path(__file__).with_name("rest_proxy.py"), RELAY_PORT, RELAY_MARK, mode],
-                s.folder / "rest-proxy.log", machine)
-        await_that(lambda: machine.run("ss", "-Hlnt", f"sport = :{RELAY_PORT}", capture_output=True).stdout, 30,
-                   "the proxy to listen")
+        Process(
+            [paths.python(), Path(__file__).with_name("rest_proxy.py"), RELAY_PORT, RELAY_MARK, mode],
+            s.folder / "rest-proxy.log",
+            machine,
+        )
+        await_that(
+            lambda: machine.run("ss", "-Hlnt", f"sport = :{RELAY_PORT}", capture_output=True).stdout,
+            30,
+            "the proxy to listen",
+        )
         machine.turn(REST_PORT, RELAY_PORT, RELAY_MARK)
 
     return make

@@ -31,17 +31,32 @@ class HostNames(Addon):
             host.install("/etc/hosts", "127.0.0.1 localhost\n" + self.hosts_file(), mode="644")
         self.cluster.client_host.shell(f"install -D -m 644 {self.cluster.generated}/ca.crt /etc/haproxy/ca.crt")
         for name, node in self.cluster.nodes.items():
-            node.host.shell(f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/ && "
-                            "install -o postgres -m 600 *.crt server.key /etc/patroni/")
-        self.cluster.observer.rest_api_identity = [str(self.cluster.generated / f"pg1/server.{it}") for it in ("crt", "key")]
+            node.host.shell(
+                f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/ && "
+                "install -o postgres -m 600 *.crt server.key /etc/patroni/"
+            )
+        self.cluster.observer.rest_api_identity = [
+            str(self.cluster.generated / f"pg1/server.{it}") for it in ("crt", "key")
+        ]
         for member in self.cluster.members.values():
             member.get = functools.partial(self._get, member.name)
 
     def _get(self, name: str, path: str, timeout_s: float = 10) -> str | None:
         token = (self.cluster.generated / name / "token").read_text().strip()
         done = self.cluster.outside.run(
-            "curl", "-sf", "-m", timeout_s, "--cacert", self.cluster.generated / "ca.crt", "--oauth2-bearer", token,
-            f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}", check=False, capture_output=True, text=True)
+            "curl",
+            "-sf",
+            "-m",
+            timeout_s,
+            "--cacert",
+            self.cluster.generated / "ca.crt",
+            "--oauth2-bearer",
+            token,
+            f"https://{generated.host_name(name)}:{STATUS_PORT}/{path}",
+            check=False,
+            capture_output=True,
+            text=True,
+        )
         return str(done.stdout) if done.returncode == 0 else None
 
 
@@ -51,8 +66,9 @@ NAMED: dict[str, Any] = {**LIGHT, "fast_failover": True}
 
 def pg_witness(s: Cluster, *arguments: str) -> subprocess.CompletedProcess[str]:
     """Runs a command on the operator's host, in the generated directory."""
-    return s.outside.run("env", "-C", s.generated, "/usr/local/bin/pg-witness", *arguments, check=False,
-                         capture_output=True, text=True)
+    return s.outside.run(
+        "env", "-C", s.generated, "/usr/local/bin/pg-witness", *arguments, check=False, capture_output=True, text=True
+    )
 
 
 def await_commits(s: Cluster) -> None:
@@ -102,7 +118,9 @@ def survive_power_cuts(s: Cluster) -> None:
     s.witness.start()
     restarted = clock.now()
     await_that(lambda: not first.supervise() and s.primary() is first, generated.LIMIT_S, s.describe)
-    print(f"after a power cut of all hosts, writes resumed in {first_commit(s.proxied, first, restarted) - restarted:.0f} s")
+    print(
+        f"after a power cut of all hosts, writes resumed in {first_commit(s.proxied, first, restarted) - restarted:.0f} s"
+    )
     await_commits(s)
     second.start()
     await_commits(s)

@@ -34,8 +34,10 @@ class Production(Addon):
     def prepare_host(self, member: Node | WitnessMachine) -> None:
         if isinstance(member, Node):
             also = () if self.cluster.options.disks == "separate" else (STORE_DIR,)
-            member.disks = [Device(member.host, member.folder / "disk", also),
-                            Device(member.host, member.folder / "slow-disk", path=SLOW_DISK, bytes_per_s=SLOW_BYTES_PER_S)]
+            member.disks = [
+                Device(member.host, member.folder / "disk", also),
+                Device(member.host, member.folder / "slow-disk", path=SLOW_DISK, bytes_per_s=SLOW_BYTES_PER_S),
+            ]
         else:
             member.machine.move_away(ROUND_TRIP_MS, LOSS_PERCENT, member.folder / "link.log")
         # The package and its unit do the same. The final sync stands for the time between an installation and a power cut.
@@ -71,23 +73,49 @@ class Production(Addon):
             for node in s.nodes.values():
                 node.host.shell(f"install -d -o postgres {SLOW_DISK}/tablespace && sync -f {SLOW_DISK}")
             s.query(primary, f"CREATE TABLESPACE slow LOCATION '{SLOW_DISK}/tablespace'")
-        s.query(primary, "DROP TABLE IF EXISTS dirty; "
-                + _PAGES.format(name="dirty", where="TABLESPACE slow", pages=seconds * SLOW_BYTES_PER_S // _PAGE_BYTES))
-        command = [paths.POSTGRES_BIN / "psql", "-X", "-h", primary.machine.address, "-U", "postgres", "-c", "CHECKPOINT"]
+        s.query(
+            primary,
+            "DROP TABLE IF EXISTS dirty; "
+            + _PAGES.format(name="dirty", where="TABLESPACE slow", pages=seconds * SLOW_BYTES_PER_S // _PAGE_BYTES),
+        )
+        command = [
+            paths.POSTGRES_BIN / "psql",
+            "-X",
+            "-h",
+            primary.machine.address,
+            "-U",
+            "postgres",
+            "-c",
+            "CHECKPOINT",
+        ]
         Program(f"a checkpoint on {primary}", lambda: command, s.folder / "checkpoint.log", s.outside, s.step).start()
         await_that(lambda: self.is_checkpointer_busy(primary), 60, "the checkpointer to wait for the disk")
 
     def is_checkpointer_busy(self, node: Node) -> bool:
-        return bool(self.cluster.query(
-            node, "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'checkpointer' AND wait_event LIKE 'DataFile%'"))
+        return bool(
+            self.cluster.query(
+                node,
+                "SELECT 1 FROM pg_stat_activity WHERE backend_type = 'checkpointer' AND wait_event LIKE 'DataFile%'",
+            )
+        )
 
     def _start_session(self, name: str, script: str) -> Program:
         """Runs a psql script on the primary, and again after each disconnection."""
         s = self.cluster
         file = s.folder / f"{name}.sql"
         file.write_text(script)
-        command = ["sh", "-c", 'while :; do setpriv --pdeathsig KILL "$@" -d "$(cat "$0")"; sleep 1; done',
-                   s.application.conninfo_file, paths.POSTGRES_BIN / "psql", "-X", "-v", "ON_ERROR_STOP=1", "-f", file]
+        command = [
+            "sh",
+            "-c",
+            'while :; do setpriv --pdeathsig KILL "$@" -d "$(cat "$0")"; sleep 1; done',
+            s.application.conninfo_file,
+            paths.POSTGRES_BIN / "psql",
+            "-X",
+            "-v",
+            "ON_ERROR_STOP=1",
+            "-f",
+            file,
+        ]
         session = Program(name, lambda: command, s.folder / f"{name}.log", s.outside, s.step, env={"PGAPPNAME": name})
         session.start()
         return session

@@ -51,9 +51,13 @@ def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
     """Replaces an unreachable host, up to the change of the password. Returns the new host and the generated directory."""
     survivor, directory = s.other(old) if isinstance(old, Node) else s.primary(), s.folder / f"{SCOPE}-{old.name}"
     last_byte = 14 if is_moved else int(old.machine.address.rpartition(".")[2])
-    new: Host = s.add_server("new", last_byte, replaces=old) if isinstance(old, Node) else s.add_witness("new", last_byte)
+    new: Host = (
+        s.add_server("new", last_byte, replaces=old) if isinstance(old, Node) else s.add_witness("new", last_byte)
+    )
     command = f"pg-witness replace-host {old.name}={new.machine.address}"
-    printed = await_that(lambda: attempt(s, survivor, command).stdout, 90, lambda: attempt(s, survivor, command).stderr, every_s=1)
+    printed = await_that(
+        lambda: attempt(s, survivor, command).stdout, 90, lambda: attempt(s, survivor, command).stderr, every_s=1
+    )
     print(printed)
     new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
     if isinstance(new, Node):
@@ -67,7 +71,9 @@ def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
     for edit in re.findall(r"(?m)^    (sed .*)/haproxy/haproxy.cfg$", printed):
         s.client_host.shell(f"{edit}/haproxy.cfg")
         s.haproxy.restart()
-    await_that(lambda: attempt(s, survivor, "pg-witness status").returncode == 0 and s.well(), 150, s.describe, every_s=1)
+    await_that(
+        lambda: attempt(s, survivor, "pg-witness status").returncode == 0 and s.well(), 150, s.describe, every_s=1
+    )
     return new, directory
 
 

@@ -61,8 +61,14 @@ def blocks(page: str, heading: str) -> list[Block]:
             if named := re.search(r"\b[Oo]n ((?:`\w+`(?:, | and )?)+)", prose):
                 hosts = re.findall(r"`(\w+)`", named[1])
             assert hosts, f"{page}, {heading}: step {number} names no host"
-            found.append(Block(int(number), hosts, bool(re.search(r"\buntil\b", prose)),
-                               textwrap.dedent(paragraph).replace("\\\n", "").splitlines()))
+            found.append(
+                Block(
+                    int(number),
+                    hosts,
+                    bool(re.search(r"\buntil\b", prose)),
+                    textwrap.dedent(paragraph).replace("\\\n", "").splitlines(),
+                )
+            )
     assert found, f"{page}, {heading}: no commands"
     return found
 
@@ -82,9 +88,13 @@ def without_pg_witness(script: str, node: Node) -> str:
     """Adapts `script` to a server with `raft:`, as `raft-setup.md` tells its reader to."""
     if node.config.exists():
         section = node.settings()["postgresql"]
-        variables = {"PGDATA": section["data_dir"], "PGCONF": section.get("config_dir", section["data_dir"]),
-                     "PGBIN": section["bin_dir"], "PGHOST": section["parameters"]["unix_socket_directories"],
-                     "PGPORT": section["listen"].rpartition(":")[2]}
+        variables = {
+            "PGDATA": section["data_dir"],
+            "PGCONF": section.get("config_dir", section["data_dir"]),
+            "PGBIN": section["bin_dir"],
+            "PGHOST": section["parameters"]["unix_socket_directories"],
+            "PGPORT": section["listen"].rpartition(":")[2],
+        }
         script = script.replace('eval "$(pg-witness env)"', shlex.join(["export", *map("=".join, variables.items())]))
     script = script.replace(f"{PATRONI_CONFIG} {WITNESS_CONFIG}", PATRONI_CONFIG)
     hidden = f"mount --bind /dev/null /usr/local/bin/pg-witness\n{script}"
@@ -96,14 +106,25 @@ class Runbook:
     `words` maps further words of the manual, such as a new address, to their replacements. Both can change
     between steps. The test carries out a step without commands itself, between two calls of `run`."""
 
-    def __init__(self, cluster: Cluster, page: str, heading: str,
-                 hosts: Mapping[str, Node | WitnessMachine] | None = None, words: Mapping[str, str] | None = None) -> None:
+    def __init__(
+        self,
+        cluster: Cluster,
+        page: str,
+        heading: str,
+        hosts: Mapping[str, Node | WitnessMachine] | None = None,
+        words: Mapping[str, str] | None = None,
+    ) -> None:
         self._cluster = cluster
         self.hosts = dict(hosts or {"pg1": cluster.primary(), "pg2": cluster.standby(), "witness": cluster.witness})
-        self.words = {"orders": SCOPE,
-                      **{address: self.hosts[name].machine.address
-                         for name, address in EXAMPLE_ADDRESSES.items() if name in self.hosts},
-                      **(words or {})}
+        self.words = {
+            "orders": SCOPE,
+            **{
+                address: self.hosts[name].machine.address
+                for name, address in EXAMPLE_ADDRESSES.items()
+                if name in self.hosts
+            },
+            **(words or {}),
+        }
         self._has_variables = False
         self._pending = self._blocks(page, heading)
         #: The units that `systemd-run` has started.
@@ -127,7 +148,9 @@ class Runbook:
 
     def follow_link(self, page: str, heading: str, steps: Container[int] | None = None) -> str:
         """Runs these steps, or all, of another section to which the current step refers."""
-        return "".join(self._run_block(block) for block in self._blocks(page, heading) if steps is None or block.step in steps)
+        return "".join(
+            self._run_block(block) for block in self._blocks(page, heading) if steps is None or block.step in steps
+        )
 
     def execute(self, member: Node | WitnessMachine, lines: list[str], is_repeated: bool = False) -> str:
         """Runs lines without replacing any word, for example those that a command has printed."""
@@ -155,15 +178,20 @@ class Runbook:
         synchronous standby streamed and `pg-witness status` reported Yes."""
         assert not self._pending, f"step {self._pending[0].step} has not run"
         cluster, application = self._cluster, self._cluster.application
-        self._await(lambda: cluster.well() and cluster.witness.host.shell("pg-witness status", check=False).returncode == 0,
-                    lambda: cluster.witness.host.shell("pg-witness status", check=False).stdout + cluster.describe())
+        self._await(
+            lambda: cluster.well() and cluster.witness.host.shell("pg-witness status", check=False).returncode == 0,
+            lambda: cluster.witness.host.shell("pg-witness status", check=False).stdout + cluster.describe(),
+        )
         redundant = clock.now()
         application.await_writes(3)
         assert "primary-reverted" not in cluster.witness.host.shell("pg-witness status --json", check=False).stdout
         times = [self.began, *(write.end for write in application.acknowledged() if write.end > self.began)]
         resumed = max((later for earlier, later in pairwise(times) if later - earlier > 1), default=self.began)
-        figures = {"commands": self.commands, "writes_s": round(resumed - self.began, 1),
-                   "redundancy_s": round(redundant - self.began, 1)}
+        figures = {
+            "commands": self.commands,
+            "writes_s": round(resumed - self.began, 1),
+            "redundancy_s": round(redundant - self.began, 1),
+        }
         print(f"runbook: {figures}", flush=True)
         cluster.seen = figures
         return figures
@@ -202,7 +230,9 @@ class Runbook:
             done = member.host.shell(f"set -e\n{self._adapted(script, member)}", check=False)
             output += done.stdout + done.stderr
             if done.returncode != 0:
-                raise CommandFailed(f"on {member}, exit status {done.returncode}: {'; '.join(script.splitlines())}\n{output}")
+                raise CommandFailed(
+                    f"on {member}, exit status {done.returncode}: {'; '.join(script.splitlines())}\n{output}"
+                )
         return output
 
     def _adapted(self, script: str, member: Node | WitnessMachine) -> str:
@@ -214,9 +244,15 @@ class Runbook:
             systemctl(member, list(arguments), self._transient)
             return
         options = dict(word.split("=") for word in arguments if word.startswith("--"))
-        unit, argv = options["--unit"], arguments[len(options):]
-        self._transient[unit] = Program(f"{member}'s {unit}", lambda: argv, member.folder / f"{unit}.log", member.machine,
-                                        self._cluster.step, user=options["--uid"])
+        unit, argv = options["--unit"], arguments[len(options) :]
+        self._transient[unit] = Program(
+            f"{member}'s {unit}",
+            lambda: argv,
+            member.folder / f"{unit}.log",
+            member.machine,
+            self._cluster.step,
+            user=options["--uid"],
+        )
         self._transient[unit].start()
 
 
@@ -227,8 +263,11 @@ def systemctl(member: Node | WitnessMachine, arguments: list[str], transient: Ma
     # The tests' units have no ExecStop to bypass.
     verb = "stop" if verb == "kill" else verb
     assert verb in ("start", "stop", "restart", "reload", "daemon-reload"), f"systemctl {verb} is not supported"
-    programs = ({"pg-witness": member.store, "patroni": member.patroni} if isinstance(member, Node)
-                else {"pg-witness": member.program})
+    programs = (
+        {"pg-witness": member.store, "patroni": member.patroni}
+        if isinstance(member, Node)
+        else {"pg-witness": member.program}
+    )
     for unit in units:
         if unit == "pg-witness" and not programs[unit]:
             # `raft-setup.md` tells its reader to omit this command.

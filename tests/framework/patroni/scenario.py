@@ -71,6 +71,7 @@ class Variant:
 
 def expand(keywords: dict[str, Any], name: str, turn: int | None) -> Iterator[dict[str, Any]]:
     """Yields the keywords of each case. Consecutive turns go through all rotating values; None yields them all."""
+
     def product(choices: dict[str, Any]) -> list[dict[str, Any]]:
         return [dict(zip(choices, values)) for values in itertools.product(*choices.values())]
 
@@ -117,11 +118,17 @@ def _label(variant: Variant, values: dict[str, Any]) -> str:
     """Returns the arguments and the unusual options, in characters that `-k` accepts."""
     options, usual = Options(**variant.options), Options()
     leader = values.get("leader", variant.raft_leader)
-    words = [*(str(value) for name, value in values.items() if name != "leader"), options.dcs,
-             options.patroni != usual.patroni and options.patroni,
-             options.timers != usual.timers and options.timers, not options.synchronous and "asynchronous",
-             options.fast_failover and "fast", *(f"{name} {value}" for name, value in options.parameters.items()),
-             variant.production and "production", leader and f"{leader} leads"]
+    words = [
+        *(str(value) for name, value in values.items() if name != "leader"),
+        options.dcs,
+        options.patroni != usual.patroni and options.patroni,
+        options.timers != usual.timers and options.timers,
+        not options.synchronous and "asynchronous",
+        options.fast_failover and "fast",
+        *(f"{name} {value}" for name, value in options.parameters.items()),
+        variant.production and "production",
+        leader and f"{leader} leads",
+    ]
     return "-".join(re.sub(r"[^\w./-]+", "_", word.replace("'", "")) for word in words if isinstance(word, str))
 
 
@@ -170,5 +177,7 @@ def _prepare(cluster: Cluster, variant: Variant) -> None:
 
 def keep_logs(cluster: Cluster, directory: Path) -> None:
     """Copies all logs, and merges them into the file `timeline`."""
-    shutil.copytree(cluster.folder, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("archive", "data", "*.img"))
+    shutil.copytree(
+        cluster.folder, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("archive", "data", "*.img")
+    )
     (directory / "timeline").write_text(merged(cluster))

@@ -81,6 +81,7 @@ class MutualTls(Addon):
 
     def serves(self, member: Machine, host: str, port: int, identity: Identity) -> bool:
         """Returns True if a new connection from the member's machine gets this certificate."""
+
         def certificate() -> bytes | None:
             try:
                 with socket.create_connection((host, port), 10) as connection:
@@ -102,8 +103,14 @@ def _secure(config: dict[str, Any]) -> None:
     ca = f"{OURS}/ca.crt"
     served = {"cert_file": f"{OURS}/server.crt", "key_file": f"{OURS}/server.key", "client_ca_file": ca}
     config["http"] = {"listen": f"0.0.0.0:{STATUS_PORT}", **served}
-    config["probe"] = {"user": PROBE_ROLE, "password_file": f"{OURS}/probe.password", "sslmode": "verify-full",
-                       "sslrootcert": ca, "rest_api_ca_file": ca, "rest_api_cert_file": f"{OURS}/client.crt",
-                       "rest_api_key_file": f"{OURS}/client.key"}
+    config["probe"] = {
+        "user": PROBE_ROLE,
+        "password_file": f"{OURS}/probe.password",
+        "sslmode": "verify-full",
+        "sslrootcert": ca,
+        "rest_api_ca_file": ca,
+        "rest_api_cert_file": f"{OURS}/client.crt",
+        "rest_api_key_file": f"{OURS}/client.key",
+    }
     if "etcd3" in config["clusters"][0]:
         config["clusters"][0]["etcd3"].update(served)

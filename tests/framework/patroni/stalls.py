@@ -42,11 +42,16 @@ def state(s: Cluster, host: Member) -> dict[str, Any]:
 
 def await_reason(s: Cluster, reason: str) -> None:
     """Waits until every host gives this reason."""
+
     def states() -> dict[str, dict[str, Any]]:
         return {host.name: state(s, host) for host in hosts(s)}
 
-    await_that(lambda: {it.get("reason") for it in states().values()} == {reason}, s.timing["ttl"] + 120,
-               lambda: f"stall failover to be {reason} on every host: {states()}", every_s=1)
+    await_that(
+        lambda: {it.get("reason") for it in states().values()} == {reason},
+        s.timing["ttl"] + 120,
+        lambda: f"stall failover to be {reason} on every host: {states()}",
+        every_s=1,
+    )
 
 
 def attempts(s: Cluster, since: float, pattern: str = "") -> list[LogLine]:

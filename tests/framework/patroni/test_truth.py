@@ -18,20 +18,23 @@ MARKED = {**YES, "unchecked": ["the watchdog"]}
 NO = {"answer": "no", "reason": "no-candidate", "sentence": "No. b is not in sync.", "remedy": None, "action": None}
 
 
-@pytest.mark.parametrize(("verdict", "result", "synchronous", "is_wrong"), [
-    (IN_SYNC, Result(TAKES_OVER), True, False),
-    (IN_SYNC, Result(TAKES_OVER, 1, 0.2), True, True),
-    (YES, Result(TAKES_OVER, 5, 1), False, False),
-    (YES, Result(TAKES_OVER, 300, 60), False, True),
-    (YES, Result(WRITES_WAIT), False, True),
-    (YES, Result(NOBODY), False, True),
-    (MARKED, Result(NOBODY), False, False),
-    (NO, Result(NOBODY), True, False),
-    (NO, Result(TAKES_OVER), True, True),
-    (NO, Result(TAKES_OVER, 5, 1), True, False),
-    (NO, Result(TAKES_OVER, 5, 1), False, True),
-    (NO, Result(TAKES_OVER, 300, 60), False, False),
-])
+@pytest.mark.parametrize(
+    ("verdict", "result", "synchronous", "is_wrong"),
+    [
+        (IN_SYNC, Result(TAKES_OVER), True, False),
+        (IN_SYNC, Result(TAKES_OVER, 1, 0.2), True, True),
+        (YES, Result(TAKES_OVER, 5, 1), False, False),
+        (YES, Result(TAKES_OVER, 300, 60), False, True),
+        (YES, Result(WRITES_WAIT), False, True),
+        (YES, Result(NOBODY), False, True),
+        (MARKED, Result(NOBODY), False, False),
+        (NO, Result(NOBODY), True, False),
+        (NO, Result(TAKES_OVER), True, True),
+        (NO, Result(TAKES_OVER, 5, 1), True, False),
+        (NO, Result(TAKES_OVER, 5, 1), False, True),
+        (NO, Result(TAKES_OVER, 300, 60), False, False),
+    ],
+)
 def test_verdict_is_judged_by_the_power_cut(verdict, result, synchronous, is_wrong):
     assert bool(wrong_verdict(verdict, result, synchronous)) == is_wrong
 
@@ -41,9 +44,16 @@ def test_no_needs_a_remedy():
     assert not missing_remedy({**NO, "remedy": "Start b."})
 
 
-@pytest.mark.parametrize(("answer", "succeed", "is_wrong"), [
-    ("yes", True, False), ("yes", False, True), ("no", True, True), ("no", False, False), ("unknown", False, False),
-])
+@pytest.mark.parametrize(
+    ("answer", "succeed", "is_wrong"),
+    [
+        ("yes", True, False),
+        ("yes", False, True),
+        ("no", True, True),
+        ("no", False, False),
+        ("unknown", False, False),
+    ],
+)
 def test_writes_answer_is_judged_by_the_application(answer, succeed, is_wrong):
     assert bool(wrong_writes({"writes": {"answer": answer}}, succeed)) == is_wrong
 

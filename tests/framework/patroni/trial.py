@@ -155,8 +155,11 @@ class Trial:
                     self._note("verdict", host, f"{truth.label(status['failover'])} of a healthy cluster")
                 if "writes" in status:
                     said.append((now, host, truth.wrong_writes(status, succeed=True)))
-            stale = {host: truth.wrong_writes(status, False) for host, status in sample.items()
-                     if succeed is False and "writes" in status}
+            stale = {
+                host: truth.wrong_writes(status, False)
+                for host, status in sample.items()
+                if succeed is False and "writes" in status
+            }
             if now - began > self._fault.watch_s or (now - unsettled > SETTLED_S and not any(stale.values())):
                 break
             time.sleep(1)
@@ -168,10 +171,16 @@ class Trial:
         self._keep("before", sample)
         self._s.seen.update(
             verdicts={host: truth.label(status["failover"]) for host, status in sample.items()},
-            sentence=sample["witness"]["failover"]["sentence"], last_yes_s=round(last_yes - began),
-            checks={check["name"]: check["state"] for check in sample["witness"]["failover"].get("checks", [])
-                    if check["state"] != "passed"},
-            writes=sample["witness"].get("writes", {}).get("answer"), writes_succeed=succeed)
+            sentence=sample["witness"]["failover"]["sentence"],
+            last_yes_s=round(last_yes - began),
+            checks={
+                check["name"]: check["state"]
+                for check in sample["witness"]["failover"].get("checks", [])
+                if check["state"] != "passed"
+            },
+            writes=sample["witness"].get("writes", {}).get("answer"),
+            writes_succeed=succeed,
+        )
         return sample
 
     def _cut_power(self, old: Node, last: Write) -> Result:
@@ -185,8 +194,11 @@ class Trial:
         if then != TAKES_OVER:
             return Result(then)
         present = set(map(int, s.query(standby, "SELECT id FROM writes").split()))
-        lost = [write for write in s.application.acknowledged()
-                if (write.server, write.timeline) == (last.server, last.timeline) and write.id not in present]
+        lost = [
+            write
+            for write in s.application.acknowledged()
+            if (write.server, write.timeline) == (last.server, last.timeline) and write.id not in present
+        ]
         return Result(then, len(lost), cut - lost[0].end if lost else 0)
 
     def _check_aftermath(self, old: Node, result: Result, before: dict[str, Status]) -> None:
@@ -203,9 +215,14 @@ class Trial:
                 hangs = hangs or (not promoted and scope["primary"] not in (None, old.name))
                 known = {entry["number"] for entry in _failovers(before.get(host, status))}
                 entries = [entry for entry in _failovers(status) if entry["number"] not in known]
-                found += [("writes", host, truth.wrong_writes(status, succeed)),
-                          ("loss" if entries and promoted else "history", host,
-                           truth.wrong_history(entries, promoted, result))]
+                found += [
+                    ("writes", host, truth.wrong_writes(status, succeed)),
+                    (
+                        "loss" if entries and promoted else "history",
+                        host,
+                        truth.wrong_history(entries, promoted, result),
+                    ),
+                ]
                 if entries and entries[-1].get("loss"):
                     s.seen.setdefault("loss", entries[-1]["loss"]["text"])
                 if not succeed:
@@ -225,7 +242,9 @@ class Trial:
         s, expected = self._s, self._fault.offers
         end = clock.now() + (30 if expected else 0)
         while True:
-            action = next((offer for offer in offers(self._sample()["witness"]) if expected in (None, offer["name"])), None)
+            action = next(
+                (offer for offer in offers(self._sample()["witness"]) if expected in (None, offer["name"])), None
+            )
             if action or clock.now() >= end:
                 break
             time.sleep(1)

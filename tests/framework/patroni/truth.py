@@ -44,6 +44,7 @@ def label(verdict: Status) -> str:
 
 def wrong_verdict(verdict: Status, result: Result, synchronous: bool) -> str | None:
     """A plain Yes must come true. A No must not be followed by the failover that the configuration promises."""
+
     def worked(lossless: bool) -> bool:
         return result.then == TAKES_OVER and (not result.lost if lossless else result.lost_s <= LAST_SECONDS)
 

@@ -14,16 +14,113 @@ import sys
 import yaml
 from yaml_scalars import canonical
 
-WORDS = ["a", "b", "key", "10.0.0.1:2222", "4MB", "0123", "yes", "~", "1.5", "-x", "a#b", "a:b", "%p", "/a/%f",
-         "&&", "é", "it's", "a,b", "[x]", "?x", ":x", "-", "--", "---", "...", "=", "a\\b", "\ufeff", "\xa0"]
-ESCAPES = ["\\n", "\\t", "\\\t", "\\ ", "\\x41", "\\u00e9", "\\U0001F511", '\\"', "\\\\", "\\/", "\\\n", "\\\n\n ",
-           "\\0\\a\\b\\v\\f\\r\\e\\N\\_\\L\\P"]
+WORDS = [
+    "a",
+    "b",
+    "key",
+    "10.0.0.1:2222",
+    "4MB",
+    "0123",
+    "yes",
+    "~",
+    "1.5",
+    "-x",
+    "a#b",
+    "a:b",
+    "%p",
+    "/a/%f",
+    "&&",
+    "é",
+    "it's",
+    "a,b",
+    "[x]",
+    "?x",
+    ":x",
+    "-",
+    "--",
+    "---",
+    "...",
+    "=",
+    "a\\b",
+    "\ufeff",
+    "\xa0",
+]
+ESCAPES = [
+    "\\n",
+    "\\t",
+    "\\\t",
+    "\\ ",
+    "\\x41",
+    "\\u00e9",
+    "\\U0001F511",
+    '\\"',
+    "\\\\",
+    "\\/",
+    "\\\n",
+    "\\\n\n ",
+    "\\0\\a\\b\\v\\f\\r\\e\\N\\_\\L\\P",
+]
 TAGS = ["!!str", "!", "!!map", "!!seq", "!!int", "!!null", "!!set", "!<tag:yaml.org,2002:str>", "!e!s%74r", "!!binary"]
-TOKENS = ["a", "b", "1", " ", " ", "  ", "\n", "\n", "\n ", "\n  ", "\r", "\x85", "\u2028", "\t", ":", ": ", ":\n", "- ",
-          "-", "? ", "?", ",", "[", "]", "{", "}", "'", '"', "#", " #", "|", ">", "|\n", ">\n ", "+", "&x ", "&x", "*x",
-          "! ", "!!str ", "<<: ", "---", "...", "\\", "%"]
-HEADERS = ["", "", "", "", "---\n", "--- ", "# c\n\n", "\ufeff", "%YAML 1.1\n---\n", "%FOO bar # c\n--- # c\n",
-           "%TAG !e! tag:yaml.org,2002:\n---\n"]
+TOKENS = [
+    "a",
+    "b",
+    "1",
+    " ",
+    " ",
+    "  ",
+    "\n",
+    "\n",
+    "\n ",
+    "\n  ",
+    "\r",
+    "\x85",
+    "\u2028",
+    "\t",
+    ":",
+    ": ",
+    ":\n",
+    "- ",
+    "-",
+    "? ",
+    "?",
+    ",",
+    "[",
+    "]",
+    "{",
+    "}",
+    "'",
+    '"',
+    "#",
+    " #",
+    "|",
+    ">",
+    "|\n",
+    ">\n ",
+    "+",
+    "&x ",
+    "&x",
+    "*x",
+    "! ",
+    "!!str ",
+    "<<: ",
+    "---",
+    "...",
+    "\\",
+    "%",
+]
+HEADERS = [
+    "",
+    "",
+    "",
+    "",
+    "---\n",
+    "--- ",
+    "# c\n\n",
+    "\ufeff",
+    "%YAML 1.1\n---\n",
+    "%FOO bar # c\n--- # c\n",
+    "%TAG !e! tag:yaml.org,2002:\n---\n",
+]
 FOOTERS = ["", "\n", "\n", "\n\n", "\n  ", "\n...\n", "\n...\n... # c\n", "\n# c"]
 
 
@@ -123,7 +220,7 @@ class Writer:
         text = self.pick(*HEADERS) + self.block(0, self.rng.randint(1, 3)) + self.pick(*FOOTERS)
         while self.rng.random() < 0.3:
             at = self.rng.randint(0, len(text))
-            text = text[:at] + self.pick("", *TOKENS) + text[at + self.rng.randint(0, 2):]
+            text = text[:at] + self.pick("", *TOKENS) + text[at + self.rng.randint(0, 2) :]
         return text.replace("\n", self.pick("\n", "\n", "\n", "\r\n"))
 
 
@@ -135,7 +232,9 @@ def is_compared(node: yaml.Node, ancestors: tuple[yaml.Node, ...] = ()) -> bool:
     if isinstance(node, yaml.MappingNode):
         has_text_keys = all(key.tag.endswith((":str", ":null", ":merge", ":value")) for key, _ in node.value)
         children = [child for pair in node.value for child in pair]
-        return has_text_keys and node.tag.endswith(":map") and all(is_compared(it, (*ancestors, node)) for it in children)
+        return (
+            has_text_keys and node.tag.endswith(":map") and all(is_compared(it, (*ancestors, node)) for it in children)
+        )
     if isinstance(node, yaml.SequenceNode):
         return node.tag.endswith(":seq") and all(is_compared(it, (*ancestors, node)) for it in node.value)
     return True

@@ -20,8 +20,16 @@ def command():
         (root / "partial").mkdir(parents=True, exist_ok=True)
         archive = Archive("trixie", TARGETS[platform.machine()].debian)
         archive.update()
-        archive.run("apt-get", "-qq", "-o", f"Dir::Cache::archives={root}", "install", "--download-only",
-                    "--no-install-recommends", "qemu-system-arm")
+        archive.run(
+            "apt-get",
+            "-qq",
+            "-o",
+            f"Dir::Cache::archives={root}",
+            "install",
+            "--download-only",
+            "--no-install-recommends",
+            "qemu-system-arm",
+        )
         for file in root.glob("*.deb"):
             unpack(file, root)
             file.unlink()

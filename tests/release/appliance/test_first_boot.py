@@ -30,18 +30,28 @@ class NewSite(Site):
         machines, addresses = behind_a_router(wired)
         self.home = home / "home"
         self.home.mkdir()
-        self.words = {"10.0.1.1": addresses["pg1"], "10.0.2.1": addresses["pg2"], "10.0.3.9": Wire.guest, "10.0.3.1": Wire.host}
+        self.words = {
+            "10.0.1.1": addresses["pg1"],
+            "10.0.2.1": addresses["pg2"],
+            "10.0.3.9": Wire.guest,
+            "10.0.3.1": Wire.host,
+        }
         self.create, self.prepare, *_ = self.commands("appliance.md", "Installation")
         printed = generated.shell(" ".join([self.create, *options]), self.home).stdout
         assert self.prepare in printed
         if "--tls" in options:
             generated.follow_first_steps(printed, self.home)
-        super().__init__(wired.witness, [generated.Server(it, self.home, addresses) for it in machines], self.home / "orders")
+        super().__init__(
+            wired.witness, [generated.Server(it, self.home, addresses) for it in machines], self.home / "orders"
+        )
         self.pg1.start()
         self.pg2.start()
 
     def commands(self, page, heading):
-        return [re.sub(r"10\.0\.\d\.\d", lambda found: self.words[found[0]], "\n".join(it.lines)) for it in blocks(page, heading)]
+        return [
+            re.sub(r"10\.0\.\d\.\d", lambda found: self.words[found[0]], "\n".join(it.lines))
+            for it in blocks(page, heading)
+        ]
 
     def shell(self, script):
         done = generated.shell(f"CARD={self.witness.image} CREATE='{self.create}'; {script}", self.home)
@@ -52,13 +62,19 @@ class NewSite(Site):
 
     def await_vote(self):
         self.witness.await_line("this board is voting")
-        await_that(lambda: "3 of 3 members" in self.run_once("status").stdout, BOOT_LIMIT_S,
-                   lambda: self.run_once("status").stdout, every_s=2)
+        await_that(
+            lambda: "3 of 3 members" in self.run_once("status").stdout,
+            BOOT_LIMIT_S,
+            lambda: self.run_once("status").stdout,
+            every_s=2,
+        )
 
     def first_paragraph(self):
         self.witness.await_line(WRITTEN, BOOT_LIMIT_S + 60)
         for server in (self.pg1, self.pg2):
-            assert not re.search("own-address|address-taken", server.run(os.path.abspath(pg_witness()), "status", "--json").stdout)
+            assert not re.search(
+                "own-address|address-taken", server.run(os.path.abspath(pg_witness()), "status", "--json").stdout
+            )
         self.witness.kill()
         report = extract(self.witness.image, "report.txt").decode()
         print(report.partition("The end of the log")[0])
@@ -75,11 +91,20 @@ MISTAKES = {
     "no file": ("true", "The card has no configuration. Copy"),
     "wrong name": (f"{COPY} {FILE} ::pg-witness.json.txt", "it is pg-witness.json.txt on .* must replace"),
     "wrong directory": (f"{COPY} orders ::", f"it is {FILE} on .* must replace"),
-    "wrong drive": (f"truncate -s 256M $CARD; mcopy -i $CARD@@105M {FILE} ::", "on the drive PGW-RESERVE. It must replace"),
-    "syntax error": (edited("s/2222.,/2222\"/"), "pg-witness.json.* not JSON.* Correct the file"),
+    "wrong drive": (
+        f"truncate -s 256M $CARD; mcopy -i $CARD@@105M {FILE} ::",
+        "on the drive PGW-RESERVE. It must replace",
+    ),
+    "syntax error": (edited('s/2222.,/2222"/'), "pg-witness.json.* not JSON.* Correct the file"),
     "file of a server": (f"{COPY} orders/pg2/pg-witness.json ::", "the file of a database server.* Use the file"),
-    "file of another cluster": (f"mkdir other; cd other; $CREATE; {COPY} orders/witness/* ::", "belongs to another cluster. Replace it"),
-    "servers of another cluster": (edited("s/\\.1\\([12]:2222\\)/.5\\1/g"), "No server of the cluster orders responds.* another cluster"),
+    "file of another cluster": (
+        f"mkdir other; cd other; $CREATE; {COPY} orders/witness/* ::",
+        "belongs to another cluster. Replace it",
+    ),
+    "servers of another cluster": (
+        edited("s/\\.1\\([12]:2222\\)/.5\\1/g"),
+        "No server of the cluster orders responds.* another cluster",
+    ),
     "wrong password": (edited('s/"password": "/&x/'), "has a wrong password.* Replace it"),
     "wrong network": (edited("s/10.78.0/10.80.0/g"), "The gateway 10.80.0.1 does not respond.* Connect it"),
     "no gateway": (edited('s/"gateway[^,]*,//'), 'has no gateway.* Set "gateway"'),
@@ -118,8 +143,12 @@ def test_prepared_image_votes_on_a_raspberry_pi_4(wired, tmp_path):
     site.pg1.kill()
     site.pg2.kill()
     site.pg2.start()
-    await_that(lambda: site.run_once("dcs", "list").returncode == 0 and site.witness.page("/readyz") == "ready\n", BOOT_LIMIT_S,
-               site.witness.output, every_s=2)
+    await_that(
+        lambda: site.run_once("dcs", "list").returncode == 0 and site.witness.page("/readyz") == "ready\n",
+        BOOT_LIMIT_S,
+        site.witness.output,
+        every_s=2,
+    )
 
 
 @on("raspi4b, panics", cluster="wired")
@@ -138,7 +167,9 @@ def test_after_two_years_the_certificate_is_renewed_and_the_image_is_old(wired, 
     site.await_vote()
 
     def status():
-        return site.run_once("status", "--url", f"https://{Wire.guest}:8272", "--ca-file", "ca.crt", "--token-file", "witness/token")
+        return site.run_once(
+            "status", "--url", f"https://{Wire.guest}:8272", "--ca-file", "ca.crt", "--token-file", "witness/token"
+        )
 
     before = status()
     assert "over a year old" not in before.stdout
@@ -157,6 +188,8 @@ def test_after_two_years_the_certificate_is_renewed_and_the_image_is_old(wired, 
 @pytest.mark.smoke
 def test_checklist_for_real_hardware_quotes_current_messages():
     checklist = (ROOT / "tests/README.md").read_text().partition("### Confirming a real")[2].partition("\n## ")[0]
-    source = "".join(it.read_text() for part in ("image/board/src", "src/failover/vote") for it in (ROOT / part).rglob("*.rs"))
+    source = "".join(
+        it.read_text() for part in ("image/board/src", "src/failover/vote") for it in (ROOT / part).rglob("*.rs")
+    )
     messages = re.findall("`(.+?)`", checklist)
     assert messages and [it for it in messages if it not in source] == []

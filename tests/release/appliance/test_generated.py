@@ -31,8 +31,12 @@ def test_generated_directory_votes_with_tls_host_names_and_a_gateway(wired, tmp_
 
     with generated.servers(machines, tmp_path, addresses) as (pg1, pg2):
         witness.start()
-        await_that(lambda: "cannot resolve the host name pg1.example.test" in pg1.witness_status(), BOOT_LIMIT_S,
-                   lambda: pg1.witness_status() + witness.output(), every_s=1)
+        await_that(
+            lambda: "cannot resolve the host name pg1.example.test" in pg1.witness_status(),
+            BOOT_LIMIT_S,
+            lambda: pg1.witness_status() + witness.output(),
+            every_s=1,
+        )
         assert "the MAC address is 52:54:00:12:34:56" in witness.output()
         witness.kill()
 

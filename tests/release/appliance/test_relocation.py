@@ -36,8 +36,12 @@ STORED = "storing the Raft state on the data partition"
 
 def generate(cluster, binary):
     """Returns the witness's file from `new-cluster`, and gives the data nodes its addresses and password."""
-    subprocess.run([binary, "new-cluster", "orders", f"pg1={Wire.host}", f"pg2={SECOND_HOST}", f"witness={Wire.guest}"],
-                   cwd=cluster.folder, check=True, capture_output=True)
+    subprocess.run(
+        [binary, "new-cluster", "orders", f"pg1={Wire.host}", f"pg2={SECOND_HOST}", f"witness={Wire.guest}"],
+        cwd=cluster.folder,
+        check=True,
+        capture_output=True,
+    )
     text = (cluster.folder / "orders/witness/pg-witness.json").read_text()
     (settings,) = json.loads(text)["clusters"]
     cluster.machine.run("ip", "addr", "add", f"{SECOND_HOST}/24", "dev", Wire.device)
@@ -94,8 +98,10 @@ def test_generated_file_keeps_the_state_across_a_power_cut(wired, key, tmp_path)
 @pytest.fixture
 def released(tmp_path, key):
     """A released appliance that is powered off. Its generated file also has a key for updates."""
-    with Network("moved") as network, \
-            BootedCluster(tmp_path, network, "virt", built.card(RELEASE), link=Wire) as cluster:
+    with (
+        Network("moved") as network,
+        BootedCluster(tmp_path, network, "virt", built.card(RELEASE), link=Wire) as cluster,
+    ):
         settings = json.loads(generate(cluster, built.program(RELEASE)))
         settings["appliance"] = {"update_keys": [key.public]}
         insert(cluster.witness.image, "pg-witness.json", json.dumps(settings))
@@ -118,12 +124,17 @@ def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_p
     released.a.kill()
     released.lead(released.b)
     released.must_write(released.b, "/on-trial", limit_s=60)
-    term = max(map(int, re.findall(rf"voted for {released.b.address} in term (\d+)", witness.output().split(STORED)[1])))
+    term = max(
+        map(int, re.findall(rf"voted for {released.b.address} in term (\d+)", witness.output().split(STORED)[1]))
+    )
     assert witness.output().count("sandbox: complete") == 2, "the trial ended before the vote"
 
     witness.await_line("sandbox: complete", times=3)
-    found = await_that(lambda: re.search(r"state found.*term (\d+).*, a voter", witness.output().split("sandbox: complete")[3]),
-                       BOOT_LIMIT_S, witness.output)
+    found = await_that(
+        lambda: re.search(r"state found.*term (\d+).*, a voter", witness.output().split("sandbox: complete")[3]),
+        BOOT_LIMIT_S,
+        witness.output,
+    )
     assert int(found[1]) >= term
     assert witness.output().count(STORED) == witness.output().count("no state in") == 1
     released.release()

@@ -35,6 +35,7 @@ class Site:
     def run(self, *arguments):
         """Repeats a command that is refused because a Raft connection is down: a starved emulator can miss the
         connection's timeout at any moment. Such a refusal changes nothing."""
+
         def attempt():
             done = self.run_once(*arguments)
             return NEEDED not in done.stderr and done
@@ -45,8 +46,11 @@ class Site:
         return self.run("appliance", "configure", "witness", *options)
 
     def begin_to_configure(self, *options):
-        return Process([os.path.abspath(pg_witness()), "appliance", "configure", "witness", *options],
-                       self.directory.parent / "configure.log", self.pg2)
+        return Process(
+            [os.path.abspath(pg_witness()), "appliance", "configure", "witness", *options],
+            self.directory.parent / "configure.log",
+            self.pg2,
+        )
 
     def edit(self, change):
         config = json.loads((self.files / "pg-witness.json").read_text())
@@ -88,10 +92,35 @@ def assert_refused(done, why):
 
 def renew_certificate(directory):
     name = generated.host_name("witness")
-    subprocess.run(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-subj", f"/CN={name}", "-days", "30",
-                    "-addext", f"subjectAltName=DNS:{name}", "-addext", "basicConstraints=CA:FALSE",
-                    "-CA", "ca.crt", "-CAkey", "ca.key", "-keyout", "witness/server.key", "-out", "witness/server.crt"],
-                   cwd=directory, check=True, capture_output=True)
+    subprocess.run(
+        [
+            "openssl",
+            "req",
+            "-x509",
+            "-newkey",
+            "rsa:2048",
+            "-nodes",
+            "-subj",
+            f"/CN={name}",
+            "-days",
+            "30",
+            "-addext",
+            f"subjectAltName=DNS:{name}",
+            "-addext",
+            "basicConstraints=CA:FALSE",
+            "-CA",
+            "ca.crt",
+            "-CAkey",
+            "ca.key",
+            "-keyout",
+            "witness/server.key",
+            "-out",
+            "witness/server.crt",
+        ],
+        cwd=directory,
+        check=True,
+        capture_output=True,
+    )
     return (directory / "witness/server.crt").read_text()
 
 
@@ -119,8 +148,12 @@ def test_certificate_is_renewed_and_lost_state_is_adopted(site):
     done = site.run("appliance", "reset", "witness")
     assert "orders: the state is kept in " in done.stdout, done
     # With etcd3, the status recommends `recover`, which guards Patroni's keys. `adopt` remains the operator's choice.
-    await_that(lambda: '"command":"pg-witness recover orders"' in site.pg2.witness_status(), BOOT_LIMIT_S,
-               site.pg2.witness_status, every_s=1)
+    await_that(
+        lambda: '"command":"pg-witness recover orders"' in site.pg2.witness_status(),
+        BOOT_LIMIT_S,
+        site.pg2.witness_status,
+        every_s=1,
+    )
     assert "appliance adopt" not in site.pg2.witness_status()
     done = site.run("appliance", "adopt", "--accept-loss", "--cluster=orders", "witness")
     assert "adopted a log" in done.stdout, done
@@ -138,7 +171,9 @@ def test_refusals_are_quick_and_do_not_disturb_the_vote(site, key, tmp_path):
     with site.temporarily():
         assert site.run("appliance", "new-key", "witness", "--key", "other.key").returncode == 0
         for command in (("configure",), ("reset",), ("adopt", "--accept-loss")):
-            refuses("not signed with this appliance's operator.key", "appliance", *command, "witness", "--key", "other.key")
+            refuses(
+                "not signed with this appliance's operator.key", "appliance", *command, "witness", "--key", "other.key"
+            )
         refuses("can be replaced only on the card")
     for change, why in (
         (lambda: (site.files / "large").write_bytes(bytes(3 << 20)), "exceeds the limit"),
@@ -177,7 +212,9 @@ def test_wrong_address_or_password_is_rolled_back(site):
 
     password = site.directory / "password"
     password.touch(mode=0o600)
-    site.edit(lambda it: (password.write_text(it["clusters"][0]["password"]), it["clusters"][0].update(password="x" * 32)))
+    site.edit(
+        lambda it: (password.write_text(it["clusters"][0]["password"]), it["clusters"][0].update(password="x" * 32))
+    )
     assert_refused(site.configure("--confirm-within", "60", "--password-file", "password"), "reached fewer members")
     site.pg2.await_witness_commit()
 

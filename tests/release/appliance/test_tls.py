@@ -35,8 +35,9 @@ def ca(wired, tmp_path: Path) -> Authority:
 
 def watcher(witness: Guest, ca: Authority, key: str):
     """Returns a value about the process from the page over HTTPS, or None if it does not answer."""
-    status = witness.fetch(f"https://{NAME}:{PAGE}/status.json", "--cacert", ca.cert,
-                           "--resolve", f"{NAME}:{PAGE}:{Wire.guest}")
+    status = witness.fetch(
+        f"https://{NAME}:{PAGE}/status.json", "--cacert", ca.cert, "--resolve", f"{NAME}:{PAGE}:{Wire.guest}"
+    )
     return json.loads(status)["status"]["watcher"][key] if status else None
 
 
@@ -50,14 +51,25 @@ def test_the_page_updates_and_notifications_use_tls(wired, ca, key, tmp_path):
         Path(f"{file}{end}").replace(web / f"pg-witness-aarch64{end}")
     insert(witness.image, "probe.password", "secret\r\n")
     witness.configure(
-        http=HTTP, probe={"user": "witness", "password_file": "/boot/probe.password"},
+        http=HTTP,
+        probe={"user": "witness", "password_file": "/boot/probe.password"},
         # The second target is verified with the image's bundle, which lacks this CA.
         notify={"http": [{"url": f"{url}/private", "ca_file": "/boot/ca.crt"}, {"url": f"{url}/public"}]},
-        appliance={"address": f"{Wire.guest}/24", "update_keys": [key.public], "update_from": url,
-                   "update_ca_file": "/boot/ca.crt"})
+        appliance={
+            "address": f"{Wire.guest}/24",
+            "update_keys": [key.public],
+            "update_from": url,
+            "update_ca_file": "/boot/ca.crt",
+        },
+    )
     with https_server(Wire.host, WEB_PORT, ca.issue("web", Wire.host), web, wired.machine) as log:
         witness.start(HURRY)
-        await_that(lambda: "Version 91.0.0 waits" in str(watcher(witness, ca, "notes")), BOOT_LIMIT_S, witness.output, every_s=1)
+        await_that(
+            lambda: "Version 91.0.0 waits" in str(watcher(witness, ca, "notes")),
+            BOOT_LIMIT_S,
+            witness.output,
+            every_s=1,
+        )
         await_that(lambda: "POST /private" in log.read_text(), BOOT_LIMIT_S, witness.output)
         witness.await_line("not issued by a trusted CA")
         assert "POST /public" not in log.read_text()
@@ -70,7 +82,9 @@ def test_pid_1_serves_the_page_with_the_certificate_while_the_witness_is_down(wi
     # The witness exits because this file is in the place of the cluster's directory.
     on_data(witness.image, "debugfs", "-w", "-R", "write /dev/null main")
     witness.start()
-    await_that(lambda: "The witness ended" in str(watcher(witness, ca, "notes")), BOOT_LIMIT_S, witness.output, every_s=1)
+    await_that(
+        lambda: "The witness ended" in str(watcher(witness, ca, "notes")), BOOT_LIMIT_S, witness.output, every_s=1
+    )
     assert "The witness ended" not in (witness.page("/status.json") or "")
 
 
@@ -83,8 +97,11 @@ def test_the_promise_about_memory_holds_with_https(wired, ca, published, tmp_pat
         node.start()
     wired.await_leader(wired.nodes)
     url = f"https://{Wire.host}:{WEB_PORT}"
-    witness.configure(http=HTTP, appliance={"address": f"{Wire.guest}/24"},
-                      notify={"http": [{"url": f"{url}/hook", "ca_file": "/boot/ca.crt"}]})
+    witness.configure(
+        http=HTTP,
+        appliance={"address": f"{Wire.guest}/24"},
+        notify={"http": [{"url": f"{url}/hook", "ca_file": "/boot/ca.crt"}]},
+    )
     with https_server(Wire.host, WEB_PORT, ca.issue("web", Wire.host), tmp_path, wired.machine) as log:
         witness.start()
         await_that(lambda: "POST /hook" in log.read_text(), BOOT_LIMIT_S, witness.output)

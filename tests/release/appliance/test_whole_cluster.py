@@ -31,8 +31,12 @@ class Appliance(WitnessMachine):
     def __init__(self, *arguments):
         super().__init__(*arguments)
         self.image = self.folder / "card.img"
-        self.machine.run("sh", "-ec", f"""ip addr flush eth0; ip link add bridge0 up type bridge; ip tuntap add {Wire.device} mode tap
-                                          for it in eth0 {Wire.device}; do ip link set $it master bridge0 up; done""")
+        self.machine.run(
+            "sh",
+            "-ec",
+            f"""ip addr flush eth0; ip link add bridge0 up type bridge; ip tuntap add {Wire.device} mode tap
+                                          for it in eth0 {Wire.device}; do ip link set $it master bridge0 up; done""",
+        )
 
     def _command(self):
         qemu, *arguments = virt(self.image, self.image, self.folder, "")
@@ -64,8 +68,15 @@ def test_lost_appliance_is_replaced(card):
         demotions = primary.demotions()
 
         def send():
-            return primary.machine.run("sh", directory / "password.sh", "--appliance", directory / "witness", check=False,
-                                       capture_output=True, text=True)
+            return primary.machine.run(
+                "sh",
+                directory / "password.sh",
+                "--appliance",
+                directory / "witness",
+                check=False,
+                capture_output=True,
+                text=True,
+            )
 
         assert "still has the old password" in send().stderr
         replacement.on_servers(s, directory)
@@ -100,7 +111,9 @@ def test_failovers_and_remote_changes(card):
         assert s.await_well() is primary and primary.demotions() == demotions
 
         standby, _ = advice.recover_from_the_witness(s)
-        await_that(lambda: "appliance reset" in page(s, "status.json"), BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
+        await_that(
+            lambda: "appliance reset" in page(s, "status.json"), BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1
+        )
         done = pg_witness(s, "appliance", "reset", "witness")
         assert done.returncode == 0 and "warning" not in done.stderr, done
         await_that(s.witness.votes, BOOT_LIMIT_S, lambda: page(s, "status.txt"), every_s=1)
@@ -109,14 +122,21 @@ def test_failovers_and_remote_changes(card):
 
         # A reset ends the quorum while the standby is down.
         standby.crash()
-        await_that(lambda: any(not member["status"] for member in s.ask(s.witness, "members") or []), 30,
-                   "the appliance to close its connection to the standby")
+        await_that(
+            lambda: any(not member["status"] for member in s.ask(s.witness, "members") or []),
+            30,
+            "the appliance to close its connection to the standby",
+        )
         await_commits(s)
         done = pg_witness(s, "appliance", "reset", "witness")
         assert done.returncode == 0 and "no quorum without this appliance" in done.stderr, done
         done = pg_witness(s, "appliance", "adopt", "--accept-loss", "witness")
         assert "adopted a log" in done.stdout, done
-        await_that(lambda: json.loads(page(s, "status.json"))["status"]["clusters"][0]["raft"]["quorum"], BOOT_LIMIT_S,
-                   lambda: page(s, "status.txt"), every_s=1)
+        await_that(
+            lambda: json.loads(page(s, "status.json"))["status"]["clusters"][0]["raft"]["quorum"],
+            BOOT_LIMIT_S,
+            lambda: page(s, "status.txt"),
+            every_s=1,
+        )
         s.patronictl("edit-config", "--force", "-s", "primary_stop_timeout=30")
         await_commits(s)

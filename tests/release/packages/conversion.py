@@ -54,8 +54,10 @@ def empty_hosts(engine: Engine, case: Case, package: Path, folder: Path) -> Iter
 def install_build(server: Machine, version: int) -> None:
     """Installs a version that Debian lacks where PGDG's package would put it. Only Debian's psql finds Debian's socket."""
     directory = f"/usr/lib/postgresql/{version}/bin"
-    server.type(f"apt update && {APT} postgresql-common postgresql-client && mkdir -p {directory} && "
-                f"ln -s {majors()[version]}/* {directory} && rm {directory}/psql")
+    server.type(
+        f"apt update && {APT} postgresql-common postgresql-client && mkdir -p {directory} && "
+        f"ln -s {majors()[version]}/* {directory} && rm {directory}/psql"
+    )
 
 
 def install_postgresql(d: Deployment, version: int) -> None:

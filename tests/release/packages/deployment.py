@@ -129,19 +129,31 @@ class Deployment:
                 server.type(f"install -d -o postgres {SLOW_DISK}/tablespace")
             primary.sql(f"CREATE TABLESPACE slow LOCATION '{SLOW_DISK}/tablespace'")
             # Each page has one row.
-            primary.sql("CREATE TABLE dirty WITH (fillfactor = 10, autovacuum_enabled = off) TABLESPACE slow AS "
-                        f"SELECT repeat('x', 700) AS line FROM generate_series(1, {DIRTY_S * SLOW_BYTES_PER_S // 8192})")
+            primary.sql(
+                "CREATE TABLE dirty WITH (fillfactor = 10, autovacuum_enabled = off) TABLESPACE slow AS "
+                f"SELECT repeat('x', 700) AS line FROM generate_series(1, {DIRTY_S * SLOW_BYTES_PER_S // 8192})"
+            )
         assert primary.sql("UPDATE dirty SET line = line").startswith("UPDATE ")
         wait(self.members, lambda: primary.sql("SELECT replay_lag < '0.5 s' FROM pg_stat_replication") == "t")
 
     def gaps(self, since: float) -> dict[str, float]:
         """Returns each writer's longest interval without a commit that ends after `since`."""
         self.await_writes()
-        return {name: round(max(end - start for start, end in pairwise(sorted(it.end for it in writer.acknowledged())) if end > since), 2)
-                for name, writer in self.writers.items()}
+        return {
+            name: round(
+                max(
+                    end - start
+                    for start, end in pairwise(sorted(it.end for it in writer.acknowledged()))
+                    if end > since
+                ),
+                2,
+            )
+            for name, writer in self.writers.items()
+        }
 
     def errors(self, since: float) -> dict[str, list[str]]:
         """Returns the errors of each writer that had any after `since`."""
+
         def of(writer: Application) -> list[str]:
             lines = (line.partition(" ") for line in writer.log.read_text().splitlines())
             return [text for time, _, text in lines if time.replace(".", "").isdigit() and float(time) > since]
@@ -154,8 +166,14 @@ class Deployment:
         rows = primary.sql("SELECT client, id FROM writes", self.database).splitlines()
         return acknowledged - {(client, int(id_)) for client, id_ in (row.split("|") for row in rows)}
 
-    def follow(self, heading: str, hosts: dict[str, Machine], words: dict[str, str] | None = None,
-               steps: Container[int] | None = None, page: str = "maintenance.md") -> str:
+    def follow(
+        self,
+        heading: str,
+        hosts: dict[str, Machine],
+        words: dict[str, str] | None = None,
+        steps: Container[int] | None = None,
+        page: str = "maintenance.md",
+    ) -> str:
         """Runs a runbook of the manual, in the format of `runbook.py`. `hosts` maps its roles to hosts, and `words`
         its placeholders to values. Returns the output."""
         output = ""
@@ -169,9 +187,21 @@ class Deployment:
     def change_password(self, old: str, new: str, role: str | None) -> None:
         """Follows the manual for the password of `role`, or of a service."""
         primary, standby = self.await_redundancy()
-        words = {"runuser": f"yes {new} | runuser", "ROLE": role or "", "OLD_PASSWORD": old, "NEW_PASSWORD": new, "10.0.1.1": primary.address,
-                 "replication=false": f"replication={'replicat' in (role or '')}"}
-        self.follow("Changing a password", {"PRIMARY": primary, "STANDBY": standby}, words, None if role else [1, 3, 4, 5], "everyday-changes.md")
+        words = {
+            "runuser": f"yes {new} | runuser",
+            "ROLE": role or "",
+            "OLD_PASSWORD": old,
+            "NEW_PASSWORD": new,
+            "10.0.1.1": primary.address,
+            "replication=false": f"replication={'replicat' in (role or '')}",
+        }
+        self.follow(
+            "Changing a password",
+            {"PRIMARY": primary, "STANDBY": standby},
+            words,
+            None if role else [1, 3, 4, 5],
+            "everyday-changes.md",
+        )
 
     def _type(self, host: Machine, script: str, is_repeated: bool) -> str:
         if is_repeated:
@@ -193,7 +223,9 @@ def _slow_disk(directory: Path) -> Iterator[None]:
     backing = directory.with_suffix(".backing")
     for it in (directory, backing):
         it.mkdir()
-    bindfs = Process(["bindfs", "-f", f"--write-rate={SLOW_BYTES_PER_S}", backing, directory], directory.with_suffix(".log"))
+    bindfs = Process(
+        ["bindfs", "-f", f"--write-rate={SLOW_BYTES_PER_S}", backing, directory], directory.with_suffix(".log")
+    )
     try:
         await_that(directory.is_mount, 10, "bindfs")
         yield
@@ -208,8 +240,14 @@ def deployed(engine: Engine, case: Case, package: Path, folder: Path) -> Iterato
     with contextlib.ExitStack() as stack:
         for disk in disks.values():
             stack.enter_context(_slow_disk(disk))
-        hosts = stack.enter_context(fresh_hosts(engine, case, {**HOSTS, "app": APPLICATION_HOST},
-                                                lambda name: ["--volume", f"{disks[name]}:{SLOW_DISK}"] if name in disks else []))
+        hosts = stack.enter_context(
+            fresh_hosts(
+                engine,
+                case,
+                {**HOSTS, "app": APPLICATION_HOST},
+                lambda name: ["--volume", f"{disks[name]}:{SLOW_DISK}"] if name in disks else [],
+            )
+        )
         deployment = Deployment(case, hosts, folder)
         set_up(case, deployment.members, package, folder)
         deployment.outside.type("apt update")

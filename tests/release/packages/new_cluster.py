@@ -31,7 +31,9 @@ HOSTS = {"pg1": PG1, "pg2": PG2, "witness": THIRD}
 VIRTUAL_IP = "10.0.0.100"
 NAMES = {PG1: "pg1.example.test", PG2: "pg2.example.test", THIRD: "witness.example.test"}
 PASSWORD = "secret-4711"
-PRIMARY, STANDBY, PGBOUNCER = (f"postgresql://app@127.0.0.1:{port}/app?connect_timeout=2" for port in (5000, 5001, 6432))
+PRIMARY, STANDBY, PGBOUNCER = (
+    f"postgresql://app@127.0.0.1:{port}/app?connect_timeout=2" for port in (5000, 5001, 6432)
+)
 
 
 @dataclass(frozen=True)
@@ -68,14 +70,21 @@ class NamedHost(Machine):
 
 
 @contextlib.contextmanager
-def fresh_hosts(engine: Engine, case: Case, addresses: Mapping[str, str] = HOSTS,
-                options: Callable[[str], list[str]] = lambda _: [], site: str = "") -> Iterator[list[Machine]]:
+def fresh_hosts(
+    engine: Engine,
+    case: Case,
+    addresses: Mapping[str, str] = HOSTS,
+    options: Callable[[str], list[str]] = lambda _: [],
+    site: str = "",
+) -> Iterator[list[Machine]]:
     """`options` returns further arguments of `docker run` for the host with that name. Each `site` has its own switch."""
     with contextlib.ExitStack() as stack:
         network = stack.enter_context(Network(site))
         # keepalived needs NET_ADMIN.
-        made = [stack.enter_context(NamedHost(engine, name, "--cap-add", "NET_ADMIN", *options(name), release=case.release))
-                for name in addresses]
+        made = [
+            stack.enter_context(NamedHost(engine, name, "--cap-add", "NET_ADMIN", *options(name), release=case.release))
+            for name in addresses
+        ]
         for host, address in zip(made, addresses.values()):
             host.connect(network, address)
         yield made
@@ -93,7 +102,9 @@ def recipe(heading: str) -> list[list[str]]:
 
 def admission() -> tuple[str, str]:
     """Returns the manual's commands that create the application's role, and that admit its network."""
-    return recipe("Allowing connections")[0][0], "\n".join(runbook.blocks("everyday-changes.md", "Admitting a client")[0].lines)
+    return recipe("Allowing connections")[0][0], "\n".join(
+        runbook.blocks("everyday-changes.md", "Admitting a client")[0].lines
+    )
 
 
 def query(client: Machine, url: str, statement: str) -> str:
@@ -103,8 +114,15 @@ def query(client: Machine, url: str, statement: str) -> str:
 
 def generate(case: Case, directory: Path) -> str:
     """Runs the README's command with the options of `case`, and returns its output."""
-    (line,) = re.findall(r"(?m)^    pg-witness (new-cluster .*) --clients \S+ --fast-failover --stall-failover$", (ROOT / "README.md").read_text())
-    return subprocess.check_output([case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()], cwd=directory, text=True)
+    (line,) = re.findall(
+        r"(?m)^    pg-witness (new-cluster .*) --clients \S+ --fast-failover --stall-failover$",
+        (ROOT / "README.md").read_text(),
+    )
+    return subprocess.check_output(
+        [case.binary(), *case.addressed(line.replace(THIRD, case.witness)).split(), *case.options.split()],
+        cwd=directory,
+        text=True,
+    )
 
 
 def set_up(case: Case, hosts: list[Machine], package: Path, directory: Path) -> str:
@@ -138,7 +156,11 @@ def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Pat
     for line in timeouts:
         primary.type(line)
     if "--clients" not in case.options:
-        primary.type(allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0").replace("host ", "hostssl " if case.tls else "host "))
+        primary.type(
+            allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0").replace(
+                "host ", "hostssl " if case.tls else "host "
+            )
+        )
     client.put(directory / "orders", "/root/")
     if case.tls:
         client.type("install -D orders/ca.crt /etc/haproxy/ca.crt")

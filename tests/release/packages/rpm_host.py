@@ -16,8 +16,17 @@ BASE_SYSTEM = "Provides: system-release, /bin/sh, coreutils, findutils, grep, sh
 def prepare(debian: Debian, folder: Path) -> None:
     """Installs rpm and dnf, and registers the base system so that they check dependencies."""
     debian("apt-get", "update", "-qq")
-    debian("env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "install", "-y", "-qq", "--no-install-recommends",
-           "rpm", "dnf")
+    debian(
+        "env",
+        "DEBIAN_FRONTEND=noninteractive",
+        "apt-get",
+        "install",
+        "-y",
+        "-qq",
+        "--no-install-recommends",
+        "rpm",
+        "dnf",
+    )
     # RPM systems disable every service that no preset enables.
     debian("sh", "-c", "echo 'disable *' >/usr/lib/systemd/system-preset/99-default-disable.preset")
     base = stand_in(folder, "base-system", f"{BASE_SYSTEM}\n%description\n%files")
@@ -27,7 +36,9 @@ def prepare(debian: Debian, folder: Path) -> None:
 def stand_in(folder: Path, name: str, sections: str) -> Path:
     """Builds a package from the rest of its spec file, and returns its path."""
     spec = folder / f"{name}.spec"
-    spec.write_text(f"Name: {name}\nVersion: 9\nRelease: 1\nSummary: Stand-in\nLicense: MIT\nBuildArch: noarch\n"
-                    f"%global __os_install_post %{{nil}}\n{sections}\n")
+    spec.write_text(
+        f"Name: {name}\nVersion: 9\nRelease: 1\nSummary: Stand-in\nLicense: MIT\nBuildArch: noarch\n"
+        f"%global __os_install_post %{{nil}}\n{sections}\n"
+    )
     subprocess.run(["rpmbuild", "-bb", "--quiet", "--define", f"_topdir {folder}", spec], check=True)
     return folder / f"RPMS/noarch/{name}-9-1.noarch.rpm"

@@ -31,7 +31,11 @@ def test_all_targets_build_in_a_row_and_leave_the_cache_of_cargo_intact(tmp_path
     earlier.parent.mkdir(parents=True)
     earlier.hardlink_to(cached)
 
-    environment = {**os.environ, "PATH": f"{tmp_path}:{os.environ['PATH']}", "CARGO_TARGET_DIR": str(tmp_path / "target")}
+    environment = {
+        **os.environ,
+        "PATH": f"{tmp_path}:{os.environ['PATH']}",
+        "CARGO_TARGET_DIR": str(tmp_path / "target"),
+    }
     subprocess.run([ROOT / "image/build", "--cross"], env=environment, check=True)
     assert [triple for triple, file in programs.items() if not file.read_bytes().endswith(f"{triple}\n".encode())] == []
     assert cached.read_text() == "built by cargo"

@@ -26,7 +26,9 @@ from release.packages.test_readme import PG1, Machine
 
 pytestmark = pytest.mark.timeout(1800)
 
-CASE = Case(13, "--os debian-13 --fast-failover --stall-failover --clients 10.0.4.0/24", at_once=True, witness="10.99.0.9")
+CASE = Case(
+    13, "--os debian-13 --fast-failover --stall-failover --clients 10.0.4.0/24", at_once=True, witness="10.99.0.9"
+)
 OUTER, PORT, ROUND_TRIP_MS = "198.51.100", 51820, 300
 PAGE = ROOT / "src/manual/distant-witness.md"
 
@@ -56,8 +58,15 @@ class Router:
 def add_router(internet: Network, number: int, inner: str, hosts: list[Machine]) -> Router:
     machine = internet.machine(f"router{number}", number)
     switch = hosts[0].network.switch
-    subprocess.run(["sh", "-ec", f"""ip -n {switch} link add to-router type veth peer name inner netns {machine.namespace}
-                                     ip -n {switch} link set to-router master switch up"""], check=True)
+    subprocess.run(
+        [
+            "sh",
+            "-ec",
+            f"""ip -n {switch} link add to-router type veth peer name inner netns {machine.namespace}
+                                     ip -n {switch} link set to-router master switch up""",
+        ],
+        check=True,
+    )
     router = Router(machine.enter, machine.address)
     router.run(f"""ip address add {inner}/16 dev inner; ip link set inner up; echo 1 > /proc/sys/net/ipv4/ip_forward
         nft 'table ip nat {{ chain inward {{ type nat hook prerouting priority -100; }};
@@ -72,9 +81,14 @@ def sites(engine, tmp_path: Path) -> Iterator[tuple[Deployment, Router, Router]]
     def with_tun(_: str) -> list[str]:
         return ["--device", "/dev/net/tun"]
 
-    with (Network("wan", OUTER) as internet,
-          fresh_hosts(engine, CASE, {"pg1": HOSTS["pg1"], "pg2": HOSTS["pg2"], "app": APPLICATION_HOST}, with_tun) as (*servers, app),
-          fresh_hosts(engine, CASE, {"witness": "172.16.0.9"}, with_tun, "home") as (witness,)):
+    with (
+        Network("wan", OUTER) as internet,
+        fresh_hosts(engine, CASE, {"pg1": HOSTS["pg1"], "pg2": HOSTS["pg2"], "app": APPLICATION_HOST}, with_tun) as (
+            *servers,
+            app,
+        ),
+        fresh_hosts(engine, CASE, {"witness": "172.16.0.9"}, with_tun, "home") as (witness,),
+    ):
         routers = add_router(internet, 1, "10.0.0.254", servers), add_router(internet, 2, "172.16.0.1", [witness])
         internet.machines["router2"].move_away(ROUND_TRIP_MS, 0, tmp_path / "link.log")
         d = Deployment(CASE, [*servers, witness, app], tmp_path)
@@ -95,7 +109,9 @@ def create_keys(hosts: list[Machine]) -> dict[str, str]:
 
 def start_tunnel(host: Machine, keys: dict[str, str]) -> None:
     of_server, of_witness = map(textwrap.dedent, re.findall(r"(?m)^ +\[Interface\]\n(?: +.*\n)+", PAGE.read_text()))
-    text = of_witness if host.name == "witness" else of_server.replace(PG1, host.address).replace("PG1", host.name.upper())
+    text = (
+        of_witness if host.name == "witness" else of_server.replace(PG1, host.address).replace("PG1", host.name.upper())
+    )
     host.write("/etc/wireguard/wg0.conf", re.sub(r"\w+_KEY", lambda found: keys[found[0]], text))
     host.type("chmod 600 /etc/wireguard/wg0.conf && systemctl enable --now wg-quick@wg0")
 
@@ -126,7 +142,12 @@ def test_tunnel_through_nat_arms_both_failovers_and_follows_a_new_address(sites,
     began = clock.now()
     moved = home if hidden == "witness" else office
     moved.renumber()
-    wait(d.members, lambda: all(moved.address in it.type("wg show wg0 endpoints") for it in (d.servers if moved is home else [d.witness])))
+    wait(
+        d.members,
+        lambda: all(
+            moved.address in it.type("wg show wg0 endpoints") for it in (d.servers if moved is home else [d.witness])
+        ),
+    )
     assert d.await_redundancy("fast failover is armed")[0] is primary and not d.errors(began)
     print(f"the new address interrupted commits for {d.gaps(began)}")
 

@@ -16,8 +16,14 @@ from release.packages.test_readme import Machine
 
 pytestmark = pytest.mark.timeout(1800)
 
-SETTINGS = {"max_connections": "150", "wal_level": "logical", "TimeZone": "Europe/Berlin", "archive_mode": "on",
-            "archive_command": "cp %p /var/lib/postgresql/%f.archived", "shared_preload_libraries": "pg_stat_statements"}
+SETTINGS = {
+    "max_connections": "150",
+    "wal_level": "logical",
+    "TimeZone": "Europe/Berlin",
+    "archive_mode": "on",
+    "archive_command": "cp %p /var/lib/postgresql/%f.archived",
+    "shared_preload_libraries": "pg_stat_statements",
+}
 UNCONSUMED = "SELECT 1 FROM pg_logical_slot_peek_changes('cdc', NULL, NULL) WHERE data LIKE '%unconsumed%'"
 #: `systemctl start` returns before this server accepts connections. The delay stands for the startup of a large database.
 OWN_UNIT = """[Service]
@@ -44,10 +50,17 @@ class Layout:
 
 LAYOUTS = {
     "debian": Layout(12, 15, "/etc/postgresql/15/main", "postgresql@15-main", 5432),
-    "inside_data_directory": Layout(13, 17, "/srv/data", "postgresql-own", 5433, "--tls --stall-failover",
-                                    "pg_dropcluster --stop 17 main && install -d -o postgres /srv/data && "
-                                    "runuser -l postgres -c '/usr/lib/postgresql/17/bin/initdb -E UTF8 --auth-local peer /srv/data' && "
-                                    "cp own.service /etc/systemd/system/postgresql-own.service && systemctl enable postgresql-own"),
+    "inside_data_directory": Layout(
+        13,
+        17,
+        "/srv/data",
+        "postgresql-own",
+        5433,
+        "--tls --stall-failover",
+        "pg_dropcluster --stop 17 main && install -d -o postgres /srv/data && "
+        "runuser -l postgres -c '/usr/lib/postgresql/17/bin/initdb -E UTF8 --auth-local peer /srv/data' && "
+        "cp own.service /etc/systemd/system/postgresql-own.service && systemctl enable postgresql-own",
+    ),
 }
 
 
@@ -66,13 +79,19 @@ def create_database(d: Deployment, layout: Layout) -> None:
     server.type(layout.create)
     settings = {**SETTINGS, "listen_addresses": "*", "port": layout.port}
     server.write("/root/settings", "".join(f"{name} = '{value}'\n" for name, value in settings.items()))
-    server.type(f"cat settings >> {layout.directory}/postgresql.conf && echo 'host app app 10.0.4.0/24 scram-sha-256' >> {layout.directory}/pg_hba.conf")
+    server.type(
+        f"cat settings >> {layout.directory}/postgresql.conf && echo 'host app app 10.0.4.0/24 scram-sha-256' >> {layout.directory}/pg_hba.conf"
+    )
     server.type(f"install -d -o postgres /srv/tablespace && systemctl restart {layout.unit}")
     wait([server], lambda: server.sql(f"CREATE ROLE app LOGIN PASSWORD '{PASSWORD}'"))
-    for statement in ("CREATE DATABASE app OWNER app", "CREATE TABLESPACE fast LOCATION '/srv/tablespace'", "CREATE EXTENSION ip4r",
-                      "CREATE TABLE stock TABLESPACE fast AS SELECT id, repeat('x', 200) FROM generate_series(1, 500000) id",
-                      "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')",
-                      "SELECT pg_create_physical_replication_slot('backup', true)"):
+    for statement in (
+        "CREATE DATABASE app OWNER app",
+        "CREATE TABLESPACE fast LOCATION '/srv/tablespace'",
+        "CREATE EXTENSION ip4r",
+        "CREATE TABLE stock TABLESPACE fast AS SELECT id, repeat('x', 200) FROM generate_series(1, 500000) id",
+        "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')",
+        "SELECT pg_create_physical_replication_slot('backup', true)",
+    ):
         assert server.sql(statement, "postgres" if "DATABASE" in statement else "app"), statement
     start_consumer(server)
     d.start_psycopg("libpq", f"{recipe('libpq')[0][0]} port={layout.port} password={PASSWORD}")
@@ -86,9 +105,14 @@ def start_consumer(server: Machine) -> None:
 
 def leave_unconsumed_change(primary: Machine, standby: Machine) -> None:
     """First waits, as the manual says, until the standby's copy of the logical slot is complete."""
+
     def of_slot(expression: str) -> str:
-        return await_that(lambda: standby.sql(f"SELECT {expression} FROM pg_replication_slots WHERE slot_name = 'cdc'"),
-                          LIMIT_S, lambda: describe_slots(standby), every_s=0.5)
+        return await_that(
+            lambda: standby.sql(f"SELECT {expression} FROM pg_replication_slots WHERE slot_name = 'cdc'"),
+            LIMIT_S,
+            lambda: describe_slots(standby),
+            every_s=0.5,
+        )
 
     of_slot(f"nullif(restart_lsn > '{of_slot('restart_lsn')}', false)")
     primary.type("systemctl stop consumer")
@@ -127,7 +151,9 @@ def install(d: Deployment, layout: Layout, on_pg2: str, on_witness: str, on_pg1:
         lacks = pg2.fetch(on_pg2, check=False)
         assert "ip4r.control" in lacks and "/srv/tablespace" in lacks, lacks
         assert "the DCS has no quorum" in too_early.result() and fingerprint(pg1, layout) == before
-    pg2.type(f"apt install --no-install-recommends postgresql-{layout.version}-ip4r && install -d -o postgres /srv/tablespace")
+    pg2.type(
+        f"apt install --no-install-recommends postgresql-{layout.version}-ip4r && install -d -o postgres /srv/tablespace"
+    )
     pg2.type(on_pg2)
     witness.type(on_witness)
     wait([pg2], lambda: "waiting for leader to bootstrap" in pg2.type("journalctl -u patroni"))
@@ -135,8 +161,22 @@ def install(d: Deployment, layout: Layout, on_pg2: str, on_witness: str, on_pg1:
 
 
 def describe_slots(server: Machine) -> str:
-    answers = server("runuser", "-u", "postgres", "--", "psql", "-p", server.port, "-x", "-c", "TABLE pg_replication_slots",
-                     "-c", UNCONSUMED, "app", check=False)
+    answers = server(
+        "runuser",
+        "-u",
+        "postgres",
+        "--",
+        "psql",
+        "-p",
+        server.port,
+        "-x",
+        "-c",
+        "TABLE pg_replication_slots",
+        "-c",
+        UNCONSUMED,
+        "app",
+        check=False,
+    )
     log = server.type("journalctl -u patroni | grep -iE 'slot|rewind|promot' | tail -n 60")
     return f"the logical slot on {server.name}\n{answers.stdout}{answers.stderr}{log}"
 

@@ -44,23 +44,30 @@ class Appliance:
 
     def power_on(self) -> None:
         qemu, *arguments = virt(self.card, self.card, self.folder, "")
-        self.process = Process([qemu, "-netdev", "user,id=net,net=192.168.1.0/24", *arguments, "-display", "none", "-monitor", "none"],
-                               self.console, self.home)
+        self.process = Process(
+            [qemu, "-netdev", "user,id=net,net=192.168.1.0/24", *arguments, "-display", "none", "-monitor", "none"],
+            self.console,
+            self.home,
+        )
 
     def cut_power(self) -> None:
         if self.process:
             self.process.kill()
 
     def await_console(self, pattern: str) -> re.Match[str]:
-        await_that(lambda: re.search(pattern, self.console.read_text()), BOOT_LIMIT_S, self.console.read_text, every_s=1)
+        await_that(
+            lambda: re.search(pattern, self.console.read_text()), BOOT_LIMIT_S, self.console.read_text, every_s=1
+        )
         return re.search(pattern, self.console.read_text())
 
 
 @pytest.fixture
 def sites(engine, tmp_path: Path) -> Iterator[tuple[Deployment, Router, Appliance]]:
     case, addresses = Case(LAYOUT.release), {"pg1": HOSTS["pg1"], "pg2": HOSTS["pg2"], "app": APPLICATION_HOST}
-    with (Network("wan", OUTER) as internet,
-          fresh_hosts(engine, case, addresses, lambda _: ["--device", "/dev/net/tun"]) as hosts):
+    with (
+        Network("wan", OUTER) as internet,
+        fresh_hosts(engine, case, addresses, lambda _: ["--device", "/dev/net/tun"]) as hosts,
+    ):
         d = Deployment(case, hosts, tmp_path)
         office = add_router(internet, 1, "10.0.0.254", d.servers)
         home = internet.machine("home", 2)

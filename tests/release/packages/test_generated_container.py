@@ -37,7 +37,9 @@ pytestmark = pytest.mark.timeout(1500)
 def test_manuals_command_generates_a_cluster_in_the_container(built, engine, tmp_path):
     engine.load(container({"x86_64": built("x86_64")}, tmp_path))
     (line,) = re.findall(r"(?m)^ +(docker run .* new-cluster .*)", (ROOT / "src/manual/installing.md").read_text())
-    subprocess.run(["sh", "-c", line], cwd=tmp_path, env={**os.environ, "DOCKER_HOST": f"unix://{engine.socket}"}, check=True)
+    subprocess.run(
+        ["sh", "-c", line], cwd=tmp_path, env={**os.environ, "DOCKER_HOST": f"unix://{engine.socket}"}, check=True
+    )
     assert all((tmp_path / "orders" / host / "install.sh").exists() for host in generated.HOSTS)
 
 
@@ -55,7 +57,9 @@ def test_generated_directory_votes_with_tls_and_host_names(built, tmp_path, star
         addresses = {it.name: it.address for it in (*machines, third)}
         host = generated.Host(third, tmp_path, addresses)
         with generated.servers(machines, tmp_path, addresses) as (pg1, pg2), Engine(Path(docker), host) as engine:
-            done = host.run("env", f"DOCKER_HOST=unix://{engine.socket}", "sh", "-ec", "umask 077\n" + "\n".join(commands))
+            done = host.run(
+                "env", f"DOCKER_HOST=unix://{engine.socket}", "sh", "-ec", "umask 077\n" + "\n".join(commands)
+            )
             assert done.returncode == 0, done.stderr
             index = pg2.await_witness_commit()
             witness = Container(engine, "pg-witness")
@@ -102,9 +106,11 @@ def install_container(s, binary, directory, command):
 
 @contextlib.contextmanager
 def cluster_with_container(binary, options, *addons):
-    with (Cluster(**options, addons=(WithContainer, *addons), third_host=ContainerHost) as s,
-          tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
-          Engine(Path(docker), s.witness.machine) as s.witness.engine):
+    with (
+        Cluster(**options, addons=(WithContainer, *addons), third_host=ContainerHost) as s,
+        tempfile.TemporaryDirectory(prefix="pgw-docker-") as docker,
+        Engine(Path(docker), s.witness.machine) as s.witness.engine,
+    ):
         install_container(s, binary, s.generated, re.search(r"container image:\n\n +(.*)", s.printed)[1])
         s.start(generated.LIMIT_S)
         yield s
@@ -135,7 +141,11 @@ def test_update_script_changes_a_containers_partner(built):
         old.crash()
         new, directory = s.add_server("new", 14, replaces=old), s.folder / f"{SCOPE}-{old.name}"
         command = f"cd {s.folder} && pg-witness replace-host {old.name}={new.machine.address}"
-        await_that(lambda: primary.host.shell(command, check=False).returncode == 0, 60, lambda: primary.host.shell(command, check=False))
+        await_that(
+            lambda: primary.host.shell(command, check=False).returncode == 0,
+            60,
+            lambda: primary.host.shell(command, check=False),
+        )
         new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
         new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
         new.start()

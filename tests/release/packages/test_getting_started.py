@@ -30,8 +30,13 @@ def test_page_leads_from_empty_hosts_to_a_rehearsed_failover(engine, today: Path
         d.await_writes()
 
         words = {} if primary.name == "pg1" else {"pg1 -> pg2": "pg2 -> pg1", "candidate pg1": "candidate pg2"}
-        rehearse = partial(d.follow, "Rehearsing a failover", {"pg1": primary, "pg2": standby, "witness": d.witness}, words,
-                           page="getting-started.md")
+        rehearse = partial(
+            d.follow,
+            "Rehearsing a failover",
+            {"pg1": primary, "pg2": standby, "witness": d.witness},
+            words,
+            page="getting-started.md",
+        )
         rehearse(steps=[1, 2])
         assert not d.errors(0)
         primary.cut_power()

@@ -34,11 +34,15 @@ def configure(server, **settings):
 
 
 def install_django(server):
-    server.type(f"{APT} python3-django python3-psycopg2 curl && useradd -m app && runuser -l postgres -c 'createuser app && createdb -O app app'")
+    server.type(
+        f"{APT} python3-django python3-psycopg2 curl && useradd -m app && runuser -l postgres -c 'createuser app && createdb -O app app'"
+    )
     server.type("runuser -l app -c 'django-admin startproject shop'")
     configure(server)
-    server.type(f"runuser -l app -c 'python3 shop/manage.py migrate && DJANGO_SUPERUSER_PASSWORD={PASSWORD} "
-                "python3 shop/manage.py createsuperuser --noinput --username admin --email admin@example.test'")
+    server.type(
+        f"runuser -l app -c 'python3 shop/manage.py migrate && DJANGO_SUPERUSER_PASSWORD={PASSWORD} "
+        "python3 shop/manage.py createsuperuser --noinput --username admin --email admin@example.test'"
+    )
     server.write("/etc/systemd/system/app.service", UNIT)
     server.type("systemctl enable --now app")
 
@@ -68,7 +72,9 @@ def test_django_works_after_the_conversion_a_switchover_reboots_and_the_return(e
         pg2.type(plan.on_pg2)
         assert d.await_redundancy()[0] is pg1
         started = pg1.sql("SELECT pg_postmaster_start_time()")
-        pg1.type("systemctl restart postgresql && systemctl reload postgresql && systemctl stop postgresql && patronictl reload orders pg1 --force")
+        pg1.type(
+            "systemctl restart postgresql && systemctl reload postgresql && systemctl stop postgresql && patronictl reload orders pg1 --force"
+        )
         assert pg1.sql("SELECT pg_postmaster_start_time()") == started
         log_in()
 

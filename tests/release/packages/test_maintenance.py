@@ -26,16 +26,27 @@ pytestmark = pytest.mark.timeout(1200)
 
 CASE = Case(12, "--tls --stall-failover", at_once=True, generator=VERSION_0_4)
 #: For each password, a pattern that finds it in the configuration files. Three of them belong to roles.
-ROLES = {"postgres": r'username: postgres\s+password: "(\w+)"', "replicator": r'username: replicator\s+password: "(\w+)"',
-         "write_check": r'"write_check",\s+"password": "(\w+)"'}
-SERVICES = {"REST API": r'authentication:\s+username: patroni\s+password: "(\w+)"', "etcd3": r'"etcd3": .*"password": "(\w+)"'}
+ROLES = {
+    "postgres": r'username: postgres\s+password: "(\w+)"',
+    "replicator": r'username: replicator\s+password: "(\w+)"',
+    "write_check": r'"write_check",\s+"password": "(\w+)"',
+}
+SERVICES = {
+    "REST API": r'authentication:\s+username: patroni\s+password: "(\w+)"',
+    "etcd3": r'"etcd3": .*"password": "(\w+)"',
+}
 
 
 def update(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
-    assert "pg-witness" not in primary.type("systemctl show -p ExecStop patroni"), "the package must not change Patroni's unit"
-    d.follow("Updating a cluster that version 0.4.0 or earlier generated",
-             {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside}, page="upgrading.md")
+    assert "pg-witness" not in primary.type("systemctl show -p ExecStop patroni"), (
+        "the package must not change Patroni's unit"
+    )
+    d.follow(
+        "Updating a cluster that version 0.4.0 or earlier generated",
+        {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside},
+        page="upgrading.md",
+    )
     wait(d.members, lambda: query(d.outside, PRIMARY, "SHOW tcp_keepalives_idle") == "10")
 
 
@@ -65,7 +76,9 @@ def test_reboots_in_the_unlucky_order_lose_nothing(d: Deployment) -> None:
     for host in (primary, d.witness, standby):
         # The archive has no newer version, so this runs the package's scripts.
         upgrade = "upgrade -y" if host is d.witness else "install --reinstall postgresql-15"
-        d.follow("Minor upgrades and reboots", {"HOST": host}, {"upgrade -y": upgrade}, [1, 3] if host is d.witness else None)
+        d.follow(
+            "Minor upgrades and reboots", {"HOST": host}, {"upgrade -y": upgrade}, [1, 3] if host is d.witness else None
+        )
     assert d.await_redundancy()[0] is primary
     assert all("The checkpoint took" in journal(server, began) for server in d.servers)
     assert max(d.gaps(began).values()) < 10
@@ -77,7 +90,10 @@ def test_each_password_changes_without_an_error(d: Deployment) -> None:
     with pytest.raises(AssertionError, match="grep"):
         d.change_password("not-in-the-files", "new", "replicator")
     for name, pattern in (ROLES | SERVICES).items():
-        (old,), new = re.findall(pattern, primary.type("cat /etc/patroni/config.yml /etc/pg-witness/config")), secrets.token_hex(24)
+        (old,), new = (
+            re.findall(pattern, primary.type("cat /etc/patroni/config.yml /etc/pg-witness/config")),
+            secrets.token_hex(24),
+        )
         d.change_password(old, new, name if name in ROLES else None)
         assert not any(old in server.type("cat /etc/patroni/config.yml /etc/pg-witness/config") for server in d.servers)
         if name in ROLES:
@@ -157,9 +173,11 @@ def test_virtual_ip_and_jdbc_follow_the_primary(d: Deployment) -> None:
     d.start_psycopg("keepalived", re.sub(r"host=\S+", f"host={VIRTUAL_IP} password={PASSWORD}", recipe("libpq")[0][0]))
     d.start_jdbc("jdbc-direct", recipe("JDBC")[0][0])
     signal = "systemctl kill --kill-whom=main --signal"
-    faults = {"stop": (lambda it: it.type("systemctl stop patroni"), lambda it: it.type("systemctl start patroni")),
-              "partition": (lambda it: it.set_link("down"), lambda it: it.set_link("up")),
-              "frozen Patroni": (lambda it: it.type(f"{signal} STOP patroni"), lambda it: it.type(f"{signal} CONT patroni"))}
+    faults = {
+        "stop": (lambda it: it.type("systemctl stop patroni"), lambda it: it.type("systemctl start patroni")),
+        "partition": (lambda it: it.set_link("down"), lambda it: it.set_link("up")),
+        "frozen Patroni": (lambda it: it.type(f"{signal} STOP patroni"), lambda it: it.type(f"{signal} CONT patroni")),
+    }
     # Each fault moves the primary, so Patroni freezes once on each server.
     for name in (*faults, "frozen Patroni"):
         inject, repair = faults[name]

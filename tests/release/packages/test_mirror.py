@@ -14,8 +14,10 @@ pytestmark = pytest.mark.smoke
 def sources(tmp_path, monkeypatch):
     """The only sources of an apt that has never been updated."""
     file = tmp_path / "sources.list"
-    (tmp_path / "apt.conf").write_text(f'Dir::Etc::SourceList "{file}"; Dir::Etc::SourceParts "{tmp_path}/none";\n'
-                                       f'Dir::State::Lists "{tmp_path}"; Dir::Cache "{tmp_path}";\n')
+    (tmp_path / "apt.conf").write_text(
+        f'Dir::Etc::SourceList "{file}"; Dir::Etc::SourceParts "{tmp_path}/none";\n'
+        f'Dir::State::Lists "{tmp_path}"; Dir::Cache "{tmp_path}";\n'
+    )
     monkeypatch.setenv("APT_CONFIG", str(tmp_path / "apt.conf"))
     mirror.cache_clear()
     yield file
@@ -37,7 +39,9 @@ def test_concurrent_builds_take_turns_with_apt(sources, tmp_path, monkeypatch):
     archive = Archive("sid", "arm64")
     assert archive.sources()
     # Like apt, this script fails if another process has its lock.
-    (tmp_path / "apt-get").write_text(f"#!/bin/sh -e\nmkdir {tmp_path}/lock\nsleep 0.1\nrmdir {tmp_path}/lock\necho >>{tmp_path}/runs\n")
+    (tmp_path / "apt-get").write_text(
+        f"#!/bin/sh -e\nmkdir {tmp_path}/lock\nsleep 0.1\nrmdir {tmp_path}/lock\necho >>{tmp_path}/runs\n"
+    )
     (tmp_path / "apt-get").chmod(0o755)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     with ThreadPoolExecutor() as pool:

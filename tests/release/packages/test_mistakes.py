@@ -24,7 +24,9 @@ COPY = "FROM pg_stat_replication WHERE application_name = 'pg_basebackup'"
 
 def break_patroni(server):
     """With this variable, Patroni cannot open its port, and exits."""
-    server.type(f"mkdir -p $(dirname {OVERRIDE}) && printf '[Service]\\nEnvironment=PATRONI_RESTAPI_LISTEN=192.0.2.1:8008\\n' > {OVERRIDE}")
+    server.type(
+        f"mkdir -p $(dirname {OVERRIDE}) && printf '[Service]\\nEnvironment=PATRONI_RESTAPI_LISTEN=192.0.2.1:8008\\n' > {OVERRIDE}"
+    )
 
 
 def start_over(d):
@@ -68,7 +70,9 @@ def test_conversion_recovers_from_each_mistake(engine, today, tmp_path):
         pg1.type("rm -r orders")
         plan = generate(d)
 
-        pg2.type(f"apt update && {APT} iproute2 && ip address add 10.0.2.99/32 dev eth0 && ip route add 10.0.1.0/24 dev eth0 src 10.0.2.99")
+        pg2.type(
+            f"apt update && {APT} iproute2 && ip address add 10.0.2.99/32 dev eth0 && ip route add 10.0.1.0/24 dev eth0 src 10.0.2.99"
+        )
         pg2.type(re.search(r"from 10.0.2.99 .*: (ip route .*)", pg2.fetch(plan.prepare, check=False))[1])
         pg2.type("mkdir -p /etc/postgresql/15 && mount -t tmpfs -o size=12k,mode=755 tmpfs /etc/postgresql/15")
         assert "cannot write /etc/postgresql/15/main" in pg2.fetch(plan.prepare, check=False)
@@ -89,7 +93,10 @@ def test_conversion_recovers_from_each_mistake(engine, today, tmp_path):
         pg1.power_off()
         pg1.power_on()
         wait([pg1], lambda: pg1.sql("TABLE kept"))
-        assert pg1.type("systemctl is-enabled patroni; systemctl is-active patroni || true").split() == ["enabled", "inactive"]
+        assert pg1.type("systemctl is-enabled patroni; systemctl is-active patroni || true").split() == [
+            "enabled",
+            "inactive",
+        ]
         take_over(d, plan)
         limit_rate(pg2, "pg2/patroni.yml")
         pg2.type(plan.on_pg2)

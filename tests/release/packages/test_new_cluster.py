@@ -86,9 +86,12 @@ def check_second_runs(case: Case, hosts: list[Machine], directory: Path) -> None
 
 def check_tls(case: Case, primary: Machine) -> None:
     assert primary.sql("SELECT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)") == "t"
-    assert "orders: Yes" in primary.type(case.addressed(
-        f"pg-witness status --url https://{THIRD}:8272 --ca-file /etc/pg-witness/ca.crt "
-        "--token-file /etc/pg-witness/token"))
+    assert "orders: Yes" in primary.type(
+        case.addressed(
+            f"pg-witness status --url https://{THIRD}:8272 --ca-file /etc/pg-witness/ca.crt "
+            "--token-file /etc/pg-witness/token"
+        )
+    )
 
 
 def check_logs(servers: list[Machine]) -> None:
@@ -101,6 +104,7 @@ def check_logs(servers: list[Machine]) -> None:
 
 def fail_over(primary: Machine, standby: Machine, client: Machine, urls: dict[str, str]) -> dict[str, float]:
     """Cuts the primary's power. Returns the seconds until each URL accepts a write."""
+
     def first_write(url: str) -> float:
         wait([standby, client], lambda: query(client, url, "INSERT INTO orders VALUES (2)") == "INSERT 0 1")
         return round(time.monotonic() - cut, 1)
@@ -116,7 +120,9 @@ def fail_over(primary: Machine, standby: Machine, client: Machine, urls: dict[st
 
 
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES)
-def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: list[Machine], today: Path, tmp_path: Path) -> None:
+def test_printed_commands_create_a_cluster_that_fails_over(
+    case: Case, hosts: list[Machine], today: Path, tmp_path: Path
+) -> None:
     began = time.monotonic()
     output = set_up(case, hosts, today, tmp_path)
     print(f"\n{case}: Yes after {time.monotonic() - began:.0f} s")
@@ -133,7 +139,9 @@ def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: li
     set_up_keepalived(case, hosts)
     urls["keepalived"] = f"postgresql://app@{VIRTUAL_IP}/app?connect_timeout=2"
     for url in [*urls.values(), STANDBY]:
-        wait(hosts, lambda url=url: query(client, url, "SELECT pg_is_in_recovery()") == ("t" if url == STANDBY else "f"))
+        wait(
+            hosts, lambda url=url: query(client, url, "SELECT pg_is_in_recovery()") == ("t" if url == STANDBY else "f")
+        )
     wait(hosts, lambda: "Sync Standby" in standby.type("patronictl list"))
     assert query(client, PRIMARY, "CREATE TABLE orders AS SELECT 1 AS id") == "SELECT 1"
     fast = "--fast-failover" in case.options
@@ -142,8 +150,10 @@ def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: li
     print(standby.type("pg-witness status"))
 
     waited = fail_over(primary, standby, client, urls)
-    print(f"clients waited {waited} s; {time.monotonic() - began:.0f} s since the first command; "
-          f"load average {os.getloadavg()[1]:.1f}")
+    print(
+        f"clients waited {waited} s; {time.monotonic() - began:.0f} s since the first command; "
+        f"load average {os.getloadavg()[1]:.1f}"
+    )
     assert ("early-unreachable" in standby.type("pg-witness status --json || true")) == fast
 
     primary.power_on()
@@ -152,7 +162,9 @@ def test_printed_commands_create_a_cluster_that_fails_over(case: Case, hosts: li
 
 
 @pytest.mark.parametrize("case", [Case(13, "--os debian-13")], ids=["debian_13"])
-def test_scripts_refuse_an_unsuitable_host_before_any_change(case: Case, hosts: list[Machine], today: Path, tmp_path: Path) -> None:
+def test_scripts_refuse_an_unsuitable_host_before_any_change(
+    case: Case, hosts: list[Machine], today: Path, tmp_path: Path
+) -> None:
     pg1, *_ = hosts
     for name, options in {"default": "", "right": case.options}.items():
         (tmp_path / name).mkdir()

@@ -31,9 +31,12 @@ from release.packages.test_readme import commands
 pytestmark = pytest.mark.timeout(1800)
 
 CONVERTED, CONVERTED_BY_0_5 = Case(12), Case(13, generator="b52c332")
-CLUSTERS = {"debian_12_of_0_4": Case(12, "--tls --fast-failover", at_once=True, generator=VERSION_0_4),
-            "debian_13_of_0_5": Case(13, "--os debian-13 --fast-failover", at_once=True, generator="b52c332"),
-            "converted": CONVERTED, "converted_by_0_5": CONVERTED_BY_0_5}
+CLUSTERS = {
+    "debian_12_of_0_4": Case(12, "--tls --fast-failover", at_once=True, generator=VERSION_0_4),
+    "debian_13_of_0_5": Case(13, "--os debian-13 --fast-failover", at_once=True, generator="b52c332"),
+    "converted": CONVERTED,
+    "converted_by_0_5": CONVERTED_BY_0_5,
+}
 DISKS = "install -d -o postgres /srv/disk /srv/tablespace"
 RECOVERY = "recovery.md"
 
@@ -42,9 +45,13 @@ def convert(d):
     pg1, pg2 = d.servers
     install_postgresql(d, 15)
     pg1.port = pg2.port = 5433
-    pg1.type(f"{DISKS} && pg_dropcluster --stop 15 main && "
-             "pg_createcluster -p 5433 15 main -- --waldir /srv/disk/wal && systemctl start postgresql@15-main")
-    assert pg1.sql("CREATE TABLESPACE fast LOCATION '/srv/tablespace'") and pg1.sql("ALTER SYSTEM SET default_tablespace = fast")
+    pg1.type(
+        f"{DISKS} && pg_dropcluster --stop 15 main && "
+        "pg_createcluster -p 5433 15 main -- --waldir /srv/disk/wal && systemctl start postgresql@15-main"
+    )
+    assert pg1.sql("CREATE TABLESPACE fast LOCATION '/srv/tablespace'") and pg1.sql(
+        "ALTER SYSTEM SET default_tablespace = fast"
+    )
     plan = generate(d)
     run_on_empty_server(d, pg2, plan.prepare)
     take_over(d, plan)
@@ -60,7 +67,10 @@ def run_on_empty_server(d, server, line):
 
 @pytest.fixture(scope="module", params=CLUSTERS)
 def deployment(request, engine, today, tmp_path_factory):
-    with empty_hosts(engine, CLUSTERS[request.param], today, tmp_path_factory.mktemp("operations")) as d, contextlib.ExitStack() as d.successors:
+    with (
+        empty_hosts(engine, CLUSTERS[request.param], today, tmp_path_factory.mktemp("operations")) as d,
+        contextlib.ExitStack() as d.successors,
+    ):
         d.package = today
         if d.case is CONVERTED:
             convert(d)
@@ -100,7 +110,10 @@ def refusal(host, line):
 
 @contextlib.contextmanager
 def uninterrupted_writes(d, primary):
-    d.start_psycopg(f"writer{clock.now():.0f}", f"host={primary.address} port={primary.port} user=app password={PASSWORD} client_encoding=UTF8")
+    d.start_psycopg(
+        f"writer{clock.now():.0f}",
+        f"host={primary.address} port={primary.port} user=app password={PASSWORD} client_encoding=UTF8",
+    )
     try:
         d.await_writes()
         began = clock.now()
@@ -138,9 +151,9 @@ def replace(d, survivor, old, address=None):
         survivor.put(d.folder / "orders/ca.key", "/root/orders/")
         survivor.type(lines.pop(0))
     (install,), updates = ([it for it in lines if it.endswith(script)] for script in ("install.sh", "update.sh"))
-    for line in lines[:lines.index(install)]:
+    for line in lines[: lines.index(install)]:
         new.type(line)
-    d.last_steps = [f"cd {directory} && {it}" for it in lines[lines.index("sh password.sh"):]]
+    d.last_steps = [f"cd {directory} && {it}" for it in lines[lines.index("sh password.sh") :]]
     survivor.engine("cp", f"{survivor.name}:/root/{directory}", d.folder)
     new.put(d.folder / directory / old.name, "/root/")
     new.put(d.package, "/root/")
@@ -271,7 +284,13 @@ def test_quorum_is_recovered_and_the_old_members_return(d):
         wait([host], lambda host=host: "reset" in host.type("pg-witness status || true"))
     d.follow("When an old member returns", hosts, {"OTHER_SERVER": name(lost[0])}, page=RECOVERY)
     lost[0].type("grep 'CREATE TABLE public.kept' ~postgres/before-reset.sql")
-    wait(d.members, lambda: "bootstrapped from leader" in lost[0].type("journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID patroni)"))
+    wait(
+        d.members,
+        lambda: (
+            "bootstrapped from leader"
+            in lost[0].type("journalctl _SYSTEMD_INVOCATION_ID=$(systemctl show -P InvocationID patroni)")
+        ),
+    )
 
 
 def reset_system_id(d, hosts):
@@ -304,13 +323,23 @@ def test_major_upgrade_keeps_the_settings(d):
     primary, standby = hosts["PRIMARY"], hosts["STANDBY"]
 
     def upgrade(steps, on=hosts):
-        d.follow("Upgrading PostgreSQL to a new major version", on, {"/usr/lib/postgresql/18/bin": str(majors()[18])}, steps, "upgrading.md")
+        d.follow(
+            "Upgrading PostgreSQL to a new major version",
+            on,
+            {"/usr/lib/postgresql/18/bin": str(majors()[18])},
+            steps,
+            "upgrading.md",
+        )
 
     def add_setting(line):
         for server in d.servers:
-            server.type(f'eval "$(pg-witness env)"; sed -i -e \'1i {line}\' -e /^vacuum_defer/d "$PGCONF/postgresql.base.conf"')
+            server.type(
+                f'eval "$(pg-witness env)"; sed -i -e \'1i {line}\' -e /^vacuum_defer/d "$PGCONF/postgresql.base.conf"'
+            )
 
-    assert primary.sql("ALTER SYSTEM SET work_mem = '7MB'") and primary.sql("ALTER ROLE ALL SET search_path = public, extra")
+    assert primary.sql("ALTER SYSTEM SET work_mem = '7MB'") and primary.sql(
+        "ALTER ROLE ALL SET search_path = public, extra"
+    )
     old_version = re.match(r"\d+", primary.sql("SHOW server_version"))[0]
     with pytest.raises(AssertionError):
         upgrade([2], {"PRIMARY": standby})
@@ -322,7 +351,10 @@ def test_major_upgrade_keeps_the_settings(d):
     add_setting("temp_buffers = 9MB")
     # 17.12 gives each column an option that 18.6 rejects. Removing it stands in for the manual's remedy, a newer minor release.
     with_option = "attoptions::text LIKE '{pg_attver=%'"
-    if primary.sql(f"SELECT 1 FROM pg_attribute WHERE {with_option}") and b"pg_attver" not in (majors()[18] / "postgres").read_bytes():
+    if (
+        primary.sql(f"SELECT 1 FROM pg_attribute WHERE {with_option}")
+        and b"pg_attver" not in (majors()[18] / "postgres").read_bytes()
+    ):
         with pytest.raises(AssertionError, match="pg_attver"):
             upgrade([3])
         for database in ("postgres", "app"):

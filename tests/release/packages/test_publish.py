@@ -62,12 +62,16 @@ def test_the_changelog_lists_each_change_once():
 def test_sources_of_a_signed_package_include_its_code():
     control = "Package: shim-signed\nSource: shim-signed (1.5)\nVersion: 1.5+16\nBuilt-Using: shim (= 1:16), b (= 2)\n"
     assert [url.partition("/package/")[2] for url in publish.sources(control)] == [
-        "shim-signed/1.5/", "shim/1%3A16/", "b/2/"]
+        "shim-signed/1.5/",
+        "shim/1%3A16/",
+        "b/2/",
+    ]
     assert publish.sources("Package: a\nVersion: 1\n")[0].endswith("/a/1/")
 
 
 def test_copyright_follows_a_linked_documentation_directory(tmp_path):
     """Debian's linux-modules and grub-pc-bin have such a link."""
+
     def linked_to(owner):
         root = tmp_path / owner
         (root / "usr/share/doc").mkdir(parents=True)
@@ -98,14 +102,20 @@ def folder(tmp_path):
 
 @pytest.fixture
 def key(tmp_path):
-    subprocess.run(["minisign", "-G", "-W", "-s", tmp_path / "secret", "-p", tmp_path / "public"],
-                   check=True, capture_output=True)
+    subprocess.run(
+        ["minisign", "-G", "-W", "-s", tmp_path / "secret", "-p", tmp_path / "public"], check=True, capture_output=True
+    )
     return (tmp_path / "secret").read_text()
 
 
 def run_sign(folder, key):
-    return subprocess.run([ROOT / "image/publish", "sign", folder], env={**os.environ, "MINISIGN_SECRET_KEY": key},
-                          capture_output=True, text=True, check=False)
+    return subprocess.run(
+        [ROOT / "image/publish", "sign", folder],
+        env={**os.environ, "MINISIGN_SECRET_KEY": key},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
 
 
 def test_the_manual_verifies_a_signed_folder_and_rejects_a_changed_one(folder, key):
@@ -114,21 +124,30 @@ def test_the_manual_verifies_a_signed_folder_and_rejects_a_changed_one(folder, k
     assert (folder / "minisign.pub").read_text().split()[-1] == (folder.parent / "public").read_text().split()[-1]
     listed = {file["file"] for file in json.loads((folder / "manifest.json").read_text())["files"]}
     assert listed == {file.name for file in folder.iterdir()} - set(publish.LISTS)
-    comment = subprocess.run(["minisign", "-V", "-Q", "-m", f"pg-witness-{version()}-aarch64"], cwd=folder,
-                             capture_output=True, text=True, check=True).stdout
+    comment = subprocess.run(
+        ["minisign", "-V", "-Q", "-m", f"pg-witness-{version()}-aarch64"],
+        cwd=folder,
+        capture_output=True,
+        text=True,
+        check=True,
+    ).stdout
     assert comment.strip() == sign.comment(version(), "aarch64")
 
     manual = (ROOT / "src/manual/installing.md").read_text()
     commands = re.findall(r"^    ((?:minisign|sha256sum) .*)", manual, re.MULTILINE)
 
     def statuses():
-        return [subprocess.run(command.split(), cwd=folder, capture_output=True, check=False).returncode
-                for command in commands]
+        return [
+            subprocess.run(command.split(), cwd=folder, capture_output=True, check=False).returncode
+            for command in commands
+        ]
 
     assert statuses() == [0, 0]
     (folder / "pg-witness-pi.img").write_text("changed")
     assert statuses() == [0, 1]
-    (folder / "SHA256SUMS").write_text(subprocess.check_output(["sha256sum", "pg-witness-pi.img"], cwd=folder, text=True))
+    (folder / "SHA256SUMS").write_text(
+        subprocess.check_output(["sha256sum", "pg-witness-pi.img"], cwd=folder, text=True)
+    )
     assert statuses() == [1, 0]
 
 

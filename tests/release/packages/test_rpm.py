@@ -36,6 +36,7 @@ def host(prepared):
 @pytest.fixture(scope="module")
 def package(prepared, built, tmp_path_factory):
     """A function that returns the path, on the host, of the same binary packaged as some version."""
+
     @functools.cache
     def of(version):
         file = rpm.package(built("x86_64").read_bytes(), "x86_64", version, "", epoch(), tmp_path_factory.mktemp("rpm"))
@@ -76,7 +77,11 @@ def test_voter_survives_upgrade_downgrade_and_reinstallation(host, package, tmp_
 
         host("dnf", "remove", "-y", "pg-witness")
         assert host.unit("ActiveState", "LoadState") == ["inactive", "not-found"]
-        for path in ("/usr/bin/pg-witness", CONTROLLER, "/etc/systemd/system/multi-user.target.wants/pg-witness.service"):
+        for path in (
+            "/usr/bin/pg-witness",
+            CONTROLLER,
+            "/etc/systemd/system/multi-user.target.wants/pg-witness.service",
+        ):
             assert not exists(host, path), path
         assert "# ours" in host("cat", f"{ENVIRONMENT}.rpmsave").stdout
 
@@ -108,8 +113,12 @@ def test_downgrade_is_refused_below_the_format_on_disk(host, package, tmp_path):
 
 @pytest.mark.parametrize("patroni_first", [True, False])
 def test_controller_of_patronis_package_takes_precedence(host, package, tmp_path, patroni_first):
-    patroni = rpm_host.stand_in(tmp_path, "patroni", f"%description\n%install\nmkdir -p %buildroot/usr/bin\n"
-                                                     f"echo Python >%buildroot{CONTROLLER}\n%files\n{CONTROLLER}")
+    patroni = rpm_host.stand_in(
+        tmp_path,
+        "patroni",
+        f"%description\n%install\nmkdir -p %buildroot/usr/bin\n"
+        f"echo Python >%buildroot{CONTROLLER}\n%files\n{CONTROLLER}",
+    )
     files = [host.put(patroni, "/root/patroni.rpm"), package("99.0")]
     for file in files if patroni_first else reversed(files):
         host("rpm", "--install", file)

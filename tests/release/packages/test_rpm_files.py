@@ -20,13 +20,18 @@ def query(file, form):
 
 @pytest.fixture(scope="module")
 def package(built, tmp_path_factory):
-    return rpm.package(built("x86_64").read_bytes(), "x86_64", version(), "licences", epoch(),
-                       tmp_path_factory.mktemp("rpm"))
+    return rpm.package(
+        built("x86_64").read_bytes(), "x86_64", version(), "licences", epoch(), tmp_path_factory.mktemp("rpm")
+    )
 
 
 def lint(file):
-    done = subprocess.run(["rpmlint", "--strict", "--config", IMAGE / "rpm/rpmlint.toml", file],
-                          capture_output=True, text=True, check=False)
+    done = subprocess.run(
+        ["rpmlint", "--strict", "--config", IMAGE / "rpm/rpmlint.toml", file],
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     assert done.returncode == 0 and "1 packages and 0 specfiles checked; 0 errors" in done.stdout, done
 
 
@@ -42,12 +47,20 @@ def test_rpmlint_accepts_the_package_for_aarch64(made):
 
 def test_files_and_modes_equal_those_of_the_debian_package(package, built, tmp_path):
     deb.lay(tmp_path, built("x86_64").read_bytes(), f"{version()}-1", "licences", "")
-    names = [str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file() and not path.is_symlink()]
-    expected = {f"/{rpm.MOVED.get(name, name)} {(tmp_path / name).stat().st_mode:o} root {sha256(tmp_path / name)}"
-                for name in names if name not in rpm.DEBIAN_ONLY}
+    names = [
+        str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file() and not path.is_symlink()
+    ]
+    expected = {
+        f"/{rpm.MOVED.get(name, name)} {(tmp_path / name).stat().st_mode:o} root {sha256(tmp_path / name)}"
+        for name in names
+        if name not in rpm.DEBIAN_ONLY
+    }
     listed = query(package, "[%{FILENAMES} %{FILEMODES:octal} %{FILEUSERNAME} %{FILEDIGESTS}\n]").splitlines()
     assert len(expected) > 20 and expected <= set(listed)
-    assert "/usr/share/man/man7/pg-witness-card.7.gz pg-witness-appliance.7.gz" in query(package, "[%{FILENAMES} %{FILELINKTOS}\n]").splitlines()
+    assert (
+        "/usr/share/man/man7/pg-witness-card.7.gz pg-witness-appliance.7.gz"
+        in query(package, "[%{FILENAMES} %{FILELINKTOS}\n]").splitlines()
+    )
     assert "/etc/pg-witness/environment cn" in query(package, "[%{FILENAMES} %{FILEFLAGS:fflags}\n]").splitlines()
 
 

@@ -18,7 +18,9 @@ LIST = f"/mr/binary/{PACKAGE}/{VERSION}/binfiles"
 
 
 def listing(**architectures):
-    return json.dumps({"result": [{"hash": name, "architecture": arch} for name, arch in architectures.items()]}).encode()
+    return json.dumps(
+        {"result": [{"hash": name, "architecture": arch} for name, arch in architectures.items()]}
+    ).encode()
 
 
 def fetch(arch="arm64"):
@@ -69,14 +71,17 @@ def test_temporary_errors_are_retried(responses):
     assert fetch().read_bytes() == CONTENT
 
 
-@pytest.mark.parametrize("lists, reason", [
-    ([listing(a="arm64")], "with the pinned SHA-256"),
-    ([listing(a="amd64")], "has no file"),
-    ([b"<html>"], "not a list of files"),
-    ([b'{"result": [1]}'], "not a list of files"),
-    ([404, listing(a="arm64")], "404"),
-    ([503] * 3, "503"),
-])
+@pytest.mark.parametrize(
+    "lists, reason",
+    [
+        ([listing(a="arm64")], "with the pinned SHA-256"),
+        ([listing(a="amd64")], "has no file"),
+        ([b"<html>"], "not a list of files"),
+        ([b'{"result": [1]}'], "not a list of files"),
+        ([404, listing(a="arm64")], "404"),
+        ([503] * 3, "503"),
+    ],
+)
 def test_a_failure_names_its_cause_and_caches_nothing(responses, tmp_path, lists, reason):
     responses |= {LIST: list(lists), "/file/a": [b"another build"]}
     with pytest.raises(Fault, match=f"{reason}.*Put the file .* with SHA-256 {DIGEST}"):

@@ -127,14 +127,21 @@ def test_checkpoint_that_hangs_delays_the_stop_only_for_its_limit(d: Deployment)
 def test_remedy_for_split_brain_ends_commits_without_a_checkpoint(d: Deployment) -> None:
     primary, _ = d.await_redundancy()
     d.make_dirty(primary)
-    remedy = [line for line in blocks("recovery.md", "When an old member returns")[0].lines if line.startswith("systemctl")]
+    remedy = [
+        line for line in blocks("recovery.md", "When an old member returns")[0].lines if line.startswith("systemctl")
+    ]
     began = clock.now()
     # The second time, the unit is inactive.
     for line in remedy * 2:
         primary.type(line)
     ended = clock.now()
     primary.type("systemctl start patroni")
-    commits = [it.end for writer in d.writers.values() for it in writer.acknowledged() if it.server == primary.address and it.end < ended]
+    commits = [
+        it.end
+        for writer in d.writers.values()
+        for it in writer.acknowledged()
+        if it.server == primary.address and it.end < ended
+    ]
     assert max(commits) < began + 3
 
 

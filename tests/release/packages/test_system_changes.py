@@ -21,13 +21,19 @@ def d(request, engine, today, tmp_path_factory):
         for server in made.servers:
             # Version 0.6.0 needs the same locale on both servers.
             name = LOCALES["pg1" if made.case.generator else server.name]
-            server.type(f"apt update && {APT} locales && echo '{name}.UTF-8 UTF-8' > /etc/locale.gen && locale-gen && "
-                        f"update-locale LANG={name}.UTF-8 && systemctl daemon-reexec")
+            server.type(
+                f"apt update && {APT} locales && echo '{name}.UTF-8 UTF-8' > /etc/locale.gen && locale-gen && "
+                f"update-locale LANG={name}.UTF-8 && systemctl daemon-reexec"
+            )
         set_up(made.case, made.members, today, made.folder)
         primary, standby = made.await_redundancy()
         if made.case.generator:
-            made.follow("Updating a cluster that version 0.6.0 or earlier generated", {"PRIMARY": primary, "STANDBY": standby},
-                        {"runuser": "yes REWIND_PASSWORD | runuser"}, page="upgrading.md")
+            made.follow(
+                "Updating a cluster that version 0.6.0 or earlier generated",
+                {"PRIMARY": primary, "STANDBY": standby},
+                {"runuser": "yes REWIND_PASSWORD | runuser"},
+                page="upgrading.md",
+            )
             assert standby.type("grep -c 'sslmode: verify-full' /etc/patroni/config.yml").strip() == "3"
         yield made
 
@@ -57,23 +63,39 @@ def test_only_a_manual_upgrade_replaces_postgresql(d):
 def test_patroni_does_not_start_without_its_volume(d):
     _, standby = d.await_redundancy()
     # The data moves to a volume, and an old copy remains below the mount point. In a container, systemd ignores a device in fstab.
-    standby.type(f"systemctl stop patroni && cp -a {HOME} /srv/volume && echo '/srv/absent.img {HOME} ext4 nofail 0 0' > /etc/fstab")
+    standby.type(
+        f"systemctl stop patroni && cp -a {HOME} /srv/volume && echo '/srv/absent.img {HOME} ext4 nofail 0 0' > /etc/fstab"
+    )
     standby.cut_power()
     standby.power_on()
-    wait(d.members, lambda: "inactive" in standby.type("systemctl is-system-running --wait >/dev/null; systemctl is-active patroni || true"))
+    wait(
+        d.members,
+        lambda: (
+            "inactive"
+            in standby.type("systemctl is-system-running --wait >/dev/null; systemctl is-active patroni || true")
+        ),
+    )
     assert standby("systemctl", "start", "patroni", check=False).returncode != 0
-    standby.type(f"echo '/srv/volume {HOME} none bind 0 0' > /etc/fstab && systemctl daemon-reload && systemctl start patroni")
+    standby.type(
+        f"echo '/srv/volume {HOME} none bind 0 0' > /etc/fstab && systemctl daemon-reload && systemctl start patroni"
+    )
     d.await_redundancy()
 
 
 def test_dnf_automatic_reads_the_exclusion(d):
     """The configuration is absent, is the package's, or has an exclusion of its own."""
-    read = ("import dnf, dnf.automatic.main as it; conf = dnf.conf.Conf(); conf.excludepkgs = ['own']; "
-            "it.AutomaticConfig().update_baseconf(conf); print(*sorted(conf.excludepkgs))")
+    read = (
+        "import dnf, dnf.automatic.main as it; conf = dnf.conf.Conf(); conf.excludepkgs = ['own']; "
+        "it.AutomaticConfig().update_baseconf(conf); print(*sorted(conf.excludepkgs))"
+    )
     d.outside.type(f"apt update && {APT} python3-dnf")
     d.outside.put(ROOT / "src/cli/new_cluster/script/functions.sh", "/root/")
     exclude = ". ./functions.sh; command() { false; }; exclude_from_automatic_updates"
-    for text, kept in ((None, "own"), ("[base]\ndebuglevel = 1\n", "own"), ("[base]\nexcludepkgs=kernel*\n", "kernel* own")):
+    for text, kept in (
+        (None, "own"),
+        ("[base]\ndebuglevel = 1\n", "own"),
+        ("[base]\nexcludepkgs=kernel*\n", "kernel* own"),
+    ):
         d.outside.type("mkdir -p /etc/dnf; rm -f /etc/dnf/automatic.conf")
         if text:
             d.outside.write("/etc/dnf/automatic.conf", text)

@@ -26,20 +26,32 @@ WAYS = {
 def test_the_service_reads_its_key(engine, today, tmp_path, way):
     command, line, key_file = WAYS[way]
     identity, port = Authority(tmp_path).issue("witness", "127.0.0.1"), free_port()
-    (tmp_path / "config").write_text(json.dumps({
-        "data_dir": STATE,
-        "clusters": [{"name": "alone", "self_addr": f"127.0.0.1:{free_port()}", "bootstrap": "new"}],
-        "http": {"listen": f"127.0.0.1:{port}", "cert_file": "/etc/ssl/witness.crt", "key_file": key_file}}))
+    (tmp_path / "config").write_text(
+        json.dumps(
+            {
+                "data_dir": STATE,
+                "clusters": [{"name": "alone", "self_addr": f"127.0.0.1:{free_port()}", "bootstrap": "new"}],
+                "http": {"listen": f"127.0.0.1:{port}", "cert_file": "/etc/ssl/witness.crt", "key_file": key_file},
+            }
+        )
+    )
     with Debian(engine, "debian") as debian:
         debian.install(today)
         # The directory is that of Debian's package ssl-cert. Credentials need the mount, as in a booted Linux.
-        debian("sh", "-ec", "groupadd --system ssl-cert; install -d -g ssl-cert -m 710 /etc/ssl/private; "
-                            "mount --make-rshared /run")
+        debian(
+            "sh",
+            "-ec",
+            "groupadd --system ssl-cert; install -d -g ssl-cert -m 710 /etc/ssl/private; mount --make-rshared /run",
+        )
         for file, place in ((identity.cert, "/etc/ssl/"), (identity.key, KEY), (tmp_path / "config", CONFIG)):
             debian.put(file, place)
-        debian("sh", "-ec", f"""{command}
+        debian(
+            "sh",
+            "-ec",
+            f"""{command}
             printf '[Service]\\n{line}\\n' | install -D -m 644 /dev/stdin {DROP_IN}
             systemctl daemon-reload
             systemctl start pg-witness
-            pg-witness alive""")
+            pg-witness alive""",
+        )
         assert ssl.get_server_certificate(("127.0.0.1", port)) == identity.cert.read_text(), debian.journal()

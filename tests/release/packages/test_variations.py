@@ -47,46 +47,129 @@ LOGS = "install -d -o postgres /srv/logs"
 
 #: For each major version, the Debian release, the options, and the variations that its server has together.
 SERVERS = {
-    14: (13, "", [
-        Variation("statistics under /run", "true", "sql 'SHOW stats_temp_directory' | grep /run/"),
-        Variation("continued records", r"""sql 'CREATE USER long'; record '#local all old \\\n reject\nlocal all long\\\n trust'""", "login long"),
-        Variation("list of roles elsewhere", "sql 'CREATE USER listed'; echo @names > /etc/admins; echo listed > /etc/names; "
-                  "record 'local all @/etc/admins trust'", "login listed"),
-    ]),
-    15: (12, "", [
-        Variation("archiver in the PATH", f"{ARCHIVER}; setting archive_mode on; setting archive_command 'nice ship %p /srv/archive/%f'",
-                  "sql 'SELECT txid_current(), pg_switch_wal()'; ls /srv/archive | grep -E '^[0-9A-F]{24}$'",
-                  "write to /srv/archive, run /usr/local/bin/ship", ARCHIVER),
-        Variation("custom locale", f"{LOCALE}; setting lc_monetary de_XX.UTF-8", "sql 'SELECT 1::money' | grep 1,00", "install the locale", LOCALE),
-        Variation("max_wal_size", "setting max_wal_size 2GB", "sql 'SHOW wal_keep_size' | grep 2GB", report="wal_keep_size becomes 2048MB"),
-    ]),
-    16: (13, "", [
-        Variation("pg_hba and pg_ident include files elsewhere", "sql 'CREATE USER mapped'; mkdir /etc/hba.d; record 'include_dir /etc/hba.d'; "
-                  "echo 'local all mapped peer map=m' > /etc/hba.d/a.conf; echo 'm root mapped' > /etc/maps; "
-                  "echo 'include ../../../maps' >> $etc/pg_ident.conf", "login mapped"),
-        Variation("empty and linked includes", "touch /etc/empty; setting include /etc/empty; echo work_mem=9MB > /etc/managed; "
-                  "ln -s /etc/managed $etc/conf.d/a.conf", "sql 'SHOW work_mem' | grep 9MB"),
-    ]),
-    17: (13, "--tls", [
-        Variation("separate pg_wal", f"{WAL_DISK}; systemctl stop $unit; mv $data/pg_wal /srv/disk/wal; ln -s /srv/disk/wal $data/pg_wal; "
-                  "systemctl start $unit", "readlink $data/pg_wal | grep -x /srv/disk/wal", "write to /srv/disk", WAL_DISK),
-        Variation("asynchronous commits", "setting synchronous_commit local", "sql 'SHOW synchronous_commit' | grep local",
-                  report="synchronous_commit stays local"),
-    ]),
-    18: (13, "--stall-failover", [
-        Variation("log directory", f"{LOGS}; setting logging_collector on; setting log_directory /srv/logs", "grep -r ready /srv/logs",
-                  "write to /srv/logs", LOGS),
-        Variation("ALTER SYSTEM", "sql 'ALTER SYSTEM SET work_mem = 7168'", "sql 'SHOW work_mem' | grep 7MB", report="both servers: work_mem"),
-        Variation("wal_level minimal", "setting wal_level minimal; setting max_wal_senders 0", "sql 'SHOW wal_level' | grep replica",
-                  report="from 'minimal' to 'replica'"),
-    ]),
+    14: (
+        13,
+        "",
+        [
+            Variation("statistics under /run", "true", "sql 'SHOW stats_temp_directory' | grep /run/"),
+            Variation(
+                "continued records",
+                r"""sql 'CREATE USER long'; record '#local all old \\\n reject\nlocal all long\\\n trust'""",
+                "login long",
+            ),
+            Variation(
+                "list of roles elsewhere",
+                "sql 'CREATE USER listed'; echo @names > /etc/admins; echo listed > /etc/names; "
+                "record 'local all @/etc/admins trust'",
+                "login listed",
+            ),
+        ],
+    ),
+    15: (
+        12,
+        "",
+        [
+            Variation(
+                "archiver in the PATH",
+                f"{ARCHIVER}; setting archive_mode on; setting archive_command 'nice ship %p /srv/archive/%f'",
+                "sql 'SELECT txid_current(), pg_switch_wal()'; ls /srv/archive | grep -E '^[0-9A-F]{24}$'",
+                "write to /srv/archive, run /usr/local/bin/ship",
+                ARCHIVER,
+            ),
+            Variation(
+                "custom locale",
+                f"{LOCALE}; setting lc_monetary de_XX.UTF-8",
+                "sql 'SELECT 1::money' | grep 1,00",
+                "install the locale",
+                LOCALE,
+            ),
+            Variation(
+                "max_wal_size",
+                "setting max_wal_size 2GB",
+                "sql 'SHOW wal_keep_size' | grep 2GB",
+                report="wal_keep_size becomes 2048MB",
+            ),
+        ],
+    ),
+    16: (
+        13,
+        "",
+        [
+            Variation(
+                "pg_hba and pg_ident include files elsewhere",
+                "sql 'CREATE USER mapped'; mkdir /etc/hba.d; record 'include_dir /etc/hba.d'; "
+                "echo 'local all mapped peer map=m' > /etc/hba.d/a.conf; echo 'm root mapped' > /etc/maps; "
+                "echo 'include ../../../maps' >> $etc/pg_ident.conf",
+                "login mapped",
+            ),
+            Variation(
+                "empty and linked includes",
+                "touch /etc/empty; setting include /etc/empty; echo work_mem=9MB > /etc/managed; "
+                "ln -s /etc/managed $etc/conf.d/a.conf",
+                "sql 'SHOW work_mem' | grep 9MB",
+            ),
+        ],
+    ),
+    17: (
+        13,
+        "--tls",
+        [
+            Variation(
+                "separate pg_wal",
+                f"{WAL_DISK}; systemctl stop $unit; mv $data/pg_wal /srv/disk/wal; ln -s /srv/disk/wal $data/pg_wal; "
+                "systemctl start $unit",
+                "readlink $data/pg_wal | grep -x /srv/disk/wal",
+                "write to /srv/disk",
+                WAL_DISK,
+            ),
+            Variation(
+                "asynchronous commits",
+                "setting synchronous_commit local",
+                "sql 'SHOW synchronous_commit' | grep local",
+                report="synchronous_commit stays local",
+            ),
+        ],
+    ),
+    18: (
+        13,
+        "--stall-failover",
+        [
+            Variation(
+                "log directory",
+                f"{LOGS}; setting logging_collector on; setting log_directory /srv/logs",
+                "grep -r ready /srv/logs",
+                "write to /srv/logs",
+                LOGS,
+            ),
+            Variation(
+                "ALTER SYSTEM",
+                "sql 'ALTER SYSTEM SET work_mem = 7168'",
+                "sql 'SHOW work_mem' | grep 7MB",
+                report="both servers: work_mem",
+            ),
+            Variation(
+                "wal_level minimal",
+                "setting wal_level minimal; setting max_wal_senders 0",
+                "sql 'SHOW wal_level' | grep replica",
+                report="from 'minimal' to 'replica'",
+            ),
+        ],
+    ),
 }
 
 
 def await_standby(d, primary):
     """With asynchronous commits, the status does not say "in sync"."""
-    wait(d.members, lambda: primary.sql("SELECT sync_state FROM pg_stat_replication") == "sync"
-         and all(re.search(r"(?s)orders: Yes.*3 of 3", it("pg-witness", "status", check=False).stdout) for it in d.servers))
+    wait(
+        d.members,
+        lambda: (
+            primary.sql("SELECT sync_state FROM pg_stat_replication") == "sync"
+            and all(
+                re.search(r"(?s)orders: Yes.*3 of 3", it("pg-witness", "status", check=False).stdout)
+                for it in d.servers
+            )
+        ),
+    )
 
 
 @pytest.mark.parametrize("version", SERVERS)
@@ -125,6 +208,9 @@ def test_accepted_server_survives_a_power_cut_and_a_new_copy(engine, today, tmp_
         pg1.type(prelude + "runuser -u postgres touch $data/first-copy; patronictl reinit --force --wait orders pg1")
         wait(d.members, lambda: "first-copy" not in pg1.type(prelude + "ls $data || true"))
         await_standby(d, pg2)
-        wait(d.members, lambda: "Successfully" in pg2.type("patronictl switchover --force --leader pg2 --candidate pg1 || true"))
+        wait(
+            d.members,
+            lambda: "Successfully" in pg2.type("patronictl switchover --force --leader pg2 --candidate pg1 || true"),
+        )
         await_standby(d, pg1)
         check(pg1)

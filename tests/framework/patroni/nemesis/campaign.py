@@ -4,7 +4,6 @@ Every commit that a client saw acknowledged counts as synchronous: all writers u
 That includes commits made while Patroni had dropped the standby, because Patroni must
 then not promote it. A statement that failed or was abandoned may or may not have committed, and is not checked."""
 
-
 from framework import clock
 
 from .. import history, judgement
@@ -34,11 +33,16 @@ def run(s: Cluster, schedule: Schedule) -> None:
 
 def _await_arming(s: Cluster) -> bool:
     """Returns False if fast failover has disarmed itself after repeated releases."""
+
     def reason() -> str | None:
         return state(s, s.other(s.await_well())).get("reason")
 
-    await_that(lambda: reason() in ("armed", "repeated"), s.timing["ttl"] + 120,
-               lambda: f"fast failover to be armed: {reason()}", every_s=1)
+    await_that(
+        lambda: reason() in ("armed", "repeated"),
+        s.timing["ttl"] + 120,
+        lambda: f"fast failover to be armed: {reason()}",
+        every_s=1,
+    )
     return reason() == "armed"
 
 
@@ -54,9 +58,15 @@ def _check(s: Cluster) -> list[str]:
         lost = []
     writes = [write for application in s.applications() for write in application.acknowledged()]
     split_brain = history.two_primaries(writes)
-    s.seen.update(commits=len(writes), batches=len(s.batches.acknowledged()), lost=len(lost), split_brain=len(split_brain),
-                  promotions=len({write.timeline for write in writes}) - 1, releases=len(releases(s, s.began)),
-                  handovers=len(handovers(s, s.began)))
+    s.seen.update(
+        commits=len(writes),
+        batches=len(s.batches.acknowledged()),
+        lost=len(lost),
+        split_brain=len(split_brain),
+        promotions=len({write.timeline for write in writes}) - 1,
+        releases=len(releases(s, s.began)),
+        handovers=len(handovers(s, s.began)),
+    )
     if split_brain:
         violations.insert(0, f"two primaries acknowledged commits: {split_brain[0]}")
     if lost:
@@ -66,6 +76,7 @@ def _check(s: Cluster) -> list[str]:
 
 def _await_redundancy(s: Cluster) -> None:
     """Waits for a streaming synchronous standby, three connected voters, and commits by every route."""
+
     def is_redundant() -> bool:
         awaiting_restart = [node for node in s.nodes.values() if node.supervise()]
         if awaiting_restart:

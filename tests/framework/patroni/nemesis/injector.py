@@ -22,7 +22,12 @@ STOP_LIMIT_S = 90
 
 #: The fault for each part and kind of a schedule. A host is powered off after its programs have stopped.
 FAULTS = {
-    schedule.HOST: {POWER_CUT: faults.POWER_CUT, STOP: faults.POWER_CUT, KILL: faults.HOST_KILLED, PAUSE: faults.HOST_PAUSED},
+    schedule.HOST: {
+        POWER_CUT: faults.POWER_CUT,
+        STOP: faults.POWER_CUT,
+        KILL: faults.HOST_KILLED,
+        PAUSE: faults.HOST_PAUSED,
+    },
     schedule.PATRONI: {STOP: faults.PATRONI_STOPPED, KILL: faults.PATRONI_KILLED, PAUSE: faults.PATRONI_FROZEN},
     schedule.POSTGRESQL: {STOP: faults.POSTGRES_STOPPED, KILL: faults.POSTGRES_KILLED, PAUSE: faults.POSTGRES_FROZEN},
     schedule.DCS: {STOP: faults.DCS_STOPPED, KILL: faults.DCS_KILLED, PAUSE: faults.DCS_FROZEN},
@@ -85,7 +90,9 @@ class Injector:
         self._supervise(at_once=True)
         self._s.step(f"fault on {self._machines[fault.role].name}, {fault}")
         self.injected.append(fault)
-        inject = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}.get(fault.kind, self._hit)
+        inject = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}.get(
+            fault.kind, self._hit
+        )
         with ExitStack() as repairs:
             yield from inject(fault, repairs)
             yield from self._at(fault.end_s)
@@ -98,8 +105,22 @@ class Injector:
 
     def _switch_over(self, fault: Injection, repairs: ExitStack) -> Steps:
         old, new = self._members[schedule.PRIMARY], self._members[schedule.STANDBY]
-        command = Process(["/usr/local/bin/patronictl", "-c", PATRONI_CONFIG, "switchover", SCOPE, "--force",
-                           "--leader", old.name, "--candidate", new.name], self._s.folder / "switchover.log", old.machine)
+        command = Process(
+            [
+                "/usr/local/bin/patronictl",
+                "-c",
+                PATRONI_CONFIG,
+                "switchover",
+                SCOPE,
+                "--force",
+                "--leader",
+                old.name,
+                "--candidate",
+                new.name,
+            ],
+            self._s.folder / "switchover.log",
+            old.machine,
+        )
         repairs.callback(command.kill)
         yield from _until(lambda: not command.alive(), 20)
 

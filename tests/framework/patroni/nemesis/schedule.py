@@ -5,9 +5,23 @@ import random
 from dataclasses import dataclass
 
 PARTITION, PAUSE, POWER_CUT, STOP, KILL, SWITCHOVER, HANG = KINDS = (
-    "partition", "pause", "power cut", "clean stop", "kill", "switchover", "hang")
+    "partition",
+    "pause",
+    "power cut",
+    "clean stop",
+    "kill",
+    "switchover",
+    "hang",
+)
 HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK, CHECKPOINTER = (
-    "host", "Patroni", "PostgreSQL", "DCS", "HAProxy", "disk", "checkpointer")
+    "host",
+    "Patroni",
+    "PostgreSQL",
+    "DCS",
+    "HAProxy",
+    "disk",
+    "checkpointer",
+)
 #: The roles of the hosts when an episode begins.
 PRIMARY, STANDBY, WITNESS, CLIENT = ROLES = ("primary", "standby", "witness", "client")
 
@@ -20,8 +34,12 @@ BATCH_LOAD_S = 5
 HANDOVER_S = 10
 
 #: The targets on each host. Repetition is weight.
-_PARTS = {PRIMARY: (HOST, HOST, PATRONI, PATRONI, POSTGRESQL, DCS), STANDBY: (HOST, HOST, PATRONI, PATRONI, POSTGRESQL, DCS),
-          WITNESS: (HOST, DCS), CLIENT: (HAPROXY,)}
+_PARTS = {
+    PRIMARY: (HOST, HOST, PATRONI, PATRONI, POSTGRESQL, DCS),
+    STANDBY: (HOST, HOST, PATRONI, PATRONI, POSTGRESQL, DCS),
+    WITNESS: (HOST, DCS),
+    CLIENT: (HAPROXY,),
+}
 
 
 @dataclass(frozen=True)
@@ -102,14 +120,24 @@ def _episode(rng: random.Random, failover_s: float, has_stalls: bool) -> Episode
         faults = _rejoin(rng)
     elif has_stalls and rng.random() < 0.5:
         # The other faults meet the detection, the handover or the new primary. The disk returns at any of those times.
-        faults = [Injection(HANG, PRIMARY, DISK, FIRST_FAULT_S, FIRST_FAULT_S + rng.choice((rng.uniform(10, 14), rng.uniform(14, 40))))]
+        faults = [
+            Injection(
+                HANG,
+                PRIMARY,
+                DISK,
+                FIRST_FAULT_S,
+                FIRST_FAULT_S + rng.choice((rng.uniform(10, 14), rng.uniform(14, 40))),
+            )
+        ]
         failover_s = HANDOVER_S
     else:
         faults = _cascade(rng, failover_s) if rng.random() < 0.4 else []
     starts = [fault.start_s for fault in faults] or [FIRST_FAULT_S]
     for _ in range(rng.choice((0, 1, 1, 2) if faults else (1, 2, 2, 3))):
         # The next fault is simultaneous, interrupts the reaction to an earlier one, or follows a failover.
-        starts.append(rng.choice(starts) + rng.choice((rng.uniform(0, 2), rng.uniform(2, 8), failover_s + rng.uniform(0, 8))))
+        starts.append(
+            rng.choice(starts) + rng.choice((rng.uniform(0, 2), rng.uniform(2, 8), failover_s + rng.uniform(0, 8)))
+        )
     while len(faults) < len(starts):
         start_s = starts[len(faults)]
         # Most faults outlast the start of the last one, some by more than the ttl.
@@ -128,9 +156,11 @@ def _rejoin(rng: random.Random) -> list[Injection]:
     busy_s = FIRST_FAULT_S + 10
     cut_s = busy_s + rng.uniform(10, 20)
     end_s = cut_s + rng.uniform(26, 32)
-    return [Injection(STOP, STANDBY, PATRONI, FIRST_FAULT_S, busy_s + 1),
-            Injection(PAUSE, PRIMARY, CHECKPOINTER, busy_s, rng.choice((end_s, end_s, rng.uniform(busy_s + 2, end_s)))),
-            Injection(PARTITION, PRIMARY, HOST, cut_s, end_s, (STANDBY, WITNESS), rng.choice(("drop", "reject")))]
+    return [
+        Injection(STOP, STANDBY, PATRONI, FIRST_FAULT_S, busy_s + 1),
+        Injection(PAUSE, PRIMARY, CHECKPOINTER, busy_s, rng.choice((end_s, end_s, rng.uniform(busy_s + 2, end_s)))),
+        Injection(PARTITION, PRIMARY, HOST, cut_s, end_s, (STANDBY, WITNESS), rng.choice(("drop", "reject"))),
+    ]
 
 
 def _cascade(rng: random.Random, failover_s: float) -> list[Injection]:
@@ -140,10 +170,22 @@ def _cascade(rng: random.Random, failover_s: float) -> list[Injection]:
     return_s = second_s + rng.uniform(2, 26)
     kind = rng.choice((PARTITION, PARTITION, PAUSE, PAUSE, POWER_CUT))
     peers, how = ((STANDBY, WITNESS, CLIENT), rng.choice(("drop", "reject"))) if kind == PARTITION else ((), "")
-    second = rng.choice(((STOP, PATRONI), (STOP, PATRONI), (KILL, PATRONI), (PAUSE, PATRONI), (STOP, HOST), (POWER_CUT, HOST),
-                         (KILL, POSTGRESQL), (KILL, DCS)))
-    return [Injection(kind, PRIMARY, HOST, FIRST_FAULT_S, return_s, peers, how),
-            Injection(second[0], STANDBY, second[1], second_s, return_s + rng.uniform(2, 12))]
+    second = rng.choice(
+        (
+            (STOP, PATRONI),
+            (STOP, PATRONI),
+            (KILL, PATRONI),
+            (PAUSE, PATRONI),
+            (STOP, HOST),
+            (POWER_CUT, HOST),
+            (KILL, POSTGRESQL),
+            (KILL, DCS),
+        )
+    )
+    return [
+        Injection(kind, PRIMARY, HOST, FIRST_FAULT_S, return_s, peers, how),
+        Injection(second[0], STANDBY, second[1], second_s, return_s + rng.uniform(2, 12)),
+    ]
 
 
 def _fault(rng: random.Random, start_s: float, end_s: float, is_first: bool) -> Injection:
@@ -155,7 +197,11 @@ def _fault(rng: random.Random, start_s: float, end_s: float, is_first: bool) -> 
     if role != CLIENT and rng.random() < 0.3:
         others = [other for other in ROLES if other != role]
         peers = rng.choice((others, others, others[:2], [rng.choice(others)]))
-        return Injection(PARTITION, role, HOST, start_s, end_s, tuple(peers), rng.choice(("drop", "drop", "reject", "one way")))
+        return Injection(
+            PARTITION, role, HOST, start_s, end_s, tuple(peers), rng.choice(("drop", "drop", "reject", "one way"))
+        )
     part = rng.choice(_PARTS[role])
-    kind = rng.choice((POWER_CUT, POWER_CUT, POWER_CUT, PAUSE, PAUSE, STOP, KILL) if part == HOST else (PAUSE, STOP, KILL))
+    kind = rng.choice(
+        (POWER_CUT, POWER_CUT, POWER_CUT, PAUSE, PAUSE, STOP, KILL) if part == HOST else (PAUSE, STOP, KILL)
+    )
     return Injection(kind, role, part, start_s, end_s)
