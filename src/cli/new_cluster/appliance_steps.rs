@@ -2,12 +2,9 @@
 
 use super::args::{NewCluster, NewHost};
 use super::platform::StaticAddress;
-use super::script;
+use super::script::{self, IMAGE};
 use super::text::block;
 use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
-
-/// The recommended appliance image.
-pub(super) const IMAGE: &str = "pg-witness-pi-lts.img.xz";
 
 /// Returns the steps from the generated directory to a running appliance.
 pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> String {

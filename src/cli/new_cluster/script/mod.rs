@@ -2,17 +2,20 @@
 //! first error, can be run again, and never deletes data or replaces a configuration.
 
 use super::address::HostAddress;
-use super::appliance_steps::IMAGE;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
 use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
 
+mod container;
 mod existing;
 mod packages;
 mod server;
 
 pub(super) const NAME: &str = "install.sh";
+
+/// The recommended appliance image.
+pub(super) const IMAGE: &str = "pg-witness-pi-lts.img.xz";
 
 /// The shell functions that the scripts read, except that of an appliance.
 pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
@@ -22,9 +25,6 @@ pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
 
 /// The argument with which the second server's script does everything except start Patroni.
 pub(super) const PREPARE: &str = "--prepare";
-
-/// The user of the container image.
-const CONTAINER_USER: &str = "65532";
 
 /// The files of a host with `--tls`, which `new-cluster` does not create.
 const CERTIFICATES: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
@@ -37,7 +37,7 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
     let steps = match cluster.platform {
         _ if cluster.is_server(host) => server::steps(cluster, host),
         Platform::Package => package_witness(cluster),
-        Platform::Container => container_witness(cluster),
+        Platform::Container => container::steps(cluster),
         Platform::Appliance(_) => return appliance(),
     };
     let (name, scope) = (&host.name, &cluster.name);
@@ -101,30 +101,6 @@ fn package_witness(cluster: &NewCluster) -> Vec<Step> {
     vec![
         check_witness(cluster),
         Step("Install the package.", packages::for_witness()),
-        Step("Start the witness.", start),
-    ]
-}
-
-fn container_witness(cluster: &NewCluster) -> Vec<Step> {
-    let version = env!("CARGO_PKG_VERSION");
-    let image = format!("../pg-witness-{version}-oci.tar");
-    let load = vec![
-        format!("require_present 'Copy the container image beside this directory' {image}"),
-        format!("docker load -i {image}"),
-        // On 32-bit Raspberry Pi OS, uname reports the architecture of the 64-bit kernel.
-        "architecture=$(docker version -f '{{.Server.Arch}}' | sed 's/arm$/armv7/')".into(),
-    ];
-    let mut start = configure(cluster, &cluster.witness, CONTAINER_USER, &[]);
-    start.push(format!(
-        "docker start pg-witness 2>/dev/null || docker run -d --name pg-witness --restart unless-stopped \\\n    \
-         --network host --read-only --cap-drop ALL --security-opt no-new-privileges \\\n    \
-         --log-opt max-size=10m --log-opt max-file=3 \\\n    \
-         -v pg-witness:/var/lib/pg-witness -v {CONFIG_DIRECTORY}:{CONFIG_DIRECTORY}:ro \"pg-witness:{version}-$architecture\""
-    ));
-    start.push("await 60 docker exec pg-witness /pg-witness alive || refuse 'the witness does not run; see docker logs pg-witness'".into());
-    vec![
-        check_witness(cluster),
-        Step("Load the image.", load),
         Step("Start the witness.", start),
     ]
 }
