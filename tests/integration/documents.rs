@@ -216,7 +216,7 @@ fn pure_code_uses_no_clock_io_or_log() {
 
 /// The driver supplies each instant, and does all waiting.
 #[test]
-fn the_member_is_a_value() {
+fn member_uses_no_clock_or_task() {
     let waits = [
         "async ",
         "spawn(",
@@ -267,7 +267,7 @@ fn module_imports_only_lower_layers() {
 
 /// PID 1 is a layer below `cli`; only the program that has both chooses between them.
 #[test]
-fn the_board_is_below_the_command_line() {
+fn board_does_not_import_cli() {
     let board = sources(&["image/board/src"]);
     assert!(board.len() > 40, "too few files: {}", board.len());
     for (path, text) in board.iter().filter(|(path, _)| !path.ends_with("/main.rs")) {
@@ -328,7 +328,7 @@ const SPEAKING: &[&str] = &[
 ];
 
 #[test]
-fn a_sentence_of_a_log_message_is_one_literal_on_one_line() {
+fn log_message_parts_are_single_line_literals() {
     for (path, text) in sources(SPEAKING) {
         let broken = text.lines().find(|line| line.ends_with('\\'));
         assert_eq!(broken, None, "{path}");
@@ -431,7 +431,7 @@ fn every_citation_leads_to_a_heading() {
 }
 
 #[test]
-fn a_citation_is_seen_however_it_is_written() {
+fn every_citation_format_is_recognized() {
     let text = "//! one (spec\n//! 7.3), two (S7 a, H9/H10), E1-E4; spec 1.3, 1.4, 2).\n\
                 // Spec 3.3-3.5: three. spec 6 and 6.1. Not Raft 5.4.2, E402, 0.3.17 or 2.\n\
                 /// §3.8, `S18`.";
@@ -509,7 +509,7 @@ fn every_safety_rule_names_its_code_and_its_tests() {
 
 /// A figure that is yet to be measured is a `?`.
 #[test]
-fn the_manual_has_all_its_figures() {
+fn manual_has_no_placeholder_figures() {
     for document in files("src/manual") {
         for (line, row) in read(&document).lines().enumerate() {
             let lacks = row.starts_with('|') && row.split_whitespace().any(|word| word == "?");

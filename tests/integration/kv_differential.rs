@@ -90,7 +90,7 @@ fn agrees_with_patroni_3_0_2() {
 
 #[test]
 #[ignore = "needs Python; run tests/run"]
-fn agrees_with_patroni_4_1_5() {
+fn agrees_with_patroni_4_1_6() {
     run("4.1.6", Rules::New);
 }
 

@@ -104,7 +104,7 @@ fn snapshot(race: &Race) -> Facts {
 /// writes are lost.
 #[test]
 #[ignore = "needs Python; run tests/run"]
-fn a_yes_names_whom_patroni_promotes_and_a_no_is_true() {
+fn verdict_agrees_with_patronis_leader_race() {
     let (mut yes, mut no, mut wrong) = (0, 0, Vec::new());
     for mut race in races() {
         let scope = judged(&race);

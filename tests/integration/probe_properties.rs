@@ -66,7 +66,7 @@ fn words() -> impl Strategy<Value = Vec<u8>> {
 
 proptest! {
     #[test]
-    fn every_conversation_ends_and_is_the_same_in_any_pieces(
+    fn probe_result_is_independent_of_chunking(
         bytes in words(), size in 1usize..50, password in any::<bool>(),
     ) {
         let (whole, _) = told(&bytes, bytes.len().max(1), password);
@@ -79,14 +79,14 @@ proptest! {
 
     /// S10
     #[test]
-    fn a_server_without_end_is_left(piece in vec(any::<u8>(), 1..40), password in any::<bool>()) {
+    fn probe_stops_reading_at_its_limit(piece in vec(any::<u8>(), 1..40), password in any::<bool>()) {
         let endless = piece.repeat(4 * limits::PG_PROBE_BYTES_MAX / piece.len());
         let (_, read) = told(&endless, 1024, password);
         prop_assert!(read <= limits::PG_PROBE_BYTES_MAX + 1024);
     }
 
     #[test]
-    fn any_text_is_a_url_or_none(text in ".{0,200}", odd in "postgres(ql)?://[a-z0-9:,@/%?&=\\[\\].-]{0,60}") {
+    fn conn_url_is_rejected_or_round_trips(text in ".{0,200}", odd in "postgres(ql)?://[a-z0-9:,@/%?&=\\[\\].-]{0,60}") {
         for text in [text, odd] {
             if let Ok(hosts) = conn_url::hosts(&text) {
                 prop_assert!((1..=limits::CONN_URL_HOSTS_MAX).contains(&hosts.len()));

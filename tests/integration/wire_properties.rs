@@ -149,7 +149,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 300, ..ProptestConfig::default() })]
 
     #[test]
-    fn values_survive_the_pickle(value in value()) {
+    fn values_round_trip(value in value()) {
         let back = pickle::decode(&pickled(&value)).unwrap();
         // By Debug: types and bits count, not only equality.
         prop_assert_eq!(format!("{value:?}"), format!("{back:?}"));
@@ -165,7 +165,7 @@ proptest! {
     }
 
     #[test]
-    fn integers_equal_exactly_the_floats_that_they_are(i in any::<i64>(), low in any::<bool>()) {
+    fn integer_and_float_equality_is_exact(i in any::<i64>(), low in any::<bool>()) {
         let i = if low { i >> 12 } else { i };
         let float = i.to_string().parse::<f64>().unwrap();
         // Python's own way: by exact decimal expansion.
@@ -174,7 +174,7 @@ proptest! {
     }
 
     #[test]
-    fn messages_survive_the_wire_however_it_is_cut(
+    fn messages_round_trip_in_any_chunks(
         messages in vec(message(), 1..5),
         cut in 1..200usize,
         encrypted in any::<bool>(),
@@ -208,7 +208,7 @@ proptest! {
     }
 
     #[test]
-    fn entries_survive_their_pickle(id in id(), command in bytes()) {
+    fn entries_round_trip(id in id(), command in bytes()) {
         let entry = Entry { id, command };
         prop_assert_eq!(decode_entry(&pickled(&entry)), Ok(entry.clone()));
         // H4: a cut pickle is told from a malformed one.
@@ -224,7 +224,7 @@ proptest! {
     }
 
     #[test]
-    fn snapshots_survive(
+    fn snapshots_round_trip(
         data in vec(("[a-z/]{0,12}", vec(("[a-z]{1,6}", scalar()), 0..5)), 0..6),
         index in 1..1u64 << 40,
         commands in (bytes(), bytes()),

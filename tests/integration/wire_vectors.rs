@@ -49,7 +49,7 @@ fn unframe(frame: &[u8], key: Option<&Key>) -> Value {
 }
 
 #[test]
-fn keys_and_tokens() {
+fn keys_and_tokens_match_python() {
     for folder in versions() {
         let vector = json(&folder.join("kdf.json"));
         let derived = Key::derive(vector["password"].as_str().unwrap().as_bytes());
@@ -69,7 +69,7 @@ fn keys_and_tokens() {
 }
 
 #[test]
-fn messages_plain_and_encrypted() {
+fn plain_and_encrypted_messages_decode() {
     let key = key();
     let mut count = 0;
     for folder in versions() {
@@ -369,7 +369,7 @@ fn judge_status(reply: &Value, this: &pysyncobj::address::Address) {
 }
 
 #[test]
-fn files_of_a_python_node() {
+fn dump_and_meta_files_decode() {
     for folder in versions() {
         let vector = json(&folder.join("disk.json"));
         let dump = hex_field(&vector, "dump_pickle_hex");
@@ -414,7 +414,7 @@ fn conversation(name: &str) -> Vec<Sent> {
 }
 
 #[test]
-fn conversations_frame_by_frame() {
+fn recorded_conversations_decode() {
     let key = key();
     for (name, key) in [
         ("plain-0.3.11.jsonl", None),

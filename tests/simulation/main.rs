@@ -127,7 +127,7 @@ fn run(plan: &Plan) -> Report {
 }
 
 #[test]
-fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
+fn each_fault_gets_a_cluster_that_supports_it() {
     for fault in Fault::ALL {
         for seed in 1..=12 {
             let only = Some(fault);
@@ -139,7 +139,7 @@ fn a_single_fault_can_happen_to_the_members_that_are_drawn() {
 }
 
 #[test]
-fn worlds_hold() {
+fn random_faults_violate_no_safety_rule() {
     for seed in SEEDS {
         println!("seed {seed}: {:?}", run(&plan(seed)));
     }
@@ -185,7 +185,7 @@ mod long {
 
     /// Runs each operator action in isolation (S7, S13, S17).
     #[test]
-    fn operators_do_no_harm() {
+    fn operator_actions_violate_no_safety_rule() {
         for fault in &Fault::ALL[Fault::USUAL..] {
             let kinds = [Kind::TwoDataNodes, Kind::ThirdDataNode];
             for kind in kinds.into_iter().filter(|kind| kind.can_have(*fault)) {
@@ -202,7 +202,7 @@ mod long {
 
     /// `vote: auto`: the members change, and the witness with them, whatever happens.
     #[test]
-    fn a_vote_is_withdrawn_and_offered_again() {
+    fn auto_vote_follows_membership_changes() {
         let plan = Plan {
             time: LONG_TIME,
             kind: Some(Kind::ThirdDataNode),

@@ -17,19 +17,19 @@ fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&m
 
 /// S22: the link between the data nodes fails while the standby is Raft leader.
 #[test]
-fn a_cut_line_costs_no_primary() {
+fn partial_partition_keeps_the_primary() {
     play(Script::CutLine, [9], |_| {});
 }
 
 /// S22
 #[test]
-fn a_node_that_returns_causes_no_election_of_the_witness() {
+fn returning_standby_does_not_make_the_witness_leader() {
     play(Script::NodeReturns, [2], |_| {});
 }
 
 /// S22
 #[test]
-fn a_lost_leader_of_stores_is_replaced_within_one_timeout() {
+fn raft_leader_is_replaced_within_one_timeout() {
     play(Script::StoreLeaderDies, [0], |_| {});
 }
 
@@ -56,43 +56,43 @@ fn a_slow_disk_delays_no_election() {
 
 /// S23
 #[test]
-fn a_witness_that_returns_unseats_nobody() {
+fn witness_restart_deposes_no_leader() {
     play(Script::WitnessReturns, [11], |_| {});
 }
 
 /// S14
 #[test]
-fn an_unwritable_disk_costs_no_link() {
+fn unwritable_disk_closes_no_connection() {
     play(Script::UnwritableDisk, [1], |_| {});
 }
 
 /// S31
 #[test]
-fn member_without_a_disk_serves_its_patroni_and_is_no_part_of_a_quorum() {
+fn diskless_member_serves_patroni_but_completes_no_quorum() {
     play(Script::StoreWithoutDisk, [0], |_| {});
 }
 
 /// S8, H19
 #[test]
-fn a_wrong_clock_costs_no_key_and_keeps_none() {
+fn clock_skew_does_not_affect_key_expiry() {
     play(Script::WrongClock, [1], |_| {});
 }
 
 /// S24
 #[test]
-fn of_twins_one_votes() {
+fn duplicate_address_leaves_one_voter() {
     play(Script::Twin, [0], |_| {});
 }
 
 /// S25
 #[test]
-fn the_answer_is_true_and_its_remedy_harmless() {
+fn verdict_is_correct_and_its_remedy_harmless() {
     play(Script::Answer, [25, 4], |_| {});
 }
 
 /// S25: refreshes that are applied late.
 #[test]
-fn a_witness_that_is_behind_blames_nobody_else() {
+fn apply_lag_is_not_blamed_on_the_cluster() {
     play(Script::Behind, [5], |_| {});
 }
 
@@ -110,7 +110,7 @@ fn a_release_that_races_with_the_primary_loses_no_commit() {
 
 /// S27: a server that lacks commits asks for the free leader key.
 #[test]
-fn an_old_primary_does_not_take_the_key_over_newer_commits() {
+fn old_primary_is_refused_the_leader_key() {
     play(Script::OldPrimary, [0], |_| {});
 }
 
@@ -148,7 +148,7 @@ mod long {
 
     /// S22
     #[test]
-    fn a_line_that_comes_and_goes_costs_few_elections() {
+    fn flapping_link_causes_few_elections() {
         play(Script::FlappingLine, [1], |_| {});
     }
 

@@ -73,7 +73,7 @@ async fn acknowledged(leader: &Fake, t: u64, prev: (u64, u64), entries: &[Entry]
 }
 
 #[test]
-fn an_old_commit_proves_nothing() {
+fn old_commit_does_not_restore_the_vote() {
     // S7: what was committed before we listened may have been committed with
     // the help that we have forgotten: the leader may be a stale one, resumed,
     // and our lost vote another's.
@@ -121,7 +121,7 @@ fn heartbeat_between_two_batches_is_not_the_end_of_the_log() {
 }
 
 #[test]
-fn a_commit_without_us_makes_a_voter() {
+fn commit_without_the_witness_restores_its_vote() {
     // S7: an entry that came while we listened, of the leader's own term, and
     // that others made a majority for.
     run(async {
@@ -157,7 +157,7 @@ fn a_commit_without_us_makes_a_voter() {
 }
 
 #[test]
-fn a_commit_of_an_earlier_term_makes_no_voter() {
+fn earlier_term_commit_does_not_restore_the_vote() {
     // S7, Raft 5.4.2: only an entry of the leader's own term counts.
     run(async {
         let (_rig, _witness, a, _b) = recovering().await;
@@ -177,7 +177,7 @@ fn a_commit_of_an_earlier_term_makes_no_voter() {
 }
 
 #[test]
-fn a_recovering_witness_asks_for_the_proof() {
+fn recovering_witness_proposes_a_noop() {
     // S7: in a cluster that is idle nothing would be committed for long; a
     // NO_OP proves as much as any write.
     run(async {
@@ -208,7 +208,7 @@ fn a_recovering_witness_asks_for_the_proof() {
 }
 
 #[test]
-fn a_stale_leader_finds_no_ally() {
+fn stale_leader_gets_no_acknowledgement() {
     // S7: `b` leads term 6, elected and acknowledged by the witness that we
     // were; `a` was paused meanwhile and leads term 5 still. The card is
     // replaced. `a` resumes first: it must not find a majority.
@@ -287,7 +287,7 @@ async fn back_from_term_17(
 }
 
 #[test]
-fn a_stale_past_is_set_aside() {
+fn stale_log_is_archived() {
     // S13, H7: the data nodes forgot their terms (0.3.15 and older), began
     // again at term 1 and have committed more than we hold.
     run(async {
@@ -342,7 +342,7 @@ fn status_from_before_a_reconnect_does_not_verify_the_peer() {
 }
 
 #[test]
-fn a_candidate_shows_a_stale_past() {
+fn vote_request_reveals_a_stale_log() {
     // S13, H7: the same, and no leader is left. With our last term we would win over what
     // the data nodes have committed.
     run(async {
@@ -361,7 +361,7 @@ fn a_candidate_shows_a_stale_past() {
 }
 
 #[test]
-fn the_pre_vote_shows_a_stale_past() {
+fn pre_vote_reveals_a_stale_log() {
     // S13, H7: the data nodes find their leader only after they were asked for their status, and
     // it does not reach the witness.
     run(async {
@@ -382,7 +382,7 @@ fn the_pre_vote_shows_a_stale_past() {
 }
 
 #[test]
-fn a_recovering_witness_follows_a_group_that_begins_again() {
+fn recovering_witness_follows_after_a_term_reset() {
     // S7, S13, H7: it has followed a leader of term 5 and has no vote yet. Both data nodes
     // restart and forget their terms. It must not wait until they come to term 5 again.
     run(async {
@@ -413,7 +413,7 @@ fn a_recovering_witness_follows_a_group_that_begins_again() {
 }
 
 #[test]
-fn a_log_that_begins_anew_has_the_members_of_its_leader() {
+fn reinitialized_log_takes_the_leaders_members() {
     // S13: the group that replaced our history has another member, and no entry says so.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
@@ -433,7 +433,7 @@ fn a_log_that_begins_anew_has_the_members_of_its_leader() {
 }
 
 #[test]
-fn a_recovering_witness_gives_up_what_a_leader_contradicts() {
+fn recovering_witness_discards_a_conflicting_log() {
     // S13, S2, H7: forgetful data nodes made two histories, and the witness stored the one that
     // lost. Nothing was counted with its help, so it does not keep its vote back for it.
     run(async {
@@ -462,7 +462,7 @@ fn a_recovering_witness_gives_up_what_a_leader_contradicts() {
 }
 
 #[test]
-fn a_second_leader_of_our_last_term_shows_another_past() {
+fn second_leader_of_a_term_reveals_a_stale_log() {
     // S13, H7: the data nodes forgot that `a` led term 17 with our help, and `b`
     // was elected in it without us. What we hold of that term is not what they
     // have committed in its place.
@@ -478,7 +478,7 @@ fn a_second_leader_of_our_last_term_shows_another_past() {
 }
 
 #[test]
-fn the_name_of_an_entry_proves_nothing() {
+fn equal_index_and_term_do_not_prove_a_match() {
     // H7: index and term are those of our entries, and they are others all the
     // same. Until a leader has shown an entry it counts for nothing.
     run(async {
@@ -522,7 +522,7 @@ fn the_name_of_an_entry_proves_nothing() {
 }
 
 #[test]
-fn a_past_that_peers_leave_while_we_watch_is_set_aside() {
+fn term_reset_at_runtime_archives_the_log() {
     // S13, H7: both data nodes restart under our eyes, without their terms, and
     // commit more than we hold before we hear of a leader that we can follow.
     run(async {

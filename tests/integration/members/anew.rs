@@ -42,7 +42,7 @@ async fn begins_anew() -> (Rig, Running, [Rc<Fake>; 2], TcpListener) {
 }
 
 #[test]
-fn the_first_leader_says_who_the_members_are() {
+fn members_come_from_the_first_leader() {
     run(async {
         let (_rig, witness, [a, b], _silent) = begins_anew().await;
         let [new] = addresses();
@@ -58,7 +58,7 @@ fn the_first_leader_says_who_the_members_are() {
 }
 
 #[test]
-fn without_a_leader_the_members_are_those_of_the_configuration() {
+fn members_default_to_the_configuration() {
     run(async {
         let (_rig, witness, [a, b], _silent) = begins_anew().await;
         let configured = [&witness.address, &a.address, &b.address].map(Clone::clone);
@@ -83,7 +83,7 @@ fn a_witness_that_waits_for_a_leader_can_be_stopped() {
 /// S14, S18: one write after another fails while the log begins anew. What an attempt has opened
 /// does not keep the next one out.
 #[test]
-fn a_log_begins_anew_wherever_the_disk_fails() {
+fn reinitialization_survives_each_failed_write() {
     run(async {
         let (rig, witness, a, b) = recovering().await;
         let folder = rig.config(&witness.address, &[]).data_dir;
@@ -117,7 +117,7 @@ fn a_log_begins_anew_wherever_the_disk_fails() {
 }
 
 #[test]
-fn with_a_log_it_starts_without_a_question() {
+fn start_with_a_log_requests_no_member_list() {
     run(async {
         let (rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -144,7 +144,7 @@ async fn votes(candidate: &Fake, t: u64, end: (u64, u64)) {
 /// S1, S7, H7: the data nodes begin again at term 1. What the witness voted before is set aside
 /// with its log, as if it had been started again, and keeps nobody from being elected now.
 #[test]
-fn it_votes_in_a_term_that_comes_again() {
+fn witness_votes_after_a_term_reset() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, b) = linked(&rig, &here).await;

@@ -90,7 +90,7 @@ fn work(time: Duration) {
 }
 
 #[test]
-fn others_run_after_every_message() {
+fn connection_yields_after_each_message() {
     run_on_sockets(async {
         let order = Rc::new(RefCell::new(Vec::new()));
         let (one, mut first) = pair().await;
@@ -110,7 +110,7 @@ fn others_run_after_every_message() {
 }
 
 #[test]
-fn who_costs_much_waits_and_others_do_not() {
+fn only_the_expensive_connection_is_throttled() {
     run_on_sockets(async {
         let (connection, mut client) = pair().await;
         connection.admit(Class::ReadOnly, Class::ReadOnly.account());
@@ -144,7 +144,7 @@ fn who_costs_much_waits_and_others_do_not() {
 
 /// Who has the password counts as a member: a client that writes much is not held up.
 #[test]
-fn a_reader_with_the_password_may_cost_what_a_member_may() {
+fn authenticated_reader_gets_a_members_cpu_budget() {
     run_on_sockets(async {
         let (connection, mut client) = pair().await;
         let account = Class::of_read_only_client(true).account();
@@ -160,7 +160,7 @@ fn a_reader_with_the_password_may_cost_what_a_member_may() {
 }
 
 #[test]
-fn a_new_connection_does_not_buy_a_member_more_time() {
+fn reconnect_does_not_reset_the_cpu_budget() {
     run_on_sockets(async {
         let account = Class::Member.account();
         let burst = limits::MEMBER_CPU.burst;
@@ -222,7 +222,7 @@ fn preempted_connection_is_not_charged_for_other_tasks() {
 }
 
 #[test]
-fn who_does_not_read_is_not_read_from() {
+fn unread_replies_cause_backpressure() {
     run_on_sockets(async {
         let (connection, mut client) = pair().await;
         // It may use all the time that there is.
@@ -256,7 +256,7 @@ fn who_does_not_read_is_not_read_from() {
 }
 
 #[test]
-fn a_message_that_never_ends() {
+fn incomplete_message_times_out() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, a, b] = &addresses();
@@ -295,7 +295,7 @@ async fn reader(witness: &Running) -> TcpStream {
 }
 
 #[test]
-fn readers_that_say_nothing_keep_nobody_out() {
+fn new_reader_evicts_the_oldest_idle_one() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, a, b] = &addresses();
@@ -319,7 +319,7 @@ fn readers_that_say_nothing_keep_nobody_out() {
 }
 
 #[test]
-fn a_reader_gets_no_more_memory_than_a_command_takes() {
+fn oversized_frame_disconnects_a_reader() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, a, b] = &addresses();
@@ -344,7 +344,7 @@ fn a_reader_gets_no_more_memory_than_a_command_takes() {
 }
 
 #[test]
-fn a_peer_that_closes_at_once_is_said_once_with_what_may_be_wrong() {
+fn immediate_close_is_logged_once_with_likely_causes() {
     // A password on its side only: it does not understand our hello.
     run_on_sockets(async {
         let rig = Rig::new();
@@ -370,7 +370,7 @@ fn a_peer_that_closes_at_once_is_said_once_with_what_may_be_wrong() {
 }
 
 #[test]
-fn a_flood_of_hellos_is_counted() {
+fn log_of_rejected_hellos_is_throttled() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, a, b] = &addresses();

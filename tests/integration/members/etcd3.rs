@@ -102,7 +102,7 @@ pub async fn answer(leader: &Fake, outcomes: &[ApplyOutcome]) -> Vec<Arc<[u8]>> 
 /// S19: a renewal writes all keys of the lease at once. Patroni gives up its leader key at once if it
 /// or another write under the lease is refused, but tries again what has timed out.
 #[test]
-fn what_the_leader_refuses_for_a_moment_costs_no_lease() {
+fn temporary_refusal_keeps_the_lease() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
@@ -236,7 +236,7 @@ fn write_waits_while_the_raft_leader_is_disconnected() {
 /// S19: Patroni writes its leader key if that has its name, else if it is absent, and gives it up if
 /// neither holds.
 #[test]
-fn a_late_write_between_two_conditions_costs_no_leader_key() {
+fn transaction_survives_a_write_between_its_conditions() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
@@ -274,7 +274,7 @@ fn a_late_write_between_two_conditions_costs_no_leader_key() {
 
 /// S15: the leader's answer is that of a full queue. Under a lease it is to be tried again (S19).
 #[test]
-fn who_finds_no_room_in_the_store_is_told_so() {
+fn full_store_is_reported_to_the_client() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, _other) = linked(&rig, &addresses()).await;
@@ -379,7 +379,7 @@ async fn listed(service: &Etcd3Service) -> Result<Vec<String>, Etcd3Error> {
 
 /// Patroni uses only the stores that the first of its `hosts` names, and stays with one that answers.
 #[test]
-fn a_store_without_a_leader_sends_its_clients_on() {
+fn leaderless_store_lists_peers_and_is_unavailable() {
     run(async {
         let rig = Rig::new();
         let [a, b, c] = addresses();
@@ -506,7 +506,7 @@ fn cluster_id_changes_when_the_state_is_reloaded() {
 /// S19: Patroni may turn to another store at any moment, and gives up its leader key if a write
 /// under its new lease is refused.
 #[test]
-fn a_lease_holds_what_another_store_writes_under_it() {
+fn lease_covers_writes_through_another_store() {
     run(async {
         let rig = Rig::new();
         let [a, b] = addresses();
@@ -572,7 +572,7 @@ fn crowd() -> Option<Vec<Reservation>> {
 }
 
 #[test]
-fn a_request_is_read_whatever_others_hold() {
+fn request_is_served_when_shared_memory_is_exhausted() {
     // S16
     run(async {
         let rig = Rig::new();
@@ -588,7 +588,7 @@ fn a_request_is_read_whatever_others_hold() {
 }
 
 #[test]
-fn who_has_an_answer_holds_nothing_of_the_request() {
+fn request_memory_is_freed_after_the_response() {
     // S16: such a connection may be silent for minutes.
     run(async {
         let rig = Rig::new();
@@ -605,7 +605,7 @@ fn who_has_an_answer_holds_nothing_of_the_request() {
 }
 
 #[test]
-fn a_response_that_does_not_fit_is_asked_for_again() {
+fn response_over_the_memory_budget_returns_503() {
     // S16
     run(async {
         let rig = Rig::new();
@@ -639,7 +639,7 @@ fn a_response_that_does_not_fit_is_asked_for_again() {
 
 /// Its indices may have begun anew, and Patroni would wait for one that comes in days.
 #[test]
-fn who_follows_the_changes_is_told_when_the_log_was_opened_again() {
+fn watch_is_cancelled_when_the_log_is_reopened() {
     run(async {
         let rig = Rig::new();
         let (witness, followers) = leading(&rig, &addresses()).await;

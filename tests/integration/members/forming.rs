@@ -37,7 +37,7 @@ pub fn expires(entry: &Entry, key: &str) -> bool {
 }
 
 #[test]
-fn three_empty_disks_are_provably_new() {
+fn three_empty_members_bootstrap_a_cluster() {
     // S7: all say `join`, and each sees that the others hold nothing.
     run(async {
         let rig = Rig::new();
@@ -50,7 +50,7 @@ fn three_empty_disks_are_provably_new() {
 }
 
 #[test]
-fn one_is_told_that_the_cluster_is_new() {
+fn one_voter_and_two_empty_members_form_a_cluster() {
     // S7: the operator's word on one; the others join it.
     run(async {
         let rig = Rig::new();
@@ -66,7 +66,7 @@ fn one_is_told_that_the_cluster_is_new() {
 }
 
 #[test]
-fn a_cluster_of_one_leads_itself() {
+fn single_member_elects_itself() {
     // The demonstration of one, which a data node can join.
     run(async {
         let rig = Rig::new();
@@ -80,7 +80,7 @@ fn a_cluster_of_one_leads_itself() {
 }
 
 #[test]
-fn a_lone_joiner_waits() {
+fn lone_empty_member_does_not_campaign() {
     // S7, S12: alone on an empty disk it neither votes nor raises its term.
     run(async {
         let rig = Rig::new();
@@ -98,7 +98,7 @@ fn a_lone_joiner_waits() {
 }
 
 #[test]
-fn a_cluster_lives_through_the_loss_of_its_leader() {
+fn cluster_survives_the_loss_of_its_leader() {
     run(async {
         let rig = Rig::new();
         let addresses = addresses();
@@ -150,7 +150,7 @@ fn the_leader_expires_a_key_once() {
 }
 
 #[test]
-fn a_follower_sends_the_client_on() {
+fn follower_refuses_client_commands() {
     run(async {
         let rig = Rig::new();
         let [a, b, c] = trio(&rig, &addresses()).await;
@@ -167,7 +167,7 @@ fn a_follower_sends_the_client_on() {
 }
 
 #[test]
-fn members_come_and_go() {
+fn member_is_added_and_removed() {
     run(async {
         let rig = Rig::new();
         let [a, b, c, d] = addresses();
@@ -226,7 +226,7 @@ fn leadership_is_transferred() {
 }
 
 #[test]
-fn a_stopped_member_leaves_its_address() {
+fn stopped_member_releases_its_port() {
     run(async {
         let [a, b, c] = addresses();
         let rig = Rig::new();

@@ -23,7 +23,7 @@ fn put_at(key: &str, index: u64, term: u64, value: &str) -> Entry {
 }
 
 #[test]
-fn member_without_a_disk_applies_commits_and_promises_nothing() {
+fn diskless_member_applies_but_does_not_acknowledge() {
     run(async {
         let (rig, [own, a, b]) = (Rig::new(), addresses());
         let all = [&own, &a, &b];

@@ -34,7 +34,7 @@ pub async fn linked(rig: &Rig, [w, a, b]: &[Address; 3]) -> (Running, Rc<Fake>, 
 }
 
 #[test]
-fn terms_that_decrease() {
+fn log_with_decreasing_terms_is_stored() {
     // H7, E1: such logs exist; they are stored, acknowledged and found again.
     run_on_sockets(async {
         let rig = Rig::new();
@@ -67,7 +67,7 @@ fn terms_that_decrease() {
 }
 
 #[test]
-fn two_leaders_of_one_term() {
+fn second_leader_of_a_term_is_ignored() {
     // S9, H25: the first is followed, the second is left without an answer.
     run_on_sockets(async {
         let rig = Rig::new();
@@ -96,7 +96,7 @@ fn two_leaders_of_one_term() {
 }
 
 #[test]
-fn a_leader_that_contradicts_what_is_committed() {
+fn conflict_with_committed_entries_quarantines_the_witness() {
     // S2
     run_on_sockets(async {
         let rig = Rig::new();
@@ -128,7 +128,7 @@ fn a_leader_that_contradicts_what_is_committed() {
 }
 
 #[test]
-fn snapshots_of_every_kind() {
+fn only_a_valid_newer_snapshot_is_installed() {
     // E4, H12
     run_on_sockets(async {
         let rig = Rig::new();
@@ -169,7 +169,7 @@ fn snapshots_of_every_kind() {
 }
 
 #[test]
-fn answers_that_lie() {
+fn false_acknowledgements_commit_nothing() {
     // S3, H9: a follower promises what it was never sent.
     run_on_sockets(async {
         let rig = Rig::new();
@@ -224,7 +224,7 @@ fn answers_that_lie() {
 }
 
 #[test]
-fn poison() {
+fn poison_entries_are_refused_or_skipped() {
     // S6, H1, H6: a leader of ours refuses it; applied from elsewhere it
     // changes nothing.
     run_on_sockets(async {
@@ -346,7 +346,7 @@ fn any(rng: &mut SmallRng) -> Message {
 }
 
 #[test]
-fn anything_that_can_be_said() {
+fn arbitrary_messages_cause_no_panic() {
     // S9: nothing that two members can say ends the process, or the members
     // that are not spoken to.
     let seed: u64 = std::env::var("HOSTILE_SEED").map_or(7, |seed| seed.parse().unwrap());

@@ -53,7 +53,7 @@ async fn no_vote(fake: &Fake, from: u64, last: (u64, u64), time: Duration) {
 }
 
 #[test]
-fn an_answer_of_another_proves_nothing() {
+fn status_from_the_wrong_member_is_ignored() {
     // S7: `b`'s address leads to `a` for a while; `b` holds what `a` lacks.
     run(async {
         let rig = Rig::new();
@@ -77,7 +77,7 @@ fn an_answer_of_another_proves_nothing() {
 }
 
 #[test]
-fn a_good_log_outlives_the_answer_of_another_cluster() {
+fn status_from_another_cluster_archives_no_log() {
     // S13: at `a`'s address a node of another, younger cluster answers.
     run(async {
         let rig = Rig::new();
@@ -113,7 +113,7 @@ fn a_good_log_outlives_the_answer_of_another_cluster() {
 }
 
 #[test]
-fn a_first_node_and_the_witness_found_a_cluster() {
+fn one_node_and_the_witness_bootstrap_a_cluster() {
     // S7 b: `b` never ran, its host is up. Its vote of the term shown is spent.
     run(async {
         let rig = Rig::new();
@@ -146,7 +146,7 @@ fn a_first_node_and_the_witness_found_a_cluster() {
 }
 
 #[test]
-fn with_bootstrap_join_all_must_answer() {
+fn bootstrap_join_waits_for_all_members() {
     run(async {
         let rig = Rig::new();
         let [w, a, b] = addresses();
@@ -165,7 +165,7 @@ fn with_bootstrap_join_all_must_answer() {
 }
 
 #[test]
-fn bootstrap_new_on_a_replaced_card_proves_nothing() {
+fn bootstrap_new_gives_no_vote_in_an_existing_cluster() {
     // S7: the old card is lost; the new one still says `bootstrap: new`. `b` lacks
     // what `a` and the lost card have committed.
     run(async {
@@ -186,7 +186,7 @@ fn bootstrap_new_on_a_replaced_card_proves_nothing() {
 }
 
 #[test]
-fn under_an_address_that_nobody_expects_it_does_not_ask() {
+fn witness_does_not_join_while_a_member_is_down() {
     // S17: the group of `a` and `b` expects a third member that is not there. A
     // fourth would make it four of whom two are away.
     run(async {
@@ -222,7 +222,7 @@ fn under_an_address_that_nobody_expects_it_does_not_ask() {
 }
 
 #[test]
-fn one_whose_addition_was_lost_asks_again() {
+fn lost_addition_is_requested_again() {
     // S17: `a` had added the witness, and lost that entry in an election. The witness lists itself
     // only because it is configured so.
     run(async {
@@ -298,7 +298,7 @@ fn new_member_campaigns_once_a_candidate_has_its_addition() {
 }
 
 #[test]
-fn a_leader_that_does_not_commit_is_not_asked() {
+fn join_waits_until_the_leader_commits() {
     // S17
     run(async {
         let rig = Rig::new();
@@ -347,7 +347,7 @@ async fn joins_a_group_of_one(rig: &Rig, first: &Address, second: &Address) -> [
 }
 
 #[test]
-fn a_group_of_one_takes_a_member_in() {
+fn single_member_group_admits_a_second() {
     // S7 c: the group cannot commit the `add` before the newcomer acknowledges it.
     run(async {
         let rig = Rig::new();
@@ -360,7 +360,7 @@ fn a_group_of_one_takes_a_member_in() {
 }
 
 #[test]
-fn the_first_answer_of_a_leader_outlives_a_restart() {
+fn outdated_addition_gives_no_vote_after_a_restart() {
     // S7 c: our removal is entry 5 of `a`'s log. `b` was paused and sends the old
     // `add`, entry 3 of an older term.
     run(async {
@@ -391,7 +391,7 @@ fn the_first_answer_of_a_leader_outlives_a_restart() {
 }
 
 #[test]
-fn a_frozen_leader_that_keeps_its_term_costs_no_log() {
+fn resumed_old_leader_does_not_make_the_log_stale() {
     // S13: `a` of 0.3.17 leads term 5, has committed up to 4 and is frozen before
     // it can say so. The witness is elected in term 6. Then `a` thaws.
     run(async {
@@ -432,7 +432,7 @@ fn a_frozen_leader_that_keeps_its_term_costs_no_log() {
 }
 
 #[test]
-fn a_file_that_names_another_group_takes_the_vote() {
+fn configuration_of_another_group_disables_the_vote() {
     // The witness was first given the addresses of the wrong cluster; the file was
     // mended. It votes in neither until somebody has decided.
     run(async {

@@ -27,7 +27,7 @@ fn the_status_counts_how_often_a_member_was_connected() {
 
 /// S10
 #[test]
-fn a_leader_that_connects_again_and_again_piles_up_nothing_before_a_slow_disk() {
+fn engine_calls_stay_capped_across_reconnects() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, _b) = following(&rig, &here, false).await;

@@ -18,7 +18,7 @@ use crate::members::rig::{Rig, addresses, run, until};
 use crate::members::storage::following;
 
 #[test]
-fn only_an_engine_that_stands_still_is_not_alive() {
+fn watchdog_reports_only_a_stalled_engine() {
     run(async {
         let rig = Rig::new();
         let (stopped, ..) = following(&rig, &addresses(), false).await;
@@ -105,7 +105,7 @@ impl Drop for Managed {
 }
 
 #[test]
-fn an_engine_that_stands_still_ends_in_a_restart() {
+fn stalled_engine_makes_the_process_exit() {
     let folder = tempfile::tempdir().unwrap();
     let mut hung = Managed::start(folder.path(), Some(1_000));
     let began = Instant::now();

@@ -68,7 +68,7 @@ async fn votes(candidate: &Fake, term: u64, last: u64) -> bool {
 }
 
 #[test]
-fn few_heartbeats_are_answered_while_the_others_are_there() {
+fn heartbeats_are_batched_while_all_members_are_up() {
     run(async {
         let rig = Rig::new();
         let (_witness, leader, other) = steady(&rig).await;
@@ -89,7 +89,7 @@ fn few_heartbeats_are_answered_while_the_others_are_there() {
 
 /// PySyncObj sends a heartbeat every 100 ms, and up to 50 ms later (spec 5.2).
 #[test]
-fn few_heartbeats_are_answered_where_three_take_too_long() {
+fn slow_heartbeats_are_still_batched() {
     run(async {
         let rig = Rig::new();
         let (_witness, leader, _other) = steady(&rig).await;
@@ -103,7 +103,7 @@ fn few_heartbeats_are_answered_where_three_take_too_long() {
 }
 
 #[test]
-fn nothing_lies_unread_any_more_once_the_leader_was_silent() {
+fn leader_silence_ends_batching() {
     run(async {
         let rig = Rig::new();
         let (_witness, leader, _other) = steady(&rig).await;
@@ -115,7 +115,7 @@ fn nothing_lies_unread_any_more_once_the_leader_was_silent() {
 }
 
 #[test]
-fn a_candidate_gets_its_vote_as_soon_as_if_all_had_been_read() {
+fn deferred_heartbeats_delay_no_vote() {
     // How many heartbeats lie unread; how long ago the last one came; whether its sender is gone
     // for the witness by then, though connected.
     for unread in 0..3 {
@@ -140,7 +140,7 @@ fn a_candidate_gets_its_vote_as_soon_as_if_all_had_been_read() {
 
 /// A leader that another's request has taken into a later term asks for votes at once (spec 5.2).
 #[test]
-fn who_has_just_led_gets_its_vote_at_once() {
+fn previous_leader_gets_a_vote_immediately() {
     run(async {
         let rig = Rig::new();
         let (_witness, leader, other) = steady(&rig).await;
@@ -153,7 +153,7 @@ fn who_has_just_led_gets_its_vote_at_once() {
 /// S8: a follower looks after its store more rarely than heartbeats come, which is less often than
 /// every 100 ms if the leader's machine is busy.
 #[test]
-fn keys_grow_old_while_a_steady_leader_is_followed() {
+fn keys_age_while_heartbeats_are_deferred() {
     run(async {
         let rig = Rig::new();
         let (witness, leader, other) = following(&rig, Timing::default()).await;

@@ -74,7 +74,7 @@ async fn first_vote(node: &Fake, terms: &[u64], last: EntryId) -> u64 {
 }
 
 #[test]
-fn a_vote_is_remembered() {
+fn vote_survives_a_restart() {
     // S1, H23: one vote a term, whoever asks, and over a restart.
     run(async {
         let world = World::new().await;
@@ -100,7 +100,7 @@ fn a_vote_is_remembered() {
 }
 
 #[test]
-fn a_damaged_state_is_no_new_one() {
+fn damaged_log_stops_acknowledgements() {
     // S7: it was a state once; what was promised in it only an operator can
     // give up, not a configuration that still says `bootstrap: new`.
     run(async {
@@ -161,7 +161,7 @@ fn a_voter_does_not_start_with_the_address_of_another_member() {
 }
 
 #[test]
-fn without_a_vote_it_may_get_the_address_of_another_member() {
+fn non_voter_may_take_another_members_address() {
     // S7: nothing that it acknowledged counts. So a configuration that was copied can be corrected.
     run(async {
         let rig = Rig::new();

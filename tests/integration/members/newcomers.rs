@@ -103,7 +103,7 @@ fn added(address: &Address) -> Entry {
 }
 
 #[test]
-fn a_candidate_whose_add_has_not_come_is_voted_for_and_followed() {
+fn pending_member_is_elected_and_followed() {
     // `c` was added while the witness was cut off; it holds more than `b`, which
     // could not be elected. `a` is gone.
     run(async {
@@ -119,7 +119,7 @@ fn a_candidate_whose_add_has_not_come_is_voted_for_and_followed() {
 }
 
 #[test]
-fn one_that_is_ours_to_dial_is_found_by_what_the_others_list() {
+fn pending_member_listed_by_a_peer_is_dialled() {
     run(async {
         let rig = Rig::new();
         let [c, b, w, a] = addresses();
@@ -133,7 +133,7 @@ fn one_that_is_ours_to_dial_is_found_by_what_the_others_list() {
 }
 
 #[test]
-fn one_that_took_the_place_of_another_is_followed_if_a_member_lists_it() {
+fn replacement_listed_by_a_peer_is_followed() {
     // `b` was replaced by `c` while the witness was cut off, and `c` leads.
     run(async {
         let rig = Rig::new();
@@ -201,7 +201,7 @@ fn a_leader_that_its_own_snapshot_does_not_list_is_followed() {
 }
 
 #[test]
-fn one_that_lists_another_group_is_no_member() {
+fn node_of_another_group_is_rejected() {
     // An address of another cluster, in whose list ours is too.
     run(async {
         let rig = Rig::new();
@@ -221,7 +221,7 @@ fn one_that_lists_another_group_is_no_member() {
 }
 
 #[test]
-fn who_names_any_address_has_few_of_them_dialled() {
+fn queries_to_unknown_addresses_are_capped() {
     // S16: no address of a hello answers, and each would be dialled.
     run(async {
         let rig = Rig::new();
@@ -246,7 +246,7 @@ fn who_names_any_address_has_few_of_them_dialled() {
 }
 
 #[test]
-fn as_long_as_a_leader_is_heard_its_add_is_waited_for() {
+fn pending_member_waits_while_the_leader_is_reachable() {
     run(async {
         let rig = Rig::new();
         let [w, a, b, c] = addresses();

@@ -70,7 +70,7 @@ async fn keeps_to_itself(witness: &Running, a: &Fake, b: &Fake) {
 }
 
 #[test]
-fn a_cluster_made_anew_is_left_alone() {
+fn witness_stays_out_of_a_recreated_cluster() {
     run(async {
         let [w, a, b] = addresses();
         let (rig, config, fake_a, fake_b) = remembering(&w, &a, &b).await;
@@ -104,7 +104,7 @@ fn a_cluster_made_anew_is_left_alone() {
 }
 
 #[test]
-fn the_first_of_two_new_nodes_is_not_led_before_the_other_is_seen() {
+fn witness_does_not_campaign_while_empty_nodes_connect() {
     run(async {
         let [w, a, b] = addresses();
         let (rig, config, fake_a, fake_b) = remembering(&w, &a, &b).await;
@@ -125,7 +125,7 @@ fn the_first_of_two_new_nodes_is_not_led_before_the_other_is_seen() {
 }
 
 #[test]
-fn one_node_that_forgot_is_led() {
+fn witness_campaigns_if_only_one_node_is_empty() {
     // With the other there and knowing, at once; with the other away, in the end.
     run(async {
         for other_is_there in [true, false] {
@@ -146,7 +146,7 @@ fn one_node_that_forgot_is_led() {
 }
 
 #[test]
-fn one_node_that_is_behind_is_led_at_once() {
+fn lagging_node_delays_no_campaign() {
     // The other is dead, and this one was away when the last entries came.
     run(async {
         let [w, a, b] = addresses();

@@ -56,7 +56,7 @@ fn starts_election(messages: &[Message]) -> bool {
 }
 
 #[test]
-fn one_whose_vote_is_not_wanted_reads_although_nobody_lists_it() {
+fn unneeded_witness_connects_read_only() {
     run(async {
         let rig = Rig::new();
         let [me, a, b, c] = addresses();
@@ -80,7 +80,7 @@ fn one_whose_vote_is_not_wanted_reads_although_nobody_lists_it() {
 }
 
 #[test]
-fn one_that_never_votes_acknowledges_and_keeps_still() {
+fn vote_never_only_acknowledges() {
     run(async {
         let rig = Rig::new();
         let [w, a, b]: [Address; 3] = addresses();
@@ -114,7 +114,7 @@ fn one_that_never_votes_acknowledges_and_keeps_still() {
 }
 
 #[test]
-fn a_shared_zone_ends_its_leadership_and_its_vote() {
+fn zone_policy_enforce_ends_leadership_and_voting() {
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -153,7 +153,7 @@ fn a_shared_zone_ends_its_leadership_and_its_vote() {
 }
 
 #[test]
-fn a_shared_zone_is_only_told_where_that_is_the_policy() {
+fn zone_policy_warn_only_logs() {
     run(async {
         let rig = Rig::new();
         let here = addresses();

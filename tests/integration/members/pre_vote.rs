@@ -52,7 +52,7 @@ fn vote_request(message: &Message) -> Option<u64> {
 }
 
 #[test]
-fn a_leader_that_the_others_hear_is_not_unseated() {
+fn leader_that_peers_reach_is_not_deposed() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -84,7 +84,7 @@ fn a_leader_that_the_others_hear_is_not_unseated() {
 
 /// S1, S22: a witness that has lost its votes would give that of the leader's term again.
 #[test]
-fn who_wants_to_be_heard_asks_for_no_vote_that_could_be_given() {
+fn partition_report_cannot_win_a_vote() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -99,7 +99,7 @@ fn who_wants_to_be_heard_asks_for_no_vote_that_could_be_given() {
 
 /// S22
 #[test]
-fn the_leader_is_asked_for_its_place_only_if_the_others_do_not_give_it() {
+fn challenge_asks_the_old_leader_last() {
     for gives_it in [true, false] {
         run(async move {
             let rig = Rig::new();
@@ -134,7 +134,7 @@ fn the_leader_is_asked_for_its_place_only_if_the_others_do_not_give_it() {
 }
 
 #[test]
-fn a_leader_whose_process_has_ended_is_not_named_for_long() {
+fn status_soon_drops_a_disconnected_leader() {
     run(async {
         let rig = Rig::new();
         let (witness, a, _) = following(&rig, &addresses()).await;
@@ -149,7 +149,7 @@ fn a_leader_whose_process_has_ended_is_not_named_for_long() {
 }
 
 #[test]
-fn a_mute_peer_keeps_nobody_from_an_election() {
+fn unresponsive_peer_blocks_no_election() {
     // The Raft thread of `a` has ended. Its kernel still accepts connections.
     run(async {
         let rig = Rig::new();
@@ -189,18 +189,18 @@ async fn renews_link_to(state: NodeState) {
 }
 
 #[test]
-fn a_link_on_which_a_leader_sends_nothing_is_made_anew() {
+fn silent_leader_is_redialled() {
     run(renews_link_to(NodeState::Leader));
 }
 
 #[test]
-fn a_link_on_which_a_candidate_sends_nothing_is_made_anew() {
+fn silent_candidate_is_redialled() {
     // Its log may be the only one that can win, and the witness's vote the one it lacks.
     run(renews_link_to(NodeState::Candidate));
 }
 
 #[test]
-fn a_leader_that_commits_nothing_is_not_respected_without_end() {
+fn grace_period_expires_without_commits() {
     run(async {
         let rig = Rig::new();
         let (_witness, a, b) = following(&rig, &addresses()).await;
@@ -213,7 +213,7 @@ fn a_leader_that_commits_nothing_is_not_respected_without_end() {
 }
 
 #[test]
-fn two_leaders_named_in_turn_are_not_respected_without_end() {
+fn grace_period_expires_despite_alternating_leaders() {
     run(async {
         let rig = Rig::new();
         let here = addresses::<4>();
@@ -233,7 +233,7 @@ fn two_leaders_named_in_turn_are_not_respected_without_end() {
 }
 
 #[test]
-fn a_leader_of_an_earlier_term_cannot_lead_us() {
+fn earlier_term_leader_gets_no_grace_period() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -251,7 +251,7 @@ fn a_leader_of_an_earlier_term_cannot_lead_us() {
 }
 
 #[test]
-fn a_leader_that_we_do_not_follow_is_not_respected() {
+fn rejected_leader_gets_no_grace_period() {
     // E3: nodes that forget their term reach one in which we followed another.
     run(async {
         let rig = Rig::new();
@@ -276,7 +276,7 @@ fn a_leader_that_we_do_not_follow_is_not_respected() {
 }
 
 #[test]
-fn who_is_handed_the_leadership_asks_nobody() {
+fn leadership_transfer_skips_the_pre_vote() {
     // Spec 5.7
     run(async {
         let rig = Rig::new();
@@ -294,7 +294,7 @@ fn who_is_handed_the_leadership_asks_nobody() {
 /// A first election of a node that does not hear the leader: PySyncObj raises its
 /// term and asks, and idle logs are equally long.
 #[test]
-fn whoever_does_not_hear_the_leader_gets_no_vote_while_we_do() {
+fn vote_is_refused_while_the_leader_is_reachable() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -326,7 +326,7 @@ fn whoever_does_not_hear_the_leader_gets_no_vote_while_we_do() {
 /// The line between the two others is cut, and one of them leads. A leader key is there, and nothing
 /// shows where its holder is: the candidate may be the primary's node.
 #[test]
-fn who_hears_the_leader_and_the_candidate_leads_if_they_do_not_hear_each_other() {
+fn witness_campaigns_during_a_partial_partition() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -362,7 +362,7 @@ fn who_hears_the_leader_and_the_candidate_leads_if_they_do_not_hear_each_other()
 
 /// The leader may live on and say nothing (SIGSTOP): no link is lost.
 #[test]
-fn a_silent_leader_is_no_leader_soon() {
+fn vote_is_granted_soon_after_the_leader_freezes() {
     run(async {
         let rig = Rig::new();
         let (_witness, a, b) = following(&rig, &addresses()).await;

@@ -83,7 +83,7 @@ fn an_expiry_that_the_engine_refused_is_proposed_again() {
 
 /// Until then another leader may undo it.
 #[test]
-fn a_change_of_the_members_is_done_when_it_is_committed() {
+fn membership_change_succeeds_only_once_committed() {
     run(async {
         let rig = Rig::new();
         let [w, a, b, added] = addresses();
@@ -130,7 +130,7 @@ async fn waiting(
 /// What comes while no follower can be sent more waits for one that can. An expiry does not
 /// overtake the refresh of its key (S8).
 #[test]
-fn what_waits_for_a_follower_is_appended_in_its_order() {
+fn queued_proposals_keep_their_order() {
     run(async {
         let rig = Rig::new();
         let (witness, followers) = leading(&rig, &addresses()).await;
@@ -155,7 +155,7 @@ fn what_waits_for_a_follower_is_appended_in_its_order() {
 
 /// It is in no log: who has proposed it may do so again elsewhere.
 #[test]
-fn what_waits_for_a_follower_is_refused_when_we_lead_no_more() {
+fn queued_proposals_are_refused_after_a_step_down() {
     run(async {
         let rig = Rig::new();
         let (witness, followers) = leading(&rig, &addresses()).await;

@@ -52,7 +52,7 @@ pub async fn leading_with(
 }
 
 #[test]
-fn a_leader_without_majority_stops_claiming_to_lead() {
+fn leader_without_a_quorum_steps_down() {
     run(async {
         let rig = Rig::new();
         let addresses = addresses();
@@ -136,7 +136,7 @@ fn keys_keep_their_age_when_a_leader_without_a_quorum_steps_down() {
 }
 
 #[test]
-fn one_follower_is_majority_enough() {
+fn one_follower_completes_the_quorum() {
     run(async {
         let rig = Rig::new();
         let (witness, [a, b]) = leading(&rig, &addresses()).await;
@@ -155,7 +155,7 @@ fn one_follower_is_majority_enough() {
 }
 
 #[test]
-fn elections_that_nobody_can_win_are_counted() {
+fn log_of_failed_elections_is_throttled() {
     // S16: for hours, if a data node is down and the other gives no vote.
     run(async {
         let rig = Rig::new();
@@ -188,7 +188,7 @@ fn elections_that_nobody_can_win_are_counted() {
 }
 
 #[test]
-fn a_witness_without_links_does_not_raise_its_term() {
+fn isolated_witness_does_not_raise_its_term() {
     run(async {
         let rig = Rig::new();
         let (witness, [a, b]) = leading(&rig, &addresses()).await;

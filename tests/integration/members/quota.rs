@@ -75,7 +75,7 @@ fn recover_receives_a_full_store_with_its_uncommitted_entries() {
 }
 
 #[test]
-fn beyond_the_quota_no_vote_until_it_shrinks() {
+fn store_over_its_quota_suspends_the_vote() {
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -114,7 +114,7 @@ fn beyond_the_quota_no_vote_until_it_shrinks() {
 }
 
 #[test]
-fn large_entries_are_forgotten_once_applied() {
+fn large_entries_are_compacted_once_applied() {
     // One key, written again and again: the store stays small.
     run(async {
         let rig = Rig::new();
@@ -138,7 +138,7 @@ fn large_entries_are_forgotten_once_applied() {
 }
 
 #[test]
-fn beyond_the_most_only_a_snapshot_is_stored() {
+fn store_over_the_hard_limit_accepts_only_a_snapshot() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = linked(&rig, &addresses()).await;

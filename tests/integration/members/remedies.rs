@@ -35,7 +35,7 @@ fn socket(address: &Address) -> SocketAddr {
 
 /// The kernel of a process that ends has accepted one more connection.
 #[test]
-fn a_node_that_has_ended_has_no_wrong_password() {
+fn stopped_node_is_not_a_password_mismatch() {
     run(async {
         let rig = Rig::new();
         let [node, w]: [Address; 2] = addresses();
@@ -54,7 +54,7 @@ fn a_node_that_has_ended_has_no_wrong_password() {
 }
 
 #[test]
-fn a_node_that_answers_and_closes_each_link_has_no_wrong_password() {
+fn unlisted_witness_reports_no_password_mismatch() {
     run(async {
         let rig = Rig::new();
         let [a, w]: [Address; 2] = addresses();
@@ -73,7 +73,7 @@ fn a_node_that_answers_and_closes_each_link_has_no_wrong_password() {
 }
 
 #[test]
-fn a_port_that_the_nodes_cannot_dial_is_named_and_nothing_is_adopted() {
+fn unreachable_port_is_reported_without_offering_adopt() {
     run(async {
         let rig = Rig::new();
         let [w, a, b]: [Address; 3] = addresses();
@@ -178,7 +178,7 @@ fn partitioned_members_are_called_by_their_patroni_names() {
 }
 
 #[test]
-fn the_address_of_a_living_member_is_not_adopted() {
+fn adopt_refuses_a_running_members_address() {
     run(async {
         let rig = Rig::new();
         let [a, b, w]: [Address; 3] = addresses();
@@ -197,7 +197,7 @@ fn the_address_of_a_living_member_is_not_adopted() {
 }
 
 #[test]
-fn a_rest_api_that_hangs_or_sends_without_end_is_given_up() {
+fn probe_abandons_a_hung_or_endless_response() {
     run(async {
         let [hangs, floods, closed]: [Address; 3] = addresses();
         let _hangs = TcpListener::bind(socket(&hangs)).unwrap();

@@ -34,7 +34,7 @@ async fn unlisted(rig: &Rig, here: &[Address; 3], next: Entry) -> (Running, [Rc<
 }
 
 #[test]
-fn one_that_was_removed_does_not_ask_to_be_added_back() {
+fn removed_witness_rejoins_only_after_a_restart() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let [w, a, b] = &here;
@@ -63,7 +63,7 @@ fn one_that_was_removed_does_not_ask_to_be_added_back() {
 }
 
 #[test]
-fn one_whose_committed_addition_was_lost_asks_again() {
+fn lost_committed_addition_is_requested_again() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (_witness, fakes) = unlisted(&rig, &here, noop(4, 17)).await;

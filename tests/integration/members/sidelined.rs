@@ -98,7 +98,7 @@ async fn votes(witness: &Running, a: &Fake) {
 }
 
 #[test]
-fn a_divergence_outlives_a_restart_and_ends_with_its_evidence() {
+fn divergence_persists_until_a_leader_has_the_log() {
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -142,7 +142,7 @@ fn a_divergence_outlives_a_restart_and_ends_with_its_evidence() {
 /// That is given up without an operator, but not before `b` had time to show that it holds it, nor
 /// for a node of another cluster: what answers at `b`'s address has committed no more.
 #[test]
-fn a_divergence_ends_when_the_others_have_long_gone_on() {
+fn diverged_log_is_archived_after_the_grace_period() {
     run(async {
         // H7: or they have forgotten the term of the leader that contradicted it.
         for (of, is_b) in [(6, true), (5, true), (6, false)] {
@@ -180,7 +180,7 @@ fn a_divergence_ends_when_the_others_have_long_gone_on() {
 /// S13: both others show a stale past while the disk fails, and have got a version since that does
 /// not forget its terms: what they lead may be our own past. Nobody has gone on for a minute.
 #[test]
-fn an_outdated_report_costs_a_diverged_witness_no_log() {
+fn outdated_status_archives_no_diverged_log() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, b) = committed(&rig, &here).await;
@@ -213,7 +213,7 @@ fn an_outdated_report_costs_a_diverged_witness_no_log() {
 }
 
 #[test]
-fn a_divergence_waits_for_the_disk() {
+fn divergence_is_persisted_when_the_disk_recovers() {
     // S14: nothing else is written then that would show the failure.
     run(async {
         let rig = Rig::new();
@@ -282,7 +282,7 @@ async fn orphaned(rig: &Rig, here: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fake
 }
 
 #[test]
-fn one_that_remembers_after_all_ends_being_orphaned() {
+fn orphaned_witness_votes_again_when_a_peer_has_the_log() {
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -305,7 +305,7 @@ fn one_that_remembers_after_all_ends_being_orphaned() {
 }
 
 #[test]
-fn a_leader_that_remembers_ends_being_orphaned() {
+fn orphaned_witness_votes_again_when_a_leader_has_the_log() {
     // Its term is below ours, as after a restart of a peer that forgets terms.
     run(async {
         let rig = Rig::new();
@@ -336,7 +336,7 @@ fn a_leader_that_remembers_ends_being_orphaned() {
 
 /// Both nodes lost their `.meta` in a power cut: dump and journal are whole.
 #[test]
-fn nodes_that_show_it_otherwise_have_not_forgotten() {
+fn lost_meta_files_do_not_orphan_the_witness() {
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -371,7 +371,7 @@ fn nodes_that_show_it_otherwise_have_not_forgotten() {
 /// H21: a leader that was elected with a log that ends before what is committed here can
 /// name no entry to begin behind, however often it is asked to begin there.
 #[test]
-fn a_leader_whose_log_ends_before_what_is_committed() {
+fn leader_without_committed_entries_causes_divergence() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, b) = linked(&rig, &here).await;

@@ -21,7 +21,7 @@ fn shown(witness: &Running) -> Assessment {
 }
 
 #[test]
-fn a_promised_vote_waits_for_no_sync_and_a_stop_takes_the_rest_back() {
+fn term_reservation_avoids_the_fsync_and_ends_at_shutdown() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, b) = following(&rig, &here, false).await;
@@ -56,7 +56,7 @@ fn a_promised_vote_waits_for_no_sync_and_a_stop_takes_the_rest_back() {
 }
 
 #[test]
-fn a_write_that_does_not_end_is_shown_and_later_costs_the_vote() {
+fn hung_write_is_reported_and_suspends_the_vote() {
     run(async {
         let (rig, here) = (Rig::new(), addresses());
         let (witness, a, _b) = following(&rig, &here, false).await;
@@ -102,7 +102,7 @@ fn a_write_that_does_not_end_is_shown_and_later_costs_the_vote() {
 
 /// S1: what is committed, and not on our disk yet, is not acknowledged over a new link either.
 #[test]
-fn a_snapshot_acknowledges_nothing_that_waits_for_the_disk() {
+fn snapshot_acknowledges_only_durable_entries() {
     fn snapshot(leader: &Fake) {
         let snapshot = Snapshot {
             data: Vec::new(),
@@ -154,7 +154,7 @@ async fn with_stall_timeout(rig: &Rig, seconds: u32) -> (Running, Rc<Fake>) {
 
 /// S1, S29
 #[test]
-fn with_stall_failover_a_slow_disk_delays_only_the_replies_that_a_commit_needs() {
+fn stall_failover_delays_only_replies_needed_for_a_commit() {
     for stall_timeout in [0, 10] {
         run(async move {
             let rig = Rig::new();
@@ -174,8 +174,7 @@ fn with_stall_failover_a_slow_disk_delays_only_the_replies_that_a_commit_needs()
 
 /// S1, S29
 #[test]
-fn with_stall_failover_a_hung_disk_acknowledges_nothing_and_the_store_stays_current_within_a_limit()
-{
+fn stall_failover_applies_without_acknowledging_on_a_hung_disk() {
     run(async {
         let rig = Rig::new();
         let (witness, a) = with_stall_timeout(&rig, 10).await;

@@ -56,7 +56,7 @@ pub fn promised(fake: &Fake) -> bool {
 }
 
 #[test]
-fn a_full_disk_ends_no_link_and_no_other_cluster() {
+fn full_disk_affects_no_connection_or_other_cluster() {
     // S14, E8
     run(async {
         let rig = Rig::new();
@@ -111,7 +111,7 @@ fn a_full_disk_ends_no_link_and_no_other_cluster() {
 }
 
 #[test]
-fn a_damaged_state_is_not_a_new_cluster() {
+fn damaged_hard_state_disables_the_vote() {
     // S7: `bootstrap: new` stands in the configuration still.
     run(async {
         let rig = Rig::new();
@@ -216,7 +216,7 @@ fn a_vote_waits_for_its_sync() {
 }
 
 #[test]
-fn an_election_waits_for_its_sync_and_for_the_votes() {
+fn election_timeout_starts_after_the_fsync() {
     // S1: the time for an election begins when the others are asked, not when
     // our own vote for ourselves begins to be written.
     run(async {
@@ -237,7 +237,7 @@ fn an_election_waits_for_its_sync_and_for_the_votes() {
 }
 
 #[test]
-fn a_leader_commits_by_its_peers_while_its_disk_is_slow() {
+fn followers_commit_despite_a_slow_leader_disk() {
     // S1: our own share of a commit waits for our disk, theirs does not.
     run(async {
         let rig = Rig::new();

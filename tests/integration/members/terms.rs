@@ -23,7 +23,7 @@ fn is_vote(message: &Message) -> bool {
 }
 
 #[test]
-fn a_term_far_ahead_is_refused_and_costs_no_later_election() {
+fn excessive_term_jump_is_refused() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = linked(&rig, &addresses()).await;
@@ -71,7 +71,7 @@ fn a_group_whose_terms_are_far_ahead_is_followed() {
 }
 
 #[test]
-fn a_leader_that_was_mistaken_costs_no_second_vote() {
+fn misidentified_leader_causes_no_second_vote() {
     // S1, S3: `a`'s address led to `b`, who may have got the vote of term 5 under that name. So
     // `a` itself, which is heard now, gets none in that term.
     run(async {

@@ -11,7 +11,7 @@ const TURN: Duration = Duration::from_secs(60);
 const LIMIT: Duration = Duration::from_secs(5);
 
 #[test]
-fn a_turn_is_one_members_and_lasts_from_its_last_permission_on() {
+fn update_lock_is_exclusive_renewable_and_expires() {
     run(async {
         let (rig, addresses) = (Rig::new(), addresses::<3>());
         let [a, b, c] = &addresses;
@@ -33,7 +33,7 @@ fn a_turn_is_one_members_and_lasts_from_its_last_permission_on() {
 }
 
 #[test]
-fn two_witnesses_of_the_same_clusters_do_not_wait_for_each_other() {
+fn update_locks_of_several_clusters_do_not_deadlock() {
     run(async {
         let (rig, addresses) = (Rig::new(), addresses::<6>());
         let mut clusters = Vec::new();

@@ -68,7 +68,7 @@ async fn appended(witness: &Running, a: &Fake, entry: &Entry) {
 }
 
 #[test]
-fn bytes_that_are_no_hello() {
+fn malformed_hello_closes_the_connection() {
     run_on_sockets(async {
         let rig = Rig::new();
         let (witness, a, _b) = linked(&rig, &addresses()).await;
@@ -95,7 +95,7 @@ fn bytes_that_are_no_hello() {
 }
 
 #[test]
-fn frames_that_are_too_large() {
+fn oversized_frame_closes_the_connection() {
     run_on_sockets(async {
         let rig = Rig::new();
         let (witness, a, _b) = linked(&rig, &addresses()).await;
@@ -109,7 +109,7 @@ fn frames_that_are_too_large() {
 }
 
 #[test]
-fn a_crowd_that_says_nothing() {
+fn idle_connections_are_evicted_oldest_first() {
     // S10: the cap holds, established links live, and the crowd is shown out, the
     // oldest first, so that it keeps nobody out.
     run_on_sockets(async {
@@ -139,7 +139,7 @@ fn a_crowd_that_says_nothing() {
 }
 
 #[test]
-fn a_newcomer_that_is_shown_out_while_it_waits() {
+fn evicted_pending_member_must_reconnect() {
     // S10: its hello waits for its `add` when a crowd comes; then the `add`
     // arrives. Nothing is taken for a link that is none.
     run_on_sockets(async {
@@ -178,7 +178,7 @@ fn a_newcomer_that_is_shown_out_while_it_waits() {
 }
 
 #[test]
-fn who_is_in_no_network_of_allow_from_is_not_even_heard() {
+fn address_outside_allow_from_is_refused() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, other, a] = &addresses();
@@ -213,7 +213,7 @@ fn who_is_in_no_network_of_allow_from_is_not_even_heard() {
 }
 
 #[test]
-fn an_unknown_node_and_an_impostor() {
+fn unknown_node_and_impostor_are_rejected() {
     run_on_sockets(async {
         let rig = Rig::new();
         let here = addresses::<4>();
@@ -252,7 +252,7 @@ fn an_unknown_node_and_an_impostor() {
 }
 
 #[test]
-fn another_password() {
+fn wrong_password_is_rejected_and_logged() {
     run_on_sockets(async {
         let rig = Rig::new();
         let [w, a, b] = addresses();

@@ -49,7 +49,7 @@ async fn commits(leader: &Fake, term: u64, entries: &[Entry]) {
 }
 
 #[test]
-fn one_that_has_diverged_says_so_and_no_election() {
+fn status_reports_divergence_and_its_remedy() {
     // S2
     run(async {
         let rig = Rig::new();
@@ -102,7 +102,7 @@ fn one_that_has_diverged_says_so_and_no_election() {
 }
 
 #[test]
-fn what_is_replayed_at_the_start_is_no_news() {
+fn replayed_entries_are_not_reported_again() {
     // S8: nor does it tell when it was written.
     run(async {
         let rig = Rig::new();
@@ -261,7 +261,7 @@ fn concerns(witness: &Running) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_port_that_is_taken_stands_in_the_answer() {
+fn status_reports_a_port_in_use() {
     run(async {
         let rig = Rig::new();
         let [w]: [Address; 1] = addresses();
@@ -280,7 +280,7 @@ fn a_port_that_is_taken_stands_in_the_answer() {
 }
 
 #[test]
-fn a_name_to_listen_on_that_has_no_address_is_reported_once() {
+fn unresolvable_bind_address_is_logged_once() {
     run(async {
         let rig = Rig::new();
         let [w]: [Address; 1] = addresses();
@@ -301,7 +301,7 @@ fn a_name_to_listen_on_that_has_no_address_is_reported_once() {
 }
 
 #[test]
-fn passwords_that_differ_stand_in_the_answer() {
+fn status_reports_a_password_mismatch() {
     run(async {
         let rig = Rig::new();
         let [a, b]: [Address; 2] = addresses();
@@ -331,7 +331,7 @@ fn passwords_that_differ_stand_in_the_answer() {
 }
 
 #[test]
-fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
+fn data_node_members_do_not_count_as_witnesses() {
     run(async {
         let rig = Rig::new();
         let [a, b, w]: [Address; 3] = addresses();
@@ -380,7 +380,7 @@ fn beside_the_members_of_data_nodes_one_witness_is_no_second() {
 }
 
 #[test]
-fn who_looks_while_a_member_is_asked_waits_for_its_answer() {
+fn concurrent_refreshes_await_the_pending_status() {
     run(async {
         let rig = Rig::new();
         let (witness, [lost, _other]) = leading(&rig, &addresses()).await;
@@ -422,7 +422,7 @@ fn disk_fault_that_a_peer_reports_is_in_the_assessment() {
 }
 
 #[test]
-fn a_member_counts_only_while_it_has_a_vote() {
+fn non_voter_adds_no_redundancy() {
     run(async {
         let rig = Rig::new();
         let (witness, [a, _b]) = leading(&rig, &addresses()).await;
@@ -452,7 +452,7 @@ fn a_member_counts_only_while_it_has_a_vote() {
 }
 
 #[test]
-fn a_change_of_the_members_names_who_asked() {
+fn membership_change_logs_its_requester() {
     run(async {
         let rig = Rig::new();
         let [w, added]: [Address; 2] = addresses();
@@ -468,7 +468,7 @@ fn a_change_of_the_members_names_who_asked() {
 }
 
 #[test]
-fn a_voter_is_not_adopted() {
+fn adopt_recognizes_an_existing_voter() {
     run(async {
         let rig = Rig::new();
         let [w, a]: [Address; 2] = addresses();
@@ -489,7 +489,7 @@ fn a_voter_is_not_adopted() {
 }
 
 #[test]
-fn after_a_reset_there_is_one_story() {
+fn log_status_and_metrics_agree_after_a_reset() {
     // S7: it is no damage, and nothing was found.
     run(async {
         let rig = Rig::new();

@@ -74,7 +74,7 @@ fn unknown(called_s: u64, request: Request) -> Operation {
 /// After each beginning, one ending is linearizable and the other is not.
 #[test]
 #[rustfmt::skip]
-fn good_and_bad_histories_are_told_apart() {
+fn accepts_only_linearizable_histories() {
     let one = || op(0, 1, put(1), Written(10));
     let leased = || op(0, 1, LEASED, Written(10));
     for (what, beginning, good, bad) in [
@@ -160,7 +160,7 @@ fn has_an_order(state: State, rest: &[&Operation]) -> bool {
 }
 
 #[test]
-fn the_search_agrees_with_trying_every_order() {
+fn search_agrees_with_brute_force() {
     let mut rng = SmallRng::seed_from_u64(1);
     let mut good = 0;
     for _ in 0..3_000 {
@@ -200,7 +200,7 @@ fn the_search_agrees_with_trying_every_order() {
 }
 
 #[test]
-fn writes_of_unknown_outcome_do_not_multiply_the_search() {
+fn unknown_outcomes_keep_the_search_small() {
     let mut history: Vec<Operation> = (100..140).map(|value| unknown(0, put(value))).collect();
     history.extend((1..=10).map(|n| op(2 * n, 2 * n + 1, put(n), Written(n))));
     history.push(op(30, 31, GET, found(9, 9)));
@@ -209,7 +209,7 @@ fn writes_of_unknown_outcome_do_not_multiply_the_search() {
 }
 
 #[test]
-fn a_search_that_gives_up_has_not_passed() {
+fn exhausted_search_is_undecided() {
     let history: Vec<Operation> = (0..6).map(|_| op(0, 1, GET, NotFound)).collect();
     assert_eq!(check(&history), Ok(()));
     let impasse = linearize(&history, 100).unwrap_err();
@@ -217,7 +217,7 @@ fn a_search_that_gives_up_has_not_passed() {
 }
 
 #[test]
-fn a_violation_is_shown_among_what_bears_on_it() {
+fn violation_lists_the_related_operations() {
     let history = [
         op(0, 1, LEASED, Written(10)),
         unknown(2, put_if(2, &[Value(1), Absent])),

@@ -251,7 +251,7 @@ mod tests {
 
     /// H5: the entry is in memory, and its record not on disk.
     #[test]
-    fn a_record_must_fit_an_old_journal_after_one_doubling() {
+    fn old_journal_doubles_only_once_per_record() {
         for (version, bytes, fits) in [
             (Version::V0_3_14, 1_900, true),
             (Version::V0_3_14, 6_000, false),
