@@ -1,4 +1,4 @@
-//! Who the members of a world are.
+//! Selects the members of a simulation run.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -22,49 +22,48 @@ use crate::registry::{Registered, Registry};
 use crate::trial::{Plan, name_of};
 use crate::witness::{Setup, Witness};
 
-/// How long all must be well before the witness of such a world withdraws: shorter than
-/// a world is calm, and long enough for faults to interrupt it.
+/// The witness's `vote_withdraws_after`: shorter than a fault-free period, but long enough for
+/// faults to interrupt it.
 const WITHDRAWS_AFTER: Duration = Duration::from_secs(20);
 
-/// How often a cluster has a password.
+/// The probability that a cluster has a password.
 const ENCRYPTED: f64 = 0.25;
 
-/// How often the process of the witness serves a second cluster.
+/// The probability that the witness process serves a second cluster.
 const SHARED: f64 = 0.25;
 
-/// What kind of members: how many of three are PySyncObj nodes, or four of which one
-/// comes and goes or comes later.
+/// The composition of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Three witnesses.
     Witnesses,
-    /// Three pg-witness, each of which serves its store to a Patroni and to contenders beside it (S19).
+    /// Three pg-witness members, each serving its store to a local Patroni and to contenders (S19).
     Stores,
     /// Three stores with stall failover enabled, whose disks often hang (S29).
     StallingStores,
     /// A PySyncObj node and two witnesses.
     OneDataNode,
-    /// Two PySyncObj nodes and a witness: what this is for.
+    /// Two PySyncObj nodes and a witness: the main use case.
     TwoDataNodes,
-    /// Two PySyncObj nodes and a witness with `vote: auto`, and a third node that is
-    /// added and removed again: beside three the witness withdraws.
+    /// Two PySyncObj nodes, a witness with `vote: auto`, and a third node that is added and
+    /// removed. The witness withdraws while there are three nodes.
     ThirdDataNode,
-    /// Three PySyncObj nodes and a witness that nobody of them lists, and that is set up
-    /// anew at times: it asks to be added, while any of them may be away (S17).
+    /// Three PySyncObj nodes and an unlisted witness that is occasionally reinstalled. The witness
+    /// asks to be added while any node may be down (S17).
     NewWitness,
-    /// Three PySyncObj nodes that do not reach each other most of the time, and a witness
-    /// that reaches one over a slow line and the others over lines that come and go: only
-    /// it can lead, loses that and leads again while answers are on their way (S4).
+    /// Three PySyncObj nodes that are mostly partitioned from each other, and a witness with one
+    /// slow and two flapping links. Only the witness can lead, and it is repeatedly deposed and
+    /// reelected while replies are in flight (S4).
     BadLines,
-    /// Two PySyncObj nodes that forget their terms (H7), and a witness that is away at times
-    /// while both restart: when it comes back, its log is of the past (S13).
+    /// Two PySyncObj nodes that lose their terms (H7) by restarting while the witness is down. The
+    /// witness then returns with a stale log (S13).
     ForgetfulNodes,
-    /// Three PySyncObj nodes, the third in the place of the witness: what a script is compared with.
+    /// Three PySyncObj nodes, one in place of the witness: the baseline for scripts.
     Controller,
 }
 
 impl Kind {
-    /// All of them.
+    /// Every kind.
     #[allow(dead_code)] // Only `simulate` selects by name.
     pub const ALL: [Self; 10] = [
         Self::Witnesses,
@@ -79,7 +78,7 @@ impl Kind {
         Self::Controller,
     ];
 
-    /// Draws one: the case that this is for most often.
+    /// Picks a random kind, most often the main use case.
     pub fn draw(rng: &mut SmallRng) -> Self {
         let likely = [
             Self::TwoDataNodes,
@@ -106,7 +105,7 @@ impl Kind {
         matches!(self, Self::Stores | Self::StallingStores)
     }
 
-    /// How many hosts it has.
+    /// Returns the number of hosts.
     const fn hosts(self) -> usize {
         match self {
             Self::ThirdDataNode | Self::NewWitness | Self::BadLines => 4,
@@ -114,7 +113,7 @@ impl Kind {
         }
     }
 
-    /// The one that is no member at first.
+    /// Returns the index of the node that is not a member initially.
     const fn third(self) -> Option<usize> {
         match self {
             Self::ThirdDataNode => Some(2),
@@ -122,8 +121,8 @@ impl Kind {
         }
     }
 
-    /// Whether such members can have this fault, some of them only while the third data node is
-    /// away (`world::operator` says why).
+    /// Returns `true` if this kind supports `fault`. Some faults require the third data node to be
+    /// absent (see `world::operator`).
     pub fn can_have(self, fault: Fault) -> bool {
         let data_nodes = self.data_nodes();
         let away = usize::from(self.third().is_some());
@@ -136,7 +135,7 @@ impl Kind {
         }
     }
 
-    /// Draws one that can have this fault, its only one.
+    /// Picks a random kind that supports `fault` as its only fault.
     pub fn draw_for(fault: Fault, rng: &mut SmallRng) -> Self {
         let kinds = [Self::draw(rng), Self::TwoDataNodes, Self::ThirdDataNode];
         let found = kinds.into_iter().find(|kind| kind.can_have(fault));
@@ -144,13 +143,13 @@ impl Kind {
     }
 }
 
-/// The members, and what all of them share.
+/// The members and their shared state.
 pub struct Cast {
     pub kind: Kind,
     pub members: Vec<Box<dyn Node>>,
-    /// The one that comes and goes, by its place among them; not there at first.
+    /// The index of the node that is added and removed. It is absent initially.
     pub third: Option<usize>,
-    /// Whether all know of the witnesses before these start for the first time.
+    /// Whether all members list the witnesses before their first start.
     pub listed: bool,
     pub history: Rc<History>,
     pub registry: Rc<Registry>,
@@ -179,7 +178,7 @@ impl Cast {
         cast
     }
 
-    /// Where clients look for the leader.
+    /// Returns the addresses at which clients look for the leader.
     pub fn addresses(&self) -> Addresses {
         let addresses = self.members.iter().map(|member| member.address().clone());
         Rc::new(RefCell::new(addresses.collect()))
@@ -191,7 +190,7 @@ impl Cast {
         self.members.push(Box::new(witness));
     }
 
-    /// Two more PySyncObj nodes, for which the process of this witness votes too.
+    /// Creates a second cluster of two PySyncObj nodes, served by the same witness process.
     fn beside(witness: &mut Witness, rng: &mut SmallRng, nodes: &mut Processes) -> Self {
         let mut cast = Self::empty(Kind::TwoDataNodes, rng);
         let shared = format!("{}:2223", witness.host());
@@ -215,31 +214,31 @@ impl Cast {
         cast
     }
 
-    /// Draws them, of the plan's kind or of any. Witnesses have the highest addresses, as the
-    /// manual wants it: so they dial, and no attempt of a PySyncObj node that is lost
-    /// keeps them apart for two minutes (H22). `adopted`: witnesses that are listed have a vote
-    /// before they start for the first time; else they found the cluster with the others (S7 b).
+    /// Creates members of the plan's kind, or of a random kind. Witnesses get the highest
+    /// addresses, as the manual recommends, so that they dial: a lost connection attempt of
+    /// PySyncObj can take two minutes (H22). If `adopted`, listed witnesses start as voters;
+    /// otherwise they bootstrap the cluster with the other members (S7 b).
     pub fn draw(plan: &Plan, adopted: bool, rng: &mut SmallRng, nodes: &mut Processes) -> Self {
         use Kind::{NewWitness, TwoDataNodes};
         let drawn = Kind::draw(rng);
         let kind = plan.kind().unwrap_or(drawn);
-        // A script is played by the usual members, set up as the manual says.
+        // Scripts use the standard members, configured as the manual recommends.
         let is_free = plan.script.is_none();
         let addresses: Vec<Address> = (1..=kind.hosts())
             .map(|n| format!("10.0.0.{n}:2222").parse().unwrap())
             .collect();
-        // Who is no member yet is told the others, and they are not told it.
+        // A future member lists the others, but they do not list it.
         let third = kind.third().map(|third| addresses[third].clone());
         let first: Vec<Address> = addresses
             .iter()
             .filter(|address| Some(*address) != third.as_ref())
             .cloned()
             .collect();
-        // Drawn apart, so that the faults of a seed are the same whatever comes of it.
+        // A separate generator keeps the faults of a seed independent of these choices.
         let mut apart = SmallRng::seed_from_u64(rng.clone().random());
         let shared = kind == TwoDataNodes && apart.random_bool(SHARED) && is_free;
         let mut cast = Self::empty(kind, &mut apart);
-        // Before its first start nobody knows of the witness: it has to get in (S17).
+        // An unlisted witness must ask to be added (S17).
         let unlisted =
             kind == NewWitness || kind == TwoDataNodes && rng.random_bool(0.2) && is_free;
         cast.listed = !unlisted;
@@ -254,7 +253,7 @@ impl Cast {
                 cast.add_data_node(&format!("d{}", n + 1), address, listed, rng);
             } else {
                 let name = format!("w{}", n + 1);
-                // One that may lead at once is needed by no rule, only by haste.
+                // No safety rule depends on a reluctant witness; the setting affects only timing.
                 let reluctant = match is_free {
                     true => n > 0 && rng.random_bool(0.5),
                     false => !kind.has_etcd3() || n == 2,
@@ -301,7 +300,7 @@ impl Cast {
     ) {
         let drawn = *Version::ALL.choose(rng).unwrap();
         let version = match self.kind {
-            // The latest that forgets its term.
+            // The newest modelled release that does not persist its term.
             Kind::ForgetfulNodes => Version::V0_3_14,
             _ => drawn,
         };

@@ -1,8 +1,6 @@
-//! Who writes: one client that finds whoever leads, as Patroni does, and writes
-//! through it on the real wire, one write after the other.
+//! A client that finds the leader, as Patroni does, and writes sequentially over the real protocol.
 //!
-//! What it knows for sure it writes down: a value is acknowledged when the leader
-//! that appended it has committed it.
+//! It records a value as acknowledged when the leader that appended it has committed it.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,19 +26,19 @@ use crate::registry::{Held, Registry};
 /// Keys that are written in turn.
 const KEYS: u64 = 20;
 
-/// The key that lives only while it is refreshed.
+/// The key that expires unless it is refreshed.
 pub const LEASE: &str = "/service/demo/leader";
 
-/// How long it lives.
+/// The TTL of [`LEASE`].
 pub const LEASE_TTL: Duration = Duration::from_secs(30);
 
-/// How long all other keys live.
+/// The TTL of all other keys.
 pub const FOR_EVER: Duration = Duration::from_secs(1_000_000);
 
-/// How often it is refreshed.
+/// The interval between refreshes of [`LEASE`].
 const LEASE_REFRESH: Duration = Duration::from_secs(10);
 
-/// How long a member may take to say whether it leads.
+/// The timeout of a `status` request.
 const STATUS_TIME: Duration = Duration::from_millis(500);
 
 /// How long a change of members may take before it is tried again.
@@ -49,48 +47,47 @@ const CHANGE_TIME: Duration = Duration::from_secs(10);
 /// How long a write may take before its outcome counts as unknown.
 const WRITE_TIME: Duration = Duration::from_secs(2);
 
-/// What became of the writes of one key.
+/// The outcomes of the writes to one key.
 #[derive(Debug, Clone, Default)]
 pub struct KeyWrites {
     /// The last value that was acknowledged; 0 if none was.
     pub acknowledged: u64,
-    /// Values of writes without an answer: each may be written, and late too.
+    /// Values of unanswered writes, each of which may still take effect.
     pub unknown: BTreeSet<u64>,
 }
 
 impl KeyWrites {
-    /// Whether this value may be the one that is there.
+    /// Returns `true` if the key may have this value.
     pub fn allows(&self, value: u64) -> bool {
         value == self.acknowledged || self.unknown.contains(&value)
     }
 }
 
-/// What all who write know.
+/// The write history that all clients share.
 #[derive(Default)]
 pub struct History {
     values: Cell<u64>,
     pub keys: RefCell<BTreeMap<String, KeyWrites>>,
     /// How many writes were acknowledged.
     pub acknowledged: Cell<u64>,
-    /// When the last refresh of the lease was sent that was acknowledged, and at which
-    /// index the log holds it.
+    /// The send time and the log index of the last acknowledged lease refresh.
     pub refreshed: Cell<Option<(Duration, u64)>>,
     /// When the last refresh was tried, acknowledged or not.
     pub tried_refresh: Cell<Option<Duration>>,
-    /// Whether those write that are in the processes of members.
+    /// Enables the writers inside the members' processes.
     pub writing: Cell<bool>,
     /// Whether to refresh the lease.
     pub refreshing: Cell<bool>,
 }
 
 impl History {
-    /// A value that nobody has written.
+    /// Returns a unique value.
     pub fn next_value(&self) -> u64 {
         self.values.set(self.values.get() + 1);
         self.values.get()
     }
 
-    /// A write begins.
+    /// Records the start of a write.
     pub fn begins(&self, key: &str, value: u64) {
         let mut keys = self.keys.borrow_mut();
         keys.entry(key.to_owned())
@@ -99,7 +96,7 @@ impl History {
             .insert(value);
     }
 
-    /// A write was acknowledged. The writer of a key has one under way at a time.
+    /// Records an acknowledgement. Each key has at most one write in flight.
     pub fn acknowledges(&self, key: &str, value: u64) {
         let mut keys = self.keys.borrow_mut();
         let writes = keys.entry(key.to_owned()).or_default();
@@ -108,8 +105,8 @@ impl History {
         self.acknowledged.set(self.acknowledged.get() + 1);
     }
 
-    /// The cluster is made anew: nothing that was written is there any more, and nobody refreshes
-    /// the lease until all is well.
+    /// Clears the history when the cluster is recreated, and suspends lease refreshes until the
+    /// faults end.
     pub fn begins_anew(&self) {
         for writes in self.keys.borrow_mut().values_mut() {
             *writes = KeyWrites::default();
@@ -119,7 +116,7 @@ impl History {
         self.refreshing.set(false);
     }
 
-    /// All is quiet: what is there now is what the writes of unknown outcome have come to.
+    /// Resolves the writes of unknown outcome from the values in an idle cluster.
     pub fn settles(&self, held: impl Fn(&str) -> u64) {
         for (key, writes) in self.keys.borrow_mut().iter_mut() {
             writes.acknowledged = held(key);
@@ -128,7 +125,7 @@ impl History {
     }
 }
 
-/// Where clients look for the leader.
+/// The addresses at which clients look for the leader.
 pub type Addresses = Rc<RefCell<Vec<Address>>>;
 
 /// Writes for ever.
@@ -143,7 +140,7 @@ pub async fn run(reader: Rc<Reader>, members: Addresses) {
             let session = Session::dial(Hello::ReadOnly, keys.first().cloned(), draw(), draw);
             let link = Link::new(Connection::new(stream, session), reader.clone(), &leader);
             link.is_up().await;
-            // It comes and goes.
+            // The client occasionally reconnects.
             let mut stays = !rng().random_bool(0.1);
             while stays && write(&reader.history, &link).await {
                 let pause = rng().random_range(50..700);
@@ -159,7 +156,7 @@ pub async fn run(reader: Rc<Reader>, members: Addresses) {
     }
 }
 
-/// Has a member added or removed, as an operator does: until that is done.
+/// Requests the addition or removal of a member until it succeeds, as an operator would.
 pub async fn change_members(
     registry: Rc<Registry>,
     members: Vec<Address>,
@@ -170,7 +167,7 @@ pub async fn change_members(
     loop {
         if let Some(leader) = find_leader(&members, keys).await {
             let request = change_of(&who, add);
-            // Who was rolled back may have the other members still.
+            // A node that was rolled back may still have the old membership.
             let reply = utility_client::ask_members(&leader, keys, CHANGE_TIME).await;
             let lists = |reply: MembersReply| reply.0.iter().any(|member| member.address == who);
             if reply.is_ok_and(|reply| lists(reply) == add) {
@@ -186,8 +183,8 @@ pub async fn change_members(
     }
 }
 
-/// The same amid faults: whoever leads is asked once, and what came of it is seen when all is
-/// well. The connection stays open until there is an answer (H32).
+/// Requests a membership change once, during faults. The result is checked after the faults end.
+/// The connection stays open until the reply arrives (H32).
 pub async fn begin_change(registry: Rc<Registry>, members: Vec<Address>, who: Address, add: bool) {
     let keys = registry.keys();
     loop {
@@ -219,7 +216,7 @@ async fn find_leader(members: &[Address], keys: &[Arc<Key>]) -> Option<Address> 
     None
 }
 
-/// Writes the lease if it is due, else the next value. Whether it was acknowledged.
+/// Refreshes the lease if due, or else writes the next value. Returns `true` if acknowledged.
 async fn write(history: &History, link: &Rc<Link>) -> bool {
     let now = simulated::passed();
     let tried = history.tried_refresh.get();
@@ -242,8 +239,8 @@ async fn write(history: &History, link: &Rc<Link>) -> bool {
     written.is_some()
 }
 
-/// A read-only client, as Patroni's tools are: it keeps the leader's log as a PySyncObj
-/// node does, over all its connections (spec 3.3).
+/// A read-only client like Patroni's tools. It replicates the leader's log as a PySyncObj node
+/// does, and keeps it across connections (spec 3.3).
 pub struct Reader {
     history: Rc<History>,
     registry: Rc<Registry>,
@@ -262,7 +259,7 @@ impl Reader {
         }
     }
 
-    /// Takes what the leader of a term sends; what to answer.
+    /// Handles an append and returns the reply.
     fn take(&self, leader: (IpAddr, Term), prev: EntryId, entries: &[Entry]) -> NextNodeIdx {
         let prev = number(prev);
         let mut log = self.log.borrow_mut();
@@ -289,8 +286,9 @@ impl Reader {
         }
     }
 
-    /// Deletes all entries from one on. A witness makes nobody cut what it holds (S3),
-    /// even if it sends it again. Entries of later terms do not count: who holds one ignores that leader.
+    /// Truncates the log at `from`. A witness must not cause the truncation of an entry that it
+    /// stores, even if it resends it (S3). Entries of later terms are exempt, because a real node
+    /// with such an entry would ignore this leader.
     fn cut(&self, log: &mut BTreeMap<i64, i64>, (leader, leads): (IpAddr, Term), from: i64) {
         let cut = log.split_off(&from);
         if !self.registry.is_witness(leader) {
@@ -301,7 +299,7 @@ impl Reader {
                 && self.registry.held(leader, **index) == Held::Term(**term)
         };
         if let Some((index, term)) = cut.iter().find(held) {
-            // Where data nodes forgot their term, it may be another entry of the same number.
+            // After a term reset, this may be a different entry with the same index and term.
             self.incidents.blame(format!(
                 "S3: the witness {leader} cut entry {index} of term {term} from a reader, which \
                  it holds"
@@ -329,7 +327,7 @@ struct Link {
     reader: Rc<Reader>,
     leader: IpAddr,
     over: Cell<bool>,
-    /// What the leader has shown: its term, and how far it has committed.
+    /// The term and the commit index that the leader has reported.
     shown: Cell<(u64, u64)>,
     outcome: Cell<Option<(i64, ApplyOutcome)>>,
     request: Cell<i64>,
@@ -387,7 +385,7 @@ impl Link {
                 let answer = self.reader.take((self.leader, append.term), *prev, entries);
                 self.connection.send(&Message::NextNodeIdx(answer));
             }
-            // What it wants was compacted: it begins anew.
+            // The missing entries were compacted, so the client restarts with an empty log.
             AppendBody::Snapshot(Some(_)) => {
                 self.reader.log.borrow_mut().clear();
                 self.connection.close();
@@ -396,7 +394,7 @@ impl Link {
         }
     }
 
-    /// Resolves when it may write: with a password, after the exchange of keys.
+    /// Waits until the connection is usable, which with a password requires the key exchange.
     async fn is_up(&self) {
         self.when(|| self.connection.is_up()).await;
     }
@@ -423,7 +421,7 @@ impl Link {
         smol::future::or(holds, late).await;
     }
 
-    /// Where the value is committed; none if that is not known.
+    /// Writes a value. Returns its committed entry, or `None` if the outcome is unknown.
     async fn write(&self, key: &str, value: u64, ttl: Duration) -> Option<EntryId> {
         let written = async {
             let request = self.request.get() + 1;
@@ -441,8 +439,7 @@ impl Link {
                     _ => {}
                 }
                 let (term, commit) = self.shown.get();
-                // The leader that appended it holds it until it is overwritten by
-                // another, of a greater term.
+                // The leader keeps its own entry until a leader of a higher term overwrites it.
                 let id: Option<EntryId> = appended;
                 let committed = |id: &EntryId| term == id.term.get() && commit >= id.index.get();
                 if let Some(id) = id.filter(committed) {
@@ -462,13 +459,13 @@ impl Link {
     }
 }
 
-/// A number as Patroni sets a value, by a clock that is right.
+/// Returns Patroni's command to set a key to a number, without clock skew.
 pub fn set(key: &str, value: u64, ttl: Duration) -> Arc<[u8]> {
     let now = 1_767_225_600.0 + simulated::passed().as_secs_f64();
     set_at(key, &value.to_string(), ttl, now)
 }
 
-/// A value as Patroni sets it; `now`: its clock, in seconds since the epoch.
+/// Returns Patroni's command to set a key. `now` is its clock, in seconds since the epoch.
 pub fn set_at(key: &str, value: &str, ttl: Duration, now: f64) -> Arc<[u8]> {
     match Value::str(key) {
         Value::Str(key) => command::set(&key, &stored_at(value, ttl, now), &[]),
@@ -476,7 +473,7 @@ pub fn set_at(key: &str, value: &str, ttl: Duration, now: f64) -> Arc<[u8]> {
     }
 }
 
-/// What is stored then.
+/// Returns the value that [`set_at`] stores.
 pub fn stored_at(value: &str, ttl: Duration, now: f64) -> Value {
     Value::dict([
         ("value", Value::str(value)),

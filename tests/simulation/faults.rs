@@ -1,4 +1,4 @@
-//! The faults of a world, and which of them are under way.
+//! The kinds of fault, and the state of those in progress.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -9,16 +9,16 @@ use rand::rngs::SmallRng;
 
 use crate::node::View;
 
-/// What can go wrong.
+/// A fault that the simulation can inject.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// The process is killed.
     Kill,
     /// The host loses its power.
     PowerCut,
-    /// It loses its power between a write and its sync.
+    /// The host loses power between a write and its sync.
     PowerCutAmidWrite,
-    /// The process is stopped and goes on later.
+    /// The process is suspended and later resumed.
     Freeze,
     /// The disk is replaced by an empty one.
     Wipe,
@@ -27,39 +27,39 @@ pub enum Fault {
     /// All PySyncObj nodes go back to older copies of their files, as when their virtual
     /// machines are rolled back.
     RollBack,
-    /// A PySyncObj node goes on as its next release, with its files.
+    /// A PySyncObj node is upgraded to the next release and keeps its files.
     Upgrade,
     /// Something cannot be read at the next start.
     BadSector,
-    /// Nothing can be written for want of space.
+    /// Writes fail because the disk is full.
     FullDisk,
     /// Nothing can be written at all.
     WornDisk,
     /// Every sync takes long, up to many seconds.
     SlowDisk,
-    /// A file is lost, of a PySyncObj node.
+    /// A PySyncObj node loses a file.
     Lost(LostFile),
-    /// The time of day jumps, to and fro.
+    /// The wall clock jumps forward or backward.
     Clock,
-    /// A line between two hosts.
+    /// A fault of the network link between two hosts.
     Line(LineFault),
     /// The host of a PySyncObj node gets another address: an operator removes the old member and
     /// adds a new one.
     AddressChange,
     /// An operator adds the third data node, or removes it.
     MemberChange,
-    /// A witness is started with a `self_addr` that leads to nobody.
+    /// A witness starts with an unreachable `self_addr`.
     WrongSelfAddr,
     /// A witness is restarted with the `self_addr` of another member. It refuses that, and is down
     /// until that is corrected.
     AnothersSelfAddr,
     /// All PySyncObj nodes are wiped together, and begin a new cluster at the same addresses.
     ReplacedCluster,
-    /// The cluster is founded by whoever starts first: no witness was made a voter before.
+    /// The cluster bootstraps without any witness having been adopted.
     FirstStart,
 }
 
-/// What a PySyncObj node can lose while it does not run.
+/// The files that a stopped PySyncObj node can lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LostFile {
     /// Its log.
@@ -72,32 +72,32 @@ pub enum LostFile {
     All,
 }
 
-/// What can go wrong with a line.
+/// A fault of a network link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LineFault {
     /// Nothing passes in one direction.
     CutOneWay,
     /// Nothing passes.
     Cut,
-    /// It is slow.
+    /// High latency.
     Slow,
-    /// It loses segments, which come later.
+    /// Packet loss with retransmission.
     Lossy,
-    /// It has little bandwidth.
+    /// Low bandwidth.
     Narrow,
-    /// Attempts to connect are lost; what is open goes on.
+    /// Connection attempts are dropped, but open connections keep working.
     LosesOpenings,
     /// Attempts to connect are refused.
     RefusesOpenings,
     /// All connections over it are reset.
     Reset,
-    /// The address of one leads to another member; of a witness's own attempts only.
+    /// A witness that dials one member reaches another.
     LeadsElsewhere,
 }
 
 impl Fault {
-    /// Whether it happens to a witness alone: only that has a disk in memory; and a
-    /// PySyncObj node takes whoever answers for the one it has dialled.
+    /// Returns `true` if the fault applies only to witnesses. Only they have a simulated disk, and
+    /// PySyncObj does not verify the identity of a dialled peer.
     pub fn is_of_witness(self) -> bool {
         use Fault::{BadSector, FullDisk, Line, SlowDisk, WornDisk};
         matches!(
@@ -106,18 +106,18 @@ impl Fault {
         )
     }
 
-    /// Whether it happens to PySyncObj nodes alone.
+    /// Returns `true` if the fault applies only to PySyncObj nodes.
     pub fn is_of_data_node(self) -> bool {
         matches!(self, Self::Lost(_) | Self::RollBack | Self::Upgrade)
     }
 
-    /// Whether an operator does it.
+    /// Returns `true` if the fault is an operator's action.
     pub fn is_of_operator(self) -> bool {
         !Self::ALL[..Self::USUAL].contains(&self)
     }
 
-    /// How likely it happens when it was drawn among all: less where data is lost, and
-    /// little is left to judge after it.
+    /// Returns the probability that the fault is injected once selected. It is lower for faults
+    /// that lose data, because little can be checked after them.
     pub fn likelihood(self) -> f64 {
         match self {
             Self::Lost(LostFile::Dump) => 0.1,
@@ -127,7 +127,7 @@ impl Fault {
         }
     }
 
-    /// What it does to a member that has files of its own instead of such a disk.
+    /// Returns the equivalent fault for a member without a simulated disk.
     pub fn to_files(self) -> Self {
         match self {
             Self::Wipe => Self::Lost(LostFile::All),
@@ -136,11 +136,11 @@ impl Fault {
         }
     }
 
-    /// From how many of [`Fault::ALL`] the faults of a world are drawn. Those behind them are what
-    /// operators do, and are drawn apart (`world::operator`).
+    /// The number of ordinary faults at the start of [`Fault::ALL`]. The rest are operator actions,
+    /// which are selected separately (`world::operator`).
     pub const USUAL: usize = 25;
 
-    /// All of them.
+    /// Every fault.
     pub const ALL: [Self; 31] = [
         Self::Kill,
         Self::PowerCut,
@@ -176,24 +176,24 @@ impl Fault {
     ];
 }
 
-/// Which faults are under way.
+/// The faults in progress.
 pub struct Faults {
     down: Vec<bool>,
-    /// How far each had committed when it was seen last; 0 once it has forgotten.
+    /// Each member's last observed commit index, or 0 after a loss of state.
     commits: Vec<u64>,
-    /// Whether each had a vote when it was seen last.
+    /// Whether each member was a voter when last observed.
     votes: Vec<bool>,
-    /// Who has forgotten, since all were well.
+    /// The member that has lost state since the cluster last settled.
     forgetful: Option<usize>,
-    /// Whether an operator has changed something since then.
+    /// Whether an operator has made a change since the cluster last settled.
     changing: bool,
-    /// Who is no member now, and does not run.
+    /// The node that is currently stopped and not a member.
     absent: Option<usize>,
     counted: u64,
 }
 
 impl Faults {
-    /// Of so many members that do not run yet; one of them may be none at first.
+    /// Creates the state for stopped nodes, of which `absent` is not yet a member.
     pub fn new(members: usize, absent: Option<usize>) -> Self {
         Self {
             down: vec![true; members],
@@ -206,12 +206,12 @@ impl Faults {
         }
     }
 
-    /// Who takes no part now.
+    /// Returns the node that is currently not a member.
     pub fn absent(&self) -> Option<usize> {
         self.absent
     }
 
-    /// Somebody is gone for good, or nobody is.
+    /// Sets the node that has been removed, if any.
     pub fn set_absent(&mut self, absent: Option<usize>) {
         self.absent = absent;
         if let Some(n) = absent {
@@ -219,7 +219,7 @@ impl Faults {
         }
     }
 
-    /// How many take part.
+    /// Returns the number of current members.
     pub fn present(&self) -> usize {
         self.down.len() - usize::from(self.absent.is_some())
     }
@@ -249,22 +249,22 @@ impl Faults {
         self.commits[n] = 0;
     }
 
-    /// Whether member `n` has forgotten since all were well.
+    /// Returns `true` if member `n` has lost state since the cluster last settled.
     pub fn has_forgotten(&self, n: usize) -> bool {
         self.forgetful == Some(n)
     }
 
-    /// An operator changes something: nobody may forget anything until all are well.
+    /// Records an operator's change. No member may lose state until the cluster settles.
     pub fn begins_change(&mut self) {
         self.changing = true;
     }
 
-    /// Whether an operator has changed something since all were well.
+    /// Returns `true` if an operator has made a change since the cluster last settled.
     pub fn is_changing(&self) -> bool {
         self.changing
     }
 
-    /// Member `n` is seen to be so.
+    /// Records the observed state of member `n`.
     pub fn sees(&mut self, n: usize, view: &View) {
         self.commits[n] = view.commit;
         self.votes[n] = view.votes;
@@ -275,19 +275,20 @@ impl Faults {
         self.votes[n]
     }
 
-    /// All are well.
+    /// Records that the cluster has settled.
     pub fn end(&mut self) {
         self.forgetful = None;
         self.changing = false;
     }
 
-    /// Whether the rules promise anything where this happens to member `n` too, while
-    /// the `others` are so. One member may forget at a time, and only while all others
-    /// hold half of what is committed: where two of three lack more, the third cannot tell
-    /// that from a cluster that was made anew, and waits for the operator. One that does not know
-    /// that it has forgotten (an older copy of its disk, or PySyncObj, which never asks)
-    /// may do so only while all others hold what it acknowledged. Operators change one thing at a
-    /// time (H17), and only while nobody has forgotten.
+    /// Returns `true` if the guarantees still apply after this fault on member `n`.
+    ///
+    /// * Only one member may lose state at a time, and only while all `others` have half of the
+    ///   committed log. Otherwise the third member would assume a recreated cluster and wait for
+    ///   the operator.
+    /// * A member that cannot detect its loss (a restored disk, or PySyncObj) may lose state only
+    ///   while all others have the entries that it acknowledged.
+    /// * Operators make one change at a time (H17), and only while no member has lost state.
     pub fn allows(&self, fault: Fault, n: usize, others: &[View]) -> bool {
         let committed = self.commits.iter().max().copied().unwrap_or_default();
         let holds = |commit: u64| commit > 1 && commit >= committed / 2;
@@ -307,13 +308,13 @@ impl Faults {
         let none_forgets = self.forgetful.is_none() && !self.changing;
         match fault {
             Fault::Wipe | Fault::BadSector => alone && !self.changing,
-            // Whoever comes holds nothing yet, and who goes may hold what another lacks.
+            // A new member is empty, and a departing one may have entries that another lacks.
             Fault::Lost(_) | Fault::Restore | Fault::AddressChange | Fault::MemberChange => {
                 none_forgets && alone && level
             }
-            // It is what nobody can make good: whoever forgets too has no part in it.
+            // A rollback is unrecoverable, so it is not combined with another loss of state.
             Fault::RollBack => none_forgets,
-            // Who has lost its disk remembers no address, and would take part as the other (S7).
+            // A wiped witness has no stored address, and would act as the other member (S7).
             Fault::WrongSelfAddr | Fault::AnothersSelfAddr => none_forgets && !self.down[n],
             // Not amid other faults.
             Fault::ReplacedCluster | Fault::FirstStart => false,
@@ -324,7 +325,7 @@ impl Faults {
         }
     }
 
-    /// Breaks the line between two hosts; `third` is another.
+    /// Injects a fault into the link between two hosts. `third` receives misdirected connections.
     pub fn break_line(
         &self,
         kind: LineFault,

@@ -1,6 +1,6 @@
-//! Patronis that decide, for worlds in which the answer is judged: the primary keeps the leader key or
-//! is demoted, a standby takes it once it is free, and each has a REST API and a PostgreSQL that answer
-//! the probe. Their timers are Patroni's defaults.
+//! Simulated Patronis with leader election, for runs that test the failover verdict. The primary
+//! keeps the leader key or is demoted, and a standby takes the key once it is free. Each has a REST
+//! API and a PostgreSQL for the probe. The timers are Patroni's defaults.
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -22,7 +22,7 @@ const LOOP_WAIT: Duration = Duration::from_secs(10);
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const TOUCH_TIME: Duration = Duration::from_secs(2);
 
-/// How often a standby looks whether the leader key is free; the real one is woken.
+/// The interval at which a standby polls the leader key. The real Patroni is notified.
 const WATCH: Duration = Duration::from_millis(500);
 
 /// The length of an SSLRequest. Every other request is longer.
@@ -31,17 +31,17 @@ const SSL_REQUEST_BYTES: usize = 8;
 /// `AuthenticationMD5Password`.
 pub const ASKS_FOR_PASSWORD: &[u8] = b"R\0\0\0\x0c\0\0\0\x05salt";
 
-/// The truth about one server.
+/// The actual state of one server.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Server {
     /// Whether Patroni has ever run on this host.
     has_started: bool,
     pub is_primary: bool,
-    /// When that last changed.
+    /// The time of the last change of role.
     pub changed: Duration,
     /// When it last refreshed the leader key.
     pub refreshed: Duration,
-    /// Whether its PostgreSQL lives on without Patroni.
+    /// Whether PostgreSQL is running without its Patroni.
     pub is_orphan: bool,
     pub watchdog_failed: bool,
     pub nofailover: bool,
@@ -64,7 +64,7 @@ impl Server {
     }
 }
 
-/// The truth about the PostgreSQL cluster.
+/// The actual state of the PostgreSQL cluster.
 #[derive(Default)]
 pub struct Ha {
     /// Whether the world has such Patronis.
@@ -72,11 +72,11 @@ pub struct Ha {
     pub is_paused: Cell<bool>,
     /// `synchronous_mode_strict`.
     pub is_strict: Cell<bool>,
-    /// Whether their writes fail, for nobody is to write.
+    /// Makes the Patronis' writes fail while the cluster must be idle.
     pub is_silent: Cell<bool>,
     /// Since when a megabyte of WAL is written each second; before, a hundred bytes are.
     pub busy_since: Cell<Option<Duration>>,
-    /// Those of the witnesses, while they run.
+    /// The probers of the running witnesses.
     pub probers: RefCell<BTreeMap<IpAddr, Weak<Prober>>>,
     /// Whether there has been a primary.
     has_begun: Cell<bool>,
@@ -139,7 +139,7 @@ pub fn name(host: IpAddr) -> String {
     format!("pg-{host}")
 }
 
-/// The PostgreSQL of one host, for ever.
+/// Runs the PostgreSQL of one host.
 pub async fn postgres(ha: Rc<Ha>, host: IpAddr) {
     let answer = move || match *ha.server(host) {
         server if server.is_postmaster_frozen => None,
@@ -182,7 +182,7 @@ pub async fn serve(host: IpAddr, port: u16, answer: impl Fn() -> Option<Vec<u8>>
     }
 }
 
-/// The Patroni of one host, for ever. `write`: whether a command is applied here within a time.
+/// Runs the Patroni of one host. `write` returns `true` if a command is applied locally in time.
 pub async fn run(
     (ha, patronis): (&Rc<Ha>, &Patronis),
     host: IpAddr,
@@ -242,7 +242,8 @@ pub async fn run(
     }
 }
 
-/// Writes the leader key, if it `is_ours` or free. Whether that was applied within `retry_timeout`.
+/// Writes the leader key if it `is_ours` or free. Returns `true` if the write was applied within
+/// `retry_timeout`.
 async fn lock(name: &str, is_ours: bool, write: impl AsyncFn(Arc<[u8]>, Duration) -> bool) -> bool {
     let condition = match is_ours {
         true => ("prevValue", Value::str(name)),

@@ -1,6 +1,6 @@
-//! What PySyncObj nodes do by which acknowledged writes can be lost whatever a
-//! witness does, each seen where it happens: a loss counts as theirs only if there was one
-//! of these. And what a witness does to them that it must not, seen there too.
+//! Records actions of PySyncObj nodes that can lose acknowledged writes regardless of the witness.
+//! A loss is attributed to PySyncObj only after such an incident. Rule violations by a witness that
+//! are detected on a node are recorded here too.
 
 use std::cell::RefCell;
 use std::fmt;
@@ -11,55 +11,53 @@ use pg_witness::reactor::simulated;
 use crate::journal;
 use crate::oracle::Violation;
 
-/// What a PySyncObj node did by which its cluster may lose what it acknowledged.
+/// An action of a PySyncObj node that can lose acknowledged writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Incident {
-    /// H7: it voted twice in a term, for it had forgotten the term with its process or
-    /// with its `.meta`.
+    /// H7: the node voted twice in a term, after a restart or the loss of its `.meta`.
     VotedTwice { term: u64 },
-    /// H7: it leads a term below that of its last entry, which others hold too: whoever
-    /// misses what is committed now beats those that have it.
+    /// H7: the node leads in a term below that of its last entry. A member that lacks the new
+    /// commits then wins elections against those that have them.
     LeadsEarlierTerm { term: i64, last: i64 },
-    /// H8: it cut from its log what it had acknowledged and what its PySyncObj leader
-    /// held; until it is sent again only the leader has it.
+    /// H8: the node truncated an acknowledged entry that its PySyncObj leader stores. Only the
+    /// leader has the entry until it is resent.
     CutWhatItsLeaderHolds { index: i64, term: i64 },
-    /// H7: a PySyncObj leader of a later term, elected by others that had forgotten,
-    /// made it cut what was committed.
+    /// H7: a PySyncObj leader, elected after a term reset, made the node truncate a committed
+    /// entry.
     CutWhatWasCommitted { index: i64, term: i64 },
     /// H30: a snapshot of a PySyncObj leader moved its commit index over entries of
     /// its own that nobody else holds.
     CommittedByChunk { from: i64, to: i64 },
     /// H10: up to 0.3.11 a leader commits entries of earlier terms by counting.
     CommittedOtherTerm { index: i64, term: i64 },
-    /// H9: it took an answer to an earlier leadership for one to this, and committed
-    /// what no majority holds.
+    /// H9: the node counted a reply from an earlier term, and committed without a majority.
     CommittedWithoutMajority { index: i64, term: i64 },
-    /// H14: it lost files without which it cannot know its state.
+    /// H14: the node lost files that it needs to rebuild its state.
     LostState,
-    /// H14: it ended while it wrote its dump, and began without the entries that it had
-    /// acknowledged behind that.
+    /// H14: the node exited while writing its dump, and restarted without the acknowledged entries
+    /// that follow the dump.
     BeganWithDump { from: i64, to: i64 },
-    /// It went back to an older copy of its files, and all others of its kind with it.
+    /// All PySyncObj nodes were restored from older copies of their files.
     RolledBack,
-    /// H7: it went back to a copy from before the others forgot their terms. Its last entry
-    /// is of a later term than theirs, so that it wins over what they have committed since.
+    /// H7: the node was restored from a copy that precedes a term reset. Its last entry has a
+    /// higher term than the newer commits, so it can win an election and overwrite them.
     WentBackToLaterTerm { term: u64, others: u64 },
-    /// H19: it leads with a clock that is ahead or behind, by which keys expire.
+    /// H19: the node leads with a skewed clock, which it uses to expire keys.
     LeadsWithWrongClock,
 }
 
 impl Incident {
-    /// Whether written data may be lost by it; else it is a key that expires early.
+    /// Returns `true` if the incident can lose data, and `false` if it only expires a key early.
     fn loses(&self) -> bool {
         *self != Self::LeadsWithWrongClock
     }
 }
 
-/// All of a world.
+/// The incidents of one run.
 #[derive(Default)]
 pub struct Incidents {
     seen: RefCell<Vec<Seen>>,
-    /// What a witness did to a PySyncObj node that it must not.
+    /// A rule violation by a witness against a PySyncObj node.
     violation: RefCell<Option<Violation>>,
 }
 
@@ -77,7 +75,7 @@ impl fmt::Display for Seen {
 }
 
 impl Incidents {
-    /// Takes note of one.
+    /// Records an incident.
     pub fn add(&self, node: &str, what: Incident) {
         journal::write(&format!("PYSYNCOBJ {node}: {what:?}"));
         self.seen.borrow_mut().push(Seen {
@@ -87,7 +85,7 @@ impl Incidents {
         });
     }
 
-    /// Takes note of what no witness may do.
+    /// Records a violation by a witness.
     pub fn accuse(&self, what: String) {
         journal::write(&format!("VIOLATION {what}"));
         self.violation
@@ -95,8 +93,8 @@ impl Incidents {
             .get_or_insert(Violation::always(what));
     }
 
-    /// Takes note of what no witness may do unless data may be lost anyhow; that a leader
-    /// began at an earlier term is no such reason, for witnesses look out for it (S13).
+    /// Records a violation by a witness, unless an incident may already have lost data. A leader in
+    /// an earlier term is no excuse, because witnesses must detect it (S13).
     pub fn blame(&self, what: String) {
         let seen = self.seen.borrow();
         let excused = |seen: &Seen| {
@@ -109,23 +107,22 @@ impl Incidents {
         }
     }
 
-    /// What no witness may do, if one did it.
+    /// Returns the recorded violation, if any.
     pub fn violation(&self) -> Option<Violation> {
         self.violation.borrow_mut().take()
     }
 
-    /// Forgets what was: nothing of it has any effect any more.
+    /// Clears the incidents once they can have no further effect.
     pub fn end(&self) {
         self.seen.borrow_mut().clear();
     }
 
-    /// Whether there was this one since the last end.
+    /// Returns `true` if this incident is recorded.
     pub fn has(&self, what: &Incident) -> bool {
         self.seen.borrow().iter().any(|seen| seen.what == *what)
     }
 
-    /// What there was since the last end by which data may be lost, in words; none if
-    /// there was nothing.
+    /// Describes the recorded incidents that can lose data, if any.
     pub fn told(&self) -> Option<String> {
         let seen = self.seen.borrow();
         let losses = seen.iter().filter(|seen| seen.what.loses());

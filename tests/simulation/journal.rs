@@ -15,7 +15,7 @@ const KEPT: usize = 400;
 struct Journal {
     digest: Sha256,
     kept: VecDeque<String>,
-    /// What nobody has looked at yet.
+    /// Lines that have not been checked yet.
     news: Vec<String>,
     shown: bool,
 }
@@ -43,7 +43,7 @@ impl log::Log for Writer {
     fn flush(&self) {}
 }
 
-/// Begins the log of this thread's world. `shown`: its lines are printed as they come.
+/// Starts the log of this thread's run. If `shown`, lines are printed immediately.
 pub fn begin(shown: bool) {
     static LOGGER: OnceLock<()> = OnceLock::new();
     LOGGER.get_or_init(|| {
@@ -64,7 +64,7 @@ pub fn begin(shown: bool) {
     });
 }
 
-/// Writes a line of the world's own.
+/// Logs a line from the simulator itself.
 pub fn write(text: &str) {
     let passed = simulated::passed();
     let line = format!(
@@ -92,7 +92,7 @@ pub fn take_panic() -> Option<String> {
     PANIC.take()
 }
 
-/// The lines since it was asked last, without their time.
+/// Returns the lines since the previous call, without timestamps.
 pub fn news() -> Vec<String> {
     JOURNAL.with_borrow_mut(|journal| std::mem::take(&mut journal.news))
 }

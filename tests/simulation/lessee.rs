@@ -1,6 +1,6 @@
-//! What Patroni does with the store of the pg-witness beside it: it wants the leader key, and
-//! keeps it by renewing its lease. As long as a renewal lasts it takes itself for the leader and
-//! does not look at the key, so no other may get it meanwhile (S19).
+//! A simulated Patroni that takes the leader key in its local store and renews its lease. It
+//! considers itself leader until the renewal expires, without reading the key, so no other Patroni
+//! may get the key during that time (S19).
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -20,12 +20,12 @@ use crate::journal;
 const TTL: Duration = Duration::from_secs(30);
 const LOOP: Duration = Duration::from_secs(10);
 
-/// Until when each Patroni takes itself for the leader. It runs on when its pg-witness ends.
+/// The time until which each Patroni considers itself leader, even if its pg-witness exits.
 #[derive(Default)]
 pub struct Leaders(RefCell<Vec<(IpAddr, Duration)>>);
 
 impl Leaders {
-    /// The Patroni on `host` has just learned that it leads until then.
+    /// Records that the Patroni on `host` considers itself leader up to `until`.
     fn leads_until(&self, host: IpAddr, until: Duration, incidents: &Incidents) {
         let now = simulated::passed();
         if until <= now {
@@ -85,7 +85,7 @@ pub async fn run(gateway: &Gateway, host: IpAddr, leaders: &Leaders, incidents: 
                     renewed => renewed.is_some(),
                 }
             } else {
-                // If it still has the key, else if nobody has.
+                // Write the key if this Patroni still owns it, or else if it is free.
                 let put = json!([{"request_put": {"key": key, "value": me, "lease": id}}]);
                 let is_mine = json!([{"target": "VALUE", "key": key, "value": me}]);
                 let is_free = json!([{"target": "CREATE", "key": key, "create_revision": "0"}]);

@@ -1,5 +1,6 @@
-//! Whole members under simulated time: three or four of them, clients that write, and
-//! faults drawn from a seed. A second of CPU time simulates about a quarter of an hour.
+//! Runs three or four complete members under simulated time, with writing clients and faults
+//! selected by a seed. One such run is called a world. A second of CPU time simulates about a
+//! quarter of an hour.
 //!
 //! Most worlds have two PySyncObj nodes and a witness. Others have three witnesses, or one
 //! PySyncObj node and two witnesses. `cast::Kind` lists all kinds, also those that must be
@@ -96,13 +97,13 @@ use faults::Fault;
 use trial::Plan;
 use world::{Report, Script};
 
-/// Time that passes in one world: faults come and are healed once.
+/// The simulated time of a short run, with one round of faults and recovery.
 const TIME: Duration = Duration::from_secs(30);
 
-/// The same a few times.
+/// The simulated time of a run with several rounds of faults.
 const LONG_TIME: Duration = Duration::from_secs(600);
 
-/// Those of the four kinds that `Plan::kind` tells apart. `tests/run --long` has a hundred more.
+/// One seed for each of the four cases of `Plan::kind`. `tests/run --long` runs a hundred more.
 const SEEDS: RangeInclusive<u64> = 1..=4;
 
 fn plan(seed: u64) -> Plan {
@@ -118,7 +119,7 @@ fn plan(seed: u64) -> Plan {
     }
 }
 
-/// Runs a world; fails with the end of its log and how to see all of it.
+/// Runs a simulation. On failure, panics with the end of the log and the command that replays it.
 fn run(plan: &Plan) -> Report {
     match trial::run(plan, false) {
         Ok(report) => report,
@@ -145,8 +146,8 @@ fn random_faults_violate_no_safety_rule() {
     }
 }
 
-/// S19: two Patronis never take themselves for the leader at the same time, and the history of each key
-/// that contenders share is linearizable.
+/// S19: two Patronis never consider themselves leader at the same time, and the history of each
+/// contended key is linearizable.
 #[test]
 fn the_leader_key_has_one_holder() {
     let plan = Plan {
@@ -159,7 +160,7 @@ fn the_leader_key_has_one_holder() {
     assert!(report.linearized > 500);
 }
 
-/// S19, S29: the same while followers apply entries that their hung disks have not stored.
+/// S19, S29: followers apply entries that their hung disks have not stored.
 #[test]
 fn the_leader_key_has_one_holder_while_disks_hang() {
     let report = run(&Plan {
@@ -200,7 +201,7 @@ mod long {
         }
     }
 
-    /// `vote: auto`: the members change, and the witness with them, whatever happens.
+    /// With `vote: auto`, the witness leaves and rejoins as the membership changes during faults.
     #[test]
     fn auto_vote_follows_membership_changes() {
         let plan = Plan {

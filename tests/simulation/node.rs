@@ -1,5 +1,4 @@
-//! The members of a world, whoever they are: what the world does to them and what
-//! its oracle sees of them.
+//! The interface through which the simulation controls and observes either kind of member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -11,14 +10,14 @@ use pysyncobj::address::Address;
 use crate::faults::LostFile;
 use crate::pysyncobj::Files;
 
-/// What is seen of a member that runs.
+/// The observed state of a running member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct View {
     /// The term in which it leads, if it does.
     pub leads: Option<u64>,
     /// The members of its log.
     pub members: BTreeSet<Address>,
-    /// Whether its vote counts.
+    /// Whether the member is a voter.
     pub votes: bool,
     /// Whether it waits for the proof that its vote is safe (S7).
     pub recovers: bool,
@@ -27,9 +26,9 @@ pub struct View {
     pub applied: u64,
     /// Term and index of its last entry.
     pub end: (u64, u64),
-    /// Whether all that it holds survives a crash; a leader sends entries before that (S1).
+    /// Whether the whole log is durable. A leader sends entries before they are (S1).
     pub durable: bool,
-    /// What its store holds: keys with their values.
+    /// The keys and values in the store.
     pub store: BTreeMap<String, String>,
     /// Entries that it holds in memory.
     pub log_len: usize,
@@ -43,10 +42,10 @@ pub enum Backup {
     Files(Files),
 }
 
-/// A member of a world. Its process is started by the world, and killed by dropping
-/// the tasks of its host; what outlives that is what this holds.
+/// A simulated member, with the state that outlives its process. The simulation kills the process
+/// by dropping the tasks of its host.
 pub trait Node {
-    /// How the world calls it, and how its lines in the log begin.
+    /// Returns the name that prefixes the member's log lines.
     fn name(&self) -> &str;
 
     /// The address by which the others know it; its host is an IP address.
@@ -55,91 +54,86 @@ pub trait Node {
     /// Starts its process on its host.
     fn start(&self, nodes: &mut Processes);
 
-    /// What is seen of it; none while no process runs.
+    /// Returns the observed state, or `None` if the process is down.
     fn view(&self) -> Option<View>;
 
-    /// The vote that a line of its log tells: the term, and for whom.
+    /// Parses a log line that reports a vote, and returns the term and the candidate.
     fn vote_of(&self, line: &str) -> Option<(u64, String)>;
 
-    /// The term in which it began to lead, if a line of its log tells so.
+    /// Parses a log line that reports a won election, and returns the term.
     fn leads_of(&self, line: &str) -> Option<u64>;
 
-    /// Whether a line of its log tells that it opens what it has on disk anew: what it
-    /// held and was not durable may be gone.
+    /// Returns `true` if a log line reports a reload from disk, which may drop unsynced state.
     fn opens_state(&self, _line: &str) -> bool {
         false
     }
 
-    /// The term that the group is in, if a line of its log tells that it sets its state
-    /// aside because the others have begun again below its own terms (S13): a later term
-    /// will come a second time, and is another.
+    /// Parses a log line that reports a stale log being archived (S13), and returns the group's
+    /// term. Higher term numbers will be reused.
     fn past_left_in(&self, _line: &str) -> Option<u64> {
         None
     }
 
-    /// The term that the group is in, if a line of its log tells that it votes again after
-    /// it had lost its state (S7), or may have given votes that it does not remember (S23).
+    /// Parses a log line that reports voting again after a loss of state (S7) or a term reservation
+    /// (S23), and returns the group's term.
     fn votes_again_from(&self, _line: &str) -> Option<u64> {
         None
     }
 
-    /// Whether it may vote twice in a term, for it forgets its vote (H7).
+    /// Returns `true` if the member may lose its vote and vote twice in a term (H7).
     fn may_vote_twice(&self) -> bool {
         false
     }
 
-    /// The latest term from which it has gone back to an earlier one, whether or not it had voted
-    /// in it (H7); 0 if it never has.
+    /// Returns the highest term that the member has lost, whether or not it voted in it (H7), or 0.
     fn left_term(&self) -> u64 {
         0
     }
 
-    /// Its disk, for what only a medium can do to it; none if it has another kind.
+    /// Returns the simulated disk, if the member has one.
     fn disk(&self) -> Option<&SimulatedDisk>;
 
-    /// Its process is about to be killed; with `power`, by that of its host, which
-    /// takes with it what was not durable.
+    /// Prepares for the process being killed. With `power`, unsynced data is lost.
     fn dies(&self, power: bool);
 
     /// A copy of what it has stored by now.
     fn backup(&self) -> Backup;
 
-    /// It does not run, and has stored again what it had when the copy was made.
+    /// Restores the stopped member from a backup.
     fn restore(&self, backup: &Backup);
 
-    /// Whether there is a later release of it.
+    /// Returns `true` if a newer release exists.
     fn can_upgrade(&self) -> bool {
         false
     }
 
-    /// It does not run, and its program is replaced by its next release.
+    /// Upgrades the stopped member to the next release.
     fn upgrade(&self) {}
 
-    /// Who takes its place when its host gets another address: another member, without what this
-    /// one has stored. None if it is of a kind that does not move.
+    /// Returns the empty member that replaces this one after an address change, or `None` if this
+    /// kind of member does not move.
     fn moved_to(&self, _name: &str, _address: &Address) -> Option<Box<dyn Node>> {
         None
     }
 
-    /// Its configuration names another partner in the place of an old one, from its next start on.
+    /// Replaces a partner's address in the configuration, effective at the next start.
     fn is_told(&self, _old: &Address, _new: &Address) {}
 
-    /// What its configuration says is its own address, from its next start on; none: what is.
+    /// Overrides `self_addr` from the next start. `None` restores the correct address.
     fn takes_itself_for(&self, _address: Option<&Address>) {}
 
-    /// It does not run, and an operator sets aside what it has stored.
+    /// Runs `reset` on the stopped member.
     fn reset(&self) {}
 
-    /// It does not run, and an operator runs `adopt`, which may refuse.
+    /// Runs `adopt` on the stopped member. The command may refuse.
     fn is_adopted(&self, _nodes: &mut Processes) {}
 
-    /// It does not run, and a file of it is lost. Whether it has such files.
+    /// Deletes a file of the stopped member. Returns `false` if it has no such files.
     fn loses(&self, _file: LostFile) -> bool {
         false
     }
 
-    /// Its process lives and does nothing any more: whoever looks after it starts it
-    /// again.
+    /// Returns `true` if the process exists but has stopped working, and needs a restart.
     fn is_dead(&self) -> bool {
         false
     }
@@ -150,7 +144,7 @@ pub trait Node {
     }
 }
 
-/// Puts one address in the place of another.
+/// Replaces `old` with `new` in `addresses`.
 pub fn rename(addresses: &mut [Address], old: &Address, new: &Address) {
     for address in addresses {
         if *address == *old {

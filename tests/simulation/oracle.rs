@@ -1,4 +1,4 @@
-//! What must hold in every world, whatever happens in it.
+//! The invariants of every simulation run.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -12,31 +12,30 @@ use crate::incidents::{Incident, Incidents};
 use crate::node::{Node, View};
 use crate::registry::{Held, Registry};
 
-/// How long a key may outlive its time: while nobody leads nothing expires, and a new
-/// leader counts its age anew at the worst (S8).
+/// How long a key may outlive its TTL. Nothing expires without a leader, and at worst a new leader
+/// restarts the TTL (S8).
 const LEASE_BOUND: Duration = Duration::from_secs(40);
 
-/// Connections of a whole world; more are a leak. A frozen process has those in its
-/// backlog whose other end has long given up, 128 at the most.
+/// More connections than this indicate a leak. A frozen process can have up to 128 abandoned
+/// connections in its backlog.
 const CONNECTIONS_MAX: usize = 600;
 
-/// The same for each cluster once all is well: the links, the clients and questions under way.
+/// The connection limit per settled cluster, for peers, clients and pending queries.
 const SETTLED_CONNECTIONS_MAX: usize = 60;
 
-/// Why a world is wrong.
+/// A violated invariant.
 #[derive(Debug)]
 pub struct Violation {
     pub what: String,
-    /// Whether it is what an incident of PySyncObj leads to, whatever a witness does:
-    /// written data that is not there, or not everywhere. Where there was one, this is
-    /// no violation, and the end of the world: nothing is promised from there on.
+    /// Whether this is missing or differing data, which a PySyncObj incident can cause. After such
+    /// an incident the run ends without failing, because no guarantee applies any more.
     pub may_be_loss: bool,
-    /// What PySyncObj did in the second cluster, if it is about that.
+    /// The PySyncObj incidents of the second cluster, if the violation occurred there.
     pub excuse: Option<String>,
 }
 
 impl Violation {
-    /// Nothing that a PySyncObj node does excuses it.
+    /// Creates a violation that no PySyncObj incident excuses.
     pub const fn always(what: String) -> Self {
         Self {
             what,
@@ -46,7 +45,7 @@ impl Violation {
     }
 }
 
-/// What is said to be wrong, unless the condition holds.
+/// Returns a violation unless the condition holds.
 pub fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), Violation> {
     if holds {
         Ok(())
@@ -55,7 +54,7 @@ pub fn ensure(holds: bool, what: impl FnOnce() -> String) -> Result<(), Violatio
     }
 }
 
-/// The same for what an incident of PySyncObj leads to.
+/// Like [`ensure`], for a violation that a PySyncObj incident can excuse.
 pub fn ensure_data(holds: bool, what: impl FnOnce() -> String) -> Result<(), Violation> {
     ensure(holds, what).map_err(|violation| Violation {
         may_be_loss: true,
@@ -63,29 +62,28 @@ pub fn ensure_data(holds: bool, what: impl FnOnce() -> String) -> Result<(), Vio
     })
 }
 
-/// The memory of the oracle.
+/// The observations against which the invariants are checked.
 #[derive(Default)]
 pub struct Oracle {
-    /// By term and member: for whom it voted.
+    /// The candidate that each member voted for, by term and member.
     votes: BTreeMap<(u64, String), String>,
-    /// By term: who leads.
+    /// The leader of each term.
     leaders: BTreeMap<u64, String>,
-    /// By witness: index and term of what it had committed when it was looked at last,
-    /// since it opened its state.
+    /// The index and term of each witness's last observed commit since it opened its state.
     committed: BTreeMap<String, (i64, i64)>,
-    /// By term: index and term of the last entry that its leader had committed when it was looked
-    /// at last, since all were well.
+    /// The index and term of the last observed commit of each term's leader, since the cluster last
+    /// settled.
     completed: BTreeMap<u64, (i64, i64)>,
-    /// Terms in which a PySyncObj node voted twice, or to which it has gone back: two may
-    /// lead in them.
+    /// Terms that may have two leaders, because a PySyncObj node voted twice in them or reverted to
+    /// them.
     twice: BTreeSet<u64>,
-    /// Votes of witnesses that were put back to an older copy since, among PySyncObj nodes:
-    /// those forget their terms, and one may come a second time (H7).
+    /// Votes cast by witnesses that were later restored from a backup. PySyncObj nodes may reuse
+    /// these terms (H7).
     before_copy: BTreeSet<(u64, String)>,
 }
 
 impl Oracle {
-    /// Looks at what the members have logged.
+    /// Checks the members' new log lines.
     pub fn read(
         &mut self,
         lines: &[String],
@@ -100,7 +98,7 @@ impl Oracle {
                 if let Some(now) = node.past_left_in(line) {
                     self.votes
                         .retain(|(term, name), _| *term <= now || name != node.name());
-                    // Whoever led them: this vote may make another lead.
+                    // This vote may elect different leaders in the higher terms.
                     self.leaders.retain(|term, _| *term <= now);
                 }
                 if let Some(now) = node.votes_again_from(line) {
@@ -117,10 +115,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// S7: a witness that had lost its state votes again in the terms after `now`, where
-    /// it may have voted before: for nobody who can still win. The others committed an
-    /// entry of `now` without it since then, so that none of them had gone further; unless
-    /// PySyncObj nodes forgot their terms, and the terms come a second time (H7).
+    /// S7: after a loss of state, a witness may vote again in terms above `now`. Its earlier votes
+    /// there cannot elect anyone: the others have since committed an entry of `now` without it, so
+    /// none was in a higher term. The exception is a term reset by PySyncObj nodes (H7).
     fn votes_again(
         &mut self,
         voter: &dyn Node,
@@ -147,14 +144,14 @@ impl Oracle {
         Ok(())
     }
 
-    /// A witness among PySyncObj nodes goes back to an older copy of its disk.
+    /// Records that a witness among PySyncObj nodes was restored from a backup.
     pub fn goes_back(&mut self, name: &str) {
         let votes = self.votes.extract_if(.., |(_, of), _| of == name);
         self.before_copy.extend(votes.map(|(vote, _)| vote));
     }
 
-    /// S1: nobody votes twice in a term, whatever crashes between; but for a PySyncObj
-    /// node that forgets its term, which is an incident.
+    /// S1: no member votes twice in a term, even across crashes. For a PySyncObj node that loses
+    /// its term, a second vote is recorded as an incident.
     fn voted(
         &mut self,
         voter: &dyn Node,
@@ -167,8 +164,8 @@ impl Oracle {
         if self.before_copy.remove(&vote) {
             self.twice.insert(term);
         }
-        // H7: where members were changed, nobody needs to have voted in it before. Nor in a later
-        // one: who only followed its leader has gone back, too.
+        // H7: after a membership change, a term can be reused without a second vote. A node that
+        // only followed the leader of a higher term has also reverted.
         if voter.may_vote_twice() && term <= voter.left_term() {
             self.twice.insert(term);
         }
@@ -183,8 +180,8 @@ impl Oracle {
         })
     }
 
-    /// Raft 5.2: at most one leads in a term, unless somebody voted twice in it; who
-    /// does has voted for itself.
+    /// Raft 5.2: a term has at most one leader, unless a member voted twice in it. A leader has
+    /// voted for itself.
     fn leads(
         &mut self,
         node: &dyn Node,
@@ -202,7 +199,7 @@ impl Oracle {
         })
     }
 
-    /// Looks at a member that runs.
+    /// Checks a running member.
     pub fn watch_member(
         &mut self,
         node: &dyn Node,
@@ -219,8 +216,8 @@ impl Oracle {
         self.watch_leader(node, view, registry, incidents)
     }
 
-    /// Raft 5.4: whoever leads holds all that was committed in earlier terms. Where PySyncObj may
-    /// have lost something it is not asked, and the world goes on: most often nothing comes of it.
+    /// Raft 5.4: a leader has all entries committed in earlier terms. After a PySyncObj incident
+    /// the check is skipped and the run continues, because most incidents lose nothing.
     fn watch_leader(
         &mut self,
         node: &dyn Node,
@@ -249,9 +246,9 @@ impl Oracle {
         Ok(())
     }
 
-    /// All is well: everybody holds what was committed, whatever it is by now, and nobody leads an
-    /// earlier term any more. If PySyncObj nodes forget their terms and come to such a term again
-    /// (H7), another vote in it is no second one, and excuses nothing.
+    /// Resets the observations once the cluster has settled: all members have the committed log,
+    /// and no earlier term has a leader. If PySyncObj nodes reuse such a term (H7), a vote in it is
+    /// not a second vote and excuses nothing.
     pub fn end(&mut self, members: &[Box<dyn Node>]) {
         self.completed.clear();
         let leads = members.iter().filter_map(|member| member.view()?.leads);
@@ -264,8 +261,8 @@ impl Oracle {
             .retain(|(term, name), _| Some(*term) >= led || !forgets(name));
     }
 
-    /// S2: what a witness has committed stays in its log as long as it has its state
-    /// open, whoever contradicts it.
+    /// S2: a witness keeps its committed entries while its state is open, even if a leader
+    /// conflicts with them.
     fn watch_committed(
         &mut self,
         node: &dyn Node,
@@ -286,7 +283,7 @@ impl Oracle {
         Ok(())
     }
 
-    /// What holds at every moment.
+    /// Checks the invariants that hold at all times.
     pub fn watch(
         &self,
         views: &[View],
@@ -295,11 +292,11 @@ impl Oracle {
     ) -> Result<(), Violation> {
         for view in views {
             if incidents.has(&Incident::LeadsWithWrongClock) {
-                // Until it is refreshed under another.
+                // The lease is not checked until it is refreshed under another leader.
                 history.refreshed.set(None);
             }
             early_expiry(view, history)?;
-            // What is not applied everywhere is kept, and a checkpoint takes its time.
+            // Entries are kept until all members have applied them, and a checkpoint takes time.
             let most = 4 * limits::LOG_ENTRIES_MAX;
             ensure(view.log_len <= most, || {
                 format!("a log holds {} entries in memory", view.log_len)
@@ -319,7 +316,7 @@ fn within_caps(name: &str, witness: &Driver) -> Result<(), Violation> {
     Ok(())
 }
 
-/// Once all is well, few connections are left.
+/// Checks that a settled cluster has leaked no connections.
 pub fn settled_connections(clusters: usize) -> Result<(), Violation> {
     few_connections(clusters * SETTLED_CONNECTIONS_MAX)
 }
@@ -335,7 +332,7 @@ fn few_connections(most: usize) -> Result<(), Violation> {
     })
 }
 
-/// S8: a key that was refreshed is there for its time.
+/// S8: a refreshed key does not expire before its TTL.
 fn early_expiry(view: &View, history: &History) -> Result<(), Violation> {
     let Some((sent, index)) = history.refreshed.get() else {
         return Ok(());
@@ -346,7 +343,7 @@ fn early_expiry(view: &View, history: &History) -> Result<(), Violation> {
     }
 }
 
-/// The key that was refreshed then is there, or its time is over.
+/// Checks that the key refreshed at `sent` exists, unless its TTL has passed.
 fn holds_lease(view: &View, sent: Duration) -> Result<(), Violation> {
     let lives = simulated::passed() < sent + LEASE_TTL;
     ensure_data(!lives || view.store.contains_key(LEASE), || {
@@ -354,15 +351,14 @@ fn holds_lease(view: &View, sent: Duration) -> Result<(), Violation> {
     })
 }
 
-/// Whether all hold the same.
+/// Returns `true` if all members have the same state.
 pub fn are_level(views: &[View]) -> bool {
     views
         .iter()
         .all(|view| view.store == views[0].store && view.applied == views[0].applied)
 }
 
-/// What holds once all is well again, has been for a while and nobody writes: all
-/// hold the same, and all that was acknowledged.
+/// Checks a settled, idle cluster: all members agree, and have every acknowledged write.
 pub fn settled(views: &[View], history: &History) -> Result<(), Violation> {
     let Some(first) = views.first() else {
         return Ok(());
@@ -374,7 +370,7 @@ pub fn settled(views: &[View], history: &History) -> Result<(), Violation> {
             format!("stores differ, applied, committed and held: {places:?}")
         })?;
     }
-    // Wherever the log held the refresh: it may have been cut, and the log be shorter.
+    // Ignore the index of the refresh, because the log may have been truncated below it.
     if let Some((sent, _)) = history.refreshed.get() {
         holds_lease(first, sent)?;
     }
@@ -396,8 +392,7 @@ pub fn settled(views: &[View], history: &History) -> Result<(), Violation> {
     Ok(())
 }
 
-/// S8: a key that nobody refreshes expires. How long to wait for it, from its last
-/// refresh on.
+/// S8: returns the time after its last refresh by which a key must have expired.
 pub const fn lease_wait() -> Duration {
     LEASE_TTL.saturating_add(LEASE_BOUND)
 }

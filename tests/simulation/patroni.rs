@@ -17,41 +17,41 @@ pub const LEADER_KEY: &str = "/service/orders/leader";
 pub const TTL: Duration = Duration::from_secs(30);
 /// How long one attempt to refresh the leader key may take: Patroni's `retry_timeout`.
 const REFRESH_TIME: Duration = Duration::from_secs(10);
-/// The same for a member key (spec 6.3).
+/// The timeout for refreshing a member key (spec 6.3).
 const TOUCH_TIME: Duration = Duration::from_secs(2);
 /// From an error to the next attempt (spec 6.6).
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// What all Patronis of a world share.
+/// The state that all Patronis of a run share.
 #[derive(Default)]
 pub struct Patronis {
-    /// The hosts that have one.
+    /// The hosts that run Patroni.
     pub hosts: RefCell<Vec<IpAddr>>,
-    /// Whose PostgreSQL is the primary.
+    /// The host of the primary.
     pub primary: Cell<Option<IpAddr>>,
     /// Patroni's `loop_wait`.
     pub loop_wait: Cell<Duration>,
     /// Whether `conn_url` has names, which match no address of the Raft group.
     pub use_names: Cell<bool>,
-    /// When the refresh began that is under way.
+    /// The start time of the refresh in progress.
     began: Cell<Option<Duration>>,
     longest: Cell<Duration>,
 }
 
 impl Patronis {
-    /// Whether the world has any.
+    /// Returns `true` if any host runs Patroni.
     pub fn are_there(&self) -> bool {
         !self.hosts.borrow().is_empty()
     }
 
-    /// The longest refresh since this was asked last, the one under way included.
+    /// Returns the longest refresh since the previous call, including one in progress.
     pub fn take_longest_refresh(&self) -> Duration {
         let under_way = self.began.get().map(|began| simulated::passed() - began);
         self.longest.take().max(under_way.unwrap_or_default())
     }
 }
 
-/// The Patroni of one host, for ever. `write`: whether a command is acknowledged within a time.
+/// Runs the Patroni of one host. `write` returns `true` if a command is acknowledged in time.
 pub async fn run(
     patronis: &Patronis,
     host: IpAddr,
@@ -83,7 +83,7 @@ pub async fn run(
     }
 }
 
-/// A key as it is written by the clock of this host.
+/// Returns the command that sets a key, stamped with this host's clock.
 fn set(key: &str, value: &str) -> Arc<[u8]> {
     let now = wall_clock().duration_since(SystemTime::UNIX_EPOCH).unwrap();
     set_at(key, value, TTL, now.as_secs_f64())

@@ -1,6 +1,6 @@
-//! What each witness has promised, which no kill and no power cut may undo: its term and
-//! vote, what it has acknowledged, and that a leader has contradicted it. Seen in its
-//! memory right before the process ends, and held against what the next one finds.
+//! The state of each witness that must survive a kill or a power cut: its term, its vote, its
+//! acknowledged entries and its divergence. It is read from memory just before the process exits,
+//! and compared with the state that the next process loads.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -12,26 +12,26 @@ use pg_witness::raft::epoch::EpochTerm;
 
 use crate::registry::{Held, held_by};
 
-/// By the hosts of the witnesses.
+/// The required state of each witness, by host.
 #[derive(Default)]
 pub struct Promises(RefCell<BTreeMap<IpAddr, Promise>>);
 
 #[derive(Debug, Clone, Default)]
 struct Promise {
-    /// Whether it was a voter since it may have forgotten.
+    /// Whether the witness has been a voter since it last lost state.
     voter: bool,
-    /// Its term, durable.
+    /// The durable term.
     term: EpochTerm,
-    /// Its vote in it, durable.
+    /// The durable vote in that term.
     voted_for: String,
-    /// A leader has contradicted what is committed here, and that is durable.
+    /// Whether a divergence is durably recorded.
     diverged: bool,
-    /// Index and term of the last entry that a leader was told it holds.
+    /// The index and term of the last acknowledged entry.
     acknowledged: Option<(i64, i64)>,
 }
 
 impl Promises {
-    /// A witness runs and is so; `disk`: where it writes, unless it has ended.
+    /// Records the state of a witness. `disk` is `None` if the member has stopped.
     pub fn sees(&self, host: IpAddr, member: &Driver, disk: Option<&SimulatedDisk>) {
         let mut promises = self.0.borrow_mut();
         let promise = promises.entry(host).or_default();
@@ -40,22 +40,22 @@ impl Promises {
         promise.voter |= replica.voter_status == VoterStatus::Voter;
         promise.term = replica.vote.term;
         promise.voted_for = replica.vote.node.to_string();
-        // Until the disk has taken it, a power cut may undo it.
+        // A power cut may undo a write that is not yet durable.
         let taken =
             replica.disk.failure().is_none() && disk.is_some_and(|disk| !disk.has_unsynced());
         promise.diverged = replica.diverged.is_some() && (promise.diverged || taken);
-        // A later leader may have cut it.
+        // A later leader may have truncated the entry.
         let acknowledged = promise.acknowledged;
         promise.acknowledged =
             acknowledged.filter(|(index, term)| held_by(member, *index) == Held::Term(*term));
     }
 
-    /// It may have forgotten all of it: nothing is promised any more.
+    /// Drops the requirements for a witness that may have lost its state.
     pub fn forgets(&self, host: IpAddr) {
         self.0.borrow_mut().remove(&host);
     }
 
-    /// A leader was told that it holds this entry, and it does. What is wrong with that.
+    /// Records the acknowledgement of a stored entry. Returns the violation, if any.
     pub fn acknowledges(&self, host: IpAddr, entry: (i64, i64), member: &Driver) -> Option<String> {
         let mut promises = self.0.borrow_mut();
         let promise = promises.entry(host).or_default();
@@ -68,8 +68,8 @@ impl Promises {
             .then(|| format!("S7: the witness {host} acknowledged entry {index} without a vote"))
     }
 
-    /// A process has found its state. What it has forgotten of what it promised, unless it
-    /// knows that it may have forgotten (S7).
+    /// Checks the state that a new process has loaded. Returns a violation if required state is
+    /// missing and the witness has not detected the loss (S7).
     pub fn opened(&self, host: IpAddr, member: &Driver) -> Option<String> {
         let promises = self.0.borrow();
         let promise = promises.get(&host)?;
@@ -79,7 +79,7 @@ impl Promises {
             return None;
         }
         let (term, voted_for) = (replica.vote.term, replica.vote.node.to_string());
-        // That it follows a leader of the term is no vote: the disk may have taken that or not.
+        // Following a leader is not a vote, and need not have reached the disk.
         let is_other = voted_for != promise.voted_for && !replica.vote.committed;
         if term < promise.term || term == promise.term && is_other {
             return Some(format!(

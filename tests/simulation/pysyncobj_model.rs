@@ -15,8 +15,7 @@ use crate::pysyncobj::Version;
 /// How many conversations each version has, unless told otherwise.
 const CONVERSATIONS: u64 = 100;
 
-/// What must happen in the conversations of a version: a test of what never
-/// happens proves nothing.
+/// The events that must occur for each release, so that the comparison covers them.
 const SEEN: [&str; 16] = [
     "close ",
     "dial ",

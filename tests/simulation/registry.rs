@@ -1,4 +1,4 @@
-//! Who is who in a world, and what each holds: what only a simulation can know.
+//! The simulation's global view of all members and their logs.
 
 use std::cell::{Cell, RefCell};
 use std::net::IpAddr;
@@ -24,13 +24,13 @@ use crate::sync_pair::SyncPair;
 pub struct Registry {
     members: RefCell<Vec<(IpAddr, Registered)>>,
     pub promises: Promises,
-    /// Who takes himself for the leader, where Patronis use the witnesses' stores.
+    /// The Patronis that consider themselves leader, in runs with `etcd3` stores.
     pub leaders: Leaders,
-    /// What the other clients of these stores were told.
+    /// The history of the other clients of these stores.
     pub record: Record,
-    /// Who is the primary and who the standby, in a world with a script.
+    /// The primary and the standby of a scripted run.
     pub patronis: Rc<Patronis>,
-    /// The same where the Patronis decide that.
+    /// The primary and the standby of a run in which the Patronis elect them.
     pub ha: Rc<Ha>,
     /// The primary and the standby of a world with fast failover.
     pub pair: Rc<SyncPair>,
@@ -38,7 +38,7 @@ pub struct Registry {
     pub has_stall_failover: Cell<bool>,
     /// The key of the cluster's password; none: it has no password.
     keys: Vec<Arc<Key>>,
-    /// Who may have forgotten, since all were well.
+    /// The hosts that may have lost state since the cluster last settled.
     forgetful: RefCell<Vec<IpAddr>>,
 }
 
@@ -51,19 +51,19 @@ pub enum Registered {
     DataNode(Rc<Life>),
 }
 
-/// What a member has at an index of its log.
+/// The state of a member's log at one index.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Held {
     /// An entry of this term.
     Term(i64),
-    /// Nothing: its log ends before.
+    /// The log ends before the index.
     Nothing,
-    /// It does not run, or its log begins behind.
+    /// The member is down, or has compacted the entry.
     Unknown,
 }
 
 impl Registry {
-    /// Of a cluster with this key, or without a password.
+    /// Creates a registry. `key` is `None` for a cluster without a password.
     pub fn new(key: Option<Key>) -> Self {
         Self {
             keys: key.into_iter().map(Arc::new).collect(),
@@ -86,12 +86,12 @@ impl Registry {
         Some(member.clone())
     }
 
-    /// Whether a witness lives there.
+    /// Returns `true` if this host runs a witness.
     pub fn is_witness(&self, host: IpAddr) -> bool {
         matches!(self.get(host), Some(Registered::Witness(_)))
     }
 
-    /// What the member on this host has at an index.
+    /// Returns the state of this host's log at `index`.
     pub fn held(&self, host: IpAddr, index: i64) -> Held {
         match self.get(host) {
             Some(Registered::Witness(member)) => {
@@ -114,13 +114,13 @@ impl Registry {
         }
     }
 
-    /// A fault makes the member on this host forget.
+    /// Records that the member on this host has lost state.
     pub fn forgets(&self, host: IpAddr) {
         self.promises.forgets(host);
         self.forgetful.borrow_mut().push(host);
     }
 
-    /// All is well.
+    /// Records that the cluster has settled.
     pub fn end(&self) {
         self.forgetful.borrow_mut().clear();
     }
@@ -145,8 +145,8 @@ impl Registry {
         })
     }
 
-    /// Whether no majority of the members on these hosts can hold this entry: half of
-    /// them or more run and do not, and have not forgotten it.
+    /// Returns `true` if no majority of `hosts` can have this entry: at least half are running,
+    /// lack it, and have not lost state.
     pub fn lacks_majority(&self, hosts: &[IpAddr], index: i64, term: i64) -> bool {
         let forgetful = self.forgetful.borrow();
         let lacks = |held| !matches!(held, Held::Unknown) && held != Held::Term(term);
@@ -157,7 +157,7 @@ impl Registry {
     }
 }
 
-/// What a witness has at an index of its log.
+/// Returns the state of a witness's log at `index`.
 pub fn held_by(member: &Driver, index: i64) -> Held {
     let replica = member.local_state_for_tests();
     let replica = replica.borrow();

@@ -1,9 +1,9 @@
-//! Some rows of each script (`world::script`), which fails where one of its rules is broken.
-//! The module `long` has further rows, and `test_long_runs.py` plays each script for hours.
+//! Runs selected variants (rows) of each scripted scenario in `world::script`. The module `long`
+//! has further variants, and `test_long_runs.py` runs each scenario for simulated hours.
 
 use super::{Fault, Kind, Plan, Script, plan, run};
 
-/// Plays the rows of these seeds.
+/// Runs the variants that these seeds select.
 fn play(script: Script, seeds: impl IntoIterator<Item = u64>, change: impl Fn(&mut Plan)) {
     for seed in seeds {
         let mut plan = Plan {

@@ -1,6 +1,6 @@
-//! `tests/simulation/run`: the worlds of `main.rs`, one with its whole log or many for hours.
+//! `tests/simulation/run`: replays one simulation with its full log, or runs many.
 
-// The worlds fail by panicking.
+// A simulation fails by panicking.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -69,17 +69,18 @@ equal logs.
 Exit status: 0 if all worlds held, or if the bug was found; else 1.
 ";
 
-/// What the command line asks for.
+/// The command-line options.
 struct Options {
     plan: Plan,
-    /// Worlds until so much time has passed; none: one world, with its log.
+    /// The total simulated time. `None` selects a single run with its log.
     time: Option<Duration>,
     jobs: usize,
     /// Repeats the runs with a PySyncObj node as the witness, and compares the results.
     against_controller: bool,
 }
 
-/// By how much the worst worlds of two equal programs may differ: one election timeout.
+/// The random difference allowed between the worst runs of two implementations: one election
+/// timeout.
 const CHANCE: Duration = Duration::from_millis(1_400);
 
 impl Options {
@@ -189,7 +190,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// Runs one world and prints its log. Whether it held.
+/// Runs one simulation and prints its log. Returns `true` if no rule was violated.
 fn replay(plan: &Plan) -> bool {
     match trial::run(plan, true) {
         Ok(report) => println!("seed {}: {report:?}", plan.seed),
@@ -201,7 +202,7 @@ fn replay(plan: &Plan) -> bool {
     true
 }
 
-/// Runs worlds until so much time has passed in them, or a planted bug is found.
+/// Runs simulations until their total reaches `time`, or a planted bug is found.
 fn run_many(plan: &Plan, time: Duration, jobs: usize) -> Total {
     let began = cpu_time();
     let total = Mutex::new(Total {
@@ -265,7 +266,7 @@ fn cpu_time() -> Duration {
     )
 }
 
-/// What many worlds came to.
+/// The combined results of many runs.
 #[derive(Default)]
 struct Total {
     next_seed: u64,
@@ -277,7 +278,7 @@ struct Total {
     slowest: Duration,
     lost_by_pysyncobj: u64,
     failures: Vec<Failure>,
-    /// What was measured, by row.
+    /// The measurements, by row.
     rows: BTreeMap<String, Vec<Measured>>,
 }
 
@@ -332,7 +333,7 @@ impl Total {
     }
 }
 
-/// What the worlds of one row have measured.
+/// Summarizes the measurements of one row.
 fn summary(worlds: &[Measured]) -> String {
     let mut times: Vec<Duration> = worlds.iter().map(|world| world.time).collect();
     times.sort();

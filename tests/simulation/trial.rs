@@ -1,5 +1,4 @@
-//! Runs the world of a plan on a thread of its own, and says how to repeat one that
-//! failed. `main` runs a few, `simulate` as many as it is told to.
+//! Runs one simulation on its own thread, and reports how to replay a failure.
 
 use std::any::Any;
 use std::fmt::{self, Debug, Write as _};
@@ -15,27 +14,27 @@ use crate::faults::Fault;
 use crate::journal;
 use crate::world::{Report, Script, World};
 
-/// What makes a world.
+/// The parameters of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     pub seed: u64,
-    /// How much time passes in it, at least: it ends when all is well.
+    /// The minimum simulated time. The run continues until the cluster has settled.
     pub time: Duration,
-    /// The only fault of it; none: all of them.
+    /// The only fault to inject, or `None` for all.
     pub only: Option<Fault>,
-    /// Whether operators do something too: change members, and make mistakes.
+    /// Enables operator actions: membership changes and mistakes.
     pub operators: bool,
     /// Whether its data nodes have Patronis, and the witness is asked whether a failover would work.
     pub asks: bool,
-    /// Who its members are; none: it is drawn.
+    /// The composition of the cluster, or `None` for a random one.
     pub kind: Option<Kind>,
-    /// What happens in it; none: faults are drawn.
+    /// The scripted scenario, or `None` for random faults.
     pub script: Option<Script>,
     /// The bug of `src/util/bugs.rs` that is planted in this process.
     pub bug: Option<String>,
 }
 
-/// A world that did not hold.
+/// A run that violated a rule.
 #[derive(Debug)]
 pub struct Failure {
     plan: Plan,
@@ -44,7 +43,7 @@ pub struct Failure {
     /// The last lines of its log.
     #[allow(dead_code)] // `simulate` shows all of it or none.
     pub log: String,
-    /// After how much of its time.
+    /// The simulated time of the failure.
     pub after: Duration,
 }
 
@@ -60,9 +59,9 @@ impl fmt::Display for Failure {
 }
 
 impl Plan {
-    /// Who its members are, if that is not drawn with the rest. Where operators act, a third data
-    /// node comes and goes in some worlds, lines are bad in others, and in others both data nodes
-    /// restart without the witness. A single fault must be able to happen.
+    /// Returns the cluster's composition, or `None` if it is random. With operators, some seeds
+    /// select a third data node, bad links, or nodes that restart without the witness. With a
+    /// single fault, the composition must support that fault.
     pub fn kind(&self) -> Option<Kind> {
         if matches!(
             self.script,
@@ -146,8 +145,8 @@ pub fn name_of(one: &impl Debug) -> String {
     name
 }
 
-/// Runs a world on a thread of its own, so that nothing of another is left in it.
-/// `shown`: its log is printed as it comes.
+/// Runs a simulation on a new thread, so that no thread-local state is shared. If `shown`, its log
+/// is printed immediately.
 pub fn run(plan: &Plan, shown: bool) -> Result<Report, Box<Failure>> {
     std::thread::scope(|scope| {
         let world = scope.spawn(|| {

@@ -1,4 +1,4 @@
-//! A pg-witness as a member of a world: the whole of it, on a disk in memory.
+//! A complete pg-witness member on a simulated disk.
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -25,23 +25,23 @@ use crate::node::{self, Backup, Node, View};
 use crate::registry::Registry;
 use crate::{lessee, patroni};
 
-/// The pause of whatever starts a process again that has ended.
+/// The service manager's delay before a restart.
 const RESTART_PAUSE: Duration = Duration::from_secs(1);
 
 /// A pg-witness, as a member of one cluster.
 pub struct Witness {
     cluster: Rc<Cluster>,
     disk: SimulatedDisk,
-    /// What else its process serves.
+    /// The other clusters that the process serves.
     others: Vec<Rc<Cluster>>,
 }
 
 /// A cluster that a process serves.
 struct Cluster {
     config: ClusterConfig,
-    /// Where it runs: on the host of its address, unless it is a twin.
+    /// The host, which matches the address unless the address is a duplicate.
     host: IpAddr,
-    /// Its own address as its file names it now, and those of its partners.
+    /// The `self_addr` in the current configuration file.
     self_addr: RefCell<Address>,
     partner_addrs: RefCell<Vec<Address>>,
     member: Rc<RefCell<Weak<Driver>>>,
@@ -53,13 +53,13 @@ struct Cluster {
 pub struct Setup<'a> {
     pub name: &'a str,
     pub address: &'a Address,
-    /// Where it runs, if not on the host of that address.
+    /// The host, if it differs from that of the address.
     pub host: Option<IpAddr>,
     /// All members.
     pub members: &'a [Address],
     /// Whether it starts elections later than data nodes do, or is their equal.
     pub reluctant: bool,
-    /// Whether its vote is `auto`, and after which time that is stable it withdraws.
+    /// Enables `vote: auto` with this `vote_withdraws_after`.
     pub withdraws_after: Option<Duration>,
     /// Whether a Patroni beside it uses its store.
     pub serves_etcd3: bool,
@@ -119,7 +119,7 @@ impl Setup<'_> {
 }
 
 impl Witness {
-    /// One with a disk of its own, whose chance comes from this seed.
+    /// Creates a witness with its own disk, whose random behavior depends on the seed.
     pub fn new(
         setup: &Setup<'_>,
         registry: Rc<Registry>,
@@ -154,8 +154,7 @@ impl Witness {
         }
     }
 
-    /// Its process serves another cluster too. What is returned is its member there, and
-    /// not to be started.
+    /// Adds a cluster to this process. Returns its member, which must not be started separately.
     pub fn serve(
         &mut self,
         setup: &Setup<'_>,
@@ -167,7 +166,7 @@ impl Witness {
         other
     }
 
-    /// Makes its vote count, as the operator's word does.
+    /// Makes the witness a voter, as `adopt` does.
     pub fn adopt(&self, nodes: &mut Processes) {
         let (config, disk) = (self.cluster.config.clone(), self.disk.clone());
         let task = nodes.spawn(self.host(), async move {
@@ -179,7 +178,7 @@ impl Witness {
         nodes.kill(self.host());
     }
 
-    /// For who is to know it.
+    /// Returns a handle to the running member, for the registry.
     pub fn member(&self) -> Rc<RefCell<Weak<Driver>>> {
         self.cluster.member.clone()
     }
@@ -190,7 +189,7 @@ impl Witness {
 }
 
 impl Cluster {
-    /// As its file is now.
+    /// Returns the current configuration.
     fn config_now(&self) -> ClusterConfig {
         let self_addr = self.self_addr.borrow().clone();
         let mut partner_addrs = self.partner_addrs.borrow().clone();
@@ -203,7 +202,7 @@ impl Cluster {
         }
     }
 
-    /// Runs its member, again and again.
+    /// Runs the member, and restarts it whenever it stops.
     async fn run(self: Rc<Self>, worker: Worker) {
         let config = self.config_now();
         let host = self.host;
@@ -423,7 +422,7 @@ impl Node for Witness {
             }
         }
         if power {
-            // The kernel of the host hears nothing either.
+            // The host's kernel also stops responding.
             simulated::network::power_off(self.host());
             self.disk.power_cut();
         }

@@ -1,11 +1,10 @@
-//! A world: members on hosts, lines between them, a client, and the faults that a
-//! seed draws. Every few minutes all faults end, and what must hold then is asked.
+//! One simulation run, called a world: members, hosts, network links, a client, and faults selected
+//! by a seed. Every few minutes all faults end and the recovery is checked.
 //!
-//! Who the members are is drawn too: the real case, two PySyncObj nodes and a witness,
-//! most often. `damage` holds the faults, `peace` what is asked and done when they have
-//! ended, `operator` what operators do meanwhile. `answer` tries what the witness says of a failover.
-//! `second` is another cluster in the process of the witness. A world with a `script` has one fault, and
-//! rules that hold during it.
+//! The members are random too, most often two PySyncObj nodes and a witness. `damage` injects the
+//! faults, `peace` checks the recovery, and `operator` performs operator actions. `answer` tests
+//! the failover verdict. `second` is another cluster in the witness process. A `script` injects one
+//! fault and checks rules during it.
 
 mod answer;
 mod damage;
@@ -36,24 +35,24 @@ use operator::Operator;
 pub use script::Script;
 use second::Second;
 
-/// How long faults come and go before all are healed, in seconds.
+/// The length of a period of faults, in seconds.
 const FAULTY_S: std::ops::Range<u64> = 30..150;
 
-/// How often the oracle looks, at the longest.
+/// The longest interval between the oracle's checks.
 const WATCH: Duration = Duration::from_millis(500);
 
 /// A world. The fields are together because a fault may concern all of them.
 pub struct World {
     plan: Plan,
     kind: Kind,
-    /// Of the faults: what the members draw does not change them.
+    /// The generator for faults, which is independent of the members' random numbers.
     rng: SmallRng,
     nodes: Processes,
     members: Vec<Box<dyn Node>>,
     addresses: Addresses,
-    /// The one that comes and goes.
+    /// The data node that is added and removed.
     third: Option<usize>,
-    /// Whether all knew of the witnesses from the beginning.
+    /// Whether all members listed the witnesses from the start.
     listed: bool,
     operator: Operator,
     faults: Faults,
@@ -61,13 +60,13 @@ pub struct World {
     registry: Rc<Registry>,
     incidents: Rc<Incidents>,
     oracle: Oracle,
-    /// An older copy of what each had stored, and the term of its last entry then.
+    /// A backup of each member, with the term of its last entry.
     backups: Vec<Option<(Backup, u64)>>,
     second: Option<Second>,
     measured: Vec<Measured>,
 }
 
-/// What a world was like that held.
+/// The results of a run that violated no rule.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
     /// The digest of its log.
@@ -78,26 +77,26 @@ pub struct Report {
     pub faults: u64,
     /// The longest time from healing to a commit.
     pub slowest_recovery: Duration,
-    /// How much time passed in it.
+    /// The simulated time of the run.
     pub time: Duration,
-    /// What PySyncObj lost, and by what; it ended the world.
+    /// The data loss by PySyncObj that ended the run, with its cause.
     pub lost_by_pysyncobj: Option<String>,
     pub measured: Vec<Measured>,
 }
 
-/// What a script has measured, or what came of an answer.
+/// The measurement of a script or of a verdict test.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Measured {
-    /// What was played, in words.
+    /// A description of the scenario.
     pub row: String,
-    /// The time that the script is about.
+    /// The duration that the script measures.
     pub time: Duration,
     /// How often the witness took the lead during the fault.
     pub witness_led: usize,
 }
 
 impl World {
-    /// Members that are drawn, started in any order.
+    /// Creates random members, which start in random order.
     fn begin(plan: Plan) -> Self {
         let mut rng = SmallRng::seed_from_u64(plan.seed);
         let mut nodes = Processes::begin(plan.seed);
@@ -133,7 +132,7 @@ impl World {
         world
     }
 
-    /// Somebody begins to write who knows nothing of what was.
+    /// Starts a new writing client with an empty log.
     fn start_client(&mut self) {
         let (history, registry) = (self.history.clone(), self.registry.clone());
         let reader = Rc::new(Reader::new(history, registry, self.incidents.clone()));
@@ -141,7 +140,7 @@ impl World {
         self.nodes.spawn(client_host(), client).detach();
     }
 
-    /// The data nodes get Patronis that decide, and the first one has the primary.
+    /// Enables Patronis with leader election. The first data node has the primary.
     fn start_patronis(&mut self) {
         let has_them = self.plan.asks && !self.is_witness(0);
         self.registry.ha.is_on.set(has_them);
@@ -151,7 +150,7 @@ impl World {
             .set(Some(self.members[0].host()));
     }
 
-    /// Lets a world pass. What is wrong with it, if anything is.
+    /// Runs a simulation, and returns its report or the violation.
     pub fn run(plan: Plan) -> Result<Report, Violation> {
         let mut world = Self::begin(plan);
         let mut slowest = Duration::ZERO;
@@ -177,8 +176,7 @@ impl World {
         })
     }
 
-    /// What PySyncObj lost, in words, if this is by what it did itself; or nothing is
-    /// wrong.
+    /// Converts a violation that a PySyncObj incident excuses into a description of the loss.
     fn excused(&self, ended: Result<(), Violation>) -> Result<Option<String>, Violation> {
         let Err(violation) = ended else {
             return Ok(None);
@@ -209,7 +207,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets time pass, and looks.
+    /// Advances time while checking the invariants.
     fn pass(&mut self, time: Duration) -> Result<(), Violation> {
         let end = simulated::passed() + time;
         while simulated::passed() < end {
@@ -220,7 +218,7 @@ impl World {
         Ok(())
     }
 
-    /// Lets time pass until something is so, at most `limit`. How long that took.
+    /// Advances time until a condition holds or `limit` has passed. Returns the elapsed time.
     fn time_until(
         &mut self,
         limit: Duration,
@@ -281,7 +279,7 @@ impl World {
         self.faults.stops(n);
     }
 
-    /// Starts again whose thread has ended with an exception (H3), as an operator does.
+    /// Restarts nodes whose Raft thread has died of an exception (H3), as an operator would.
     fn revive(&mut self) {
         for n in 0..self.members.len() {
             if self.members[n].is_dead() {

@@ -1,4 +1,4 @@
-//! The requests and responses of a history, as etcd's JSON gateway has them.
+//! Converts the operations of a history to and from the format of etcd's JSON gateway.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub fn range(directory: &str) -> Post {
     ("/v3/kv/range", json!({"key": key, "range_end": end}))
 }
 
-/// What the answer to a range says of one key.
+/// Extracts one key from a range response.
 pub fn found(answer: &Value, key: &str) -> Response {
     let key = STANDARD.encode(key);
     let mut pairs = answer["kvs"].as_array().into_iter().flatten();
@@ -32,7 +32,7 @@ pub fn found(answer: &Value, key: &str) -> Response {
     })
 }
 
-/// A write; with conditions, a transaction that tries the next where one fails.
+/// Builds a write. Conditions become nested transactions that are tried in order.
 pub fn write(key: &str, write: Write, conditions: &[Condition]) -> Post {
     let key = STANDARD.encode(key);
     let encoded = |value: u64| STANDARD.encode(value.to_string());
@@ -64,7 +64,7 @@ pub fn write(key: &str, write: Write, conditions: &[Condition]) -> Post {
     nested.map_or((path, body), |transaction| ("/v3/kv/txn", transaction))
 }
 
-/// What the answer to such a write says.
+/// Decodes the response to a write.
 pub fn written(answer: &Value, write: Write, conditions: &[Condition]) -> Response {
     let second = &answer["responses"][0]["response_txn"];
     let is_made = match (write, conditions) {

@@ -1,6 +1,6 @@
-//! Clients of the stores that contend for a few keys: they read, put, delete, compare and swap, and
-//! write under leases. `record` keeps what they are told, which must be linearizable (S19); `json` is
-//! what they send.
+//! Store clients that contend for a few keys: they read, put, delete, compare and swap, and write
+//! under leases. `record` keeps their history, which must be linearizable (S19), and `json` encodes
+//! their requests.
 
 mod json;
 mod record;
@@ -18,10 +18,10 @@ use crate::gateway::Gateway;
 use crate::linearizability::history::{Condition, KeyValue, Lease, Request, Response, Write};
 pub use record::Record;
 
-/// The keys, and how often each is written. The quiet one lives to be renewed, and to expire.
+/// The keys and their weights. The quiet key lasts long enough to be renewed and to expire.
 const KEYS: [(&str, u32); 2] = [("busy", 3), ("quiet", 1)];
 
-/// All contenders begin a burst of requests at multiples of this, so that few requests overlap often.
+/// All contenders start a burst at multiples of this period, so that their requests often overlap.
 const PERIOD_MS: u64 = 6_000;
 
 /// The pause before each request of a burst: about as long as a commit takes.
@@ -35,15 +35,15 @@ pub struct Contender<'a> {
     name: String,
     gateway: &'a Gateway,
     record: &'a Record,
-    /// Where the keys are that the fields below are about.
+    /// The key prefix to which the fields below refer.
     directory: String,
     /// Each key as it was seen last, for conditions.
     seen: BTreeMap<String, KeyValue>,
     lease: Option<Lease>,
     /// The keys that may have been put under the lease, and whether that was acknowledged.
     leased: BTreeMap<String, bool>,
-    /// Whether its last request had an unknown outcome. Then it reads until it is answered: each such
-    /// write makes the check harder, and few of those to a store without a leader take effect.
+    /// Whether the last request had an unknown outcome. The client then only reads until it gets a
+    /// response, because each unknown write makes the check more expensive and rarely takes effect.
     is_in_doubt: bool,
 }
 
@@ -173,8 +173,8 @@ impl<'a> Contender<'a> {
         }
     }
 
-    /// Posts a request, and records it for each key that it is about. The responses, which `read` takes
-    /// from the answer by key; none if the outcome is unknown.
+    /// Posts a request and records it for each affected key. Returns the responses that `read`
+    /// extracts per key, or none if the outcome is unknown.
     async fn perform(
         &mut self,
         (path, body): json::Post,

@@ -1,4 +1,4 @@
-//! What the contenders of a world have asked and were told, key by key.
+//! Records the contenders' requests and responses by key.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use crate::oracle::Violation;
 pub struct Record {
     /// Whether the world has contenders.
     pub is_on: Cell<bool>,
-    /// Whether they are to ask nothing for now.
+    /// Suspends the contenders' requests.
     pub is_silent: Cell<bool>,
     histories: RefCell<BTreeMap<String, Vec<Operation>>>,
     values: Cell<u64>,
@@ -29,18 +29,18 @@ pub struct Record {
 pub struct Call(String, usize);
 
 impl Record {
-    /// Where the keys are that are in use.
+    /// Returns the prefix of the current keys.
     pub fn directory(&self) -> String {
         format!("/service/contenders/{}", self.checks.get())
     }
 
-    /// A value that nobody has put.
+    /// Returns a unique value.
     pub fn next_value(&self) -> u64 {
         self.values.update(|values| values + 1);
         self.values.get()
     }
 
-    /// A request is made. Its outcome is unknown until it returns, also if its client is killed.
+    /// Records a request. Its outcome is unknown until it returns, even if its client is killed.
     pub fn calls(&self, client: &str, key: &str, request: Request) -> Call {
         let mut histories = self.histories.borrow_mut();
         let history = histories.entry(key.to_owned()).or_default();
@@ -54,7 +54,7 @@ impl Record {
     }
 
     pub fn returns(&self, Call(key, place): Call, response: Response) {
-        // Else it was checked meanwhile, with an unknown outcome.
+        // If the history is gone, it was checked with this outcome still unknown.
         if let Some(history) = self.histories.borrow_mut().get_mut(&key) {
             history[place].returned = Some((simulated::passed(), response));
         }

@@ -1,6 +1,6 @@
-//! Chance, the same for both sides.
+//! The random number generator that the model and the real node share.
 
-/// SplitMix64: the same seed, the same conversation, on every machine.
+/// SplitMix64, so that a seed gives the same conversation on every platform.
 pub struct Dice(pub u64);
 
 impl Dice {
@@ -22,7 +22,7 @@ impl Dice {
         usize::try_from(self.roll() % u64::try_from(bound).unwrap()).unwrap()
     }
 
-    /// From the first to the last, both included.
+    /// Returns a number in the inclusive range.
     pub fn between(&mut self, first: i64, last: i64) -> i64 {
         first + i64::try_from(self.below(usize::try_from(last - first + 1).unwrap())).unwrap()
     }
@@ -36,7 +36,7 @@ impl Dice {
         from[self.below(from.len())].clone()
     }
 
-    /// The name of one of these, by their weights.
+    /// Picks an item by weight.
     pub fn weighted<T: Copy>(&mut self, from: &[(usize, T)]) -> T {
         let mut at = self.below(from.iter().map(|(weight, _)| weight).sum());
         for (weight, what) in from {

@@ -1,4 +1,4 @@
-//! What peers and clients may say to a node, good and bad, as its state suggests.
+//! Generates valid and invalid messages for a node, based on its state.
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{Entry as WireEntry, EntryId, LogIndex, Term};
@@ -7,7 +7,7 @@ use pysyncobj::{Snapshot, Value, command, pickle};
 use super::dice::Dice;
 use crate::pysyncobj::{Entry, Node, State};
 
-/// All addresses that there are.
+/// Returns all addresses that a conversation uses.
 pub fn universe() -> Vec<Address> {
     let address = |n| format!("10.0.0.{n}:5010").parse().unwrap();
     (1..=5).map(address).collect()
@@ -109,7 +109,7 @@ fn text(dice: &mut Dice) -> String {
     (0..length).map(|_| letter(dice)).collect()
 }
 
-/// What a peer may say once it is known.
+/// Returns a random message from an identified peer.
 pub fn from_peer(dice: &mut Dice, node: &Node, wall: f64, replies: &[i64]) -> Value {
     let (append, vote, voted, next, apply, applied, odd) = match node.state() {
         State::Follower => (60, 12, 2, 2, 6, 6, 2),
@@ -289,7 +289,7 @@ fn entry_value(entry: &Entry) -> Value {
     Value::tuple([command, int(entry.index), int(entry.term)])
 }
 
-/// A large entry in parts, right or wrong.
+/// Returns the fragments of a large entry, which may be malformed.
 pub fn fragments(dice: &mut Dice, node: &Node, wall: f64) -> Vec<Value> {
     let term = append_term(dice, node);
     let last = node.log().last().unwrap();

@@ -1,5 +1,4 @@
-//! The model and the real node side by side: every event goes to both, and what
-//! they do and are afterwards must be the same.
+//! Sends each event to the model and to the real node, and compares their effects and states.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -26,13 +25,13 @@ pub struct Pair<'a> {
     chance: Dice,
     theirs: BTreeMap<String, Value>,
     pub now: f64,
-    /// What was asked so far, for whoever has to find a difference.
+    /// The events so far, for the report of a difference.
     history: Vec<(String, Option<Value>)>,
-    /// What happened, and how often.
+    /// The number of occurrences of each kind of event.
     pub seen: BTreeMap<String, u32>,
 }
 
-/// What an event came to, for the generator.
+/// The effects of an event, as input for the generator.
 pub type Happened = Vec<Effect>;
 
 impl<'a> Pair<'a> {
@@ -232,7 +231,7 @@ impl<'a> Pair<'a> {
     }
 }
 
-/// The state with the files; the dump only if it is `dumped` anew.
+/// Returns the state and the files. The dump is included only if it was just written.
 fn everything(node: &Node, dumped: bool) -> Vec<(&'static str, Value)> {
     let files = node.files();
     let journal = files.journal.unwrap_or_default();
@@ -253,7 +252,7 @@ fn everything(node: &Node, dumped: bool) -> Vec<(&'static str, Value)> {
     all
 }
 
-/// What a dump holds, in an order of its own; its bytes if it is none.
+/// Returns the contents of a dump in canonical order, or its bytes if it is invalid.
 fn dump_value(file: &[u8]) -> Value {
     let mut pickled = Vec::new();
     let inflated = GzDecoder::new(file).read_to_end(&mut pickled);
@@ -316,7 +315,7 @@ fn says(message: &Value, field: &str, word: &str) -> bool {
     message.get(field).and_then(Value::as_str) == Some(word)
 }
 
-/// Where a pickle is cut decides which class Python raises for it.
+/// Normalizes the exception for a truncated pickle, whose class depends on the offset.
 fn unify_cut_pickle(effect: &mut Value) {
     const CUT: [&str; 4] = ["EOFError", "UnpicklingError", "IndexError", "error"];
     if let Some([kind, name]) = effect.as_seq()
@@ -335,7 +334,7 @@ fn same_list(ours: &[Value], theirs: &[Value]) -> bool {
             .all(|(ours, theirs)| same(ours, theirs))
 }
 
-/// Alike in type and value; dicts of messages and replies in any order.
+/// Compares type and value, ignoring the key order of messages and replies.
 fn same(ours: &Value, theirs: &Value) -> bool {
     match (ours, theirs) {
         (Value::Tuple(a), Value::Tuple(b)) | (Value::List(a), Value::List(b)) => same_list(a, b),

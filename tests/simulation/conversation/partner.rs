@@ -15,14 +15,14 @@ use crate::pysyncobj::{Config, Effect, Host, Node, Socket, State, Version};
 
 const EVENTS: usize = 120;
 
-/// What is at the other end of a socket.
+/// The state of the remote end of a socket.
 #[derive(Debug, Clone, PartialEq)]
 enum End {
     /// The node dials.
     Dialled,
-    /// A member or read-only client that has said who it is.
+    /// A member or read-only client that has identified itself.
     Known,
-    /// Somebody who has said nothing yet, or asks.
+    /// A peer that has sent nothing yet, or a utility client.
     Unknown,
 }
 
@@ -37,8 +37,8 @@ struct Partner<'a> {
     tickets: u64,
 }
 
-/// Has one conversation; what happened in it, and how often. A difference panics
-/// and tells the whole of it.
+/// Runs one conversation and returns its event counts. Panics with the full history on a
+/// difference.
 pub fn converse(version: Version, real: &mut Real, seed: u64) -> BTreeMap<String, u32> {
     let folder = tempfile::tempdir().unwrap();
     let mut dice = Dice(seed.wrapping_mul(0x1234_5678_9abc_def1));
@@ -94,12 +94,12 @@ impl Partner<'_> {
         let seed = self.dice.roll();
         self.pair.start(self.config.clone(), lost, seed);
         if self.pair.node.is_none() {
-            // A torn journal: only a new one helps.
+            // A torn journal must be deleted before the node can start.
             self.start(&["journal"]);
         }
     }
 
-    /// Takes note of what the node did with its sockets.
+    /// Tracks the node's socket operations.
     fn note(&mut self, happened: Happened) {
         for effect in happened {
             match effect {
@@ -209,7 +209,7 @@ impl Partner<'_> {
         self.note(happened);
     }
 
-    /// A dial comes to an end, or somebody connects and says who it is.
+    /// Completes a dial, or accepts a peer and sends its hello.
     fn connect(&mut self) {
         if let Some(socket) = self.any(&End::Dialled)
             && !self.dice.one_in(6)

@@ -1,4 +1,4 @@
-//! `tests/integration/python/pysyncobj_host.py`: the real node, and what it says of itself.
+//! Drives the real node through `tests/integration/python/pysyncobj_host.py`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, ChildStdin, ChildStdout};
@@ -32,7 +32,7 @@ impl Real {
         }
     }
 
-    /// Sends an event; its effects, and the parts of the state that it changed.
+    /// Sends an event. Returns its effects and the changed parts of the state.
     pub fn ask(&mut self, line: &str) -> (Vec<Value>, Vec<(String, Value)>) {
         let input = self.input.as_mut().unwrap();
         writeln!(input, "{line}").unwrap();
@@ -61,7 +61,7 @@ impl Drop for Real {
     }
 }
 
-/// The value of a word of kv_oracle.py.
+/// Decodes a value in the notation of kv_oracle.py.
 fn decode(word: &str) -> Value {
     let (value, rest) = take(word);
     assert!(rest.is_empty(), "{rest}");

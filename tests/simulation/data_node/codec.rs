@@ -1,5 +1,4 @@
-//! What PySyncObj puts around a message: pickle, zlib, with a password Fernet, and the
-//! length (spec 2).
+//! PySyncObj's framing: pickle, zlib, Fernet if there is a password, and a length prefix (spec 2).
 
 use std::sync::Arc;
 
@@ -35,10 +34,10 @@ pub(super) fn write_frame(
     written.unwrap();
 }
 
-/// Something arrived that Python closes the connection for.
+/// Input on which PySyncObj closes the connection.
 pub(super) struct Unreadable;
 
-/// What one connection reads.
+/// The frame decoder of one connection.
 pub(super) struct Reader {
     frames: FrameBuffer,
     inflater: Inflater,

@@ -1,13 +1,11 @@
-//! A PySyncObj node as a member of a world: the model of it, in a process on a host,
-//! with its files, its sockets and the Patroni around it.
+//! A simulated data node: the PySyncObj model with its process, files, sockets and Patroni.
 //!
 //! * `codec`: frames and encryption;
-//! * `process`: the loop, the sockets, the start (spec 8.3), and who writes in it;
-//! * `observer`: what it does that loses data, or what is done to it that must not be.
+//! * `process`: the main loop, the sockets, startup (spec 8.3), and the local writer;
+//! * `observer`: detects data loss by the node, and rule violations by a witness.
 //!
-//! A power cut takes nothing but the process: what a kernel would lose that was never
-//! synced is what [`LostFile`] is for, and happens when no other member can be short of
-//! it.
+//! A power cut only kills the process. [`LostFile`] models the loss of unsynced data, and is
+//! injected only when all other members have that data.
 
 mod codec;
 mod observer;
@@ -33,12 +31,12 @@ use crate::node::{self, Backup, Node, View};
 use crate::pysyncobj::{Config, Files, Node as Model, State, Version};
 use crate::registry::{Held, Registered, Registry};
 
-/// What a node is to the rest of its world, and what outlives its process.
+/// The state of a node that outlives its process and is shared with the simulation.
 pub struct Life {
     pub name: String,
-    /// How it is set up; its release is the one that it began with.
+    /// The configuration, with the node's initial release.
     pub config: Config,
-    /// The other members as its file names them now.
+    /// The partners in the current configuration file.
     partners: RefCell<Vec<Address>>,
     version: Cell<Version>,
     pub history: Rc<History>,
@@ -48,14 +46,14 @@ pub struct Life {
     model: RefCell<Option<Model>>,
     files: RefCell<Files>,
     observer: RefCell<Observer>,
-    /// When its process ended last.
+    /// The time at which the process last exited.
     ended: Cell<Duration>,
 }
 
 impl Life {
-    /// What it has at an index of its log.
+    /// Returns the state of the log at `index`.
     pub fn held(&self, index: i64) -> Held {
-        // While it is handling an event nobody asks.
+        // The model is already borrowed while it handles an event.
         let Ok(model) = self.model.try_borrow() else {
             return Held::Unknown;
         };
@@ -71,7 +69,7 @@ impl Life {
             .map_or(Held::Nothing, |entry| Held::Term(entry.term))
     }
 
-    /// Whether it has not run for so long.
+    /// Returns `true` if the process has been down for this long.
     pub fn is_away(&self, since: Duration) -> bool {
         let away = self.model.try_borrow().is_ok_and(|model| model.is_none());
         away && simulated::passed() >= self.ended.get() + since
@@ -89,7 +87,7 @@ impl Life {
 pub struct DataNode(Rc<Life>);
 
 impl DataNode {
-    /// One that has never run.
+    /// Creates a node that has never run.
     pub fn new(
         name: &str,
         config: Config,
@@ -112,7 +110,7 @@ impl DataNode {
         }))
     }
 
-    /// For who is to know it.
+    /// Returns the shared state, for the registry.
     pub fn life(&self) -> Rc<Life> {
         self.0.clone()
     }
@@ -146,7 +144,7 @@ impl Node for DataNode {
             commit: number(model.commit()),
             applied: number(model.applied()),
             end: last.map_or((0, 0), |last| (number(last.term), number(last.index))),
-            // What it loses in a power cut is a fault of its own.
+            // The loss of unsynced data is a separate fault.
             durable: true,
             store: store_of(model.data()),
             log_len: model.log().len(),
@@ -198,7 +196,7 @@ impl Node for DataNode {
         if let Backup::Files(files) = backup {
             self.0.files.replace(files.clone());
             let mut observer = self.0.observer.borrow_mut();
-            // Its term and vote are those of then.
+            // The term and the vote revert to those of the backup.
             observer.lost_meta = true;
             observer.loses_log();
         }
@@ -213,7 +211,7 @@ impl Node for DataNode {
         let Some(next) = version.next() else { return };
         journal::write(&format!("WORLD {} is {} now", self.0.name, next.text()));
         self.0.version.set(next);
-        // What it finds was written by one that keeps no term.
+        // The previous release may not have persisted its term.
         self.0.observer.borrow_mut().lost_meta |= !version.stores_term();
     }
 
@@ -254,7 +252,7 @@ impl Node for DataNode {
         let mut observer = self.0.observer.borrow_mut();
         observer.lost_meta |= matches!(file, LostFile::All | LostFile::Meta);
         observer.loses_log();
-        // The log begins behind what is not applied, or the commit index is beyond it.
+        // The log now starts after unapplied entries, or ends before the commit index.
         if dumped && matches!(file, LostFile::Dump) || matches!(file, LostFile::Journal) {
             self.0.incidents.add(&self.0.name, Incident::LostState);
         }

@@ -1,5 +1,5 @@
-//! Looks at a PySyncObj node after each event: what it has done by which data can be
-//! lost, and what a witness has done to it that none may.
+//! Checks a PySyncObj node after each event, for its own actions that can lose data and for rule
+//! violations by a witness.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -14,10 +14,10 @@ use crate::journal;
 use crate::pysyncobj::{Effect, Node as Model, Raised, Socket, State, Version, content};
 use crate::registry::Held;
 
-/// How long a member is away before a witness must have seen it.
+/// The time within which a witness must notice that a member is down.
 const AWAY: Duration = Duration::from_secs(10);
 
-/// What an event was.
+/// The source of an event.
 pub(super) enum Cause<'a> {
     /// A message of another member.
     Message(Sender, &'a Value),
@@ -25,23 +25,23 @@ pub(super) enum Cause<'a> {
     Itself,
 }
 
-/// Who sent a message.
+/// The sender of a message.
 #[derive(Clone, Copy)]
 pub(super) struct Sender {
-    /// Over which connection.
+    /// The connection that delivered the message.
     pub(super) socket: Socket,
     pub(super) host: IpAddr,
-    /// Whether the process that sent it still holds the connection. Else the message says
-    /// nothing about the one that runs now, which may have lost its state since.
+    /// Whether the sending process still has the connection open. Otherwise the message is no
+    /// evidence about the current process, which may have lost its state.
     pub(super) lives: bool,
 }
 
-/// The node as it was after the event before.
+/// The node's state after the previous event.
 #[derive(Default)]
 pub(super) struct Observer {
     /// Its `.meta` was lost, and with it its vote.
     pub(super) lost_meta: bool,
-    /// The latest term from which it went back to an earlier one when a process began.
+    /// The highest term that the node has lost in a restart.
     pub(super) left_term: i64,
     state: Option<State>,
     term: i64,
@@ -49,18 +49,18 @@ pub(super) struct Observer {
     commit: i64,
     /// Index and term of each entry.
     log: Vec<(i64, i64)>,
-    /// Connections of a witness on which it answered an append of an earlier leadership
-    /// after this term of the witness had begun.
+    /// Connections on which the node replied to an append from a witness's earlier term, each with
+    /// the witness's term at that time.
     overtaken: BTreeMap<Socket, i64>,
 }
 
 impl Observer {
-    /// Whether it may vote twice in a term, for it forgets (H7).
+    /// Returns `true` if the node may lose its vote and vote twice in a term (H7).
     pub(super) fn forgets_terms(&self, version: Version) -> bool {
         self.lost_meta || version < Version::V0_3_16
     }
 
-    /// A process begins.
+    /// Records the start of a process.
     pub(super) fn begins(&mut self, life: &Life, model: &Model) {
         self.overtaken.clear();
         if model.term() < self.term {
@@ -71,7 +71,7 @@ impl Observer {
         self.look_at_end(life, before.last());
     }
 
-    /// H14: nothing but its dump makes it shorten its log by itself.
+    /// H14: only loading its dump makes a node shorten its own log.
     fn look_at_end(&self, life: &Life, before: Option<&(i64, i64)>) {
         if let Some((to, _)) = before
             && let Some((from, _)) = self.log.last()
@@ -83,7 +83,7 @@ impl Observer {
         }
     }
 
-    /// Its files are about to be lost or replaced: it will begin with another log.
+    /// Records that the node's files are about to be lost or replaced.
     pub(super) fn loses_log(&mut self) {
         self.log.clear();
     }
@@ -95,7 +95,7 @@ impl Observer {
         self.commit = model.commit();
     }
 
-    /// Looks at it after an event.
+    /// Checks the node after an event.
     pub(super) fn look(
         &mut self,
         life: &Life,
@@ -152,8 +152,8 @@ impl Observer {
         self.take(model);
     }
 
-    /// Whether this is the answer to a command whose entry is not here. It comes too late (H3)
-    /// only by the number: what had that number was applied, and cut since (H7).
+    /// Returns `true` for the reply to a command whose entry is missing. Such a reply only appears
+    /// late (H3): an entry with that index was applied and later truncated (H7).
     fn has_lost_answered_entry(&self, cause: &Cause<'_>) -> bool {
         let Cause::Message(_, message) = cause else {
             return false;
@@ -163,9 +163,9 @@ impl Observer {
         entry.is_some_and(|entry| !self.log.contains(&entry))
     }
 
-    /// S4: no leadership begins on a connection on which an append of an earlier one is
-    /// under way, for its answer could not be told from one to this (H9). Who answers it
-    /// has not given its vote on that connection before: that comes behind.
+    /// S4: a new leader must not use a connection on which an append of its earlier term is in
+    /// flight, because the replies would be indistinguishable (H9). A vote on that connection
+    /// always follows such a reply.
     fn look_at_fence(
         &mut self,
         life: &Life,
@@ -214,7 +214,7 @@ impl Observer {
         }
     }
 
-    /// Follows the log; what was cut from it.
+    /// Updates the copy of the log, and returns the truncated entries.
     fn look_at_log(&mut self, model: &Model) -> Vec<(i64, i64)> {
         let log = model.log();
         let id = |place: usize| log.get(place).map(|entry| (entry.index, entry.term));
@@ -235,7 +235,7 @@ impl Observer {
         old.into_iter().filter(gone).collect()
     }
 
-    /// S3 and H8: what a leader holds it must not make another cut.
+    /// S3, H8: a leader must not make a follower truncate entries that the leader stores.
     fn look_at_cut(&self, life: &Life, leader: IpAddr, message: &Value, cut: &[(i64, i64)]) {
         let name = &life.name;
         let leads = life.registry.leads(leader);
@@ -288,7 +288,7 @@ impl Observer {
         }
     }
 
-    /// H9 and H10: what a leader commits.
+    /// H9, H10: checks the entries that a leader commits.
     fn look_at_commit(&self, life: &Life, model: &Model) {
         let index = model.commit();
         let Held::Term(term) = held(model, index) else {
@@ -316,9 +316,8 @@ fn held(model: &Model, index: i64) -> Held {
     found.map_or(Held::Unknown, |entry| Held::Term(entry.term))
 }
 
-/// What a message of a witness claims: that it holds an entry (S7), that one is
-/// committed (S4), or that it is to be added (S17). `committed`: what the node knew to be
-/// committed before.
+/// Checks a witness's acknowledgement (S7), commit index (S4) or request to be added (S17).
+/// `committed` is the node's commit index before the message.
 fn look_at_witness(life: &Life, model: &Model, host: IpAddr, message: &Value, committed: i64) {
     let Some(witness) = life.registry.witness(host) else {
         return;
@@ -336,7 +335,7 @@ fn look_at_witness(life: &Life, model: &Model, host: IpAddr, message: &Value, co
         && number("term") == life.registry.leads(host)
         && let Held::Term(term) = life.registry.held(host, commit)
         && life.registry.lacks_majority(&group(model), commit, term)
-        // Who holds nothing yet may have been added since.
+        // A node with an empty log may have been added after the commit.
         && (committed > 1 || life.registry.lacks_majority(&others(model), commit, term))
         && life.incidents.told().is_none()
     {

@@ -1,5 +1,5 @@
-//! The process of a PySyncObj node: Patroni's start, PySyncObj's loop, the sockets,
-//! and who writes in it.
+//! The process of a PySyncObj node: Patroni's startup, PySyncObj's loop, the sockets, and the local
+//! writer.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
@@ -25,15 +25,15 @@ use crate::{client, journal, patroni};
 /// `autoTickPeriod`: how long a poll waits for something to arrive.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Patroni's `retry_timeout`, which a start has for all partners (spec 8.3).
+/// Patroni's `retry_timeout`, which limits the queries to all partners at startup (spec 8.3).
 const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// When Linux gives up a dial that nobody answers (spec 1.2).
+/// The Linux timeout for an unanswered connection attempt (spec 1.2).
 const DIAL_TIME: Duration = Duration::from_secs(127);
 
-/// After so long the kernel asks whether a peer still knows a connection that was dialled
-/// (`tcp_keepalive`, spec 1.2). 0.3.11 does not: there a peer that vanished amid the
-/// handshake is lost until one of the two restarts, and a world would have no end to judge.
+/// The idle time before a TCP keepalive on an outgoing connection (`tcp_keepalive`, spec 1.2).
+/// 0.3.11 has none: a peer that vanishes during the handshake stays lost until either side
+/// restarts, and a run would never settle.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(16);
 
 /// Bytes that are read at once.
@@ -45,7 +45,7 @@ const BOOTED_S: f64 = 1_000.0;
 /// Keys that are written in turn.
 const KEYS: u64 = 5;
 
-/// What the loop has still to look at.
+/// An event that the loop has yet to handle.
 enum Happened {
     Accepted(TcpStream, IpAddr),
     Dialled(Socket, Option<TcpStream>),
@@ -131,7 +131,7 @@ pub(super) async fn run(life: Rc<Life>) {
     process.poll_for_ever().await;
 }
 
-/// Who the members are: the first answer of a partner, or what is configured.
+/// Returns the members from the first partner that replies, or else from the configuration.
 async fn ask_partners(life: &Life) -> Vec<Address> {
     let mut partners = life.partners.borrow().clone();
     partners.shuffle(&mut rng());
@@ -181,7 +181,7 @@ impl Process {
             Happened::Accepted(stream, peer) => {
                 let mut model = self.life.model.borrow_mut();
                 let Some(model) = model.as_mut().filter(|model| !model.is_dead()) else {
-                    // Nobody accepts any more; the kernel does, and closes nothing.
+                    // The process no longer accepts, but the kernel still completes connections.
                     let unread = async move {
                         while stream.read(&mut [0; 512]).await.is_ok_and(|read| read > 0) {}
                     };
@@ -215,7 +215,7 @@ impl Process {
         }
     }
 
-    /// The time that its tokens bear, in whole seconds.
+    /// Returns the timestamp for Fernet tokens, in seconds.
     fn stamp_s(&self) -> u64 {
         let now = now();
         let seconds = match self.life.version.get().checks_token_time() {
@@ -225,7 +225,7 @@ impl Process {
         Duration::from_secs_f64(seconds).as_secs()
     }
 
-    /// Lets the node handle an event, and does what comes of it.
+    /// Passes an event to the node and executes the effects.
     fn on(self: &Rc<Self>, cause: &Cause<'_>, event: impl FnOnce(&mut Model) -> Vec<Effect>) {
         let effects = {
             let mut model = self.life.model.borrow_mut();
@@ -270,7 +270,7 @@ impl Process {
         }
     }
 
-    /// Proposes a command. Whether the node acknowledges it in time.
+    /// Proposes a command. Returns `true` if the node acknowledges it in time.
     async fn write(self: &Rc<Self>, command: Arc<[u8]>, limit: Duration) -> bool {
         let ticket = self.tickets.get() + 1;
         self.tickets.set(ticket);
@@ -322,7 +322,7 @@ impl Process {
         }
     }
 
-    /// The connection is there.
+    /// Starts serving an established connection.
     fn connect(self: &Rc<Self>, socket: Socket, stream: TcpStream, dialled: bool) {
         let mut wires = self.wires.borrow_mut();
         let Some(wire) = wires.get_mut(&socket) else {
@@ -343,7 +343,7 @@ impl Process {
         }));
     }
 
-    /// Reads frames until the end, or until something is none.
+    /// Reads frames until the stream ends or a frame is invalid.
     async fn read(&self, socket: Socket, stream: &TcpStream) {
         let mut bytes = vec![0; READ_BYTES];
         let checks_time = self.life.version.get().checks_token_time();
@@ -379,8 +379,8 @@ async fn write(stream: &TcpStream, out: &RefCell<Vec<u8>>, wake: &Event) {
     }
 }
 
-/// The Patroni in this process: it writes once its own log is applied, one write after
-/// the other, and each acknowledgement is the node's own (`_set` returned).
+/// Simulates the local Patroni, which writes sequentially once the local log is applied. A write is
+/// acknowledged when `_set` returns.
 async fn write_for_ever(process: Rc<Process>) {
     let life = process.life.clone();
     loop {

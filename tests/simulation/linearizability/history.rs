@@ -1,4 +1,4 @@
-//! The history of one key: what clients asked and were told, and when.
+//! The history of one key: requests and responses, with their times.
 
 use std::fmt;
 use std::time::Duration;
@@ -13,7 +13,7 @@ pub struct Operation {
     pub returned: Option<(Duration, Response)>,
 }
 
-/// What a client asks of one key. No value is put twice, so a value names its write.
+/// A request for one key. Values are unique, so a value identifies its write.
 #[derive(Debug, Clone)]
 pub enum Request {
     /// A linearizable read.

@@ -1,7 +1,7 @@
-//! Whether the history of a key is linearizable: whether each operation can be given an instant between
-//! its call and its return, so that in this order one etcd would have answered the same (S19). Pure.
+//! Checks that the history of a key is linearizable (S19): each operation can be assigned an
+//! instant between its call and its return, such that a single etcd would give the same responses.
 //!
-//! `history` is what clients record, `model` that etcd, and `search` looks for the order.
+//! `history` has the clients' records, `model` specifies that etcd, and `search` finds the order.
 
 pub mod history;
 mod model;
@@ -15,16 +15,16 @@ use search::Impasse;
 /// Steps of the search for one history.
 const STEPS_MAX: usize = 2_000_000;
 
-/// Operations that are shown of those that returned before the one that does not fit was called.
+/// The number of earlier operations shown before the offending one.
 const EARLIER_SHOWN: usize = 8;
 
-/// Checks a history, which is in the order of the calls. What is wrong with it, in lines. One that is
-/// too hard to decide does not pass.
+/// Checks a history that is sorted by call time, and describes any violation. A history that
+/// exceeds the search limit fails.
 pub fn check(history: &[Operation]) -> Result<(), String> {
     search::linearize(history, STEPS_MAX).map_err(|impasse| explain(history, &impasse))
 }
 
-/// The operation that does not fit, marked, among those that may bear on it.
+/// Lists the offending operation, marked, among the related ones.
 fn explain(history: &[Operation], impasse: &Impasse) -> String {
     let verdict = match impasse.gave_up {
         true => "is undecided: the search gave up at the marked operation",

@@ -26,7 +26,7 @@ struct Entry {
 }
 
 impl State {
-    /// The state after an operation; none if it cannot have had its response in this one.
+    /// Returns the state after an operation, or `None` if its response is impossible in this state.
     pub fn after(self, operation: &Operation) -> Option<Self> {
         let response = operation.returned.map(|(_, response)| response);
         match (&operation.request, response) {
@@ -52,7 +52,7 @@ impl State {
         }
     }
 
-    /// The state after the key has expired; none if it must not by `now`.
+    /// Returns the state after expiry, or `None` if the key must not expire by `now`.
     pub fn expired(self, now: Duration) -> Option<Self> {
         let (_, until) = self.entry?.lease?;
         (until <= now).then_some(Self {
@@ -95,7 +95,7 @@ impl State {
         is_made.then_some(Self { entry, ..self })
     }
 
-    /// The same key at a revision that nobody was told before; none unless it is the highest.
+    /// Returns the state at a new revision, or `None` unless that revision is the highest.
     fn at_new(self, revision: u64) -> Option<Self> {
         let entry = self.entry.map(|entry| Entry {
             has_revision: true,

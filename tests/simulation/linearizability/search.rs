@@ -1,7 +1,7 @@
 //! The search for a linearization, just in time: from one return to the next it keeps every
 //! configuration in which the operations that have returned are linearized.
 //!
-//! A write of unknown outcome never returns, so each would double the configurations for good.
+//! A write of unknown outcome never returns, so each would permanently double the configurations.
 //! But it need not take effect: of two configurations that differ only in that one has spent more of
 //! these writes, the other can do all that this one can, and only that is kept.
 
@@ -16,13 +16,13 @@ use super::model::State;
 pub struct Impasse {
     /// The operation whose return the search did not get past, by its place in the history.
     pub at: usize,
-    /// What the key may have been after the return before.
+    /// The possible states of the key after the previous return.
     pub states: BTreeSet<State>,
     /// Whether the search ran out of steps. Else there is no linearization.
     pub gave_up: bool,
 }
 
-/// Operations, by their places in the history.
+/// A set of operations, as indices into the history.
 type Places = BTreeSet<usize>;
 
 #[derive(Clone, Default)]
@@ -34,12 +34,12 @@ struct Configuration {
     spent: Places,
 }
 
-/// The configurations that were reached: what they have spent, by the rest of them.
+/// The configurations reached so far: their `spent` sets, keyed by their other fields.
 #[derive(Default)]
 struct Memo(BTreeMap<(State, Places), Vec<Places>>);
 
 impl Memo {
-    /// Adds one, unless one that is there can do all that it can. Whether it was added.
+    /// Adds a configuration unless an existing one subsumes it. Returns `true` if it was added.
     fn insert(&mut self, new: &Configuration) -> bool {
         let known = self.0.entry((new.state, new.early.clone())).or_default();
         let is_new = !known.iter().any(|spent| spent.is_subset(&new.spent));
@@ -108,7 +108,7 @@ impl Search<'_> {
         let under_way: Vec<usize> = open.filter(|n| self.history[*n].called <= now).collect();
         self.open.remove(&returning);
         let (mut seen, mut after) = (Memo::default(), Memo::default());
-        // Breadth first, so that those come first that have spent least.
+        // Breadth-first order finds the configurations with the fewest spent writes first.
         let mut queue: VecDeque<Configuration> = before.configurations().collect();
         while let Some(mut from) = queue.pop_front() {
             if from.early.remove(&returning) {

@@ -46,7 +46,7 @@ fn found(value: u64, revision: u64) -> Response {
     Response::Found(seen(value, revision))
 }
 
-/// What `LEASED` has put.
+/// Returns the response that contains the value of `LEASED`.
 fn found_leased(revision: u64) -> Response {
     Response::Found(KeyValue {
         lease: Some(LEASE.id),
@@ -145,7 +145,7 @@ fn accepts_only_linearizable_histories() {
     }
 }
 
-/// The definition: tries every order, and every instant for an expiry.
+/// Decides linearizability by trying every order, and every instant for an expiry.
 fn has_an_order(state: State, rest: &[&Operation]) -> bool {
     let Some(now) = rest.iter().filter_map(|it| Some(it.returned?.0)).min() else {
         return true;

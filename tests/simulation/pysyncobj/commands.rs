@@ -1,4 +1,4 @@
-//! Commands on their way into the log, and what becomes of them (spec 3.7).
+//! The queue of proposed commands, and their callbacks (spec 3.7).
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use super::store::Expiry;
 use super::transport::LinkId;
 use super::{Effect, Entry, NodeId, Raised};
 
-/// Who is told what became of a command.
+/// The recipient of a command's outcome.
 #[derive(Debug, Clone)]
 pub(super) enum Callback {
     /// Nobody.
@@ -19,8 +19,7 @@ pub(super) enum Callback {
     Ticket(u64),
     /// The utility client on this connection; the words of its request.
     Utility(LinkId, String),
-    /// The search for expired keys, with the pair that it takes for its own
-    /// (spec 6.5).
+    /// The expiry scan, with the key and value that its callback has captured (spec 6.5).
     Expiry { key: Value, value: Value },
     /// Another node, by an `apply_command_response`.
     Peer(NodeId, i64),
@@ -67,8 +66,8 @@ impl Node {
         let (index, term) = (self.last()?.index + 1, self.term);
         let accepted = match Command::parse(&command) {
             Command::Membership { add, address } => {
-                // Python has the words for "one change at a time", but never sets
-                // the index that they ask for.
+                // Python has a check for one change at a time, but never sets the index that it
+                // tests.
                 let noop = self.noop.ok_or(Raised("TypeError"))?;
                 self.applied >= noop && self.change_cluster(add, &address)?
             }
@@ -147,7 +146,7 @@ impl Node {
         }
     }
 
-    /// `__onLeaderChanged`: what was forwarded has failed.
+    /// `__onLeaderChanged`: fails all forwarded commands.
     pub(super) fn on_leader_changed(&mut self) -> Result<(), Raised> {
         let waiting: Vec<_> = self.awaiting_reply.values().cloned().collect();
         for callback in waiting {
@@ -157,8 +156,8 @@ impl Node {
         Ok(())
     }
 
-    /// The entry at a command's place was applied; it is the command's `own`, or
-    /// another leader's.
+    /// Reports that the entry at a command's index was applied. `own` is false if another leader
+    /// has replaced it.
     pub(super) fn call_back_applied(
         &mut self,
         callback: Callback,
@@ -173,7 +172,7 @@ impl Node {
         self.call_back(callback, outcome)
     }
 
-    /// Tells what became of a command.
+    /// Reports the outcome of a command.
     pub(super) fn call_back(
         &mut self,
         callback: Callback,

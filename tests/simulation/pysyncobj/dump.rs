@@ -13,7 +13,7 @@ use pysyncobj::pickle::{self, PickleCaps};
 
 use super::{Entry, NodeId};
 
-/// A dump in the making: the child process writes it while the parent goes on.
+/// A dump that the child process is writing while the parent continues.
 #[derive(Debug)]
 struct Child {
     /// Index of the earlier of its two entries.
@@ -21,7 +21,7 @@ struct Child {
     done_at_s: f64,
 }
 
-/// What `checkSerializing` finds.
+/// The result of `checkSerializing`.
 pub(super) enum Progress {
     Idle,
     Writing,
@@ -31,7 +31,7 @@ pub(super) enum Progress {
 /// A transfer to one peer.
 #[derive(Debug)]
 struct Transmission {
-    /// The file that was opened, whatever became of its name since (H12).
+    /// The open file, which may since have been replaced on disk (H12).
     file: Arc<[u8]>,
     offset: usize,
 }
@@ -43,7 +43,7 @@ pub(super) struct Chunk {
     pub last: bool,
 }
 
-/// The dump file and what goes on with it.
+/// The dump file, with its writes and transfers in progress.
 #[derive(Debug)]
 pub(super) struct Serializer {
     pub file: Option<Arc<[u8]>>,
@@ -64,8 +64,8 @@ impl Serializer {
         }
     }
 
-    /// Begins a dump. The file is there at once, the parent learns of it at
-    /// `done_at_s`: in between lies H14 (a).
+    /// Starts a dump. The file exists immediately, but the parent notices only at `done_at_s`. H14
+    /// (a) occurs in that interval.
     pub fn begin(&mut self, dump: &Dump, done_at_s: f64) {
         if self.child.is_none() {
             self.file = Some(dump.encode().into());
@@ -120,7 +120,7 @@ impl Serializer {
         self.transmissions.remove(to);
     }
 
-    /// Takes a part from the leader; whether the file is complete now.
+    /// Stores a chunk from the leader. Returns `true` if the file is complete.
     pub fn receive(&mut self, data: &[u8], first: bool, last: bool) -> bool {
         if first {
             self.incoming = Some(Vec::new());
@@ -137,12 +137,12 @@ impl Serializer {
     }
 }
 
-/// What a dump holds.
+/// The contents of a dump.
 #[derive(Debug)]
 pub(super) struct Dump {
     /// Attributes of the object beside the two that follow.
     pub attributes: Vec<(Value, Value)>,
-    /// None if the dump does not name it, as the store then stays.
+    /// `None` if the dump has no data, in which case the store is unchanged.
     pub data: Option<Vec<(Value, Value)>>,
     pub code_version: i64,
     pub last: Entry,
@@ -174,11 +174,11 @@ impl Dump {
         pickle::encode(&dump, &mut pickled);
         let mut zipped = GzEncoder::new(Vec::new(), Compression::new(3));
         let written = zipped.write_all(&pickled).and_then(|()| zipped.finish());
-        // A Vec takes every write.
+        // Writing to a `Vec` cannot fail.
         written.unwrap_or_default()
     }
 
-    /// None where Python's loader raises: it then leaves all as it was.
+    /// Returns `None` where Python's loader raises an exception and changes nothing.
     pub fn decode(file: &[u8]) -> Option<Self> {
         let mut pickled = Vec::new();
         GzDecoder::new(file)

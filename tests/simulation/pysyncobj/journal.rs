@@ -14,7 +14,7 @@ const END_AT: usize = 36;
 /// The size to which a new file is brought.
 const INITIAL_BYTES: usize = 1024;
 
-/// What `.meta` holds; a field that is not there was never written.
+/// The contents of `.meta`. A field is `None` if it was never written.
 #[derive(Debug, Clone, Default)]
 struct Meta {
     commit: Option<i64>,
@@ -36,7 +36,7 @@ pub(super) struct Journal {
 }
 
 impl Journal {
-    /// Reads what is there; a missing journal begins empty.
+    /// Reads the files, or creates an empty journal.
     pub fn open(
         version: Version,
         file: Option<Vec<u8>>,
@@ -120,7 +120,7 @@ impl Journal {
         self.write_end(self.offset)
     }
 
-    /// Removes the entries before place `to`: the file is written anew.
+    /// Removes the entries before position `to` by rewriting the file.
     pub fn delete_to(&mut self, to: usize) -> Result<(), Raised> {
         let kept = self.log.get(to..).unwrap_or_default().to_vec();
         self.clear()?;
@@ -167,7 +167,7 @@ impl Journal {
         self.meta_saved = false;
     }
 
-    /// Written at once, before any message that tells of it.
+    /// Writes the term and the vote immediately, before any message reveals them.
     pub fn set_term(&mut self, term: i64, voted_for: Option<String>) {
         self.meta.term = Some(term);
         self.meta.voted_for = voted_for;
@@ -231,7 +231,7 @@ fn record(file: &[u8], offset: usize) -> Option<(Entry, usize)> {
     Some((entry, offset + length + 8))
 }
 
-/// What cannot be read counts as missing.
+/// Treats an unreadable file as missing.
 fn read_meta(file: &[u8]) -> Meta {
     let Ok(value) = pickle::decode(file) else {
         return Meta::default();

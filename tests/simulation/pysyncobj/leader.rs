@@ -1,5 +1,4 @@
-//! What a leader does: commit, appends, snapshots, and the set of members (spec
-//! 3.4 to 3.6, 5.4 to 5.6).
+//! The leader's work: commits, appends, snapshots and membership (spec 3.4 to 3.6, 5.4 to 5.6).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +38,7 @@ impl Node {
         members.chain(self.clients.iter().cloned()).collect()
     }
 
-    /// How far a majority holds the log.
+    /// Advances the commit index to the last entry that a majority stores.
     pub(super) fn advance_commit(&mut self) -> Result<(), Raised> {
         let (mut index, mut commit) = (self.commit, self.commit);
         let end = self.last()?.index;
@@ -59,7 +58,7 @@ impl Node {
                 .entries(index, Some(1))?
                 .first()
                 .map(|entry| entry.term);
-            // H10: up to 0.3.11 of any term.
+            // H10: releases up to 0.3.11 commit entries of any term.
             if !self.config.version.commits_own_term() || term == Some(self.term) {
                 commit = index;
             }
@@ -106,15 +105,15 @@ impl Node {
         self.next.get(node).copied().ok_or(Raised("KeyError"))
     }
 
-    /// Sends one append; whether the peer was found to be gone. Behind fragments
-    /// nobody looks.
+    /// Sends one append. Returns `true` if the peer has disconnected, which is not checked after
+    /// fragments.
     fn send_entries(&mut self, node: &NodeId, next: i64) -> Result<bool, Raised> {
         let prev = self.entries(next - 1, Some(1))?.first();
         let prev = prev.map(|entry| (Value::Int(next - 1), Value::Int(entry.term)));
         let (prev_index, prev_term) = prev.unwrap_or((Value::None, Value::None));
         let batch = self.batch(next)?;
-        // Before any answer: a lost append is only found by a reset. A log whose
-        // indices have a gap may have nothing at that place.
+        // The next index advances before any reply, so only a reset reveals a lost append. A log
+        // with a gap may have no entry at that index.
         if next <= self.last()?.index {
             let last = batch.last().ok_or(Raised("IndexError"))?;
             self.next.insert(node.clone(), last.index + 1);
@@ -163,7 +162,7 @@ impl Node {
         Ok(batch)
     }
 
-    /// Sends the next part of the dump; whether there is more of it.
+    /// Sends the next chunk of the dump. Returns `true` if more chunks remain.
     fn send_chunk(&mut self, node: &NodeId) -> Result<bool, Raised> {
         let chunk = self.serializer.next_chunk(node);
         let serialized = chunk.as_ref().map_or(Value::None, |chunk| {
@@ -195,7 +194,7 @@ impl Node {
         }
     }
 
-    /// `next_node_idx`: believed whatever it says and whenever it was meant (H9).
+    /// `next_node_idx`: trusted regardless of its content and age (H9).
     pub(super) fn on_next_node_idx(
         &mut self,
         node: &NodeId,
@@ -218,8 +217,7 @@ impl Node {
         Ok(())
     }
 
-    /// `__doChangeCluster`: whether it changed anything. In effect from the
-    /// append on.
+    /// `__doChangeCluster`, effective when appended. Returns `true` if the membership changed.
     pub(super) fn change_cluster(&mut self, add: bool, address: &Address) -> Result<bool, Raised> {
         let node = NodeId::Member(address.clone());
         if *address == self.config.address || self.members.contains(address) == add {
@@ -279,8 +277,8 @@ impl Node {
     }
 }
 
-/// A large entry in parts. Python decides by the length of the command which one
-/// is the last, and cuts the longer pickle: more than one may say so (H4).
+/// Splits a large entry. Python splits the pickle but determines the last fragment from the shorter
+/// command, so several fragments may be marked as last (H4).
 fn fragments(entry: &Entry, bytes: usize) -> Vec<(&'static str, Arc<[u8]>)> {
     let pickled = python_pickle(entry);
     let parts = pickled.chunks(bytes).enumerate();
@@ -294,8 +292,8 @@ fn fragments(entry: &Entry, bytes: usize) -> Vec<(&'static str, Arc<[u8]>)> {
         .collect()
 }
 
-/// What CPython's pickler makes of the entry's tuple by protocol 2: bytes as the
-/// text that `latin1` turns into them, everything in the memo.
+/// Pickles an entry as CPython does with protocol 2: bytes as `latin1` text, and every object
+/// memoized.
 fn python_pickle(entry: &Entry) -> Vec<u8> {
     let text: String = entry.command.iter().copied().map(char::from).collect();
     let mut out = b"\x80\x02c_codecs\nencode\nq\x00X".to_vec();
@@ -305,7 +303,7 @@ fn python_pickle(entry: &Entry) -> Vec<u8> {
     for number in [entry.index, entry.term] {
         let mut pickle = Vec::new();
         pickle::encode(&Value::Int(number), &mut pickle);
-        // Between the two bytes of the protocol and the stop.
+        // Strip the two-byte protocol header and the STOP opcode.
         let bare = pickle.get(2..pickle.len() - 1);
         out.extend_from_slice(bare.unwrap_or_default());
     }

@@ -1,9 +1,8 @@
-//! A PySyncObj node as Patroni runs it, as a pure value: events and what the
-//! clocks show go in, effects come out. No I/O, no clock, and no chance but the
-//! numbers that the caller passes. It behaves as `syncobj.py`, `transport.py`,
-//! `tcp_connection.py`, `journal.py`, `serializer.py` and Patroni's
-//! `dcs/raft.py` do, faults included: the hazards of the protocol are what it is
-//! for. `tests/simulation/pysyncobj_model.rs` holds it against the real ones.
+//! A pure model of a PySyncObj node as Patroni runs it. It takes events, clock readings and random
+//! numbers from the caller, and returns effects. It reproduces `syncobj.py`, `transport.py`,
+//! `tcp_connection.py`, `journal.py`, `serializer.py` and Patroni's `dcs/raft.py`, including their
+//! defects, in order to exercise the protocol's hazards. `tests/simulation/pysyncobj_model.rs`
+//! compares it with the real releases.
 //!
 //! Of the crate it uses the wire types, and of those only what reads and writes
 //! pickles and messages. Its key-value store is its own ([`store`]).
@@ -66,14 +65,14 @@ pub struct Config {
     pub version: Version,
     /// Its own address.
     pub address: Address,
-    /// The other members, as its start learnt them. A dump overrules it.
+    /// The other members, as discovered at startup. A dump overrides them.
     pub members: Vec<Address>,
     /// Whether the cluster has a password.
     pub encrypted: bool,
-    /// The program around it.
+    /// The application that runs the node.
     pub host: Host,
-    /// Time that a message takes to be pickled, compressed and sent, in seconds:
-    /// what a round of appends to all peers, at most 0.1 s, is counted in.
+    /// The seconds needed to pickle, compress and send a message. They count toward the 0.1 s limit
+    /// of a round of appends.
     pub send_s: f64,
     /// Time that a dump takes to be written, in seconds.
     pub dump_s: f64,
@@ -84,9 +83,9 @@ pub struct Config {
     pub append_bytes: usize,
     /// How many commands may wait.
     pub queue_max: usize,
-    /// More entries than this in the log make a dump.
+    /// The log length above which a dump is written.
     pub compaction_entries: usize,
-    /// And so does this time since the last dump, in seconds.
+    /// The seconds since the last dump after which another is written.
     pub compaction_s: f64,
 }
 
@@ -110,7 +109,7 @@ impl Config {
     }
 }
 
-/// What runs the node, and what an exception does to it.
+/// The application that runs the node, which determines the effect of an exception.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Host {
     /// Its thread ends with the exception. The process and its sockets live on,
@@ -120,7 +119,7 @@ pub enum Host {
     Controller,
 }
 
-/// What the clocks of the machine show when an event happens.
+/// The host's clock readings at an event.
 #[derive(Debug, Clone, Copy)]
 pub struct Moment {
     /// Seconds by the monotonic clock.
@@ -129,10 +128,10 @@ pub struct Moment {
     pub wall_s: f64,
 }
 
-/// What the node's files hold. None: there is no such file.
+/// The contents of the node's files. `None` means that the file is missing.
 #[derive(Debug, Clone, Default)]
 pub struct Files {
-    /// `<address>.journal`, with what is left behind its end.
+    /// `<address>.journal`, including stale bytes after the last record.
     pub journal: Option<Vec<u8>>,
     /// `<address>.journal.meta`.
     pub meta: Option<Vec<u8>>,
@@ -140,12 +139,11 @@ pub struct Files {
     pub dump: Option<Arc<[u8]>>,
 }
 
-/// A TCP connection, as long as it lives. The node names them, those that it
-/// accepts and those that it dials, by one counter.
+/// Identifies a TCP connection. Accepted and dialled connections share one counter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Socket(pub u64);
 
-/// What a message says: without the random key in front of it, if there is one.
+/// Returns the payload of a message, without any random key prefix.
 pub fn content(message: &Value) -> &Value {
     match message {
         Value::Tuple(parts) => match &**parts {
@@ -156,36 +154,35 @@ pub fn content(message: &Value) -> &Value {
     }
 }
 
-/// What the node does.
+/// An action that the node requests from its caller.
 #[derive(Debug, Clone)]
 pub enum Effect {
     /// Connect; the caller answers with [`Node::established`] or
     /// [`Node::closed`], or never. The node may send before: that waits for the
     /// connection.
     Dial {
-        /// The connection to be.
+        /// The new connection.
         socket: Socket,
-        /// To whom.
+        /// The peer's address.
         to: Address,
     },
     /// Send one frame.
     Send {
-        /// Where.
+        /// The connection to send on.
         socket: Socket,
-        /// What the frame holds.
+        /// The payload of the frame.
         message: Value,
     },
-    /// Close a connection, or give up a dial. Nothing is to come of it any more.
+    /// Close a connection or cancel a dial. The caller must deliver no further events for it.
     Close {
-        /// Which.
+        /// The connection to close.
         socket: Socket,
     },
-    /// What became of a proposal.
+    /// The outcome of a proposal.
     Done {
-        /// As [`Node::propose`] was given.
+        /// The ticket passed to [`Node::propose`].
         ticket: u64,
-        /// What the replicated method returned, or why it is not known to be
-        /// applied.
+        /// The result of the replicated method, or the reason why it is not known to be applied.
         outcome: Result<Value, ApplyError>,
     },
     /// An exception reached the loop of the host.
@@ -207,8 +204,7 @@ impl fmt::Display for StartError {
     }
 }
 
-/// Who can be at the other end of a connection, in the order in which the model
-/// goes through its peers; Python's depends on hashes.
+/// Identifies a peer. The model iterates over peers in this order; Python's depends on hashes.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum NodeId {
     /// A member.
@@ -218,7 +214,7 @@ pub enum NodeId {
 }
 
 impl NodeId {
-    /// As `status` names it.
+    /// Returns the name used in `status`.
     pub fn id(&self) -> String {
         match self {
             Self::Member(address) => address.to_string(),

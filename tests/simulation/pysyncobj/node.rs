@@ -25,14 +25,14 @@ const FALLBACK_S: f64 = 30.0;
 const NO_OP: u8 = 1;
 const VERSION: u8 = 3;
 
-/// What a node is.
+/// The Raft role of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum State {
-    /// Hears a leader, or waits for one.
+    /// Follows a leader, or waits for one.
     Follower = 0,
     /// Has started an election.
     Candidate = 1,
-    /// Leads, in its own eyes.
+    /// Considers itself leader.
     Leader = 2,
 }
 
@@ -42,12 +42,12 @@ pub enum State {
 #[derive(Debug)]
 pub struct Node {
     pub(super) config: Config,
-    // The event under way: what the clocks show, and what came of it so far.
+    // The clock readings and the effects of the current event.
     pub(super) now_s: f64,
     wall_s: f64,
     pub(super) effects: Vec<Effect>,
     dead: bool,
-    // What Raft is about.
+    // Raft state.
     pub(super) state: State,
     pub(super) term: i64,
     pub(super) voted_for: Option<String>,
@@ -60,19 +60,19 @@ pub struct Node {
     pub(super) deadline_s: f64,
     /// `timeout_now` came: heartbeats no longer postpone the election.
     pub(super) transferring: bool,
-    // The others.
+    // Peers.
     pub(super) members: BTreeSet<Address>,
     pub(super) clients: BTreeSet<NodeId>,
     pub(super) connected: BTreeSet<NodeId>,
     pub(super) connected_to_none: bool,
     pub(super) transport: Transport,
-    // What a leader knows.
+    // Leader state.
     pub(super) next: BTreeMap<NodeId, i64>,
     pub(super) matched: BTreeMap<NodeId, i64>,
     pub(super) last_response_s: BTreeMap<NodeId, f64>,
     pub(super) noop: Option<i64>,
     pub(super) next_append_s: f64,
-    // Commands on their way.
+    // Pending commands.
     pub(super) queue: VecDeque<(Arc<[u8]>, Callback)>,
     pub(super) awaiting_commit: BTreeMap<i64, Vec<(i64, Callback)>>,
     pub(super) awaiting_reply: BTreeMap<i64, Callback>,
@@ -96,7 +96,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// `SyncObj.__init__`: what a new process makes of its files.
+    /// `SyncObj.__init__`: loads the files of a new process.
     ///
     /// # Errors
     /// If the journal is damaged.
@@ -210,7 +210,7 @@ impl Node {
         self.event(now, |node| node.on_received(socket, message, chance))
     }
 
-    /// One round of the host's loop, but for what arrives.
+    /// Runs one iteration of the main loop, excluding socket input.
     pub fn tick(&mut self, now: Moment, chance: &mut Chance<'_>) -> Vec<Effect> {
         self.event(now, |node| node.on_tick(chance))
     }
@@ -227,7 +227,7 @@ impl Node {
         self.compact_now = true;
     }
 
-    /// What a crash of the process leaves behind.
+    /// Returns the files that survive a crash of the process.
     pub fn files(&self) -> Files {
         Files {
             journal: Some(self.journal.file().to_vec()),

@@ -17,7 +17,7 @@ impl Node {
     ) -> Result<(), Raised> {
         let message = match Message::decode(value) {
             Ok(message) => message,
-            // Python looks into these in one state only.
+            // Python reads the fields of these messages in only one role.
             Err(_) if is(value, "next_node_idx") && self.state != State::Leader => return Ok(()),
             Err(_) if is(value, "response_vote") && self.state != State::Candidate => {
                 return Ok(());
@@ -44,7 +44,7 @@ impl Node {
             }
             Message::ResponseVote { term } => {
                 if self.state == State::Candidate && number(term.get()) == self.term {
-                    // H23: whoever sent it, however often.
+                    // H23: votes are counted without checking for the sender or for duplicates.
                     self.votes += 1;
                     if self.is_majority(self.votes) {
                         self.become_leader()?;
@@ -139,7 +139,7 @@ impl Node {
         if term > self.term {
             self.set_term(term, None);
         }
-        // H25: a leader of the same term too.
+        // H25: a leader of the same term also steps down.
         self.state = State::Follower;
         self.leader_commit = Some(commit);
         match append.body {
@@ -214,7 +214,7 @@ impl Node {
         }))
     }
 
-    /// Whether the entries follow; else the reply has said so.
+    /// Returns `true` if the entries match the log. Otherwise a rejection has been sent.
     fn on_entries(
         &mut self,
         from: &NodeId,
@@ -240,7 +240,7 @@ impl Node {
                     self.change_cluster(!add, &address)?;
                 }
             }
-            // H8: even where nothing differs.
+            // H8: the log is truncated even without a conflict.
             let first = self.first()?.index;
             if let Ok(place) = usize::try_from(prev.0 + 1 - first) {
                 self.journal.delete_from(place)?;

@@ -1,9 +1,8 @@
-//! Patroni's `KVStoreTTL` above the log (spec 6.4, 6.5).
+//! Patroni's `KVStoreTTL` state machine (spec 6.4, 6.5).
 //!
-//! Written on its own and not with the crate's `kv`: that is what the stores of
-//! all members are compared with, and a fault in it must not be on both sides.
-//! Calls are taken as Patroni makes them; what else Python would raise on is
-//! told apart by `kv`'s own tests.
+//! It is independent of the crate's `kv`, so that a defect cannot appear on both sides of a
+//! comparison. It handles only the calls that Patroni makes; the tests of `kv` cover malformed
+//! ones.
 
 use pysyncobj::Value;
 
@@ -106,9 +105,8 @@ impl Store {
         Ok(Value::Bool(true))
     }
 
-    /// The keys over their time by `wall_s` whose expiry is not on its way, now
-    /// marked as such; and the pair that was looked at last, which each of their
-    /// callbacks takes for its own (spec 6.5).
+    /// Marks and returns the keys that have expired by `wall_s` and have no expiry pending. Also
+    /// returns the last pair scanned, which all their callbacks capture (spec 6.5).
     pub fn expire(&mut self, wall_s: f64) -> (Vec<Expiry>, Option<Expiry>) {
         let mut due = Vec::new();
         for (key, value) in &self.data {
@@ -129,14 +127,14 @@ impl Store {
         (due, last)
     }
 
-    /// The callback of an expiry, with the pair that it takes for its own.
+    /// Runs the callback of an expiry with its captured pair.
     pub fn expiry_done(&mut self, of: &Expiry) {
         if find(&self.limb, &of.key).is_some_and(|limb| same_writing(limb, &of.value)) {
             remove(&mut self.limb, &of.key);
         }
     }
 
-    /// No leader any more.
+    /// Clears the pending expiries when the node is no longer leader.
     pub fn forget_expiries(&mut self) {
         self.limb.clear();
     }

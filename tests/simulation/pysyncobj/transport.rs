@@ -1,5 +1,5 @@
-//! `TCPTransport` and `TcpConnection`: who dials, who is who, and when a
-//! connection is given up (spec 1.2 to 1.6).
+//! `TCPTransport` and `TcpConnection`: dialling, peer identification and timeouts (spec 1.2 to
+//! 1.6).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,8 +15,7 @@ const CONNECTION_TIMEOUT_S: f64 = 3.5;
 /// Between two dials to one peer.
 const RETRY_S: f64 = 5.0;
 
-/// A `TcpConnection`: it may be connected anew and again, by another socket each
-/// time.
+/// A `TcpConnection`, which gets a new socket each time it reconnects.
 #[derive(Debug)]
 pub(super) struct Link {
     pub socket: Option<Socket>,
@@ -38,15 +37,14 @@ pub(super) enum LinkState {
     Connected = 2,
 }
 
-/// To whom a link's messages go.
+/// The handshake state of a connection.
 #[derive(Debug, Clone)]
 enum Receiver {
-    /// The next one is a hello or a utility request; with a password, the peer's
-    /// random key before.
+    /// Expects a hello or a utility request, preceded by a random key if there is a password.
     Hello,
-    /// The next one is the random key of this node, which was dialled.
+    /// Expects the random key of this dialled node.
     Key(NodeId),
-    /// They come from this node.
+    /// Receives messages from this node.
     From(NodeId),
 }
 
@@ -54,7 +52,7 @@ enum Receiver {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct LinkId(u64);
 
-/// The links, and whose they are.
+/// The connections and their peers.
 #[derive(Debug, Default)]
 pub(super) struct Transport {
     links: BTreeMap<LinkId, Link>,
@@ -63,7 +61,7 @@ pub(super) struct Transport {
     connections: BTreeMap<NodeId, LinkId>,
     nodes: BTreeSet<Address>,
     last_dial_s: BTreeMap<NodeId, f64>,
-    /// While this one is dropped it is not dialled.
+    /// The member being removed, which must not be redialled.
     dropping: Option<Address>,
     clients_seen: u64,
 }
@@ -131,10 +129,9 @@ impl Node {
         self.on_event(id).map(|_| ())
     }
 
-    /// What every event on a connection begins with; whether there is something
-    /// to read.
+    /// Runs the common start of every connection event. Returns `true` if reading may proceed.
     fn on_event(&mut self, id: LinkId) -> Result<bool, Raised> {
-        // H11: asked before the data is read.
+        // H11: the timeout is checked before the data is read.
         if self.check_timer(id)? && !self.config.version.goes_on_after_timeout() {
             return Ok(false);
         }
@@ -165,21 +162,21 @@ impl Node {
         Ok(())
     }
 
-    /// Tells the peer that was dialled who this is.
+    /// Sends this node's address to a dialled peer.
     fn say_hello(&mut self, id: LinkId) -> Result<(), Raised> {
         self.send_on(id, Value::str(self.config.address.as_str()))?;
         match self.transport.node_of(id) {
             Some(node) => {
                 self.connected.insert(node);
             }
-            // Another connection took its place meanwhile. Python then counts
-            // `None` as connected, for good.
+            // Another connection has replaced this one. Python then permanently counts `None` as
+            // connected.
             None => self.connected_to_none = true,
         }
         Ok(())
     }
 
-    /// Sends a key that no other connection has. Python draws it.
+    /// Sends a unique key, where Python uses a random one.
     fn send_key(&mut self, id: LinkId) -> Result<(), Raised> {
         let mut key = [0; 32];
         let drawn = format!("{}{:x}", id.0, self.now_s.to_bits());
@@ -267,7 +264,7 @@ impl Node {
             }
             None => return self.disconnect(id),
         };
-        // What was connected before stays open, and its messages count.
+        // The previous connection stays open, and its messages are still handled.
         self.transport.connections.insert(node.clone(), id);
         if let Some(link) = self.transport.links.get_mut(&id) {
             link.receiver = Receiver::From(node.clone());
@@ -314,8 +311,7 @@ impl Node {
         }
     }
 
-    /// Gives the connection up if nothing came over it for too long; whether it
-    /// did.
+    /// Closes the connection if it has timed out, and returns `true` in that case.
     fn check_timer(&mut self, id: LinkId) -> Result<bool, Raised> {
         let link = self.transport.links.get(&id);
         let silent = link.is_some_and(|link| self.now_s - link.last_read_s > CONNECTION_TIMEOUT_S);
@@ -386,7 +382,7 @@ impl Node {
         }
     }
 
-    /// Once a tick.
+    /// Dials the disconnected peers. Runs on every tick.
     pub(super) fn dial_all(&mut self) {
         for node in self.transport.nodes.clone() {
             self.dial_if_needed(&node);
@@ -410,8 +406,7 @@ impl Node {
         }
     }
 
-    /// Its connection is closed without word to the Raft part: a dropped member
-    /// stays among the connected ones.
+    /// Closes a member's connection without notifying Raft, which still counts it as connected.
     pub(super) fn drop_from_transport(&mut self, address: &Address) -> Result<(), Raised> {
         let node = NodeId::Member(address.clone());
         if let Some(id) = self.transport.connections.remove(&node) {

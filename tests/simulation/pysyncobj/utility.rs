@@ -8,18 +8,18 @@ use super::node::{Node, State};
 use super::transport::LinkId;
 use super::{NodeId, Raised};
 
-/// What a request came to, before its reply.
+/// The way in which a request is answered.
 enum Answer {
     /// This reply, at once.
     Say(Value),
-    /// The request's words with this verdict.
+    /// The request's text, prefixed with success or failure.
     Verdict(bool),
-    /// The reply comes when the command is through.
+    /// The reply follows when the command completes.
     Later,
 }
 
 impl Node {
-    /// Serves a request; false if the list is none that is known here.
+    /// Serves a request. Returns `false` if the request is unknown.
     pub(super) fn on_utility(&mut self, link: LinkId, items: &[Value]) -> Result<bool, Raised> {
         let (word, args) = items.split_first().ok_or(Raised("IndexError"))?;
         if !word.py_hashable() {
@@ -145,7 +145,7 @@ const VERSION: u8 = 3;
 
 const NO_ARGUMENT: &str = "list index out of range";
 
-/// `TCPNode(args[0])`, or what Python says to it.
+/// Returns `TCPNode(args[0])`, or Python's error message.
 fn read_address(args: &[Value]) -> Result<Address, &'static str> {
     let address = args.first().ok_or(NO_ARGUMENT)?;
     let Some(text) = address.as_str() else {

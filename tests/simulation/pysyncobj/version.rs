@@ -1,6 +1,5 @@
-//! The releases of pysyncobj that a node can be, and each difference between
-//! them that another member or an operator can notice. What is not asked for
-//! here is the same in all of them.
+//! The modelled releases of PySyncObj, and every difference that a member or an operator can
+//! observe.
 
 /// A release of pysyncobj, with the release of Patroni that
 /// `tests/framework/requirements` pairs it with.
@@ -17,7 +16,7 @@ pub enum Version {
 }
 
 impl Version {
-    /// All of them, from the oldest.
+    /// Every release, oldest first.
     pub const ALL: [Self; 4] = [Self::V0_3_11, Self::V0_3_14, Self::V0_3_16, Self::V0_3_17];
 
     /// The text in `status` and in the header of a journal.
@@ -72,15 +71,14 @@ impl Version {
         self >= Self::V0_3_14
     }
 
-    /// Tokens bear the seconds of the monotonic clock, and none may be earlier than
-    /// the one before it; else those of the wall clock, and anything goes (spec 2.3).
+    /// Whether token timestamps use the monotonic clock and must not decrease. Otherwise they use
+    /// the wall clock and are not checked (spec 2.3).
     pub fn checks_token_time(self) -> bool {
         self >= Self::V0_3_14
     }
 
-    /// An event on a silent connection closes it and then goes on with what the
-    /// connection is by then: if the peer was dialled again at once, the new dial
-    /// counts as successful in the same event.
+    /// Whether an event is still processed after its connection has timed out. An immediate redial
+    /// then counts as successful within the same event.
     pub(super) fn goes_on_after_timeout(self) -> bool {
         self >= Self::V0_3_14
     }
@@ -102,7 +100,7 @@ impl Version {
         self >= Self::V0_3_16
     }
 
-    /// The queue of commands holds what it was told to; else one more (spec 9).
+    /// Whether the command queue enforces its exact limit. Otherwise it accepts one more (spec 9).
     pub(super) fn bounds_queue(self) -> bool {
         self >= Self::V0_3_17
     }

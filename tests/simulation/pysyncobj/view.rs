@@ -1,5 +1,4 @@
-//! What can be seen of a node: `status`, `members`, and for tests and oracles its
-//! state.
+//! Read access to a node: `status`, `members`, and internal state for tests and oracles.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -64,7 +63,7 @@ impl Node {
         Value::Dict(pairs.collect())
     }
 
-    /// `getMembers` of Patroni: this node stands last.
+    /// Patroni's `getMembers`, which lists this node last.
     pub(super) fn member_list(&self) -> Value {
         let line = |address: &Address, leader: bool, connected: bool| {
             Value::dict([
@@ -90,8 +89,8 @@ impl Node {
         self.is_majority(connected.count() + 1)
     }
 
-    /// All of the state, by name, as the real one's is read out by
-    /// `tests/integration/python/pysyncobj_host.py`; what `status` shows and what it does not.
+    /// Returns the full state by name, in the form that
+    /// `tests/integration/python/pysyncobj_host.py` reports for the real node.
     pub fn internals(&self) -> Vec<(&'static str, Value)> {
         let float = |seconds: f64| Value::Float(seconds);
         let indices = |of: &BTreeMap<NodeId, i64>| {
@@ -169,7 +168,7 @@ impl Node {
         &self.config.address
     }
 
-    /// What it is.
+    /// Returns the Raft role.
     pub fn state(&self) -> State {
         self.state
     }
@@ -179,17 +178,17 @@ impl Node {
         self.term
     }
 
-    /// Whom it voted for in this term.
+    /// Returns the vote of the current term.
     pub fn voted_for(&self) -> Option<&str> {
         self.voted_for.as_deref()
     }
 
-    /// Whom it takes for the leader.
+    /// Returns the leader according to this node.
     pub fn leader(&self) -> Option<&NodeId> {
         self.leader.as_ref()
     }
 
-    /// The log from its first entry on that is kept.
+    /// Returns the entries that have not been compacted.
     pub fn log(&self) -> &[Entry] {
         self.journal.log()
     }

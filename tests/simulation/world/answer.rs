@@ -1,5 +1,5 @@
-//! S25: the answer is true. The witness is asked whether a failover would work, what it says is held
-//! against the world, and then the primary's machine dies.
+//! S25: the failover verdict is correct. The witness's status is compared with the actual state,
+//! and then the primary's host fails.
 
 use std::time::Duration;
 
@@ -13,21 +13,22 @@ use crate::oracle::{Violation, ensure, ensure_data};
 use crate::patroni::TTL;
 use crate::{ha, journal};
 
-/// A yes comes true within the `ttl` and so much.
+/// After the verdict "yes", a failover must complete within `ttl` plus this time.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
-/// For how many seconds the world has been as it is when the witness is asked. It learns of a change by
-/// keys that are written every ten seconds, and by three probes.
+/// The seconds without a change before the verdict is requested. The witness detects changes from
+/// keys that are written every ten seconds, and from three probes.
 const UNCHANGED_S: std::ops::Range<u64> = 35..70;
 
-/// A Patroni has had one loop, and the probe one turn.
+/// Enough time for one Patroni cycle and one probe.
 const LOOP: Duration = Duration::from_secs(12);
 
-/// What the witness has said, as `/status.json` has its cluster.
+/// The witness's report on its cluster in `/status.json`.
 pub(super) struct Told(pub(super) Json);
 
 impl Told {
-    /// What is said of the PostgreSQL cluster of `ha`. The keys of `client` look like another one.
+    /// Returns the report on the PostgreSQL cluster of `ha`. The keys of `client` form another
+    /// scope.
     fn scope(&self) -> &Json {
         let mut scopes = self.0["postgresql"].as_array().unwrap().iter();
         scopes.find(|it| it["scope"] == "orders").unwrap_or(&self.0)
@@ -49,7 +50,7 @@ impl Told {
         checks.any(|it| it["name"] == name && it["state"] == "not-checked")
     }
 
-    /// The answer and the notes.
+    /// Returns the verdict and the notes.
     fn statements(&self) -> impl Iterator<Item = &Json> {
         let notes = self.0["notes"].as_array().unwrap().iter();
         let is_of_client = |note: &Json| note["text"].as_str().unwrap().starts_with("demo: ");
@@ -78,7 +79,7 @@ impl Told {
 }
 
 impl World {
-    /// Whatever is broken stays so, and the answer is tried, if anybody can ask the witness.
+    /// Tests the verdict with the current faults in place, if the witness can be queried.
     pub(super) fn try_answer(&mut self, moment: &str) -> Result<(), Violation> {
         if !self.registry.ha.is_on.get() || !self.can_ask() {
             return Ok(());
@@ -98,7 +99,7 @@ impl World {
         self.pass(time)
     }
 
-    /// The one that is asked.
+    /// Returns the index of the witness that is queried.
     pub(super) fn witness(&self) -> usize {
         self.members.len() - 1
     }
@@ -122,7 +123,7 @@ impl World {
         primaries.max_by_key(|n| self.server(*n).refreshed)
     }
 
-    /// Whether this is so of the line between two members, in one direction or both.
+    /// Returns `true` if the link between two members satisfies `is_so` in either direction.
     fn is_line(&self, ends: [usize; 2], is_so: impl Fn(&network::Line) -> bool) -> bool {
         let [one, other] = ends.map(|n| self.members[n].host());
         let mut found = false;
@@ -132,13 +133,13 @@ impl World {
         found
     }
 
-    /// Whether a data node runs, and nothing is between it and the witness.
+    /// Returns `true` if a data node is running and its link to the witness is healthy.
     fn is_heard(&self, n: usize) -> bool {
         let runs = !self.nodes.is_frozen(self.members[n].host()) && !self.members[n].is_dead();
         runs && !self.is_line([n, self.witness()], is_faulty)
     }
 
-    /// What the witness says, unless the world contradicts it.
+    /// Returns the witness's status, or a violation if it contradicts the actual state.
     pub(super) fn ask_witness(&mut self, row: &str) -> Result<Told, Violation> {
         let host = self.members[self.witness()].host();
         let member = self.registry.witness(host);
@@ -163,7 +164,7 @@ impl World {
         }
     }
 
-    /// A statement that is false.
+    /// Returns a false statement in the status, if any.
     fn contradiction(&self, told: &Told) -> Option<&'static str> {
         let (witness, raft) = (self.witness(), &told.0["raft"]);
         let is_gone = |n: usize| {
@@ -175,7 +176,8 @@ impl World {
         let is_any_cut = lines
             .clone()
             .any(|ends| self.is_line(ends, |line| line.cut));
-        // As a leader it says "if the others hear each other", unless it knows that they did not.
+        // As leader, the witness assumes that the others reach each other, unless it knows of a
+        // partition.
         let knows_of_cut = ["not hear", "cannot reach each other", "could not reach"]
             .iter()
             .any(|words| told.says(words));
@@ -183,7 +185,7 @@ impl World {
         let is_settled = |n| simulated::passed() - self.server(n).changed > LOOP;
         let has_orphan = (0..witness).any(|n| self.server(n).is_orphan)
             && (0..witness).all(|n| self.server(n).is_primary && is_settled(n) && self.is_heard(n));
-        // A witness that was wiped never knew of it.
+        // A wiped witness does not know that server.
         let sees_orphan = has_orphan
             && !self.faults.has_forgotten(witness)
             && !self.registry.patronis.use_names.get()
@@ -237,8 +239,8 @@ impl World {
             .find_map(|(what, is_so)| is_so.then_some(what))
     }
 
-    /// The primary's machine dies. Measures how long a takeover takes; the row says what was answered,
-    /// and what came of it.
+    /// Fails the primary's host and measures the failover time. The row states the verdict and the
+    /// outcome.
     pub(super) fn try_failover(&mut self, told: &Told, row: &str) -> Result<Measured, Violation> {
         let (answer, sentence) = (told.answer(), &told.scope()["failover"]["sentence"]);
         let outcome = |what: &str, time| Measured {

@@ -1,4 +1,4 @@
-//! The faults of a world, as they begin and end.
+//! Injects and repairs random faults.
 
 use std::time::Duration;
 
@@ -15,8 +15,8 @@ use crate::journal;
 use crate::node::View;
 use crate::oracle::Violation;
 
-/// How long it takes over a line that is slow most of the time, in milliseconds: less
-/// than a leader waits for an answer.
+/// The latency of a persistently slow link, in milliseconds. It is below the leader's reply
+/// timeout.
 const FAR_MS: std::ops::Range<u64> = 1_000..2_800;
 
 /// Seconds for which the data nodes run without the witness after they restarted together: more
@@ -29,14 +29,14 @@ const HANG_S: std::ops::Range<u64> = 3..90;
 /// Enough time for repaired members to connect and elect a leader, in most cases.
 const ELECTION_TIME: Duration = Duration::from_secs(6);
 
-/// Seconds that a time of day may be wrong.
+/// The maximum clock skew, in seconds.
 const SKEW_MAX_S: i32 = 120;
 
-/// How often a fault is drawn that may happen now.
+/// The number of attempts to select a permitted fault.
 const DRAWS: usize = 4;
 
 impl World {
-    /// Faults begin and end, until a time.
+    /// Injects and repairs faults until `end`.
     pub(super) fn inject_faults(&mut self, end: Duration) -> Result<(), Violation> {
         self.start_some();
         let far = Duration::from_millis(self.rng.random_range(FAR_MS));
@@ -85,8 +85,8 @@ impl World {
         Ok(())
     }
 
-    /// The data nodes do not reach each other, the witness is far from the first, and
-    /// another hears nothing of it for a moment.
+    /// Partitions the data nodes, slows the witness's link to the first, and briefly cuts its link
+    /// to another.
     fn flap(&mut self, far: Duration) -> Result<(), Violation> {
         let [first, second, third, witness] = [0, 1, 2, 3].map(|n| self.members[n].host());
         for (from, to) in [(first, second), (second, third), (third, first)] {
@@ -108,8 +108,8 @@ impl World {
         Ok(())
     }
 
-    /// The data nodes restart together while the witness is away. It comes back after a while, and
-    /// has as long to do harm with its old log.
+    /// Restarts the data nodes while the witness is down. The witness then runs with its stale log
+    /// for an equal time.
     fn restart_without_witness(&mut self) -> Result<(), Violation> {
         journal::write("WORLD the data nodes restart together while the witness is away");
         self.faults.count();
@@ -128,7 +128,7 @@ impl World {
         self.pass(away)
     }
 
-    /// Starts what does not run, in any order and one after the other, or not yet.
+    /// Starts a random subset of the stopped members, in random order.
     fn start_some(&mut self) {
         for n in 0..self.members.len() {
             if self.rng.random_bool(0.5) {
@@ -137,7 +137,7 @@ impl World {
         }
     }
 
-    /// One fault more, drawn from those that the state of the world allows.
+    /// Injects one random fault that the current state permits.
     fn break_something(&mut self) {
         let n = self.rng.random_range(0..self.members.len());
         if self.faults.absent() == Some(n) {
@@ -205,7 +205,7 @@ impl World {
         }
     }
 
-    /// A member that does not run has what it had stored some time ago.
+    /// Restores a stopped member from its backup.
     fn restore(&mut self, n: usize) {
         if let Some((old, term)) = &self.backups[n] {
             let member = &self.members[n];
@@ -224,7 +224,7 @@ impl World {
         self.forgets(n);
     }
 
-    /// All PySyncObj nodes that take part go back, each to an older copy of its own.
+    /// Restores every PySyncObj member from its backup.
     fn roll_back(&mut self) {
         for n in 0..self.members.len() {
             let member = &self.members[n];
@@ -262,7 +262,7 @@ impl World {
         }
     }
 
-    /// A fault that can happen to a member, and may now; none if none was found soon.
+    /// Selects a permitted fault for member `n`, or returns `None` after a few attempts.
     fn draw_fault(&mut self, n: usize) -> Option<Fault> {
         let has_disk = self.members[n].disk().is_some();
         let others = self.calm(n);
@@ -295,25 +295,24 @@ impl World {
         None
     }
 
-    /// The power goes between a write and its sync, if there is one soon.
+    /// Cuts the power between a write and its sync, if a write occurs soon.
     fn cut_amid_write(&mut self, n: usize) {
         let disk = self.members[n].disk().unwrap().clone();
         self.nodes
             .run_until(Duration::from_secs(5), || disk.has_unsynced());
-        // What must not be said yet may be on its way.
+        // Leave time for a premature reply to be sent.
         let pause = Duration::from_millis(self.rng.random_range(0..30));
         self.nodes.run_for(pause);
         self.stop(n, true);
     }
 
-    /// Whether all others run, hold all that was acknowledged and have a vote, so
-    /// that one may forget.
+    /// Returns the views of the other members, which determine whether member `n` may lose state.
     pub(super) fn calm(&self, n: usize) -> Vec<View> {
         let others = (0..self.members.len()).filter(|m| *m != n);
         others.filter_map(|m| self.members[m].view()).collect()
     }
 
-    /// One fault less.
+    /// Repairs one fault.
     fn repair(&mut self) {
         let n = self.rng.random_range(0..self.members.len());
         match self.rng.random_range(0..3) {
@@ -325,7 +324,7 @@ impl World {
         }
     }
 
-    /// A host's process goes on, and its disk is well again.
+    /// Resumes a host's process and repairs its disk.
     pub(super) fn mend(&mut self, n: usize) {
         let member = &self.members[n];
         self.nodes.thaw(member.host());

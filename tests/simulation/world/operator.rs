@@ -1,9 +1,8 @@
-//! What operators do: they change members while other faults go on, start a witness with a wrong
-//! address, or make the whole cluster anew. They change one thing at a time (H17), and finish it
-//! when all is well.
+//! Operator actions: changing the membership during faults, starting a witness with a wrong
+//! address, and recreating the cluster. Operators make one change at a time (H17), and complete it
+//! after the faults end.
 //!
-//! All of this is drawn apart from the other faults. A world without operators is what its seed
-//! gave before there were any.
+//! These actions use a separate random generator, so they do not affect runs without operators.
 
 use std::time::Duration;
 
@@ -20,10 +19,10 @@ use crate::node::{self, View};
 use crate::oracle::{Oracle, Violation};
 use crate::trial::Plan;
 
-/// How often one of them acts where a fault is drawn.
+/// The probability of an operator action whenever a fault is selected.
 const ACTS: f64 = 0.1;
 
-/// What they do amid other faults.
+/// The actions that can occur during other faults.
 const AMID_FAULTS: [Fault; 4] = [
     Fault::AddressChange,
     Fault::MemberChange,
@@ -31,32 +30,32 @@ const AMID_FAULTS: [Fault; 4] = [
     Fault::AnothersSelfAddr,
 ];
 
-/// An address that leads to nobody.
+/// An unreachable address.
 const NOBODY: &str = "10.0.0.77:2222";
 
-/// The hosts behind this one are those of data nodes that have got another address. As strings
-/// their addresses are smaller than those of witnesses, which have to dial them.
+/// Readdressed data nodes get host numbers above this one. Their addresses sort before those of the
+/// witnesses, which therefore dial them.
 const LAST_HOST: u8 = 100;
 
-/// Entries that a cluster has committed before it is made anew: so many that the witness sees the
-/// new one before that is half as long (S13).
+/// The minimum number of commits before a cluster is recreated, so that the witness detects the new
+/// cluster before its log is half as long (S13).
 const OLD_CLUSTER_MIN: u64 = 150;
 
-/// How long it takes to make it anew: longer than a witness leads without anybody (S12).
+/// The time needed to recreate a cluster: longer than a witness leads without a quorum (S12).
 const REMAKING_TIME: Duration = Duration::from_secs(40);
 
-/// What operators are about.
+/// The state of the operator's actions.
 pub(super) struct Operator {
     rng: SmallRng,
-    /// Whether they act of themselves.
+    /// Enables random actions.
     acts: bool,
     /// The only fault of the world, if there is one.
     only: Option<Fault>,
-    /// Who is to be added, or removed, one after the other.
+    /// The pending additions and removals, in order.
     changes: Vec<(Address, bool)>,
-    /// Asks for the first of these.
+    /// The task that requests the first pending change.
     asks: Option<smol::Task<()>>,
-    /// The witness that has a wrong address for its own.
+    /// The witness with a wrong `self_addr`.
     misled: Option<usize>,
     /// The last host that was given to a data node.
     last_host: u8,
@@ -75,12 +74,12 @@ impl Operator {
         }
     }
 
-    /// They do nothing of themselves from now on.
+    /// Disables random actions.
     pub(super) fn rest(&mut self) {
         self.acts = false;
     }
 
-    /// Whether this happens now, where no other faults are.
+    /// Decides whether to perform this action in a fault-free period.
     pub(super) fn does(&mut self, what: Fault) -> bool {
         match self.only {
             Some(only) => only == what,
@@ -88,14 +87,15 @@ impl Operator {
         }
     }
 
-    /// Whether this may happen after what was done. A data node that has lost only a part of its files
-    /// may know the members of before, and PySyncObj never finds a new one that it has to dial.
+    /// Returns `true` if the fault is permitted after the earlier actions. A data node that loses
+    /// some of its files may revert to an old membership, and PySyncObj never discovers a new
+    /// member that it must dial.
     pub(super) fn permits(&self, fault: Fault) -> bool {
         let a_part = matches!(fault, Fault::Lost(file) if file != LostFile::All);
         !a_part || self.last_host == LAST_HOST
     }
 
-    /// What is to happen now amid other faults, at times.
+    /// Occasionally selects an action to perform during other faults.
     pub(super) fn draw(&mut self) -> Option<Fault> {
         let acts = self.only.is_none() && self.acts && self.rng.random_bool(ACTS);
         acts.then(|| *AMID_FAULTS.choose(&mut self.rng).unwrap())
@@ -103,7 +103,7 @@ impl Operator {
 }
 
 impl World {
-    /// Whether this can happen to member `n`, or because of it, so that the others get over it.
+    /// Returns `true` if the cluster can recover from this action on member `n`.
     pub(super) fn operator_may(&self, what: Fault, n: usize) -> bool {
         match what {
             Fault::AddressChange => {
@@ -116,7 +116,7 @@ impl World {
         }
     }
 
-    /// An operator does this to member `n`, or because of it.
+    /// Performs an action on member `n`.
     pub(super) fn operate(&mut self, what: Fault, n: usize) {
         match what {
             Fault::AddressChange => self.move_data_node(n),
@@ -134,8 +134,8 @@ impl World {
         }
     }
 
-    /// Whether no third data node comes and goes, or it is gone, all know that, and the witness
-    /// votes: then the members are what they are elsewhere.
+    /// Returns `true` if the run has no third data node, or if all members know of its removal and
+    /// the witness votes.
     fn is_without_third(&self, witness: usize) -> bool {
         self.third.is_none_or(|third| {
             let gone = self.members[third].address();
@@ -160,8 +160,8 @@ impl World {
         views.iter().all(|view| view.members == *listed) && 2 * others.count() > listed.len()
     }
 
-    /// Whether this is a witness that has been led, and all run and list it. If its own address
-    /// were not listed, it would be added with the wrong one.
+    /// Returns `true` if witness `n` has followed a leader, and all members run and list it. An
+    /// unlisted witness would be added under its wrong address.
     fn is_known_voter(&self, n: usize) -> bool {
         let member = &self.members[n];
         let (view, views) = (member.view(), self.views());
@@ -171,8 +171,8 @@ impl World {
         self.is_witness(n) && was_led && all_run && views.iter().all(lists)
     }
 
-    /// The members whose addresses a witness refuses for its own (S7): by what its disk holds they
-    /// are others, and it has a vote.
+    /// Returns the addresses that a voting witness refuses as `self_addr`, because its stored state
+    /// lists them as other members (S7).
     fn doubles(&self, n: usize) -> Vec<Address> {
         let member = &self.members[n];
         let is_durable = member.disk().is_some_and(|disk| !disk.has_unsynced());
@@ -185,8 +185,8 @@ impl World {
         listed.cloned().collect()
     }
 
-    /// The host of a data node gets another address. To all others it is another member then, and
-    /// its files are named by its address: it begins without any.
+    /// Changes the address of a data node. It becomes a new, empty member, because its files are
+    /// named after its address.
     fn move_data_node(&mut self, n: usize) {
         self.operator.last_host += 1;
         let host = self.operator.last_host;
@@ -203,8 +203,8 @@ impl World {
         node::rename(&mut self.addresses.borrow_mut(), &old, &new);
         self.start(n);
         let mut changes = vec![(old, false), (new, true)];
-        // If the witness has left the group, the two others need the new one until the old one is
-        // removed, and it may not know both: the third is in no other's file.
+        // Without the witness, the two other nodes need the new member until the old one is
+        // removed. The new member may not know both, because no configuration lists the third.
         let may_add_first = self.third.is_none() || self.voting_witnesses() > 0;
         if self.operator.rng.random_bool(0.5) && may_add_first {
             changes.reverse();
@@ -212,7 +212,7 @@ impl World {
         self.begin_changes(changes);
     }
 
-    /// The third data node comes or goes, whatever else happens.
+    /// Adds or removes the third data node, regardless of other faults.
     fn change_third(&mut self) {
         let Some(third) = self.third else { return };
         self.faults.begins_change();
@@ -231,15 +231,15 @@ impl World {
         self.operator.changes = changes;
     }
 
-    /// All is well: the changes of the members that were begun are made, one after the other.
+    /// Completes the pending membership changes in order, after the faults have ended.
     pub(super) fn finish_changes(&mut self) -> Result<(), Violation> {
         self.operator.asks = None;
         let changes = std::mem::take(&mut self.operator.changes);
         for (who, comes) in &changes {
             self.have_changed(who, *comes)?;
         }
-        // Not before: a data node that restarted would take the new one for a member without its `add`,
-        // and leave it out of its next snapshot.
+        // Update the configurations only now. Otherwise a restarted data node would treat the new
+        // node as a member without its `add`, and omit it from its next snapshot.
         let [old, new] = [false, true].map(|comes| changes.iter().find(|it| it.1 == comes));
         if let (Some((old, _)), Some((new, _))) = (old, new) {
             self.members.iter().for_each(|it| it.is_told(old, new));
@@ -250,12 +250,12 @@ impl World {
         Ok(())
     }
 
-    /// Older copies name members that are none any more.
+    /// Discards the backups, which list former members.
     fn forget_backups(&mut self) {
         self.backups.iter_mut().for_each(|kept| *kept = None);
     }
 
-    /// A witness is started anew with this address for its own.
+    /// Restarts a witness with this `self_addr`.
     fn mislead(&mut self, n: usize, address: &Address) {
         let name = self.members[n].name();
         journal::write(&format!("WORLD {name} takes itself for {address}"));
@@ -266,7 +266,7 @@ impl World {
         self.start(n);
     }
 
-    /// The operator corrects that. The witness does not run then.
+    /// Corrects a wrong `self_addr`, and leaves that witness stopped.
     pub(super) fn correct_address(&mut self) {
         let Some(n) = self.operator.misled.take() else {
             return;
@@ -277,9 +277,9 @@ impl World {
         self.members[n].takes_itself_for(None);
     }
 
-    /// All is well: the data nodes are wiped together and begin a new cluster at the same
-    /// addresses. The witness may not give them the old data again (S13). It takes no part, says
-    /// so, and has a vote again when it was reset.
+    /// Wipes all data nodes of a settled cluster, which then form a new one at the same addresses.
+    /// The witness must not replicate the old data to them (S13). It stays out, reports why, and
+    /// votes again after a reset.
     pub(super) fn replace_cluster(&mut self) -> Result<(), Violation> {
         let witness = self.members.len() - 1;
         if !self.is_replaceable(witness) || !self.operator.does(Fault::ReplacedCluster) {
@@ -288,7 +288,7 @@ impl World {
         journal::write("WORLD the data nodes are wiped, and begin a new cluster");
         self.faults.count();
         self.faults.begins_change();
-        // Whatever the client is not told of yet is gone as well.
+        // Writes in flight are lost too.
         self.nodes.kill(client_host());
         if self.operator.rng.random_bool(0.3) {
             self.stop(witness, false);
@@ -301,7 +301,7 @@ impl World {
         self.history.begins_anew();
         self.forget_backups();
         self.pass(REMAKING_TIME)?;
-        // Terms and indices begin anew with it.
+        // Terms and indices restart in the new cluster.
         self.oracle = Oracle::default();
         self.start_client();
         self.heal()?;
@@ -323,8 +323,7 @@ impl World {
             && view.is_some_and(|view| view.commit >= OLD_CLUSTER_MIN)
     }
 
-    /// The operator resets a witness that says that it takes no part. One that recovers does not
-    /// need that (S7).
+    /// Resets a witness that reports being quarantined. A recovering witness needs no reset (S7).
     fn reset_sidelined(&mut self, witness: usize) {
         let member = &self.members[witness];
         let view = member.view();

@@ -1,4 +1,4 @@
-//! What a world asks for when all faults have ended, and what is changed then.
+//! The checks and the membership changes that follow the end of all faults.
 
 use std::time::Duration;
 
@@ -19,39 +19,36 @@ use crate::oracle::{self, Violation, ensure};
 /// S18: a healed majority leads and commits within this time.
 const HEALED_TIME: Duration = Duration::from_secs(10);
 
-/// The same where it needs the link between two PySyncObj nodes: an attempt to connect
-/// that was lost is repeated by the kernel after a pause that doubles, up to 64 s, and
-/// none of PySyncObj's own comes before the kernel gives up (H22); then its next dial,
-/// and three elections.
+/// The recovery limit if the quorum needs a connection between two PySyncObj nodes. It covers the
+/// kernel's retransmission backoff of up to 64 s, during which PySyncObj does not redial (H22),
+/// then the next dial and three elections.
 const PYSYNCOBJ_HEALED_TIME: Duration = Duration::from_secs(64 + 5 + 5);
 
-/// What the client may take to find out who leads: a write that is lost, and all members
-/// but one that do not answer.
+/// Returns the time that the client may need to find the leader: one lost write, and a timeout for
+/// every other member.
 const fn client_time(members: usize) -> Duration {
     Duration::from_millis(2_000 + 500 * (members as u64 - 1))
 }
 
-/// How long a member may take to be added or removed while all is well.
+/// How long a member may take to be added or removed in a healthy cluster.
 const CHANGE_TIME: Duration = Duration::from_secs(60);
 
-/// How long the witness may take to withdraw its vote or to offer it again while all is
-/// well; what interrupts it begins its time anew.
+/// The time limit for the witness to withdraw or offer its vote in a healthy cluster. An
+/// interruption restarts the witness's timer.
 const RULE_TIME: Duration = Duration::from_secs(180);
 
-/// How long all that happened meanwhile may take to reach everybody, a member
-/// without a vote included.
+/// The time limit for all members to catch up, including non-voters.
 const SETTLING_TIME: Duration = Duration::from_secs(120);
 
-/// How long witnesses are looked at that were started again.
+/// How long restarted witnesses are observed.
 const RESTARTED_TIME: Duration = Duration::from_secs(10);
 
-/// How long after the last write all hold the same: one that started an election behind a
-/// cut may have to be led in a later term first, and the kernel of a PySyncObj node that
-/// dialled into a cut tries again after up to two minutes (H22).
+/// The time after the last write within which all members must agree. A partitioned candidate may
+/// force another election, and the kernel may delay a PySyncObj node's dial by two minutes (H22).
 const LEVEL_TIME: Duration = Duration::from_secs(150);
 
 impl World {
-    /// All faults end. How long it takes until something is committed.
+    /// Ends all faults, and returns the time until the next commit.
     pub(super) fn heal(&mut self) -> Result<Duration, Violation> {
         journal::write("WORLD all is well from now on");
         network::heal();
@@ -67,7 +64,7 @@ impl World {
         let mut recovered = false;
         while !recovered && simulated::passed() < healed + PYSYNCOBJ_HEALED_TIME {
             let commits = || history.acknowledged.get() > before;
-            // A PySyncObj node may end another one (H3).
+            // One PySyncObj node can crash another (H3).
             self.revive();
             recovered = self.nodes.run_until(WATCH, commits);
             self.look()?;
@@ -82,8 +79,8 @@ impl World {
             let verdict = if recovered { "late" } else { "never" };
             format!("S18: healed at {healed:?}, committed {verdict}, after {took:?}")
         };
-        // H21: where data nodes went back, and no witness has a vote for it, a leader may
-        // end before what its follower has compacted; PySyncObj does not get over that.
+        // H21: after a rollback without a voting witness, the leader's log may end before its
+        // follower's snapshot. PySyncObj does not recover from that.
         match self.voting_witnesses() {
             0 => oracle::ensure_data(holds, what)?,
             _ => ensure(holds, what)?,
@@ -92,7 +89,7 @@ impl World {
         Ok(took)
     }
 
-    /// S12: what the witness went through keeps nobody else from committing.
+    /// S12: the witness's faults do not stop the second cluster from committing.
     fn second_commits(&mut self) -> Result<(), Violation> {
         let acknowledged = |world: &Self| world.second.as_ref().map(Second::acknowledged);
         let (since, before) = (simulated::passed(), acknowledged(self));
@@ -105,10 +102,10 @@ impl World {
         Ok(())
     }
 
-    /// Whether nobody is elected but over a link between two PySyncObj nodes: the only
-    /// witness has no vote (S2, S7, S13) or is not listed by all others, or in a group of
-    /// four or more those that hold most do not reach enough others over witnesses' links. Where
-    /// members are being changed, who counts is not for all the same.
+    /// Returns `true` if an election needs a connection between two PySyncObj nodes. That is so if
+    /// the only witness has no vote (S2, S7, S13) or is not listed by all, or if, among four or
+    /// more members, the best candidates reach no quorum through witnesses. During a membership
+    /// change the members disagree on the quorum.
     fn needs_pysyncobj(&self) -> bool {
         self.faults.is_changing()
             || self.voting_witnesses() == 0
@@ -127,7 +124,7 @@ impl World {
             })
     }
 
-    /// How many witnesses run that vote and that all others list.
+    /// Returns the number of running, voting witnesses that all other members list.
     pub(super) fn voting_witnesses(&self) -> usize {
         let views = self.views();
         let listed = |address: &Address| views.iter().all(|view| view.members.contains(address));
@@ -139,8 +136,8 @@ impl World {
         witnesses.filter(|member| voting(member.as_ref())).count()
     }
 
-    /// Whether somebody has a majority without any link between two PySyncObj nodes, or
-    /// not all run yet.
+    /// Returns `true` if a member can be elected without a connection between two PySyncObj nodes,
+    /// or if some members are still down.
     fn wins_by_witnesses(&self) -> bool {
         let members = self.members.iter().filter_map(|member| {
             let is_witness = self.registry.is_witness(member.host());
@@ -149,7 +146,7 @@ impl World {
         let members: Vec<(bool, View)> = members.collect();
         let present = self.faults.present();
         let wins = |(is_witness, candidate): &(bool, View)| {
-            // Itself is among those that hold no more.
+            // The voters include the candidate itself.
             let voters = members.iter().filter(|(witness, view)| {
                 let linked = *is_witness || *witness || std::ptr::eq(view, candidate);
                 linked && view.votes && view.end <= candidate.end
@@ -170,9 +167,9 @@ impl World {
         })
     }
 
-    /// Whether a PySyncObj node leads that another does not list, for that one has forgotten its
-    /// `add` (H15). It is led again once one that it lists wins. While many write that one's log is
-    /// too short, so it has to hold what the others do only when nobody writes any more.
+    /// Returns `true` if `other` does not list the PySyncObj leader, having lost its `add` (H15).
+    /// It follows again once a listed member is elected. Its log lags during writes, so it must
+    /// match the others only when the cluster is idle.
     fn misses_leader(&self, other: &View) -> bool {
         let members = self.members.iter();
         let mut data_nodes = members.filter(|m| !self.registry.is_witness(m.host()));
@@ -182,7 +179,7 @@ impl World {
         })
     }
 
-    /// No faults, until all hold the same.
+    /// Runs without faults until all members agree.
     pub(super) fn settle(&mut self) -> Result<(), Violation> {
         let started = simulated::passed();
         let present = self.faults.present();
@@ -224,7 +221,7 @@ impl World {
             })?;
         }
         self.history.refreshing.set(true);
-        // Nobody writes any more, and all arrives.
+        // Stop the writes, and let replication complete.
         self.nodes.freeze(client_host());
         self.set_writing(false);
         self.pass(Duration::from_secs(3))?;
@@ -250,9 +247,9 @@ impl World {
         Ok(())
     }
 
-    /// S7: a witness that all others list gets its vote back if they commit, and have done so
-    /// since `before` was acknowledged. Whatever PySyncObj has lost is no excuse; unless it is
-    /// a dump, without which no leader has a snapshot for it (H31).
+    /// S7: a witness that all members list regains its vote if they have committed since `before`
+    /// was acknowledged. The only excuse is a lost dump, without which the leader has no snapshot
+    /// to send (H31).
     fn recovers_where_others_commit(&self, before: u64) -> Result<(), Violation> {
         let commit = self.history.acknowledged.get() > before;
         let views = self.views();
@@ -277,8 +274,7 @@ impl World {
         }
     }
 
-    /// Starts all witnesses again, as whoever sees that something is wrong does first:
-    /// whatever was lost, they forget nothing of what they promised.
+    /// Restarts all witnesses, which must keep their durable state even after PySyncObj lost data.
     pub(super) fn restart_witnesses(&mut self) -> Result<(), Violation> {
         journal::write("WORLD the witnesses are started again");
         for n in 0..self.members.len() {
@@ -290,27 +286,27 @@ impl World {
         self.pass(RESTARTED_TIME)
     }
 
-    /// All is well: the third data node comes or goes, and the witness's vote with it.
+    /// Adds or removes the third data node of a settled cluster. The witness's vote must follow.
     pub(super) fn change_members(&mut self) -> Result<(), Violation> {
         let Some(third) = self.third else {
             return Ok(());
         };
-        // At times it stays as it is.
+        // Sometimes leave the membership unchanged.
         if self.rng.random_bool(0.3) {
             return Ok(());
         }
         let comes = self.third_comes_or_goes(third);
         let address = self.members[third].address().clone();
         self.have_changed(&address, comes)?;
-        // At times faults come before the witness has followed.
+        // Sometimes start the next faults before the witness has reacted.
         if self.rng.random_bool(0.5) {
             self.await_rule()?;
         }
         Ok(())
     }
 
-    /// The third data node starts for the first time, or stops for good; the others are to be told.
-    /// Whether it comes.
+    /// Starts or permanently stops the third data node, and returns `true` if it started. The
+    /// caller changes the membership.
     pub(super) fn third_comes_or_goes(&mut self, third: usize) -> bool {
         let comes = self.faults.absent().is_some();
         let what = if comes { "added" } else { "removed" };
@@ -326,8 +322,8 @@ impl World {
         comes
     }
 
-    /// All is well: the operator removes the witness and sets it up anew, as after a card
-    /// was lost. It has to get in again.
+    /// Removes and reinstalls the witness of a settled cluster, as after a lost SD card. The
+    /// witness must rejoin.
     pub(super) fn renew_witness(&mut self) -> Result<(), Violation> {
         if self.kind != Kind::NewWitness || self.rng.random_bool(0.3) {
             return Ok(());
@@ -352,7 +348,7 @@ impl World {
     /// A member is added or removed, by an operator.
     pub(super) fn have_changed(&mut self, who: &Address, comes: bool) -> Result<(), Violation> {
         let (registry, mut asked) = (self.registry.clone(), self.others(who));
-        // Who was added amid faults may lead by now.
+        // A member that was added during the faults may be the leader by now.
         asked.extend(comes.then(|| who.clone()));
         let change = self.nodes.spawn(
             client_host(),
@@ -370,8 +366,7 @@ impl World {
         Ok(())
     }
 
-    /// All is well, and stays so until the witness is a member, or is none, as the number
-    /// of data nodes wants it.
+    /// Waits until the witness has joined or left, as the number of data nodes requires.
     fn await_rule(&mut self) -> Result<(), Violation> {
         let wanted = self.faults.absent().is_some();
         let witness = self.members.last().unwrap().address().clone();

@@ -1,10 +1,15 @@
-//! Worlds with a script: a healthy cluster with a primary and a standby, one fault, and rules that
-//! hold *during* that fault (S22 to S27). The seed chooses a row of the script, and all else.
+//! Scripted scenarios: a healthy cluster with a primary and a standby, one fault, and rules that
+//! hold *during* that fault (S22 to S27). The seed selects a variant, called a row. This file has
+//! the common setup.
 //!
-//! `lines` has the scripts about lines, `disks` those about the witness's disk, `answers` those about
-//! what it says amid `troubles`, `elections` the one about the time of an election, `releases` and
-//! `races` those about fast failover, `old_primary` the one about its return, `recovery` those about a lost
-//! quorum, `uplink` those about the witness's uplink, and `machines` the others. This file sets the stage.
+//! * `lines`, `uplink`: network faults;
+//! * `disks`: slow and unwritable disks;
+//! * `answers`, `troubles`: the failover verdict, and the faults under which it is tested;
+//! * `elections`: election time;
+//! * `releases`, `races`: fast failover;
+//! * `old_primary`: the return of a former primary;
+//! * `recovery`: a lost quorum;
+//! * `machines`: returning hosts, clock skew and duplicate addresses.
 
 mod answers;
 mod disks;
@@ -35,7 +40,7 @@ use crate::oracle::{Violation, ensure};
 /// up after 10 s.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(8);
 
-/// How long a cluster runs before the fault: nobody counts as having just come back then.
+/// How long a cluster runs before the fault, so that no member counts as recently connected.
 const WARM_UP: Duration = Duration::from_secs(80);
 
 /// How long it may take to get the leader that a script wants.
@@ -44,12 +49,12 @@ const CASTING_TIME: Duration = Duration::from_secs(1_200);
 /// Patroni's default `loop_wait`, and those of clusters that write more.
 const LOOP_WAITS_MS: [u64; 3] = [10_000, 2_000, 300];
 
-/// What happens in a world.
+/// A scripted scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Script {
-    /// One line is cut for minutes, both ways or one.
+    /// One network link fails for minutes, in one or both directions.
     CutLine,
-    /// The line between the data nodes comes and goes.
+    /// The link between the data nodes flaps.
     FlappingLine,
     /// The witness loses both its links, again and again.
     UplinkFails,
@@ -57,13 +62,13 @@ pub enum Script {
     WitnessCannotConnect,
     /// The Raft leader loses its power while the witness's disk is slow, or hangs.
     LeaderDies,
-    /// The witness, whose disk is slow, ends and comes back.
+    /// A witness with a slow disk restarts.
     WitnessReturns,
     /// The witness's disk cannot be written for minutes.
     UnwritableDisk,
     /// The disk of a data node's member cannot be written.
     StoreWithoutDisk,
-    /// A data node that does not lead is away, and comes back.
+    /// A data node that is a Raft follower fails and returns.
     NodeReturns,
     /// The clock of a data node is wrong by an hour.
     WrongClock,
@@ -81,9 +86,9 @@ pub enum Script {
     OldPrimary,
     /// A second machine starts with the witness's address.
     Twin,
-    /// The witness is asked whether a failover would work, and then there is one.
+    /// The failover verdict is requested, and then the primary fails.
     Answer,
-    /// It is asked each second while its disk keeps it behind a healthy cluster.
+    /// The verdict is requested every second while a slow disk makes the witness lag.
     Behind,
     /// The Raft leader of three pg-witness is lost.
     StoreLeaderDies,
@@ -94,7 +99,7 @@ pub enum Script {
 }
 
 impl Script {
-    /// All of them.
+    /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
     pub const ALL: [Self; 22] = [
         Self::CutLine,
@@ -122,7 +127,7 @@ impl Script {
     ];
 }
 
-/// What a member is to a script.
+/// A member's role in a script.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Role {
     Primary,
@@ -160,7 +165,7 @@ impl Rows {
 }
 
 impl World {
-    /// Plays a script. What it has measured, unless one of its rules was broken.
+    /// Runs a script, and returns its measurement or the violation.
     pub(super) fn play(&mut self, script: Script) -> Result<Measured, Violation> {
         let rows = Rows(self.plan.seed);
         match script {
@@ -207,7 +212,7 @@ impl World {
             self.start(n);
         }
         self.pass(WARM_UP)?;
-        // Who leads is drawn by the election: the roles follow it.
+        // The election picks the leader, and the roles are assigned to match.
         self.await_leader(|leader| leader < witness)?;
         let first = self.leader().unwrap();
         let second = usize::from(first == 0);
@@ -225,7 +230,7 @@ impl World {
         Ok(roles)
     }
 
-    /// Has the leader hand over, or restarts it if it cannot, until one leads that is `wanted`.
+    /// Transfers leadership, or restarts a leader that cannot, until a `wanted` member leads.
     fn await_leader(&mut self, wanted: impl Fn(usize) -> bool) -> Result<(), Violation> {
         let end = simulated::passed() + CASTING_TIME;
         while !self.leader().is_some_and(&wanted) {
@@ -264,7 +269,7 @@ impl World {
         self.nodes.spawn(client_host(), asks).detach();
     }
 
-    /// The latest term that somebody leads, and who.
+    /// Returns the highest term that has a leader, and that leader.
     fn leadership(&self) -> Option<(u64, usize)> {
         let members = self.members.iter().enumerate();
         let leaders = members.filter_map(|(n, member)| Some((member.view()?.leads?, n)));
@@ -275,7 +280,7 @@ impl World {
         self.leadership().map(|(_, leader)| leader)
     }
 
-    /// Lets time pass. Who has begun to lead meanwhile, in their order.
+    /// Advances time, and returns the newly elected leaders in order.
     fn pass_with_leaders(&mut self, time: Duration) -> Result<Vec<usize>, Violation> {
         let (end, mut leaders) = (simulated::passed() + time, Vec::new());
         let mut last = self.leadership();
@@ -289,15 +294,15 @@ impl World {
         Ok(leaders)
     }
 
-    /// The fault of this row begins.
+    /// Logs and counts the start of this row's fault.
     fn begin_row(&mut self, row: String) -> String {
         journal::write(&format!("WORLD {row}"));
         self.faults.count();
         row
     }
 
-    /// The longest time that the primary has waited for a write, unless that is beyond `limit`.
-    /// Nothing is promised of a PySyncObj node in the witness's place.
+    /// Returns the primary's longest wait for a write, or a violation if it exceeds `limit`. The
+    /// limit does not apply with a PySyncObj node in place of the witness.
     fn writes_within(&self, limit: Duration, row: &str) -> Result<Duration, Violation> {
         let longest = self.registry.patronis.take_longest_refresh();
         ensure(longest <= limit || self.kind == Kind::Controller, || {

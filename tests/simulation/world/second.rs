@@ -1,7 +1,6 @@
-//! A second cluster that the process of the witness serves: two PySyncObj nodes that
-//! nothing befalls, and a member that shares the disk, the disk thread and the executor
-//! of the first cluster's, with every fault of that. All rules hold for it by itself,
-//! and its writes go on whatever happens to the witness.
+//! A second cluster in the witness process. Its two PySyncObj nodes have no faults, but its witness
+//! shares the disk, the disk thread and the executor of the first cluster, with all their faults.
+//! All rules apply to it separately, and it must keep committing whatever happens to the witness.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +13,7 @@ use crate::client::{self, Reader};
 use crate::node::View;
 use crate::oracle::{self, Oracle, Violation};
 
-/// How long the two may take to commit again when the witness that led them is gone.
+/// The time within which the two nodes must commit again after losing the witness as leader.
 pub(super) const COMMITS_WITHIN: Duration = Duration::from_secs(15);
 
 pub(super) struct Second {
@@ -23,7 +22,7 @@ pub(super) struct Second {
 }
 
 impl Second {
-    /// Starts its nodes and a client; the witness has a process already, or gets one.
+    /// Starts the data nodes and a client. The first cluster starts the witness process.
     pub(super) fn begin(cast: Cast, nodes: &mut Processes) -> Self {
         let (history, registry) = (cast.history.clone(), cast.registry.clone());
         let reader = Rc::new(Reader::new(history, registry, cast.incidents.clone()));
@@ -40,7 +39,7 @@ impl Second {
         }
     }
 
-    /// Looks at the members, and at what all of the world have logged.
+    /// Checks the members and the new log lines.
     pub(super) fn look(&mut self, news: &[String]) -> Result<(), Violation> {
         let looked = self.look_at_all(news);
         self.judge(looked)
@@ -63,7 +62,7 @@ impl Second {
             .watch(&self.views(), &cast.history, &cast.incidents)
     }
 
-    /// What PySyncObj did itself excuses what was lost by it, here as everywhere.
+    /// Attaches this cluster's PySyncObj incidents to a violation that they may excuse.
     fn judge(&self, looked: Result<(), Violation>) -> Result<(), Violation> {
         looked.map_err(|violation| {
             let excuse = self.cast.incidents.told();
@@ -85,7 +84,7 @@ impl Second {
         self.cast.history.acknowledged.get()
     }
 
-    /// Whether the witness may forget: the two others hold all that there is.
+    /// Returns `true` if the witness may lose its state, because both nodes have the whole log.
     pub(super) fn does_without_witness(&self) -> bool {
         let members = self.cast.members.iter();
         let nodes = members.filter(|member| !self.cast.registry.is_witness(member.host()));
@@ -104,7 +103,7 @@ impl Second {
         oracle::are_level(&self.views())
     }
 
-    /// Its witness may have forgotten everything.
+    /// Records that the witness may have lost its state.
     pub(super) fn forgets(&self) {
         for member in &self.cast.members {
             if self.cast.registry.is_witness(member.host()) {
@@ -113,12 +112,12 @@ impl Second {
         }
     }
 
-    /// Whether those write that are in the processes of its nodes.
+    /// Enables or disables the writers inside the data nodes.
     pub(super) fn set_writing(&self, writing: bool) {
         self.cast.history.writing.set(writing);
     }
 
-    /// Nobody has written for a while.
+    /// Checks the cluster after it has been idle for a while.
     pub(super) fn settled(&mut self) -> Result<(), Violation> {
         let settled = oracle::settled(&self.views(), &self.cast.history);
         self.judge(settled)?;

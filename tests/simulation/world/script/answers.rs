@@ -1,5 +1,5 @@
-//! S25 for troubles that other worlds lack, and for what follows the answer: an operator may paste the
-//! commands that it offers, and another machine or line may fail of which it has said what would follow.
+//! S25: tests the verdict under faults that random runs lack. Also runs the commands that the
+//! status offers, and checks its predictions for the failure of another host or link.
 
 use std::time::Duration;
 
@@ -17,15 +17,15 @@ use crate::patroni::TTL;
 use crate::world::answer::{GRACE, Told, broken};
 use crate::{ha, journal};
 
-/// The least and the most seconds that a sync takes, of a witness that falls behind.
+/// The ranges of sync latency, in seconds, that make the witness lag.
 const BEHIND_SYNCS_S: [[u64; 2]; 6] = [[1, 15], [9, 9], [6, 6], [3, 3], [0, 5], [12, 12]];
 
-/// For how many seconds it is asked.
+/// The number of seconds for which the verdict is polled.
 const BEHIND_ASKED_S: u32 = 120;
 
 impl World {
-    /// Nothing is wrong but the witness's disk, so nothing else may be blamed. Measures for how long the
-    /// answer is no yes.
+    /// Checks that the verdict blames only the witness's slow disk. Measures how long it is not
+    /// "yes".
     pub(super) fn behind(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
         self.registry.ha.is_on.set(true);
         let [least, most] = rows.pick(&BEHIND_SYNCS_S).map(Duration::from_secs);
@@ -52,11 +52,11 @@ impl World {
         })
     }
 
-    /// Measures how long a takeover takes. The row says what was answered, and what came of it.
+    /// Measures the failover time. The row states the verdict and the outcome.
     pub(super) fn answer(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
         self.registry.ha.is_on.set(true);
         let (first, leader) = (rows.pick(&Trouble::ALL), rows.pick(&Role::ALL));
-        // The first rows are plain.
+        // The first rows have a single fault and no random variation.
         let is_plain = rows.0 == 0;
         let roles = self.stage(leader)?;
         if is_plain && self.registry.patronis.use_names.replace(false) {
@@ -105,7 +105,7 @@ impl World {
         self.try_failover(&told, &row)
     }
 
-    /// The members that run, and that all who run list.
+    /// Returns the running members that all running data nodes list.
     fn living_members(&self) -> Vec<Address> {
         let views: Vec<_> = self
             .servers()
@@ -121,7 +121,7 @@ impl World {
             .collect()
     }
 
-    /// The operator runs a command, word for word.
+    /// Runs a command exactly as printed.
     fn paste(&mut self, command: &str) -> Result<(), String> {
         journal::write(&format!("WORLD the operator runs: {command}"));
         let (witness, ha) = (self.witness(), self.registry.ha.clone());
@@ -183,8 +183,8 @@ impl World {
         Ok(())
     }
 
-    /// Another machine or a line fails, of which it is said whether the primary stays. Whether there was
-    /// one.
+    /// Fails another host or link, and checks the predicted effect on the primary. Returns `false`
+    /// if the status has no such prediction.
     fn try_what_if(&mut self, told: &Told, row: &str) -> Result<bool, Violation> {
         let member = |name: &Json| match name.as_str()? {
             "this witness" => Some(self.witness()),

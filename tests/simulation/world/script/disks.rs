@@ -1,4 +1,5 @@
-//! S23: a slow disk costs little, and one that cannot be written costs no link (S14) and no primary (S31).
+//! A slow disk causes only bounded delays (S23). An unwritable disk closes no connection (S14) and
+//! demotes no primary (S31).
 
 use std::time::Duration;
 
@@ -24,11 +25,11 @@ const RETURN_SYNCS: u32 = 8;
 /// How long a disk cannot be written.
 const UNWRITABLE_TIME: Duration = Duration::from_secs(500);
 
-/// How many lines of the log that may cause.
+/// The maximum number of log lines about an unwritable disk.
 const UNWRITABLE_LINES_MAX: usize = 6;
 
 impl World {
-    /// From now on each sync of a member takes so long. Returns when it has had some of them.
+    /// Sets a member's sync latency, and waits for a few syncs.
     pub(super) fn slow_down(&mut self, n: usize, sync: Duration) -> Result<(), Violation> {
         self.members[n].disk().unwrap().set_delay(sync, sync);
         self.pass(Duration::from_secs(25))?;
@@ -100,7 +101,7 @@ impl World {
         ensure(time <= limit, || {
             format!("S23: {row}: the witness does not follow after {limit:?}")
         })?;
-        // Its vote counts again.
+        // The witness must be able to vote again.
         self.stop(roles[leader], true);
         let limit = Duration::from_secs(5);
         let elected = self.time_until(limit, |world| world.leader().is_some())?;

@@ -1,4 +1,4 @@
-//! S22: one line that is cut costs no healthy primary.
+//! S22: the failure of one network link does not demote a healthy primary.
 
 use std::time::Duration;
 
@@ -11,17 +11,17 @@ use crate::cast::Kind;
 use crate::faults::Fault;
 use crate::oracle::{Violation, ensure};
 
-/// How long a line is cut at least: the witness considers twice to hand leadership over. In a longer
-/// world it is cut for the world's time.
+/// The minimum length of the partition, in which the witness twice considers a leadership transfer.
+/// In a longer run, the partition lasts for the whole run.
 const CUT_TIME: Duration = Duration::from_secs(150);
 
 /// For how many milliseconds new data passes the other way. Then TCP waits for acknowledgements.
 const ONE_WAY_MS: std::ops::Range<u64> = 300..4_000;
 
-/// How long a line comes and goes.
+/// How long the link flaps.
 const FLAPPING_TIME: Duration = Duration::from_secs(900);
 
-/// How often the witness may take the lead meanwhile: it keeps it for longer each time.
+/// How often the witness may become leader during the flapping. It leads for longer each time.
 const TAKEOVERS_MAX: usize = 3;
 
 const LINES: [[Role; 2]; 3] = [
@@ -30,7 +30,7 @@ const LINES: [[Role; 2]; 3] = [
     [Role::Standby, Role::Witness],
 ];
 
-/// Whether nothing passes there, and whether nothing passes back.
+/// Whether the forward and the reverse direction are cut.
 const WAYS: [(&str, [bool; 2]); 3] = [
     ("<->", [true, true]),
     ("->", [true, false]),
@@ -65,7 +65,7 @@ impl World {
         self.set_cut(ends, [true; 2]);
         leaders.extend(self.pass_with_leaders(CUT_TIME.max(self.plan.time))?);
         let time = self.writes_within(limit, &row)?;
-        // After one attempt the data nodes know that they do not hear each other.
+        // One failed transfer reveals that the data nodes cannot reach each other.
         let gave_way = leaders
             .windows(2)
             .filter(|pair| pair[0] == witness && pair[1] != witness);
@@ -107,7 +107,7 @@ impl World {
         })
     }
 
-    /// Cuts the line between two members there and back, or mends it.
+    /// Cuts or restores each direction of the link between two members.
     pub(super) fn set_cut(&self, line: [usize; 2], [there, back]: [bool; 2]) {
         let [one, other] = line.map(|n| self.members[n].host());
         network::set_line(one, other, |line| line.cut = there);

@@ -1,4 +1,4 @@
-//! Machines that come back (S22), have a wrong clock (S8), or are there twice (S24).
+//! Returning hosts (S22), clock skew (S8), and duplicate addresses (S24).
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use crate::witness::{Setup, Witness};
 /// How long the key of a dead primary may outlive its time, with the election of a leader.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
-/// How long a twin may take to say what it is: a release that does not close silent links shows it
-/// only by a write.
+/// The time limit for reporting a duplicate address. With a release that keeps idle connections
+/// open, only a write reveals it.
 const TWIN_TIME_MAX: Duration = Duration::from_secs(12);
 
 impl World {
@@ -25,7 +25,8 @@ impl World {
     pub(super) fn node_returns(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
         let how = rows.pick(&["is restarted", "is frozen", "loses its power"]);
         let roles = self.stage(Role::Primary)?;
-        // With names the witness cannot tell the standby from a primary, and helps it as soon.
+        // With host names, the witness cannot identify the standby, and intervenes as early as for
+        // a primary.
         let use_names = self.registry.patronis.use_names.get();
         let names = if use_names { ", names in conn_url" } else { "" };
         let row = self.begin_row(format!("the standby {how}{names}"));
@@ -57,7 +58,7 @@ impl World {
             // A PySyncObj leader would expire every key of the primary at once.
             (Role::Primary, true) => (-3_600, Role::Witness),
             (_, true) => (3_600, Role::Witness),
-            // It would expire none.
+            // A PySyncObj leader would expire no key.
             (Role::Primary, false) => (3_600, Role::Standby),
             (_, false) => (-3_600, Role::Standby),
         };
@@ -116,7 +117,8 @@ impl World {
         self.set_cut(line, [false; 2]);
         self.pass(Duration::from_secs(80))?;
 
-        // It takes the place of the first, once it has caught up with what that has acknowledged.
+        // The duplicate replaces the original once it has all entries that the original
+        // acknowledged.
         self.stop(first, true);
         let limit = Duration::from_secs(60);
         let replaced = self.time_until(limit, |_| reason().is_none())?;

@@ -1,4 +1,4 @@
-//! What may be wrong with a cluster when the witness is asked whether a failover would work.
+//! The faults under which the failover verdict is tested.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use crate::{ha, node};
 /// The time that the witness needs to measure a stall, beyond what it gets for any trouble.
 const STALL_DETECTION: Duration = Duration::from_secs(30);
 
-/// One trouble.
+/// A fault scenario.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Trouble {
     PrimarysClockAhead,
     NoWatchdog,
     PrimaryCutFromWitness,
     ServersCut,
-    /// It has another address, and its old one is still a member.
+    /// The standby has a new address, and its old one is still a member.
     StandbyReplaced,
-    /// The witness starts anew with the standby's file.
+    /// The witness restarts empty, with the standby's configuration file.
     CopiedFile,
     StandbyStopped,
-    /// Its PostgreSQL lives on.
+    /// PostgreSQL keeps running.
     PrimarysPatroniKilled,
     StandbyWithoutPower,
     StandbyFrozen,
@@ -44,7 +44,7 @@ pub(super) enum Trouble {
     Nofailover,
     Paused,
     Strict,
-    /// Two minutes of all the faults that other worlds have. It is judged in the calm after it.
+    /// Two minutes of random faults. The verdict is tested after they end.
     Storm,
     None,
 }
@@ -78,7 +78,8 @@ impl Trouble {
         Self::None,
     ];
 
-    /// Whether it changes who the members are: it then comes first, and is not healed.
+    /// Returns `true` if the fault changes the membership. Such a fault comes first and is not
+    /// repaired.
     pub(super) fn changes_members(self) -> bool {
         matches!(self, Self::StandbyReplaced | Self::CopiedFile)
     }
@@ -149,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    /// Lines, clocks and machines are well again.
+    /// Repairs all links, clocks and hosts.
     pub(super) fn end_troubles(&mut self) {
         network::heal();
         self.revive();
