@@ -1,5 +1,5 @@
-//! The documents are true: every rule, hazard and section that the code cites
-//! stands in one of them, and every file and test that they name exists.
+//! Checks the documents against the code: every cited rule, hazard and section is defined, and
+//! every named file and test exists.
 //!
 //! * `S7`: a safety rule, in src/SAFETY.md;
 //! * `E3`: a rule of the engine, in src/raft/OPENRAFT.md;
@@ -15,8 +15,7 @@ const DOCUMENTS: [&str; 3] = [
     "src/crates/pysyncobj/PROTOCOL.md",
 ];
 
-/// Where rules are cited. Recorded bytes, tables of texts and what a fuzzer leaves
-/// behind cite none.
+/// The directories that are searched for citations, except for test data and fuzzer output.
 const CITING: [&str; 4] = ["src", "tests", "image", ".github"];
 const CITING_NOTHING: [&str; 2] = ["tests/data", "tests/fuzz/target"];
 const KINDS: [&str; 5] = ["rs", "py", "md", "html", "sh"];
@@ -62,8 +61,8 @@ fn rust_files() -> impl Iterator<Item = String> {
     all.filter(|path| path.ends_with(".rs"))
 }
 
-/// What a pure file may not name outside its tests: clocks, chance, tasks, sockets,
-/// disks and the log.
+/// Names that pure code must not use outside its tests: clocks, randomness, tasks, sockets, disks
+/// and the log.
 const WORLD: &[&str] = &[
     "SystemTime::now(",
     "Instant::now(",
@@ -175,8 +174,7 @@ fn is_pure(path: &str) -> bool {
     longest(PURE) >= longest(IMPURE)
 }
 
-/// The files of Rust in these directories, and these files, each with what stands there outside its
-/// tests.
+/// Returns the path and the non-test source of each Rust file at or below `paths`.
 fn sources(paths: &[&str]) -> Vec<(String, String)> {
     let found = paths.iter().flat_map(|path| match path.ends_with(".rs") {
         true => vec![(*path).to_owned()],
@@ -301,7 +299,7 @@ fn log_calls(text: &str) -> Vec<&str> {
     calls
 }
 
-/// `grep` with a part of a line of the log finds who wrote it.
+/// An operator must be able to find the source of a log message with `grep`.
 #[test]
 fn a_log_message_is_one_literal_on_one_line() {
     let mut seen = 0;
@@ -315,7 +313,7 @@ fn a_log_message_is_one_literal_on_one_line() {
     assert!(seen > 100, "{seen} calls seen");
 }
 
-/// Whose sentences are parts of such messages.
+/// The sources whose strings become parts of log messages.
 const SPEAKING: &[&str] = &[
     "image/board/src/notes.rs",
     "src/config/remedy_commands/mod.rs",
@@ -354,7 +352,7 @@ fn is_section(word: &str) -> bool {
             .all(|part| !part.is_empty() && part.bytes().all(|digit| digit.is_ascii_digit()))
 }
 
-/// What the headings of the documents define. A section is written `§3.5`.
+/// Returns the rules and sections that the headings define. A section is written `§3.5`.
 fn defined() -> BTreeSet<String> {
     let mut defined = BTreeSet::new();
     for document in DOCUMENTS {
@@ -376,8 +374,7 @@ fn defined() -> BTreeSet<String> {
     defined
 }
 
-/// What a text cites, each with its line. A citation may go over the end of a line
-/// of comment.
+/// Returns the citations in `text`, with line numbers. A citation may span comment lines.
 fn cited(text: &str) -> Vec<(usize, String)> {
     let words = text.lines().enumerate().flat_map(|(line, text)| {
         let words = text.split_whitespace();
@@ -426,7 +423,7 @@ fn every_citation_leads_to_a_heading() {
         }
     }
     assert!(lost.is_empty(), "{}", lost.join("\n"));
-    // That many there are: or it looks in the wrong place.
+    // Fewer would mean that the wrong directories were searched.
     assert!(files.len() > 200 && count > 500, "{} {count}", files.len());
 }
 
@@ -440,7 +437,7 @@ fn every_citation_format_is_recognized() {
     assert_eq!(names.join(" "), expected);
 }
 
-/// What stands in backticks, each with its line.
+/// Returns the code spans in `text`, with line numbers.
 fn code(text: &str) -> Vec<(usize, &str)> {
     let lines = text.lines().enumerate();
     lines
@@ -451,7 +448,7 @@ fn code(text: &str) -> Vec<(usize, &str)> {
         .collect()
 }
 
-/// The documents that name files: those of the code and those for people.
+/// Returns the documents whose file references are checked.
 fn naming() -> Vec<String> {
     let files = ["src", ".github", "tests"].iter().flat_map(|f| files(f));
     let mut documents: Vec<String> = files.filter(|file| file.ends_with(".md")).collect();
@@ -531,8 +528,7 @@ fn has_heading(file: &std::path::Path, anchor: &str) -> bool {
     })
 }
 
-/// A link of Markdown to a file, `[name](path)` or `[name]: path`, from where it
-/// stands.
+/// Resolves each Markdown link, `[name](path)` or `[name]: path`, relative to its document.
 #[test]
 fn every_relative_link_leads_to_a_file() {
     for document in naming() {

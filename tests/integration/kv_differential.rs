@@ -1,7 +1,6 @@
-//! The key-value store against the real thing: tens of thousands of commands,
-//! proper, spoilt and senseless, applied by us and by Patroni's own code under
-//! PySyncObj's own dispatcher; results, raises and whole states must agree after
-//! every one (spec 6; S6, H1, H6). Needs the interpreters of tests/setup.
+//! Compares the key-value store with Patroni's own code under PySyncObj's dispatcher, on tens of
+//! thousands of valid, corrupted and random commands. Results, exceptions and states must agree
+//! after each command (spec 6; S6, H1, H6). Needs the interpreters of tests/setup.
 //!
 //! A failure names its seed; PG_WITNESS_SEED repeats it, PG_WITNESS_CASES sets
 //! how many sequences are tried.
@@ -27,8 +26,7 @@ enum Rules {
     New,
 }
 
-/// A dump of Python's is our state, and ours is Python's, through the loaders
-/// and writers of both (spec 7.3).
+/// Each implementation loads the other's dump with the same state (spec 7.3).
 #[test]
 #[ignore = "needs Python; run tests/run"]
 fn snapshots_are_exchanged() {
@@ -75,7 +73,7 @@ fn snapshots_are_exchanged() {
     }
 }
 
-/// What we made of a command.
+/// The result of a command in the Rust store.
 struct Ours {
     question: String,
     answer: String,
@@ -107,7 +105,7 @@ fn run(patroni: &str, rules: Rules) {
         case(&mut oracle, rules, seed, &mut seen);
     }
     println!("patroni {patroni}: {seen:#?}");
-    // A test of what never happens proves nothing.
+    // Each kind of outcome must have been exercised.
     for kind in [
         "raise AttributeError",
         "raise KeyError",
@@ -204,7 +202,7 @@ fn step(
     }
 }
 
-/// Makes a `prevIndex` that is false the None that Patroni 3.0.2 takes it for.
+/// Replaces a false `prevIndex` with None, as Patroni 3.0.2 interprets it.
 fn forget_false_index(call: &mut Call) {
     for (name, value) in &mut call.kwargs {
         if name.as_str() == Some("prevIndex") && !value.truthy() {
@@ -213,7 +211,7 @@ fn forget_false_index(call: &mut Call) {
     }
 }
 
-/// Whether our doing is theirs. `theirs` is described in kv_oracle.py.
+/// Compares the two results. kv_oracle.py describes the format of `theirs`.
 fn compare(ours: &Ours, theirs: &str, seen: &mut BTreeMap<String, u32>) -> Result<(), String> {
     let words: Vec<_> = theirs.split(' ').collect();
     let [kind, what, harm @ .., state] = words.as_slice() else {
@@ -237,7 +235,7 @@ fn compare(ours: &Ours, theirs: &str, seen: &mut BTreeMap<String, u32>) -> Resul
     let harmful = raised || !harm.is_empty();
     match ours.poison {
         None if harmful => Err("harm is taken for harmless".into()),
-        // What this version takes for harmless divides it from the others.
+        // This version accepts the command, but would diverge from other versions.
         Some(Poison::AmbiguousIndex) if !raised => Ok(()),
         Some(poison) if !harmful => Err(format!("{poison} is harmless")),
         Some(poison) if !raised && !reproposed => {

@@ -1,5 +1,6 @@
-//! The answer against Patroni's own `ha.py`, on random stores (`tests/integration/python/leader_race.py`). Needs the
-//! interpreters of tests/setup. PG_WITNESS_SEED and PG_WITNESS_CASES choose other stores, and more.
+//! Compares the failover verdict with Patroni's own `ha.py` on random stores
+//! (`tests/integration/python/leader_race.py`). Needs the interpreters of tests/setup.
+//! PG_WITNESS_SEED and PG_WITNESS_CASES set the seed and the number of stores.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -15,7 +16,7 @@ use pg_witness::patroni::{StoreRow, clusters};
 use pg_witness::probe::rest_api::PatroniAnswer;
 use pg_witness::reactor::Instant;
 
-/// One store, and what Patroni makes of it.
+/// One store, and the servers that Patroni would promote.
 #[derive(Debug, serde::Deserialize)]
 struct Race {
     keys: BTreeMap<String, String>,
@@ -100,8 +101,8 @@ fn snapshot(race: &Race) -> Facts {
     cluster
 }
 
-/// One difference is meant: Patroni promotes a replica of an older timeline, and the answer is that
-/// writes are lost.
+/// One difference is intended: where Patroni promotes a replica on an older timeline, the verdict
+/// reports lost writes.
 #[test]
 #[ignore = "needs Python; run tests/run"]
 fn verdict_agrees_with_patronis_leader_race() {

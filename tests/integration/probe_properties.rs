@@ -1,4 +1,4 @@
-//! What must hold whatever a server says, and whatever stands in a `conn_url`.
+//! Properties of the probe for any server response and any `conn_url`.
 
 use pg_witness::patroni::conn_url;
 use pg_witness::probe::conversation::{Conversation, Identity, Outcome, ProbeStep};
@@ -7,8 +7,7 @@ use pg_witness::util::secret::Secret;
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-/// What comes of a server that says `bytes` in pieces of `size`; with how much
-/// of it was read.
+/// Feeds `bytes` to a probe in chunks of `size`. Returns the outcome and the number of bytes read.
 fn told(bytes: &[u8], size: usize, password: bool) -> (Outcome, usize) {
     let identity = Identity {
         user: "user".into(),
@@ -18,7 +17,7 @@ fn told(bytes: &[u8], size: usize, password: bool) -> (Outcome, usize) {
     };
     let mut conversation = Conversation::new(&identity);
     let mut read = 0;
-    // Each piece brings at most a few steps; more would be a loop without end.
+    // Each chunk needs only a few steps. More indicate an infinite loop.
     for _ in 0..10 * bytes.len() + 10 {
         match conversation.step() {
             ProbeStep::Read => match bytes.get(read..(read + size).min(bytes.len())) {
@@ -36,7 +35,7 @@ fn told(bytes: &[u8], size: usize, password: bool) -> (Outcome, usize) {
     panic!("it never ends");
 }
 
-/// Bytes that look like messages more often than chance has it.
+/// Generates random bytes that often resemble protocol messages.
 fn words() -> impl Strategy<Value = Vec<u8>> {
     let message = (
         prop::sample::select(b"RRRREENSKZDTCv1".to_vec()),
@@ -92,7 +91,7 @@ proptest! {
                 prop_assert!((1..=limits::CONN_URL_HOSTS_MAX).contains(&hosts.len()));
                 for host in hosts {
                     prop_assert!(host.port != 0 && !host.name.is_empty());
-                    // What is shown of it leads to the same place.
+                    // The displayed host parses back to the same host.
                     let name = host.name.replace('%', "%25");
                     let shown = host.to_string().replace(&*host.name, &name);
                     let again = conn_url::hosts(&format!("postgres://{shown}/"));

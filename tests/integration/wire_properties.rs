@@ -151,7 +151,7 @@ proptest! {
     #[test]
     fn values_round_trip(value in value()) {
         let back = pickle::decode(&pickled(&value)).unwrap();
-        // By Debug: types and bits count, not only equality.
+        // Compare the debug output, so that types and bit patterns must match too.
         prop_assert_eq!(format!("{value:?}"), format!("{back:?}"));
     }
 
@@ -211,7 +211,7 @@ proptest! {
     fn entries_round_trip(id in id(), command in bytes()) {
         let entry = Entry { id, command };
         prop_assert_eq!(decode_entry(&pickled(&entry)), Ok(entry.clone()));
-        // H4: a cut pickle is told from a malformed one.
+        // H4: a truncated pickle is distinguished from a malformed one.
         let whole = pickled(&entry);
         for cut in 0..whole.len() {
             prop_assert_eq!(
@@ -270,7 +270,7 @@ proptest! {
         if let Ok(value) = pickle::decode(&bytes) {
             let _ = (Message::decode(&value), Hello::decode(&value));
             let _ = value.py_eq(&value);
-            // What decodes, encodes and decodes again to the same.
+            // Any decoded value round-trips.
             let back = pickle::decode(&pickled(&value)).unwrap();
             prop_assert_eq!(format!("{value:?}"), format!("{back:?}"));
         }

@@ -1,6 +1,5 @@
-//! All that we encode is read back by the real pysyncobj, with equal values and types: the
-//! golden vectors, decoded and encoded again, and what we make ourselves. Needs the
-//! interpreters of tests/setup.
+//! Checks that the real PySyncObj decodes our output with equal values and types, for re-encoded
+//! golden vectors and for our own messages. Needs the interpreters of tests/setup.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -28,7 +27,7 @@ fn pysyncobj_reads_what_we_encode() {
     for patroni in ["3.0.2", "3.3.7", "4.0.6", "4.1.6"] {
         let mut process = spawn(patroni, "decode_ours.py");
         let input = process.stdin.as_mut().unwrap();
-        // If it ends early, it has said why on stderr.
+        // If the script exits early, its stderr has the reason.
         let _ = input.write_all(cases.as_bytes());
         let told = process.wait_with_output().unwrap();
         assert!(told.status.success(), "beside Patroni {patroni}");
@@ -102,7 +101,7 @@ fn all_that_we_encode() -> String {
     emitter.cases
 }
 
-/// What no Python node has sent.
+/// Adds messages that the recorded vectors do not contain.
 fn ours(emitter: &mut Emitter) {
     emitter.frames(&Message::Keepalive, "{'type': 'keepalive'}");
     emitter.frames(&Hello::Utility(UtilityRequest::Status), "['status']");
@@ -185,7 +184,7 @@ fn add_case(cases: &mut String, kind: &str, bytes: &[u8], meaning: &str) {
     writeln!(cases, "{case}").unwrap();
 }
 
-/// Sessions that have shaken hands with a Python node that is played here.
+/// Sessions that have completed the handshake with a simulated Python node.
 struct Emitter {
     cases: String,
     codec: Codec,
@@ -212,7 +211,7 @@ impl Emitter {
         add_case(&mut cases, "first", &wire, &random);
         peer.feed(&wire);
         peer.next(&mut codec, 0, &mut back).unwrap();
-        // As the answer of a Python acceptor to us; here to see that ours reads.
+        // Check that Python can also read the acceptor's handshake reply.
         let random = repr(&Value::bytes(&THEIRS));
         add_case(&mut cases, "second", &back, &random);
         sealed.feed(&back);

@@ -90,7 +90,7 @@ fn plain_and_encrypted_messages_decode() {
                 assert_eq!(repr(&parts[1]), meaning, "{name}");
             }
             judge_message(name, &value);
-            // What we write has the same meaning.
+            // The re-encoded value has the same meaning.
             let mut ours = Vec::new();
             pickle::encode(&value, &mut ours);
             assert_eq!(repr(&pickle::decode(&ours).unwrap()), meaning, "{name}");
@@ -100,7 +100,7 @@ fn plain_and_encrypted_messages_decode() {
     assert!(count >= 4 * 30, "{count}");
 }
 
-/// The type that a recorded message decodes to.
+/// Asserts the type and the fields of a recorded message.
 fn judge_message(name: &str, value: &Value) {
     let address = |text: &str| text.parse().unwrap();
     let target = || MemberTarget::Address(address("10.0.0.3:5010"));
@@ -206,7 +206,7 @@ fn judge_message(name: &str, value: &Value) {
         if let Message::AppendEntries(append) = &mut message
             && matches!(append.body, AppendBody::Snapshot(_))
         {
-            // Ours carries none: its receiver must not commit.
+            // Our snapshots carry no commit index, because the receiver must not commit.
             append.commit = LogIndex::FIRST;
         }
         let mut ours = Vec::new();
@@ -381,7 +381,7 @@ fn dump_and_meta_files_decode() {
         let meta = fs::read(folder.join("node.journal.meta")).unwrap();
         let meaning = repr(&pickle::decode(&meta).unwrap());
         assert_eq!(meaning, vector["meta_python"].as_str().unwrap());
-        // Ours holds the same.
+        // The re-encoded snapshot has the same contents.
         let again = Snapshot::decode(&snapshot.encode()).unwrap();
         assert_eq!(format!("{again:?}"), format!("{snapshot:?}"));
     }

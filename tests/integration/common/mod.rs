@@ -1,4 +1,4 @@
-//! What the tests share: the golden vectors and Python's `repr`.
+//! Shared test helpers: the golden vectors and Python's `repr`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use pysyncobj::Value;
 use serde_json::Value as Json;
 
-/// The folder of the vectors.
+/// Returns the directory of the vectors.
 pub fn vectors() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/vectors")
 }
 
-/// The folder of each captured version.
+/// Returns the directory of each captured version.
 pub fn versions() -> Vec<PathBuf> {
     let mut folders: Vec<PathBuf> = fs::read_dir(vectors())
         .unwrap()

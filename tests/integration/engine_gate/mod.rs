@@ -1,5 +1,4 @@
-//! The gate of the engine: the real `raft::follower` with openraft and a real
-//! disk behind it, against a plain reference follower that fits on one page.
+//! Compares `raft::follower`, with openraft and a real disk, against a minimal reference follower.
 //!
 //! Random leaders, logs whose terms decrease or come twice (H7), appends,
 //! snapshots, votes, membership changes, truncations, elections of our own and
@@ -30,18 +29,17 @@ use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use subject::{Outcome, Step, Subject, address, in_time, index, term};
 
-/// An entry: its term, and in which leadership of that term it was written. Index
-/// and term name an entry only as long as no term comes twice.
+/// An entry's term, and the leadership that wrote it. Index and term identify an entry only if no
+/// term is reused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Written {
     term: u64,
-    /// 0: a NO_OP, as every leader begins with.
+    /// The number of the leadership, or 0 for a leader's initial NO_OP.
     by: u64,
 }
 
 impl Written {
-    /// Some entries are changes of the members, which say the same by whomever
-    /// they were written.
+    /// Creates an entry. Membership changes are identical regardless of the leader that wrote them.
     fn at(i: usize, term: u64, by: u64) -> Self {
         let by = if kind(i, term) < 2 && by != 0 { 1 } else { by };
         Self { term, by }
@@ -59,7 +57,7 @@ fn entry(i: usize, written: Written) -> Entry {
         _ if by == 0 => Arc::from(&b"\x01"[..]),
         0 => command::membership(true, &spare),
         1 => command::membership(false, &spare),
-        // No call that could be read, so nothing is changed by it.
+        // An undecodable call, which changes nothing.
         _ => [&[command::REGULAR], &by.to_le_bytes()[..]].concat().into(),
     };
     Entry {
@@ -71,7 +69,7 @@ fn entry(i: usize, written: Written) -> Entry {
     }
 }
 
-/// A follower on one page: its log (entry 1 first) and what is committed.
+/// The reference follower: a log that starts at entry 1, and a commit index.
 struct Reference {
     log: Vec<Written>,
     commit: usize,
@@ -124,7 +122,7 @@ struct World {
     reference: Reference,
     /// How many leaderships there were.
     leaderships: u64,
-    /// What the present leader has shown of its log.
+    /// The prefix that is known to match the current leader's log.
     shared_prefix: SharedPrefix,
     history: Vec<String>,
 }
@@ -193,7 +191,7 @@ impl World {
             } else {
                 self.rng.random_range(1..25)
             };
-            // More than any member change's.
+            // Greater than the 1 that membership changes use.
             log.push(Written::at(log.len() + 1, t, self.leaderships + 1));
         }
         log.push(Written::at(log.len() + 1, leader_term, 0));
@@ -369,7 +367,7 @@ impl World {
         let t = self.subject.engine.plain_term().get();
         self.reference.log.push(Written { term: t, by: 0 });
         let first = self.reference.log.len();
-        // Before, openraft has no quorum's word and refuses.
+        // openraft refuses proposals until a quorum has acknowledged the leader.
         self.subject.settle(first).await;
         let payload = Payload {
             command: Arc::from(&b"\x01"[..]),
@@ -384,7 +382,7 @@ impl World {
         self.history.push(format!("led term {t}"));
         self.subject.settle(self.reference.commit).await;
         counts.led += 1;
-        // As the member does when it leads no more: S14.
+        // S14: the member also rebuilds its engine after stepping down.
         self.subject.restart().await;
     }
 }

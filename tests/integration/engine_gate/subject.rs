@@ -28,7 +28,7 @@ pub fn term(t: u64) -> Term {
     Term::new(t).unwrap()
 }
 
-/// Peers that grant every vote and hold whatever we hold.
+/// Peers that grant every vote and acknowledge every entry.
 struct Generous {
     replica: Rc<Cell<Option<Shared>>>,
     changed: Rc<Event>,
@@ -66,7 +66,7 @@ impl Peers for Generous {
     }
 }
 
-/// What stands behind the follower under test.
+/// The engine, the state and the disk of the follower under test.
 pub struct Subject {
     dir: tempfile::TempDir,
     worker: Rc<Worker>,
@@ -205,6 +205,6 @@ impl Subject {
 
 pub enum Step {
     Done(Outcome),
-    /// The log was cut behind this index; nothing else happened.
+    /// The log was only truncated after this index.
     Again(usize),
 }

@@ -1,5 +1,4 @@
-//! Commands to ask about: what Patroni proposes (spec 6.3), spoilt copies of
-//! that, and noise.
+//! Generates commands: those that Patroni proposes (spec 6.3), corrupted copies, and random values.
 
 use pg_witness::kv::Store;
 use pysyncobj::Value;
@@ -63,7 +62,7 @@ fn key(dice: &mut Dice) -> Value {
     str(&format!("/service/batman/{}", dice.pick(&KEYS)))
 }
 
-/// Few instants, so that equal ones meet; ints and bools among the floats.
+/// Returns one of a few timestamps, so that they often coincide. Some are ints or bools.
 fn instant(dice: &mut Dice) -> Value {
     match dice.below(8) {
         0 => Value::Int(1),
@@ -186,7 +185,7 @@ fn odd(dice: &mut Dice, depth: usize) -> Value {
     match dice.below(4) {
         0 => tuple(items),
         1 => Value::List(items.into()),
-        // More than one item has no order that two processes agree on.
+        // Two processes may order a larger set differently.
         2 => Value::Set(items.into_iter().filter(key_like).take(1).collect()),
         _ => {
             let keys = items.into_iter().filter(key_like).collect::<Vec<_>>();
@@ -224,7 +223,7 @@ const NAMES: [&str; 17] = [
     "prevExist",
 ];
 
-/// Spoils a command in one place.
+/// Corrupts one part of a command.
 fn spoil(dice: &mut Dice, (function, args, kwargs): &mut Parts) {
     match dice.below(14) {
         0 => *function = odd(dice, 1),
@@ -252,7 +251,7 @@ fn spoil(dice: &mut Dice, (function, args, kwargs): &mut Parts) {
     }
 }
 
-/// Spoils the value to set or expire in one place.
+/// Corrupts one part of the value to set or expire.
 fn spoil_value(dice: &mut Dice, args: &mut [Value]) {
     let [key, Value::Dict(pairs), ..] = args else {
         return;
@@ -305,7 +304,8 @@ pub fn command(dice: &mut Dice, store: &Store) -> Value {
     tuple(vec![function, args, kwargs])
 }
 
-/// What `dict.update` takes as well: a sequence of pairs, also of equal keys.
+/// Returns the arguments as a sequence of pairs, which `dict.update` accepts even with duplicate
+/// keys.
 fn pairs(of: fn(std::sync::Arc<[Value]>) -> Value, kwargs: Vec<(Value, Value)>) -> Value {
     let pair = |(key, value)| tuple(vec![key, value]);
     of(kwargs.into_iter().map(pair).collect())

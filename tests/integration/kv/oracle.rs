@@ -10,7 +10,7 @@ use pysyncobj::Value;
 /// Where tests/setup puts the interpreters, unless told otherwise.
 const VENVS: &str = "/opt/pg-witness-tests/venvs";
 
-/// Starts a script of `tests/integration/python` under a version of Patroni, to be talked to.
+/// Starts a script in `tests/integration/python` with pipes, under a version of Patroni.
 pub fn spawn(patroni: &str, script: &str) -> Child {
     let venvs = std::env::var_os("PG_WITNESS_VENVS").map_or(VENVS.into(), PathBuf::from);
     let python = venvs.join(format!("patroni-{patroni}/bin/python"));

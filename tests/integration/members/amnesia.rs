@@ -1,5 +1,5 @@
-//! S7 and S13: a witness that lost its state promises nothing that it cannot
-//! know, and one with a stale past gives way to the cluster.
+//! S7, S13: a witness that lost its state neither votes nor acknowledges until that is safe, and a
+//! witness with a stale log archives it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use crate::members::hostile::linked;
 use crate::members::rig::{Rig, Running, addresses, during, run, until};
 use crate::members::storage::following;
 
-/// The status of a node that follows `leader`, or leads.
+/// Sets the status of a node that follows `leader`, or is that leader.
 pub fn lived(fake: &Fake, leader: &Address, t: u64, commit: u64) {
     let mut status = fresh_status(&fake.address);
     status.raft_term = term(t);
@@ -27,7 +27,7 @@ pub fn lived(fake: &Fake, leader: &Address, t: u64, commit: u64) {
     *fake.status.borrow_mut() = Some(status);
 }
 
-/// A witness that lost its state, and the two nodes of a cluster that has lived: `a` leads
+/// Returns a witness without state and the two nodes of an existing cluster, in which `a` leads
 /// term 5 and has committed six entries.
 pub async fn recovering() -> (Rig, Running, Rc<Fake>, Rc<Fake>) {
     let rig = Rig::new();
@@ -48,7 +48,7 @@ pub fn history() -> Vec<pysyncobj::ids::Entry> {
     log
 }
 
-/// Appends until the answer says success; returns how often it did not.
+/// Sends `times` heartbeats, and asserts that none is acknowledged or reset.
 async fn no_success(leader: &Fake, t: u64, prev: (u64, u64), commit: u64, times: u32) {
     for _ in 0..times {
         leader.append(t, id(prev.0, prev.1), &[], commit);
@@ -58,8 +58,8 @@ async fn no_success(leader: &Fake, t: u64, prev: (u64, u64), commit: u64, times:
     }
 }
 
-/// Appends until that is acknowledged: a leader that has just connected is asked for its `status` first
-/// (S13), and may have sent this before it has answered. It is never asked for other entries.
+/// Repeats an append until it is acknowledged, because a newly connected leader must first reply to
+/// `status` (S13). Asserts that the witness requests no other entries.
 async fn acknowledged(leader: &Fake, t: u64, prev: (u64, u64), entries: &[Entry], commit: u64) {
     let last = entries.last().map_or(prev.0, |entry| entry.id.index.get());
     until("success", async || {
@@ -74,9 +74,8 @@ async fn acknowledged(leader: &Fake, t: u64, prev: (u64, u64), entries: &[Entry]
 
 #[test]
 fn old_commit_does_not_restore_the_vote() {
-    // S7: what was committed before we listened may have been committed with
-    // the help that we have forgotten: the leader may be a stale one, resumed,
-    // and our lost vote another's.
+    // S7: an earlier commit may have relied on an acknowledgement that the witness has lost. The
+    // leader may be stale, and the lost vote may have elected another.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -88,7 +87,7 @@ fn old_commit_does_not_restore_the_vote() {
         witness.shows("the entries", |s| s.commit_idx == 6).await;
         no_success(&a, 5, (6, 5), 6, 10).await;
 
-        // It gives no vote either, not even to a good log of a later term.
+        // The witness also refuses to vote, even for an up-to-date log in a higher term.
         b.ask_vote(6, id(9, 6));
         during(Duration::from_secs(2), async || {
             no_success(&a, 5, (6, 5), 6, 1).await;
@@ -122,8 +121,7 @@ fn heartbeat_between_two_batches_is_not_the_end_of_the_log() {
 
 #[test]
 fn commit_without_the_witness_restores_its_vote() {
-    // S7: an entry that came while we listened, of the leader's own term, and
-    // that others made a majority for.
+    // S7: the proof is a new entry of the leader's own term that commits without the witness.
     run(async {
         let (_rig, _witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -138,7 +136,7 @@ fn commit_without_the_witness_restores_its_vote() {
         a.answer().await;
         acknowledged(&a, 5, (7, 5), &[noop(8, 5)], 7).await;
 
-        // Its leader counts as its vote of that term.
+        // Following the leader counts as the witness's vote in that term.
         let mut t = 5;
         until("a vote", async || {
             b.ask_vote(t, id(9, 5));
@@ -165,7 +163,7 @@ fn earlier_term_commit_does_not_restore_the_vote() {
         let mut log = history();
         a.append(8, id(1, 0), &log, 2);
         assert!(!a.answer().await.success);
-        // All that it brings while we listen is of term 5.
+        // All new entries are of term 5.
         a.append(8, id(6, 5), &[], 2);
         assert!(!a.answer().await.success);
         let more = [noop(7, 5), noop(8, 5)];
@@ -178,8 +176,8 @@ fn earlier_term_commit_does_not_restore_the_vote() {
 
 #[test]
 fn recovering_witness_proposes_a_noop() {
-    // S7: in a cluster that is idle nothing would be committed for long; a
-    // NO_OP proves as much as any write.
+    // S7: an idle cluster may not commit for a long time, and a NO_OP is as good a proof as any
+    // write.
     run(async {
         let (_rig, _witness, a, _b) = recovering().await;
         let proposal = |message: &Message| match message {
@@ -192,13 +190,13 @@ fn recovering_witness_proposes_a_noop() {
             }
             _ => None,
         };
-        // The first has the leader send at once what the witness lacks.
+        // The first proposal makes the leader send the missing entries immediately.
         a.next("a proposal", proposal).await;
         a.append(5, id(1, 0), &history(), 6);
         assert!(!a.answer().await.success);
         a.append(5, id(6, 5), &[], 6);
         a.next("another", proposal).await;
-        // That one was lost, as with a link that is made anew.
+        // The second proposal is lost, as in a reconnect.
         until("a third", async || {
             a.append(5, id(6, 5), &[], 6);
             a.drain().iter().any(|it| proposal(it).is_some())
@@ -209,15 +207,14 @@ fn recovering_witness_proposes_a_noop() {
 
 #[test]
 fn stale_leader_gets_no_acknowledgement() {
-    // S7: `b` leads term 6, elected and acknowledged by the witness that we
-    // were; `a` was paused meanwhile and leads term 5 still. The card is
-    // replaced. `a` resumes first: it must not find a majority.
+    // S7: before its disk was replaced, the witness elected and acknowledged `b` in term 6. `a` was
+    // paused and still leads term 5. It resumes first, and must not get a quorum.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         lived(&b, &b.address, 6, 9);
         a.append(5, id(1, 0), &history(), 6);
         assert!(!a.answer().await.success);
-        // What it adds now could only be committed by us.
+        // This entry could commit only with the witness's acknowledgement.
         a.append(5, id(6, 5), &[noop(7, 5)], 6);
         assert!(!a.answer().await.success);
         no_success(&a, 5, (7, 5), 6, 10).await;
@@ -249,9 +246,8 @@ fn stale_leader_gets_no_acknowledgement() {
     });
 }
 
-/// A witness that holds three entries of a term 17 that `a` led, committed up to
-/// `commit` as far as it knows, and comes back to nodes that follow `leader`, or nobody,
-/// in term `t`, with 40 entries committed.
+/// Returns a restarted witness with three entries from `a`'s term 17, committed up to `commit`. The
+/// nodes now follow `leader`, if any, in term `t`, and have committed 40 entries.
 async fn back_from_term_17(
     commit: u64,
     leader: impl Into<Option<usize>>,
@@ -288,8 +284,8 @@ async fn back_from_term_17(
 
 #[test]
 fn stale_log_is_archived() {
-    // S13, H7: the data nodes forgot their terms (0.3.15 and older), began
-    // again at term 1 and have committed more than we hold.
+    // S13, H7: the data nodes (0.3.15 and older) restarted at term 1, and have committed beyond the
+    // witness's log.
     run(async {
         let (_rig, witness, [fake_a, fake_b]) = back_from_term_17(4, 0, 1).await;
         let status = witness
@@ -343,8 +339,8 @@ fn status_from_before_a_reconnect_does_not_verify_the_peer() {
 
 #[test]
 fn vote_request_reveals_a_stale_log() {
-    // S13, H7: the same, and no leader is left. With our last term we would win over what
-    // the data nodes have committed.
+    // S13, H7: the data nodes lost their terms and have no leader. With its higher last term, the
+    // witness would win and overwrite their commits.
     run(async {
         let (_rig, witness, [a, _b]) = back_from_term_17(4, None, 20).await;
         a.dial(&witness.address).await;
@@ -383,8 +379,8 @@ fn pre_vote_reveals_a_stale_log() {
 
 #[test]
 fn recovering_witness_follows_after_a_term_reset() {
-    // S7, S13, H7: it has followed a leader of term 5 and has no vote yet. Both data nodes
-    // restart and forget their terms. It must not wait until they come to term 5 again.
+    // S7, S13, H7: the witness has followed term 5 and is not yet a voter. Both data nodes restart
+    // and lose their terms. The witness must not wait for them to reach term 5 again.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -399,7 +395,7 @@ fn recovering_witness_follows_after_a_term_reset() {
             .await;
         assert!(!status.has_vote);
 
-        // What this leader commits without it proves that its vote counts.
+        // A commit without the witness restores its vote.
         a.append(1, id(1, 0), &history(), 6);
         a.append(1, id(6, 5), &[], 6);
         a.append(1, id(6, 5), &[noop(7, 1)], 6);
@@ -414,7 +410,7 @@ fn recovering_witness_follows_after_a_term_reset() {
 
 #[test]
 fn reinitialized_log_takes_the_leaders_members() {
-    // S13: the group that replaced our history has another member, and no entry says so.
+    // S13: the new group has an additional member, which no log entry records.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -434,8 +430,8 @@ fn reinitialized_log_takes_the_leaders_members() {
 
 #[test]
 fn recovering_witness_discards_a_conflicting_log() {
-    // S13, S2, H7: forgetful data nodes made two histories, and the witness stored the one that
-    // lost. Nothing was counted with its help, so it does not keep its vote back for it.
+    // S13, S2, H7: a term reset produced two histories, and the witness stored the losing one. It
+    // acknowledged none of it, so it need not withhold its vote.
     run(async {
         let (_rig, witness, a, b) = recovering().await;
         a.append(5, id(1, 0), &history(), 6);
@@ -463,9 +459,8 @@ fn recovering_witness_discards_a_conflicting_log() {
 
 #[test]
 fn second_leader_of_a_term_reveals_a_stale_log() {
-    // S13, H7: the data nodes forgot that `a` led term 17 with our help, and `b`
-    // was elected in it without us. What we hold of that term is not what they
-    // have committed in its place.
+    // S13, H7: after a term reset, `b` was elected in term 17, which `a` had already led. The
+    // witness's entries of that term differ from those now committed.
     run(async {
         let (_rig, witness, _fakes) = back_from_term_17(2, 1, 17).await;
         witness
@@ -479,8 +474,8 @@ fn second_leader_of_a_term_reveals_a_stale_log() {
 
 #[test]
 fn equal_index_and_term_do_not_prove_a_match() {
-    // H7: index and term are those of our entries, and they are others all the
-    // same. Until a leader has shown an entry it counts for nothing.
+    // H7: different entries can have the same index and term. An uncommitted entry matches only
+    // after the leader has sent it.
     run(async {
         let (_rig, witness, [a, b]) = back_from_term_17(2, 0, 17).await;
         a.dial(&witness.address).await;
@@ -499,7 +494,7 @@ fn equal_index_and_term_do_not_prove_a_match() {
         assert_eq!(witness.status().await.unwrap().log_len, 5);
         assert_eq!(witness.stale_pasts(), 0);
 
-        // Another leader, or the same one on another connection, shows it anew.
+        // A new leader, or the same one on a new connection, must send the entry again.
         for node in [&a, &b] {
             lived(node, &b.address, 18, 40);
         }
@@ -512,7 +507,7 @@ fn equal_index_and_term_do_not_prove_a_match() {
         b.append(18, id(6, 18), &[], 4);
         let answer = b.answer().await;
         assert!(answer.reset && answer.next == 5, "{answer:?}");
-        // What is committed needs no showing.
+        // Committed entries need not be resent.
         until("success", async || {
             b.append(18, id(4, 17), &[], 4);
             b.answer().await.success
@@ -523,8 +518,8 @@ fn equal_index_and_term_do_not_prove_a_match() {
 
 #[test]
 fn term_reset_at_runtime_archives_the_log() {
-    // S13, H7: both data nodes restart under our eyes, without their terms, and
-    // commit more than we hold before we hear of a leader that we can follow.
+    // S13, H7: while the witness runs, both data nodes restart without their terms and commit
+    // beyond its log.
     run(async {
         let rig = Rig::new();
         let [w, a, b] = addresses();
@@ -541,8 +536,8 @@ fn term_reset_at_runtime_archives_the_log() {
         })
         .await;
 
-        // A leader of term 16 that was paused knows of a commit that we have not
-        // heard of. Our log holds it: this is no other past.
+        // A paused leader of term 16 reports a higher commit index. The witness has that entry, so
+        // its log is not stale.
         fake_b.append(16, id(4, 16), &[], 4);
         fake_b.drain();
         fake_a.append(17, id(5, 17), &[], 3);
@@ -555,7 +550,7 @@ fn term_reset_at_runtime_archives_the_log() {
             fake.drain();
         }
         fake_a.append(1, id(5, 17), &[noop(6, 1)], 4);
-        // Like every leader it says so again, and counts once it has answered `status`.
+        // The leader repeats its heartbeat, which is trusted once it has replied to `status`.
         until("a log that begins anew", async || {
             fake_a.append(1, id(6, 1), &[], 6);
             let status = witness.status().await;

@@ -1,5 +1,4 @@
-//! S13: with which members a log begins anew, for whom a witness waits before it begins, and what
-//! it has forgotten then.
+//! S13: the membership, the startup and the votes of a witness that reinitializes its log.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,13 +15,13 @@ use crate::members::fake::{Fake, id, noop};
 use crate::members::hostile::linked;
 use crate::members::rig::{Rig, Running, addresses, run, until};
 
-/// A witness that has set its log aside, for `b` has followed `a` in another history, and now asks
-/// who leads. Nobody does. A fourth member, which only the old log lists, never answers.
+/// Returns a witness that has archived its stale log and is looking for a leader, of which there is
+/// none. A fourth member, listed only in the old log, never replies.
 async fn begins_anew() -> (Rig, Running, [Rc<Fake>; 2], TcpListener) {
     let (rig, witness, a, b) = recovering().await;
     let [former] = addresses();
     let silent = TcpListener::bind(former.as_str().parse().unwrap()).unwrap();
-    // One before the start, and one after it: it is listed, and asks no more.
+    // The witness requests the members before and after its start, and stops once it is listed.
     until("two questions", async || a.looked_at.get() == 2).await;
     let mut log = history();
     log.push(Entry {
@@ -80,8 +79,8 @@ fn a_witness_that_waits_for_a_leader_can_be_stopped() {
     });
 }
 
-/// S14, S18: one write after another fails while the log begins anew. What an attempt has opened
-/// does not keep the next one out.
+/// S14, S18: each write of the reinitialization fails in turn. Files opened by a failed attempt
+/// must not block the next one.
 #[test]
 fn reinitialization_survives_each_failed_write() {
     run(async {
@@ -141,8 +140,8 @@ async fn votes(candidate: &Fake, t: u64, end: (u64, u64)) {
     .await;
 }
 
-/// S1, S7, H7: the data nodes begin again at term 1. What the witness voted before is set aside
-/// with its log, as if it had been started again, and keeps nobody from being elected now.
+/// S1, S7, H7: the data nodes restart at term 1. The witness archives its old vote with its log, so
+/// that the vote blocks no election.
 #[test]
 fn witness_votes_after_a_term_reset() {
     run(async {

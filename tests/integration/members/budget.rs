@@ -1,5 +1,4 @@
-//! S16: nobody spends what is ours. What one connection costs is felt by that
-//! connection alone.
+//! S16: resource budgets. An expensive connection slows down only itself.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -21,14 +20,14 @@ use smol::net::TcpStream;
 use crate::members::fake::Fake;
 use crate::members::rig::{Rig, Running, addresses, in_time, run_on_sockets, until};
 
-/// What one side of a connection has had to handle.
+/// A served connection, with its message count and its reason for closing.
 struct Served {
     connection: Rc<Connection>,
     handled: Rc<Cell<usize>>,
     ended: Rc<RefCell<Option<Closed>>>,
 }
 
-/// A connection that was made to us, and its other end.
+/// Returns an accepted connection and its client socket.
 async fn pair() -> (Rc<Connection>, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let at = listener.local_addr().unwrap();
@@ -38,7 +37,7 @@ async fn pair() -> (Rc<Connection>, TcpStream) {
     (Connection::new(stream, session), client)
 }
 
-/// Has every message of a connection handled by `handle`.
+/// Calls `handle` for every message of a connection.
 fn serve(connection: Rc<Connection>, handle: impl Fn(&Connection) + 'static) -> Served {
     let served = Served {
         connection: connection.clone(),
@@ -60,7 +59,7 @@ fn serve(connection: Rc<Connection>, handle: impl Fn(&Connection) + 'static) -> 
     served
 }
 
-/// `status`, so many times.
+/// Returns `count` encoded `status` requests.
 fn questions(count: usize) -> Vec<u8> {
     let mut one = Vec::new();
     let mut session = Session::dial(
@@ -81,7 +80,7 @@ fn thread_time() -> Duration {
     Duration::new(s.unwrap(), ns.unwrap())
 }
 
-/// Uses CPU time, as a message does that is costly to decode.
+/// Consumes CPU time, like a message that is expensive to decode.
 fn work(time: Duration) {
     let began = thread_time();
     while thread_time() - began < time {
@@ -95,7 +94,7 @@ fn connection_yields_after_each_message() {
         let order = Rc::new(RefCell::new(Vec::new()));
         let (one, mut first) = pair().await;
         let (other, mut second) = pair().await;
-        // Both have all of it in their sockets before either is served.
+        // Both sockets contain all their requests before either is served.
         first.write_all(&questions(20)).await.unwrap();
         second.write_all(&questions(20)).await.unwrap();
         for (name, connection) in [("one", one), ("other", other)] {
@@ -134,7 +133,7 @@ fn only_the_expensive_connection_is_throttled() {
             answered += 1;
             Timer::after(Duration::from_millis(20)).await;
         }
-        // What one connection may use, and the message with which it goes beyond.
+        // The limit is the connection's budget, plus the one message that exceeds it.
         let repaid = began.elapsed() * limits::READ_ONLY_CPU.per_mille / 1_000;
         let most = burst + 1 + repaid.as_millis() / cost.as_millis();
         assert!(handled() <= most, "{} of {most}", handled());
@@ -142,7 +141,7 @@ fn only_the_expensive_connection_is_throttled() {
     });
 }
 
-/// Who has the password counts as a member: a client that writes much is not held up.
+/// A client with the password has a member's budget, so heavy writing is not throttled.
 #[test]
 fn authenticated_reader_gets_a_members_cpu_budget() {
     run_on_sockets(async {
@@ -173,7 +172,7 @@ fn reconnect_does_not_reset_the_cpu_budget() {
             client.write_all(&questions(10)).await.unwrap();
             until("its messages", async || served.handled.get() == 10).await;
         }
-        // A second of work at half speed, but for the last message.
+        // One second of work at half speed, minus the last message.
         assert!(began.elapsed() > Duration::from_millis(1_800));
     });
 }
@@ -225,7 +224,7 @@ fn preempted_connection_is_not_charged_for_other_tasks() {
 fn unread_replies_cause_backpressure() {
     run_on_sockets(async {
         let (connection, mut client) = pair().await;
-        // It may use all the time that there is.
+        // Remove the CPU limit.
         let share = CpuShare {
             per_mille: 1_000,
             ..limits::MEMBER_CPU
@@ -237,7 +236,7 @@ fn unread_replies_cause_backpressure() {
             connection.send(reply.as_str())
         });
         let asking = reactor::spawn(async move {
-            // More than the kernel keeps for either side.
+            // More than the socket buffers of either side can hold.
             let _ = client.write_all(&questions(400_000)).await;
             client
         });
@@ -282,7 +281,7 @@ fn incomplete_message_times_out() {
     });
 }
 
-/// Says that it is a read-only client.
+/// Connects as a read-only client.
 async fn reader(witness: &Running) -> TcpStream {
     let address = (witness.address.host(), witness.address.port());
     let mut stream = TcpStream::connect(address).await.unwrap();
@@ -311,7 +310,7 @@ fn new_reader_evicts_the_oldest_idle_one() {
                 .shows("the readers", |s| s.readonly.len() == count)
                 .await;
         }
-        // The first one is out, the last one in.
+        // The last reader has evicted the first.
         let end = in_time("the end of the first", readers[0].read(&mut [0])).await;
         assert!(!matches!(end, Ok(1..)), "{end:?}");
         assert!(!witness.logged("too many read-only clients").is_empty());
@@ -345,7 +344,7 @@ fn oversized_frame_disconnects_a_reader() {
 
 #[test]
 fn immediate_close_is_logged_once_with_likely_causes() {
-    // A password on its side only: it does not understand our hello.
+    // Only the peer has a password, so it cannot decode the witness's hello.
     run_on_sockets(async {
         let rig = Rig::new();
         let [a, b, w] = &addresses();

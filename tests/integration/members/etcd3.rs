@@ -1,5 +1,4 @@
-//! The store as the Patroni of a data node asks for it, where an answer can cost a healthy cluster
-//! its primary.
+//! Patroni's etcd3 requests for which a wrong response could demote a healthy primary.
 
 use std::pin::pin;
 use std::rc::Rc;
@@ -50,7 +49,7 @@ pub fn config_at(address: &Address) -> Etcd3Config {
     }
 }
 
-/// Asks the witness, which has just heard its leader.
+/// Sends a heartbeat from the leader, and then a request to the store.
 pub fn ask(
     service: &Rc<Etcd3Service>,
     leader: &Fake,
@@ -61,7 +60,7 @@ pub fn ask(
     reactor::spawn(async move { service.answer(&request).await })
 }
 
-/// A lease of 30 s, for which the witness must have heard a leader.
+/// Sends a heartbeat, which the grant requires, and returns a lease of 30 s.
 pub async fn lease(service: &Etcd3Service, leader: &Fake) -> LeaseId {
     leader.append(5, id(1, 0), &[], 1);
     leader.answer().await;
@@ -99,8 +98,8 @@ pub async fn answer(leader: &Fake, outcomes: &[ApplyOutcome]) -> Vec<Arc<[u8]>> 
     commands
 }
 
-/// S19: a renewal writes all keys of the lease at once. Patroni gives up its leader key at once if it
-/// or another write under the lease is refused, but tries again what has timed out.
+/// S19: a renewal rewrites all keys of the lease. Patroni gives up its leader key if a renewal or a
+/// write under the lease is refused, but retries after a timeout.
 #[test]
 fn temporary_refusal_keeps_the_lease() {
     run(async {
@@ -272,7 +271,8 @@ fn transaction_survives_a_write_between_its_conditions() {
     });
 }
 
-/// S15: the leader's answer is that of a full queue. Under a lease it is to be tried again (S19).
+/// S15: the leader reports a full store as a full queue. A write under a lease must be retryable
+/// (S19).
 #[test]
 fn full_store_is_reported_to_the_client() {
     run(async {
@@ -286,7 +286,7 @@ fn full_store_is_reported_to_the_client() {
             leader.answer().await.success
         })
         .await;
-        // All but a few kilobytes of the quota: beyond it the witness would have no vote.
+        // Stay a few kilobytes below the quota, above which the witness would stop voting.
         let junk = "x".repeat(usize::try_from(limits::KV_BYTES_QUOTA).unwrap() - 4096);
         let junk = Entry {
             command: command::put(("/junk", &junk), None, None, None, Stamp(1.5)),
@@ -335,7 +335,7 @@ fn a_renewal_needs_no_token() {
     });
 }
 
-/// A store whose clients show this password.
+/// Starts a store that requires this password from its clients.
 async fn store(
     rig: &Rig,
     own: &Address,
@@ -538,7 +538,7 @@ fn lease_covers_writes_through_another_store() {
     });
 }
 
-/// A connection to the store that the witness serves as long as the task lasts.
+/// Returns a connection to the witness's store, and the task that serves it.
 async fn connect(witness: &Running) -> (TcpStream, smol::Task<()>) {
     let serving = etcd3::serve(witness.interventions(), config(witness), None);
     let serving = reactor::spawn(serving);
@@ -547,7 +547,7 @@ async fn connect(witness: &Running) -> (TcpStream, smol::Task<()>) {
     (resolve::connect(&at).await.unwrap(), serving)
 }
 
-/// Reads until this has come.
+/// Reads until the input contains `what`.
 async fn reads(stream: &TcpStream, what: &str) {
     in_time(what, async {
         let mut read = String::new();
@@ -561,7 +561,7 @@ async fn reads(stream: &TcpStream, what: &str) {
     .await;
 }
 
-/// All that read-only clients may hold together; none while somebody holds some of it.
+/// Reserves all memory that read-only clients share. Returns `None` if any of it is in use.
 fn crowd() -> Option<Vec<Reservation>> {
     let each = [(); 4].map(|()| {
         let mut one = Class::ReadOnly.hold();
@@ -637,7 +637,7 @@ fn response_over_the_memory_budget_returns_503() {
     });
 }
 
-/// Its indices may have begun anew, and Patroni would wait for one that comes in days.
+/// The log indices may have restarted, and Patroni would wait for a revision that is days away.
 #[test]
 fn watch_is_cancelled_when_the_log_is_reopened() {
     run(async {

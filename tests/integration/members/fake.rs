@@ -1,6 +1,5 @@
-//! A scripted peer: speaks the wire as a PySyncObj node or as a read-only client
-//! does, and says what the test wants. Left to itself it can also be a plain
-//! follower.
+//! A scripted peer that speaks the protocol as a PySyncObj node or a read-only client. It sends the
+//! messages that a test chooses, or acts as a simple follower.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -73,7 +72,7 @@ fn text(text: &str) -> Str {
     }
 }
 
-/// The status of a node that has seen nothing.
+/// Returns the status of a new, empty node.
 pub fn fresh_status(me: &Address) -> StatusReply {
     StatusReply {
         version: "0.3.14".into(),
@@ -103,19 +102,19 @@ pub fn fresh_status(me: &Address) -> StatusReply {
 pub struct Fake {
     pub address: Address,
     pub keys: RefCell<Vec<Arc<Key>>>,
-    /// How many links there were.
+    /// The number of connections so far.
     pub links: Cell<u32>,
     hello: Hello,
-    /// How often it was asked for its `status`.
+    /// The number of `status` requests received.
     pub asked: Cell<u32>,
-    /// How often it was asked who the members are.
+    /// The number of `members` requests received.
     pub looked_at: Cell<u32>,
-    /// What it answers to `status`; none: it keeps silent.
+    /// The reply to `status`, or `None` for no reply.
     pub status: RefCell<Option<StatusReply>>,
     /// How long a reply to `status` travels.
     pub status_delay: Cell<Duration>,
     pub members: RefCell<Vec<Address>>,
-    /// Whom it was asked to add.
+    /// The addresses in the `add` requests received.
     pub added: RefCell<Vec<Address>>,
     /// The last entry of its log, if read-only clients are sent that.
     pub last_entry: RefCell<Option<Entry>>,
@@ -174,7 +173,7 @@ impl Fake {
         fake
     }
 
-    /// From now on it behaves like a plain follower.
+    /// Makes the peer act as a simple follower.
     pub fn follow(&self) {
         self.is_plain.set(true);
     }
@@ -256,7 +255,7 @@ impl Fake {
     fn on_value(&self, connection: &Rc<Connection>, linked: &Cell<bool>, value: &Value) {
         if !linked.get() {
             let Ok(hello) = Hello::decode(value) else {
-                // Of a read-only client.
+                // A message from a read-only client.
                 let message = Message::decode(value).unwrap();
                 self.inbox.borrow_mut().push(message);
                 self.arrived.notify(usize::MAX);
@@ -291,8 +290,7 @@ impl Fake {
         self.arrived.notify(usize::MAX);
     }
 
-    /// What a leader sends a new read-only client with its next heartbeat: an append at its log's
-    /// end.
+    /// Sends an append at the end of the log, as a leader does for a new read-only client.
     fn show_end(&self, connection: &Rc<Connection>) {
         let Some(status) = self.status.borrow().clone() else {
             return;
@@ -362,14 +360,13 @@ impl Fake {
         }
     }
 
-    /// Says something on the link.
+    /// Sends a message on the current connection.
     pub fn send(&self, message: &Message) {
         let link = self.link.borrow();
         link.as_ref().expect("no link").send(message);
     }
 
-    /// An append, as leader of `t`, by whom nothing is known of the entry that it was
-    /// asked to begin behind (H21).
+    /// Sends an append as leader of `t`, whose log ends before the requested entry (H21).
     pub fn append_behind_its_end(&self, t: u64, commit: u64) {
         self.send(&Message::AppendEntries(Append {
             term: term(t),
@@ -381,7 +378,7 @@ impl Fake {
         }));
     }
 
-    /// An append, as leader of `t`. Its `status` shows that it holds what it sends.
+    /// Sends an append as leader of `t`, and updates the peer's `status` to include the entries.
     pub fn append(&self, t: u64, prev: EntryId, entries: &[Entry], commit: u64) {
         let end = entries.last().map_or(prev.index, |entry| entry.id.index);
         if let Some(status) = self.status.borrow_mut().as_mut() {
@@ -419,7 +416,7 @@ impl Fake {
         });
     }
 
-    /// The next message that `wanted` takes; others are dropped.
+    /// Returns the next message that `wanted` accepts, and drops the others.
     pub async fn next<T>(&self, what: &str, wanted: impl Fn(&Message) -> Option<T>) -> T {
         in_time(what, async {
             loop {
@@ -445,12 +442,12 @@ impl Fake {
         .await
     }
 
-    /// Takes all that has come and was not awaited.
+    /// Removes and returns all queued messages.
     pub fn drain(&self) -> Vec<Message> {
         self.inbox.take()
     }
 
-    /// Proposes a command and returns what became of it.
+    /// Proposes a command and returns its outcome.
     pub async fn apply(&self, command: Arc<[u8]>) -> ApplyOutcome {
         let request = self.next_request.get();
         self.next_request.set(request + 1);
@@ -474,8 +471,7 @@ impl Fake {
         .await
     }
 
-    /// Proposes a command and waits until the log that we follow has committed
-    /// it; returns where.
+    /// Proposes a command, waits for its commit, and returns its entry ID.
     pub async fn write(&self, command: Arc<[u8]>) -> EntryId {
         let outcome = self.apply(command).await;
         let ApplyOutcome::Appended(id) = outcome else {
@@ -485,8 +481,7 @@ impl Fake {
         id
     }
 
-    /// Waits until an entry that `wanted` knows is committed in the log that we
-    /// follow.
+    /// Waits until an entry that matches `wanted` is committed.
     pub async fn commits(&self, what: &str, wanted: impl Fn(&Entry) -> bool) {
         in_time(what, async {
             loop {

@@ -1,5 +1,5 @@
-//! Three witnesses as one cluster: founding, electing, replicating, losing one,
-//! and changing the members.
+//! A cluster of three witnesses: bootstrap, election, replication, member loss and membership
+//! changes.
 
 use std::time::Duration;
 
@@ -38,7 +38,7 @@ pub fn expires(entry: &Entry, key: &str) -> bool {
 
 #[test]
 fn three_empty_members_bootstrap_a_cluster() {
-    // S7: all say `join`, and each sees that the others hold nothing.
+    // S7: no member sets `bootstrap: new`, and each sees that the others are empty.
     run(async {
         let rig = Rig::new();
         let [a, b, c] = trio(&rig, &addresses()).await;
@@ -51,7 +51,7 @@ fn three_empty_members_bootstrap_a_cluster() {
 
 #[test]
 fn one_voter_and_two_empty_members_form_a_cluster() {
-    // S7: the operator's word on one; the others join it.
+    // S7: the operator has adopted one member, and the others join it.
     run(async {
         let rig = Rig::new();
         let [a, b, c] = addresses();
@@ -67,7 +67,7 @@ fn one_voter_and_two_empty_members_form_a_cluster() {
 
 #[test]
 fn single_member_elects_itself() {
-    // The demonstration of one, which a data node can join.
+    // A single member serves as a demonstration, and a data node can join it.
     run(async {
         let rig = Rig::new();
         let [me, _, _] = addresses();
@@ -118,7 +118,7 @@ fn cluster_survives_the_loss_of_its_leader() {
         assert!(after.term > before.term && after.index > before.index);
         all_apply(&rest, after.index.get()).await;
 
-        // Back from its disk it is a voter still, and catches up.
+        // After a restart from its disk, the member is still a voter and catches up.
         let partners: Vec<&Address> = addresses.iter().filter(|a| **a != lost).collect();
         let back = rig.start(rig.config(&lost, &partners)).await;
         all_apply(&[&back], after.index.get()).await;
@@ -177,7 +177,7 @@ fn member_is_added_and_removed() {
         let client = Fake::client(&leader.address).await;
         client.write(set("x", 60.0)).await;
 
-        // It is added because it asks to be.
+        // The new member requests its own addition.
         let late = rig.start(rig.config(&d, &[&a, &b, &c])).await;
         let four = vec![a.clone(), b.clone(), c.clone(), d.clone()];
         for member in [first, second, third, &late] {
@@ -186,7 +186,7 @@ fn member_is_added_and_removed() {
         let id = client.write(set("y", 60.0)).await;
         all_apply(&[first, second, third, &late], id.index.get()).await;
 
-        // Removed it says so, is left alone, and starts no election.
+        // A removed member starts no election.
         let request = || UtilityRequest::Remove(MemberTarget::Address(d.clone()));
         let reply = first.ask(request()).await.unwrap();
         let wanted = request().outcome(true);
@@ -236,7 +236,7 @@ fn stopped_member_releases_its_port() {
         member.shows("itself", |_| true).await;
         member.stop().await;
         until("the link to end", async || !peer.is_linked()).await;
-        // Another worker: nothing of the first run may hold the folder.
+        // Nothing from the first run may keep the directory locked.
         let _ = Worker::start().unwrap();
         let again = rig.start(rig.voter(&a, &[&b, &c])).await;
         peer.dial(&a).await;

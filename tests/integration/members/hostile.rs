@@ -1,4 +1,4 @@
-//! S9, S10: whatever members say, the witness lives, and its other links too.
+//! S9, S10: no message from a member crashes the witness or affects its other connections.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub async fn linked(rig: &Rig, [w, a, b]: &[Address; 3]) -> (Running, Rc<Fake>, 
 
 #[test]
 fn log_with_decreasing_terms_is_stored() {
-    // H7, E1: such logs exist; they are stored, acknowledged and found again.
+    // H7, E1: such logs exist, and must be stored, acknowledged and reloaded.
     run_on_sockets(async {
         let rig = Rig::new();
         let here = addresses();
@@ -148,7 +148,7 @@ fn only_a_valid_newer_snapshot_is_installed() {
             prev: noop(last - 1, t),
             members: a.members.borrow().clone(),
         };
-        // No gzip; half a gzip; older than our commit.
+        // Invalid gzip data, a truncated snapshot, and one below the commit index.
         a.snapshot(5, 6, b"nonsense");
         assert!(a.answer().await.reset);
         let whole = of(9, 5).encode();
@@ -158,7 +158,7 @@ fn only_a_valid_newer_snapshot_is_installed() {
         a.answer().await;
         let status = witness.status().await.unwrap();
         assert_eq!((status.commit_idx, status.log_len), (6, 6));
-        // One that is good.
+        // A valid snapshot.
         a.snapshot(5, 9, &whole);
         let answer = a.answer().await;
         assert!(answer.success && answer.next == 10, "{answer:?}");
@@ -170,10 +170,10 @@ fn only_a_valid_newer_snapshot_is_installed() {
 
 #[test]
 fn false_acknowledgements_commit_nothing() {
-    // S3, H9: a follower promises what it was never sent.
+    // S3, H9: a follower acknowledges entries that it was never sent.
     run_on_sockets(async {
         let rig = Rig::new();
-        // However long this takes: it shall not end its leadership for the silence.
+        // The witness must not step down while its followers are silent.
         let patient = |mut config: ClusterConfig| {
             config.timing.leader_fallback_timeout = LIMIT;
             config
@@ -210,7 +210,7 @@ fn false_acknowledgements_commit_nothing() {
         for fake in [&a, &b] {
             fake.plain.answers.set(true);
         }
-        // What they left unanswered may cost them their links at any moment.
+        // The witness may close their connections at any time because of the missing replies.
         until("the commit", async || {
             for fake in [&a, &b] {
                 if !fake.is_linked() {
@@ -225,8 +225,8 @@ fn false_acknowledgements_commit_nothing() {
 
 #[test]
 fn poison_entries_are_refused_or_skipped() {
-    // S6, H1, H6: a leader of ours refuses it; applied from elsewhere it
-    // changes nothing.
+    // S6, H1, H6: as leader, the witness refuses a poison entry. As follower, it applies one
+    // without effect.
     run_on_sockets(async {
         let rig = Rig::new();
         let (witness, [_a, _b]) = leading(&rig, &addresses()).await;
@@ -269,7 +269,7 @@ fn poison_entries_are_refused_or_skipped() {
     });
 }
 
-/// Any message, its numbers small so that they meet.
+/// Returns a random message, with mostly small terms and indices so that they often coincide.
 fn any(rng: &mut SmallRng) -> Message {
     let t = |rng: &mut SmallRng| match rng.random_range(0..200) {
         0 => Term::new(i64::MAX as u64).unwrap(),
@@ -347,8 +347,7 @@ fn any(rng: &mut SmallRng) -> Message {
 
 #[test]
 fn arbitrary_messages_cause_no_panic() {
-    // S9: nothing that two members can say ends the process, or the members
-    // that are not spoken to.
+    // S9: no sequence of messages from two members terminates the process.
     let seed: u64 = std::env::var("HOSTILE_SEED").map_or(7, |seed| seed.parse().unwrap());
     for round in 0..4 {
         run_on_sockets(async {
@@ -376,7 +375,7 @@ fn arbitrary_messages_cause_no_panic() {
             let status = witness.shows("itself", |_| true).await;
             println!("seed {}: {status:?}", seed + round);
             witness.stop().await;
-            // What it has written it can read.
+            // The witness can load the state that it has written.
             let [w, a, b] = [&witness.address, &a.address, &b.address];
             let again = rig.start(rig.config(w, &[a, b])).await;
             again.shows("itself", |_| true).await;

@@ -1,5 +1,5 @@
-//! S7 and S17 on the wire: who answers is who was asked, a new cluster is founded
-//! by proof alone, and a newcomer costs the group nothing.
+//! S7, S17: a peer's identity is verified, only a provably new cluster is bootstrapped, and joining
+//! does not endanger the quorum.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ pub async fn pair(here: &[Address; 3]) -> [Rc<Fake>; 2] {
     [Fake::listen(a, &all).await, Fake::listen(b, &all).await]
 }
 
-/// Asks for a vote in each term from `from` on until one is given; its term.
+/// Requests a vote in each term starting at `from`, and returns the term of the first vote.
 async fn first_vote(fake: &Fake, from: u64, last: (u64, u64)) -> u64 {
     let mut t = from;
     let mut given = None;
@@ -54,7 +54,7 @@ async fn no_vote(fake: &Fake, from: u64, last: (u64, u64), time: Duration) {
 
 #[test]
 fn status_from_the_wrong_member_is_ignored() {
-    // S7: `b`'s address leads to `a` for a while; `b` holds what `a` lacks.
+    // S7: `b`'s address temporarily reaches `a`, and `b` may have entries that `a` lacks.
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -101,7 +101,7 @@ fn status_from_another_cluster_archives_no_log() {
             !witness.logged("is answered by 127.0.0.1:1").is_empty()
         })
         .await;
-        // It also leads under that name.
+        // The foreign node also sends appends under that address.
         a.dial(&here[0]).await;
         during(Duration::from_secs(5), async || {
             a.append(1, id(40, 1), &[], 40);
@@ -114,7 +114,7 @@ fn status_from_another_cluster_archives_no_log() {
 
 #[test]
 fn one_node_and_the_witness_bootstrap_a_cluster() {
-    // S7 b: `b` never ran, its host is up. Its vote of the term shown is spent.
+    // S7 b: `b` has never run, but its host is up. The witness must not vote in the reported term.
     run(async {
         let rig = Rig::new();
         let [w, a, b] = addresses();
@@ -130,7 +130,7 @@ fn one_node_and_the_witness_bootstrap_a_cluster() {
         witness.gets_its_vote().await;
         let said = format!("founded with {a}; {b} refused connections");
         assert_eq!(witness.logged(&said).len(), 1);
-        // Its engine begins anew with that term.
+        // The engine restarts in that term.
         let raft = witness.raft();
         assert_eq!((raft.counters.rebuilds, raft.term), (1, 5));
         fake.dial(&w).await;
@@ -166,8 +166,8 @@ fn bootstrap_join_waits_for_all_members() {
 
 #[test]
 fn bootstrap_new_gives_no_vote_in_an_existing_cluster() {
-    // S7: the old card is lost; the new one still says `bootstrap: new`. `b` lacks
-    // what `a` and the lost card have committed.
+    // S7: the witness's disk was replaced, and the configuration still has `bootstrap: new`. `b`
+    // lacks entries that `a` committed with the old witness.
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -187,8 +187,8 @@ fn bootstrap_new_gives_no_vote_in_an_existing_cluster() {
 
 #[test]
 fn witness_does_not_join_while_a_member_is_down() {
-    // S17: the group of `a` and `b` expects a third member that is not there. A
-    // fourth would make it four of whom two are away.
+    // S17: the group of `a` and `b` has a third member that is down. After an addition, only two of
+    // four members could vote.
     run(async {
         let rig = Rig::new();
         let [expected, w, a, b] = addresses();
@@ -328,7 +328,7 @@ async fn joins_a_group_of_one(rig: &Rig, first: &Address, second: &Address) -> [
     let joining = pg_witness::reactor::Instant::now();
     let two = rig.start(rig.config(second, &[first])).await;
     until("two members", async || one.members().await.len() == 2).await;
-    // As Patroni does: refused, it tries again.
+    // Retry after a refusal, as Patroni does.
     let mut last = 0;
     until("a write", async || {
         match client.apply(set("y", 60.0)).await {
@@ -370,7 +370,7 @@ fn outdated_addition_gives_no_vote_after_a_restart() {
         let all = [a, b];
         let (fake_a, fake_b) = (Fake::listen(a, &all).await, Fake::listen(b, &all).await);
         lived(&fake_a, a, 5, 5);
-        // It does not commit, so that nobody asks.
+        // The leader does not commit, so the witness does not ask to be added.
         fake_a.status.borrow_mut().as_mut().unwrap().log_len = 7;
         lived(&fake_b, a, 5, 5);
         let config = rig.config(w, &[a, b]);
@@ -433,8 +433,8 @@ fn resumed_old_leader_does_not_make_the_log_stale() {
 
 #[test]
 fn configuration_of_another_group_disables_the_vote() {
-    // The witness was first given the addresses of the wrong cluster; the file was
-    // mended. It votes in neither until somebody has decided.
+    // The witness joined the wrong cluster, and its configuration was then corrected. It votes in
+    // neither cluster until an operator decides.
     run(async {
         let rig = Rig::new();
         let here = addresses();

@@ -1,4 +1,4 @@
-//! What outlasts the connections of a member.
+//! State that persists across a member's reconnections.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn engine_calls_stay_capped_across_reconnects() {
             for _ in 0..REPLIES_WAITING_MAX - 2 {
                 a.append(1, id(2, 1), &[noop(3, 1)], 2);
             }
-            // It is answered behind all of them.
+            // The reply to this command shows that all appends were read.
             a.apply(command::noop()).await;
             a.hang_up();
             a.dial(&here[0]).await;

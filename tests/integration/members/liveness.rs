@@ -1,6 +1,5 @@
-//! Whether a cluster makes progress is told apart from whether it is well: the
-//! watchdog must not start a witness again in the middle of a failover, and must
-//! when its engine stands still.
+//! The watchdog checks progress, not health. It must restart a witness whose engine has stalled,
+//! but not one that is in the middle of a failover.
 
 use std::io::Read as _;
 use std::os::unix::net::UnixDatagram;
@@ -22,10 +21,10 @@ fn watchdog_reports_only_a_stalled_engine() {
     run(async {
         let rig = Rig::new();
         let (stopped, ..) = following(&rig, &addresses(), false).await;
-        // S7: its state is lost, and nobody is there who could mend it.
+        // S7: this witness has no state, and no peer from which to recover it.
         let [alone, nobody] = addresses();
         let alone = rig.start(rig.config(&alone, &[&nobody])).await;
-        // S14: its disk is full, and its engine cannot be built anew.
+        // S14: this witness has a full disk, and cannot rebuild its engine.
         let here = addresses();
         let (diskless, leader, _other) = following(&rig, &here, false).await;
         rig.faults.fill(&rig.config(&here[0], &[]).data_dir);
@@ -53,10 +52,10 @@ struct Managed {
     child: Child,
 }
 
-/// What the manager asks for: a sign of life at least this often.
+/// The service manager's watchdog timeout.
 const WATCHDOG: Duration = Duration::from_secs(4);
 
-/// A sign of life; what the witness does follows.
+/// The prefix of a watchdog notification, which the status text follows.
 const SIGN_OF_LIFE: &str = "WATCHDOG=1\nSTATUS=";
 
 impl Managed {
@@ -82,14 +81,14 @@ impl Managed {
         Self { socket, child }
     }
 
-    /// Waits for the next word; none if there is none in the manager's patience.
+    /// Returns the next notification, or `None` after the watchdog timeout.
     fn hears(&self) -> Option<String> {
         let mut buffer = [0; 200];
         let length = self.socket.recv(&mut buffer).ok()?;
         Some(String::from_utf8(buffer[..length].to_vec()).unwrap())
     }
 
-    /// What it says until it is silent for longer than the manager waits.
+    /// Counts the notifications until the watchdog timeout expires.
     fn signs_of_life(&self) -> usize {
         std::iter::from_fn(|| self.hears())
             .inspect(|news| assert!(news.starts_with(SIGN_OF_LIFE), "{news}"))
@@ -110,12 +109,12 @@ fn stalled_engine_makes_the_process_exit() {
     let mut hung = Managed::start(folder.path(), Some(1_000));
     let began = Instant::now();
     assert_eq!(hung.hears().as_deref(), Some("READY=1"));
-    // Twice as often as asked for, as long as the silence is none yet.
+    // Notifications come twice per timeout until the engine counts as stalled.
     let signs = hung.signs_of_life();
     assert!((8..=18).contains(&signs), "{signs} signs of life");
     assert!(began.elapsed() > limits::ENGINE_SILENCE_MAX);
 
-    // A manager would have ended it; where there is none, it does so itself.
+    // If no service manager kills the process, it exits on its own.
     let status = hung.child.wait().unwrap();
     assert_eq!(status.code(), Some(1));
     let mut said = String::new();

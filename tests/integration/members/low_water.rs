@@ -1,4 +1,5 @@
-//! S21: heartbeats of a steady leader lie unread for a moment, and nobody else notices.
+//! S21: the witness briefly defers reading a steady leader's heartbeats, without affecting its
+//! peers.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,11 +12,11 @@ use pysyncobj::message::Message;
 use crate::members::fake::{Fake, id, noop, set};
 use crate::members::rig::{Rig, Running, addresses, quick, run, until};
 
-/// How long an answer may take that does not wait for a heartbeat: the disk has its time.
+/// The time limit for a reply that is not deferred, including a disk write.
 const AT_ONCE: Duration = Duration::from_millis(40);
 
-/// A witness as most are, the leader, of whose heartbeats it reads three at once and answers a few,
-/// and the other node. No heartbeat lies unread.
+/// Returns a witness that reads heartbeats in batches of three, its leader, and the other node. No
+/// heartbeat is pending.
 async fn steady(rig: &Rig) -> (Running, Rc<Fake>, Rc<Fake>) {
     let (witness, leader, other) = following(rig, quick()).await;
     let mut answers = Vec::new();
@@ -46,7 +47,7 @@ async fn following(rig: &Rig, timing: Timing) -> (Running, Rc<Fake>, Rc<Fake>) {
     (witness, leader, other)
 }
 
-/// A heartbeat; how many answers have come until the next one.
+/// Sends a heartbeat, and returns the number of replies within one heartbeat period.
 async fn beat(leader: &Fake) -> usize {
     beat_and_pause(leader, quick().append_entries_period).await
 }
@@ -76,9 +77,10 @@ fn heartbeats_are_batched_while_all_members_are_up() {
         for _ in 0..36 {
             answers += beat(&leader).await;
         }
-        // In two seconds; its silence never becomes as long as `sign_of_life` and three heartbeats.
+        // Over these two seconds, each gap between replies stays below `sign_of_life` plus three
+        // heartbeats.
         assert!((3..=6).contains(&answers), "{answers}");
-        // Now the witness is what a write waits for.
+        // Without the other node, every commit needs the witness.
         other.hang_up();
         beat(&leader).await;
         for _ in 0..20 {
@@ -116,8 +118,8 @@ fn leader_silence_ends_batching() {
 
 #[test]
 fn deferred_heartbeats_delay_no_vote() {
-    // How many heartbeats lie unread; how long ago the last one came; whether its sender is gone
-    // for the witness by then, though connected.
+    // Varies the number of deferred heartbeats and the time since the last one, after which the
+    // connected leader does or does not count as lost.
     for unread in 0..3 {
         for (silence_ms, votes_for_other) in [(235, false), (265, true)] {
             let test = move || {
@@ -138,7 +140,7 @@ fn deferred_heartbeats_delay_no_vote() {
     }
 }
 
-/// A leader that another's request has taken into a later term asks for votes at once (spec 5.2).
+/// A leader that a vote request has moved to a higher term campaigns immediately (spec 5.2).
 #[test]
 fn previous_leader_gets_a_vote_immediately() {
     run(async {
@@ -150,8 +152,8 @@ fn previous_leader_gets_a_vote_immediately() {
     });
 }
 
-/// S8: a follower looks after its store more rarely than heartbeats come, which is less often than
-/// every 100 ms if the leader's machine is busy.
+/// S8: a follower maintains its store less often than heartbeats arrive, and a busy leader sends
+/// them more than 100 ms apart.
 #[test]
 fn keys_age_while_heartbeats_are_deferred() {
     run(async {
@@ -162,7 +164,7 @@ fn keys_age_while_heartbeats_are_deferred() {
             command: set("/service/a/leader", 30.0),
         };
         leader.append(1, id(2, 1), &[entry], 3);
-        // Nothing is awaited of the other node either.
+        // The other node is up to date too, so the witness does not wait for it.
         if let Some(status) = other.status.borrow_mut().as_mut() {
             (status.log_len, status.commit_idx, status.last_applied) = (3, 3, 3);
         }

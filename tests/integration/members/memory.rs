@@ -1,5 +1,5 @@
-//! S1, S7: what was promised is remembered over a restart, and when it cannot
-//! be, nothing is promised.
+//! S1, S7: votes and acknowledgements survive a restart, and a witness with damaged state gives
+//! none.
 
 use std::future::ready;
 use std::rc::Rc;
@@ -54,9 +54,8 @@ impl World {
     }
 }
 
-/// Asks for votes of these terms, again and again, for the first may come before
-/// the witness knows its peers. Returns the first vote that comes: what is asked
-/// first is answered first.
+/// Requests votes in these terms, and returns the first term granted. Requests are handled in
+/// order, and are repeated because the witness may not have verified its peers yet.
 async fn first_vote(node: &Fake, terms: &[u64], last: EntryId) -> u64 {
     let mut vote = None;
     until("a vote", async || {
@@ -75,7 +74,7 @@ async fn first_vote(node: &Fake, terms: &[u64], last: EntryId) -> u64 {
 
 #[test]
 fn vote_survives_a_restart() {
-    // S1, H23: one vote a term, whoever asks, and over a restart.
+    // S1, H23: at most one vote per term, for any candidate and across restarts.
     run(async {
         let world = World::new().await;
         let witness = world.start().await;
@@ -85,7 +84,7 @@ fn vote_survives_a_restart() {
 
         let witness = world.start().await;
         assert_eq!(first_vote(&world.a, &[5, 6, 7], id(1, 0)).await, 7);
-        // Also over a power cut: what is written at the end does not reach the disk.
+        // Simulate a power cut by discarding the writes made during shutdown.
         let files = ["hard-state", "log-a", "log-b"].map(|name| world.config.data_dir.join(name));
         let on_disk = files.each_ref().map(|file| std::fs::read(file).unwrap());
         witness.stop().await;
@@ -101,8 +100,8 @@ fn vote_survives_a_restart() {
 
 #[test]
 fn damaged_log_stops_acknowledgements() {
-    // S7: it was a state once; what was promised in it only an operator can
-    // give up, not a configuration that still says `bootstrap: new`.
+    // S7: only an operator can discard the votes and acknowledgements in a damaged state. A
+    // leftover `bootstrap: new` cannot.
     run(async {
         let world = World::new().await;
         let witness = world.start().await;
@@ -113,7 +112,7 @@ fn damaged_log_stops_acknowledgements() {
         .await;
         witness.stop().await;
 
-        // The nodes are none that have just been made.
+        // The nodes report an existing cluster.
         for node in [&world.a, &world.b] {
             let mut status = fresh_status(&node.address);
             (status.commit_idx, status.log_len) = (2, 2);
@@ -136,7 +135,7 @@ fn damaged_log_stops_acknowledgements() {
 
 #[test]
 fn a_voter_does_not_start_with_the_address_of_another_member() {
-    // S7: it would be counted for the other too.
+    // S7: the witness's vote would also count as that of the other member.
     run(async {
         let world = World::new().await;
         world.start().await.stop().await;
@@ -153,7 +152,7 @@ fn a_voter_does_not_start_with_the_address_of_another_member() {
         );
         assert!(why.starts_with(&said) && why.contains(" reset "), "{why}");
 
-        // Corrected, it takes part.
+        // With the correct address, the witness votes.
         let witness = world.start().await;
         assert_eq!(first_vote(&world.a, &[5], id(1, 0)).await, 5);
         witness.stop().await;
@@ -162,7 +161,7 @@ fn a_voter_does_not_start_with_the_address_of_another_member() {
 
 #[test]
 fn non_voter_may_take_another_members_address() {
-    // S7: nothing that it acknowledged counts. So a configuration that was copied can be corrected.
+    // S7: a non-voter has acknowledged nothing, so a copied configuration can be corrected.
     run(async {
         let rig = Rig::new();
         let [w, a, b] = addresses();

@@ -1,10 +1,9 @@
-//! Whole members in real folders, tested through the wire. Their peers are scripted
-//! and say what a PySyncObj node may say, or what nobody should. A test names the rule
-//! that it proves.
+//! Tests complete members with real data directories through the wire protocol. Scripted peers send
+//! valid and invalid PySyncObj messages. Each test cites the rule that it covers.
 //!
-//! Time and network are simulated (`rig::run`), so a test may wait for minutes. What only
-//! real sockets and CPU time can show runs on loopback (`rig::run_on_sockets`): `budget`,
-//! `hostile`, `liveness`, `pasted` and `unidentified`.
+//! Time and network are simulated (`rig::run`), so a test may wait for minutes. Tests that need
+//! real sockets or CPU time run on loopback (`rig::run_on_sockets`): `budget`, `hostile`,
+//! `liveness`, `pasted` and `unidentified`.
 
 mod amnesia;
 mod anew;

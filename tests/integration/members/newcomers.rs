@@ -1,4 +1,4 @@
-//! A member whose `add` is still on its way to the witness.
+//! Pending members, whose `add` entry has not reached the witness yet.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::members::amnesia::lived;
 use crate::members::fake::{Fake, fresh_status, id, noop, term};
 use crate::members::rig::{Rig, Running, addresses, during, run, until};
 
-/// What the witness logs when it accepts one.
+/// The log message for an accepted pending member.
 const ACCEPTED: &str =
     "accepting a connection from an unknown member, which may have been added recently";
 
@@ -40,7 +40,7 @@ fn lists(fake: &Fake, partners: &[&Address]) {
 async fn left_behind(rig: &Rig, w: &Address, a: &Address, b: &Address) -> (Running, [Rc<Fake>; 2]) {
     let all = [w, a, b];
     let fakes = [Fake::listen(a, &all).await, Fake::listen(b, &all).await];
-    // It shall not start an election itself between a vote and what follows it.
+    // The witness must not campaign between its vote and the first append.
     let config = ClusterConfig {
         election: Election::Reluctant,
         ..rig.voter(w, &[a, b])
@@ -222,7 +222,7 @@ fn node_of_another_group_is_rejected() {
 
 #[test]
 fn queries_to_unknown_addresses_are_capped() {
-    // S16: no address of a hello answers, and each would be dialled.
+    // S16: each hello names an unresponsive address, which the witness would dial.
     run(async {
         let rig = Rig::new();
         let [w, a, b, named @ ..] = addresses::<15>();
@@ -237,7 +237,7 @@ fn queries_to_unknown_addresses_are_capped() {
         }
         let asked = || all_unknown.iter().filter(|s| s.asked.get() > 0).count();
         until("questions", async || asked() == PENDING_MEMBER_QUERIES_MAX).await;
-        // As long as the first of them is waited for.
+        // The limit holds while the first queries are pending.
         during(STATUS_TIME_MAX / 2, async || {
             assert_eq!(asked(), PENDING_MEMBER_QUERIES_MAX);
         })

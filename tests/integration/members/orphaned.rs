@@ -1,5 +1,5 @@
-//! S13: a witness that alone remembers keeps that to itself: the cluster was
-//! made anew.
+//! S13: if only the witness has the old log, the cluster was recreated, and the witness must not
+//! replicate that log.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use crate::members::amnesia::lived;
 use crate::members::fake::{Fake, fresh_status, id, noop};
 use crate::members::rig::{Rig, Running, addresses, during, run, until};
 
-/// A witness that was told of six entries of term 3 by `a`, all committed, and is
-/// stopped; its two partners.
+/// Stops a witness after it has committed up to entry 6 in `a`'s term 3. Returns its configuration
+/// and its partners.
 async fn remembering(
     w: &Address,
     a: &Address,
@@ -48,14 +48,14 @@ fn asks_for_votes(messages: &[Message]) -> bool {
     messages.iter().any(asks)
 }
 
-/// For longer than several elections take: no vote is asked for nor given,
-/// nobody led, and nothing acknowledged.
+/// Asserts for several election timeouts that the witness does not campaign, vote, lead or
+/// acknowledge.
 async fn keeps_to_itself(witness: &Running, a: &Fake, b: &Fake) {
     during(Duration::from_secs(4), async || {
         b.ask_vote(7, id(9, 6));
         a.append(1, id(1, 0), &[noop(2, 1)], 2);
         for message in a.drain().into_iter().chain(b.drain()) {
-            // A reset only rewinds: it asks to be shown what the other holds.
+            // A reset only asks the leader to resend its log.
             let harmless = match &message {
                 Message::Keepalive | Message::Unknown => true,
                 Message::NextNodeIdx(reply) => reply.reset && !reply.success,
@@ -74,7 +74,7 @@ fn witness_stays_out_of_a_recreated_cluster() {
     run(async {
         let [w, a, b] = addresses();
         let (rig, config, fake_a, fake_b) = remembering(&w, &a, &b).await;
-        // They were made anew at the same moment: `b` has not found `a` yet.
+        // Both nodes were just recreated, and `b` has not found `a` yet.
         lived(&fake_a, &a, 1, 2);
         *fake_b.status.borrow_mut() = Some(fresh_status(&b));
         fake_a.drain();
@@ -82,16 +82,16 @@ fn witness_stays_out_of_a_recreated_cluster() {
         let witness = rig.start(config.clone()).await;
         fake_a.dial(&w).await;
         fake_b.dial(&w).await;
-        // It is alone once both have answered, in whatever order. Until then `a` may remember, and
-        // a candidate whose log is as good as ours gets its vote.
+        // The witness is orphaned once both nodes have replied. Until then `a` may have the log,
+        // and an up-to-date candidate gets a vote.
         until("the alarm", async || witness.logged("ORPHANED").len() == 1).await;
         keeps_to_itself(&witness, &fake_a, &fake_b).await;
-        // Its term is not ours, though it has the same number.
+        // Term 3 of the new cluster is unrelated to the witness's term 3.
         fake_a.append(3, id(1, 0), &[noop(2, 3)], 2);
         assert!(witness.logged("a member voted twice").is_empty());
         witness.stop().await;
 
-        // Nor when the new cluster has outgrown what it holds, in whatever term.
+        // The witness stays out even after the new cluster's log has outgrown its own.
         for fake in [&fake_a, &fake_b] {
             lived(fake, &a, 3, 40);
             fake.drain();
@@ -126,7 +126,8 @@ fn witness_does_not_campaign_while_empty_nodes_connect() {
 
 #[test]
 fn witness_campaigns_if_only_one_node_is_empty() {
-    // With the other there and knowing, at once; with the other away, in the end.
+    // The witness campaigns immediately if the other node has the log, and after a delay if that
+    // node is down.
     run(async {
         for other_is_there in [true, false] {
             let [w, a, b] = addresses();
@@ -147,7 +148,7 @@ fn witness_campaigns_if_only_one_node_is_empty() {
 
 #[test]
 fn lagging_node_delays_no_campaign() {
-    // The other is dead, and this one was away when the last entries came.
+    // `b` is down, and `a` has missed the last entries.
     run(async {
         let [w, a, b] = addresses();
         let (rig, config, fake_a, fake_b) = remembering(&w, &a, &b).await;

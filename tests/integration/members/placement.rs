@@ -1,5 +1,5 @@
-//! A witness that is not to vote: it stores and acknowledges, and neither gives
-//! its vote nor asks for others'.
+//! A witness that must not vote: it stores and acknowledges entries, but neither votes nor
+//! campaigns.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use crate::members::fake::{Fake, id, noop, set_to};
 use crate::members::quorum::leading_as;
 use crate::members::rig::{Rig, addresses, during, run, until};
 
-/// What Patroni writes of a member, with a zone among its tags.
+/// Returns the command that writes a Patroni member key with a zone tag.
 fn member(name: &str, zone: &str) -> Arc<[u8]> {
     let json = format!(
         "{{\"conn_url\":\"postgres://10.0.0.1:5432/postgres\",\"state\":\"running\",\
@@ -37,7 +37,7 @@ fn in_zone(zone: &str, zone_policy: ZonePolicy) -> PlacementConfig {
     }
 }
 
-/// Asks for a vote in ever later terms, and for it alone; none is given.
+/// Requests votes in increasing terms, and asserts that none is granted.
 async fn refuses_its_vote(candidate: &Rc<Fake>, first_term: u64) {
     let mut term = first_term;
     during(Duration::from_secs(2), async || {
@@ -49,7 +49,7 @@ async fn refuses_its_vote(candidate: &Rc<Fake>, first_term: u64) {
     .await;
 }
 
-/// Neither term nor state of a candidate, although nobody leads.
+/// Returns `true` if the messages contain a vote request.
 fn starts_election(messages: &[Message]) -> bool {
     let asks = |message: &Message| matches!(message, Message::RequestVote { .. });
     messages.iter().any(asks)
@@ -70,7 +70,7 @@ fn unneeded_witness_connects_read_only() {
         let mut config = rig.config(&me, &members);
         config.placement.vote = VotePolicy::Auto;
         let _witness = rig.start(config).await;
-        // It has the leader write nothing first, for nobody waits for what a reader holds.
+        // A read-only client proposes no NO_OP first, because no commit depends on its log.
         let answers = |message: &Message| Some(matches!(message, Message::NextNodeIdx(_)));
         assert!(fakes[0].next("a word of the reader", answers).await);
         assert_eq!(fakes[0].links.get(), 0, "it spoke as a member");
@@ -121,7 +121,7 @@ fn zone_policy_enforce_ends_leadership_and_voting() {
         let placement = in_zone("a", ZonePolicy::Enforce);
         let (witness, [a, b]) = leading_as(&rig, &here, placement).await;
         let client = Fake::client(&witness.address).await;
-        // Another zone is none of its concern.
+        // A server in another zone has no effect.
         client.write(member("pg2", "b")).await;
         during(Duration::from_secs(2), async || {
             let status = witness.status().await.unwrap();
@@ -165,7 +165,7 @@ fn zone_policy_warn_only_logs() {
             !witness.logged("shares zone a with pg1").is_empty()
         })
         .await;
-        // The key is renewed, as each loop of Patroni's does; it is told once.
+        // Patroni rewrites the key in each cycle, but the warning appears only once.
         client.write(member("pg1", "a")).await;
         client.write(member("pg2", "b")).await;
         during(Duration::from_secs(2), async || {

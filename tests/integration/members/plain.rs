@@ -6,7 +6,7 @@ use pg_witness::reactor::Instant;
 use pysyncobj::ids::{Entry, EntryId, LogIndex};
 use pysyncobj::message::{Append, AppendBody, Message, NextNodeIdx};
 
-/// What it remembers.
+/// The state of a simple follower.
 pub struct Plain {
     pub term: Cell<u64>,
     /// Whether it votes.
@@ -20,7 +20,7 @@ pub struct Plain {
 }
 
 impl Plain {
-    /// One whose log has only this entry.
+    /// Creates a follower whose log has only this entry.
     pub fn new(first: Entry) -> Self {
         Self {
             term: Cell::new(0),
@@ -32,7 +32,7 @@ impl Plain {
         }
     }
 
-    /// What it answers to a leader or a candidate, if anything.
+    /// Returns the reply to a leader or a candidate, if any.
     pub fn answer(&self, message: Message) -> Option<Message> {
         match message {
             Message::RequestVote { term, last } => {

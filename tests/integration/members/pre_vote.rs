@@ -1,4 +1,4 @@
-//! Whoever does not hear the leader asks the others before it starts an election.
+//! Pre-vote: a witness that has lost contact with the leader queries its peers before it campaigns.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -29,10 +29,10 @@ fn says(node: &Fake, witness: &Running, leader: &Fake, of: u64) -> StatusReply {
     }
 }
 
-/// A witness that follows `a` in term 1, as `b` says to do.
+/// Returns a witness that follows `a` in term 1. `b` reports the same leader.
 async fn following(rig: &Rig, addresses: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fake>) {
     let (witness, a, b) = linked(rig, addresses).await;
-    // Before it may start one by itself: nobody sends heartbeats here.
+    // Set this before the witness's election timeout, because no heartbeats are sent.
     *b.status.borrow_mut() = Some(says(&b, &witness, &a, 1));
     // It starts no election while a member is connected that has not answered (S13).
     witness.has_heard_all().await;
@@ -58,8 +58,8 @@ fn leader_that_peers_reach_is_not_deposed() {
         let (witness, a, b) = following(&rig, &addresses()).await;
         b.drain();
         a.hang_up();
-        // Several of our own timeouts, and of its patience with a leader that does
-        // nothing: this one commits.
+        // Wait for several election timeouts and the grace period, while the leader keeps
+        // committing.
         let began = Instant::now();
         let mut asked = b.asked.get();
         let mut questions = 0;
@@ -76,19 +76,19 @@ fn leader_that_peers_reach_is_not_deposed() {
             assert!(said.iter().all(|m| vote_request(m).is_none()), "{said:?}");
         }
         assert_eq!(witness.status().await.unwrap().raft_term, term(1));
-        // It is gone for the others as well.
+        // Now `b` loses the leader too.
         b.status.borrow_mut().as_mut().unwrap().leader = None;
         assert_eq!(b.next("a vote request", vote_request).await, 2);
     });
 }
 
-/// S1, S22: a witness that has lost its votes would give that of the leader's term again.
+/// S1, S22: a witness that has lost its state could vote again in the leader's term.
 #[test]
 fn partition_report_cannot_win_a_vote() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
-        // A version is asked for when a link is new.
+        // The witness requests the version on each new connection.
         b.status.borrow_mut().as_mut().unwrap().version = "pg-witness 0.2.0".into();
         b.hang_up();
         b.dial(&witness.address).await;
@@ -113,7 +113,7 @@ fn challenge_asks_the_old_leader_last() {
                 a.append(1, id(2, 1), &[], 2);
                 b.ask_vote(5, id(2, 1));
             };
-            // For its first 70 s a standby is left to the leader.
+            // The witness does not intervene for a standby during its first 70 s.
             during(Duration::from_secs(65), async || cut_line()).await;
             let is_asked = |node: &Fake| node.drain().iter().any(|it| vote_request(it) == Some(6));
             until("a vote request", async || {
@@ -164,11 +164,10 @@ fn unresponsive_peer_blocks_no_election() {
     });
 }
 
-/// Whether another link is made to a peer that is `state` and sends nothing over the first.
+/// Asserts that the witness redials a peer that reports `state` but sends nothing.
 async fn renews_link_to(state: NodeState) {
     let rig = Rig::new();
-    // The witness dials: the peer has taken another connection for the last one of the
-    // witness, and that has ended.
+    // The witness dials. The peer associates it with another connection, which has closed.
     let [a, b, me] = addresses();
     let a = Fake::listen(&a, &[&a, &b, &me]).await;
     let b = Fake::listen(&b, &[&a.address, &b, &me]).await;
@@ -239,7 +238,7 @@ fn earlier_term_leader_gets_no_grace_period() {
         let (witness, a, b) = following(&rig, &addresses()).await;
         a.hang_up();
         witness.loses(&a.address).await;
-        // A candidate that does not win has taken us into its term.
+        // An unsuccessful candidate raises the witness's term.
         b.ask_vote(5, id(2, 1));
         let voted =
             |message: &Message| matches!(message, Message::ResponseVote { .. }).then_some(());
@@ -252,7 +251,7 @@ fn earlier_term_leader_gets_no_grace_period() {
 
 #[test]
 fn rejected_leader_gets_no_grace_period() {
-    // E3: nodes that forget their term reach one in which we followed another.
+    // E3: after a term reset, a node leads a term in which the witness followed another leader.
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses()).await;
@@ -283,7 +282,7 @@ fn leadership_transfer_skips_the_pre_vote() {
         let (_witness, a, b) = following(&rig, &addresses()).await;
         b.drain();
         let began = Instant::now();
-        // Only of a leader that it has just heard.
+        // The witness obeys `timeout_now` only after a recent heartbeat.
         a.append(1, id(2, 1), &[], 2);
         a.send(&Message::TimeoutNow { term: term(1) });
         assert_eq!(b.next("a vote request", vote_request).await, 2);
@@ -291,8 +290,8 @@ fn leadership_transfer_skips_the_pre_vote() {
     });
 }
 
-/// A first election of a node that does not hear the leader: PySyncObj raises its
-/// term and asks, and idle logs are equally long.
+/// A PySyncObj node that cannot reach the leader raises its term and campaigns. In an idle cluster,
+/// its log is up to date.
 #[test]
 fn vote_is_refused_while_the_leader_is_reachable() {
     run(async {
@@ -312,7 +311,7 @@ fn vote_is_refused_while_the_leader_is_reachable() {
         let status = witness.status().await.unwrap();
         assert_eq!(status.leader.as_ref(), Some(&a.address));
         assert_eq!(status.raft_term, term(1));
-        // With the leader gone it is the candidate that we know.
+        // Once the leader has disconnected, the candidate gets the vote.
         a.hang_up();
         until("a vote", async || {
             above += 1;
@@ -323,8 +322,8 @@ fn vote_is_refused_while_the_leader_is_reachable() {
     });
 }
 
-/// The line between the two others is cut, and one of them leads. A leader key is there, and nothing
-/// shows where its holder is: the candidate may be the primary's node.
+/// The data nodes are partitioned from each other, and one leads. The holder of the leader key has
+/// no known address, so the candidate may be the primary's node.
 #[test]
 fn witness_campaigns_during_a_partial_partition() {
     run(async {
@@ -341,7 +340,7 @@ fn witness_campaigns_during_a_partial_partition() {
             ..says(&a, &witness, &a, 1)
         });
         let mut above = 1;
-        // At first a heartbeat only comes late: when the candidate is asked, it has its leader again.
+        // In the first case a heartbeat was only late, and the candidate reports its leader again.
         for (hears_a, for_s, elected) in [(true, 8, false), (false, 3, true)] {
             *b.status.borrow_mut() = Some(StatusReply {
                 leader: hears_a.then(|| a.address.clone()),
@@ -360,7 +359,7 @@ fn witness_campaigns_during_a_partial_partition() {
     });
 }
 
-/// The leader may live on and say nothing (SIGSTOP): no link is lost.
+/// A suspended leader (SIGSTOP) sends nothing, but its connections stay open.
 #[test]
 fn vote_is_granted_soon_after_the_leader_freezes() {
     run(async {

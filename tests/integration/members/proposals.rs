@@ -1,5 +1,4 @@
-//! What is asked of a witness that leads, and what it asks of itself, while its
-//! engine refuses or has not settled yet.
+//! Client commands and key expiries on a leading witness that cannot append or commit yet.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,11 +17,10 @@ use crate::members::forming::expires;
 use crate::members::quorum::{leading, leading_with};
 use crate::members::rig::{Rig, Running, addresses, quick, run, until};
 
-/// Longer than openraft takes the word of its quorum for granted; from then on
-/// it refuses what is proposed.
+/// Longer than openraft's leader lease, after which it refuses proposals.
 const LEASE: Duration = Duration::from_secs(30);
 
-/// A witness that leads two plain followers, and for long also without their answers.
+/// Returns a witness that leads two followers, with a long `leader_fallback_timeout`.
 async fn leading_for_long(rig: &Rig, addresses: &[Address; 3]) -> (Running, [Rc<Fake>; 2]) {
     let patient = |config| ClusterConfig {
         timing: Timing {
@@ -34,13 +32,13 @@ async fn leading_for_long(rig: &Rig, addresses: &[Address; 3]) -> (Running, [Rc<
     leading_with(rig, addresses, patient).await
 }
 
-/// The followers neither answer nor vote. `shown`: the status of their leader.
+/// Stops the followers from replying and voting. `shown` is their leader's status.
 fn silence(followers: &[Rc<Fake>; 2], shown: &StatusReply) {
     for follower in followers {
         follower.plain.answers.set(false);
         follower.plain.votes.set(false);
         let mut status = fresh_status(&follower.address);
-        // As long as the leader's: nobody has forgotten anything.
+        // Report a complete log, so that the follower does not appear to have lost state.
         (status.commit_idx, status.log_len) = (shown.commit_idx, 1000);
         status.raft_term = shown.raft_term;
         *follower.status.borrow_mut() = Some(status);
@@ -70,7 +68,7 @@ fn an_expiry_that_the_engine_refused_is_proposed_again() {
         let written = Instant::now();
         let shown = witness.status().await.unwrap();
         silence(&followers, &shown);
-        // Until its first proposal was refused.
+        // Wait until the first proposal of the expiry has been refused.
         pg_witness::reactor::Timer::at(written + ttl + Duration::from_secs(1)).await;
         let expired = || witness.raft().counters.keys_expired;
         assert_eq!(expired(), 0);
@@ -81,7 +79,7 @@ fn an_expiry_that_the_engine_refused_is_proposed_again() {
     });
 }
 
-/// Until then another leader may undo it.
+/// Another leader may undo an uncommitted change.
 #[test]
 fn membership_change_succeeds_only_once_committed() {
     run(async {
@@ -103,8 +101,7 @@ fn membership_change_succeeds_only_once_committed() {
     });
 }
 
-/// Lets the followers answer no more, and entries be on their way to both. What the client proposes
-/// then waits.
+/// Silences both followers with entries in flight, and proposes a command, which is then queued.
 async fn waiting(
     followers: &[Rc<Fake>; 2],
     client: &Rc<Fake>,
@@ -127,8 +124,8 @@ async fn waiting(
     proposing
 }
 
-/// What comes while no follower can be sent more waits for one that can. An expiry does not
-/// overtake the refresh of its key (S8).
+/// Proposals are queued while no follower can accept more entries. An expiry must not overtake the
+/// refresh of its key (S8).
 #[test]
 fn queued_proposals_keep_their_order() {
     run(async {
@@ -140,7 +137,7 @@ fn queued_proposals_keep_their_order() {
         Timer::after(Duration::from_millis(700)).await;
         assert!(!refreshing.is_finished());
 
-        // Now it waits for nobody.
+        // Without connected followers, the queue is flushed.
         followers.iter().for_each(|follower| follower.hang_up());
         let place =
             |is_it: &dyn Fn(&Entry) -> bool| client.plain.log.borrow().iter().position(is_it);
@@ -153,7 +150,7 @@ fn queued_proposals_keep_their_order() {
     });
 }
 
-/// It is in no log: who has proposed it may do so again elsewhere.
+/// A queued proposal is in no log, so the client can safely retry it elsewhere.
 #[test]
 fn queued_proposals_are_refused_after_a_step_down() {
     run(async {

@@ -1,4 +1,4 @@
-//! S12: who has no majority neither leads nor disturbs.
+//! S12: a witness without a quorum neither leads nor disrupts the group.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ pub async fn leading(rig: &Rig, addresses: &[Address; 3]) -> (Running, [Rc<Fake>
     leading_with(rig, addresses, |config| config).await
 }
 
-/// Likewise, at a place of its own.
+/// Like [`leading`], with this placement.
 pub async fn leading_as(
     rig: &Rig,
     addresses: &[Address; 3],
@@ -32,7 +32,7 @@ pub async fn leading_as(
     leading_with(rig, addresses, placed).await
 }
 
-/// Likewise, with something else in its configuration.
+/// Like [`leading`], with a modified configuration.
 pub async fn leading_with(
     rig: &Rig,
     [w, a, b]: &[Address; 3],
@@ -73,7 +73,7 @@ fn leader_without_a_quorum_steps_down() {
         let limit = quick().leader_fallback_timeout;
         assert!(took < limit + Duration::from_secs(1), "{took:?}");
 
-        // From then on no append leaves, although the links may live on.
+        // The witness sends no further appends, even on open connections.
         for fake in [&a, &b] {
             if !fake.is_linked() {
                 fake.dial(&witness.address).await;
@@ -156,7 +156,7 @@ fn one_follower_completes_the_quorum() {
 
 #[test]
 fn log_of_failed_elections_is_throttled() {
-    // S16: for hours, if a data node is down and the other gives no vote.
+    // S16: elections can fail for hours if one data node is down and the other refuses to vote.
     run(async {
         let rig = Rig::new();
         let [w, a, b] = &addresses();
@@ -207,7 +207,7 @@ fn isolated_witness_does_not_raise_its_term() {
             assert_eq!(status.state, NodeState::Follower);
         })
         .await;
-        // One that grants is enough again.
+        // One follower's vote is enough for reelection.
         a.plain.votes.set(true);
         a.plain.answers.set(true);
         a.dial(&witness.address).await;

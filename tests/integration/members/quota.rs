@@ -1,5 +1,5 @@
-//! S15: a store that another leader lets grow exceeds its quota costs the vote, not
-//! the process, and ends by itself.
+//! S15: if another leader lets the store exceed its quota, the witness keeps running but stops
+//! voting until the store shrinks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,7 +36,7 @@ fn delete_junk(i: u64) -> Entry {
     }
 }
 
-/// Stores an entry behind the last, committed.
+/// Appends and commits an entry.
 async fn store(witness: &Running, leader: &Fake, entry: Entry) {
     let i = entry.id.index.get();
     let before = id(i - 1, if i == 2 { 0 } else { 5 });
@@ -80,7 +80,7 @@ fn store_over_its_quota_suspends_the_vote() {
         let rig = Rig::new();
         let here = addresses();
         let (witness, a, b) = linked(&rig, &here).await;
-        // Who does not vote asks how the others are.
+        // A witness without a vote polls the status of its peers.
         for fake in [&a, &b] {
             lived(fake, &a.address, 5, 7);
         }
@@ -93,7 +93,7 @@ fn store_over_its_quota_suspends_the_vote() {
         .await;
         assert!(!votes(&b, 20).await);
         witness.stop().await;
-        // It starts with what it holds, and knows it.
+        // After a restart, the witness has its store and still does not vote.
         let witness = rig.start(rig.voter(&here[0], &[&here[1], &here[2]])).await;
         a.dial(&here[0]).await;
         b.dial(&here[0]).await;
@@ -127,7 +127,7 @@ fn large_entries_are_compacted_once_applied() {
             };
             store(&witness, &a, entry).await;
         }
-        // That may take a second. A leader that says nothing for so long has a successor.
+        // Compaction may take a second, so send heartbeats to prevent an election.
         until("a short log", async || {
             a.append(5, id(21, 5), &[], 21);
             witness.status().await.unwrap().log_len < 12
@@ -149,7 +149,7 @@ fn store_over_the_hard_limit_accepts_only_a_snapshot() {
         for i in 2..5 {
             store(&witness, &a, large(i, third)).await;
         }
-        // Refused, with the question for a snapshot, once; the link lives.
+        // The witness refuses the append, requests a snapshot once, and keeps the connection.
         let refusal = async || {
             a.append(5, id(4, 5), &[noop(5, 5)], 5);
             a.next("a refusal", |message| match message {
@@ -204,7 +204,7 @@ fn entries_that_are_never_committed_are_capped_in_number() {
     });
 }
 
-/// S10: each member is dialled, and each change holds all of them.
+/// S10: each member is dialled, and each membership change stores the full list.
 #[test]
 fn members_are_capped_in_number() {
     run(async {

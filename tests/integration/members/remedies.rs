@@ -1,4 +1,4 @@
-//! S25: what the status blames is the cause, and what it offers does no harm.
+//! S25: the status reports the actual cause, and its remedies are harmless.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -33,7 +33,7 @@ fn socket(address: &Address) -> SocketAddr {
     address.as_str().parse().unwrap()
 }
 
-/// The kernel of a process that ends has accepted one more connection.
+/// The kernel may accept one more connection while a process exits.
 #[test]
 fn stopped_node_is_not_a_password_mismatch() {
     run(async {
@@ -242,7 +242,7 @@ fn probe_abandons_a_hung_or_endless_response() {
     });
 }
 
-/// Nobody had to open that port to a witness of `d48b66f`.
+/// Earlier versions did not probe the REST API, so a firewall may still block its port.
 #[test]
 fn rest_apis_behind_a_firewall_delay_no_probe() {
     run(async {
@@ -250,7 +250,7 @@ fn rest_apis_behind_a_firewall_delay_no_probe() {
         let (closed, apis) = all.split_first().unwrap();
         let hang = |api| TcpListener::bind(socket(api)).unwrap();
         let _hanging: Vec<_> = apis.iter().map(hang).collect();
-        // No probe runs but those that are asked for.
+        // Disable periodic probes.
         let never = Duration::from_secs(3_600);
         let prober = Prober::new(&ProbeConfig {
             interval: never,

@@ -56,7 +56,7 @@ fn removed_witness_rejoins_only_after_a_restart() {
         .await;
         witness.stop().await;
 
-        // Started again it asks: nothing but what it remembered spoke against it.
+        // The removal is remembered only in memory, so a restarted witness asks to be added.
         let _again = rig.start(rig.voter(w, &[a, b])).await;
         until("a request", async || fakes[0].added.borrow().contains(w)).await;
     });

@@ -1,6 +1,5 @@
-//! Real members in this process, each test with loopback addresses, a folder and
-//! an executor of its own. Time and network are simulated, so that waiting costs nothing;
-//! [`run_on_sockets`] is for what only the machine's sockets or CPU time can show.
+//! Runs real members in this process. Each test has its own loopback addresses, directory and
+//! executor. Time and network are simulated, except with [`run_on_sockets`].
 
 use std::cell::RefCell;
 use std::net::IpAddr;
@@ -24,15 +23,14 @@ use pysyncobj::address::Address;
 use pysyncobj::utility::{MembersReply, NodeState, StatusReply, UtilityRequest};
 use pysyncobj::{Key, Value};
 
-/// Longest that anything here may take, on a busy machine.
+/// The timeout for any wait, allowing for a busy host.
 pub const LIMIT: Duration = Duration::from_secs(30);
 
 /// Simulated time that a test may take.
 const TEST_TIME: Duration = Duration::from_secs(3_600);
 
-/// What a simulated test draws from: how long each message travels, in which order tasks run, when an
-/// election is due. What holds with one seed only tests an accident, and ends with any change of the
-/// program that draws more or less.
+/// Returns the seed for message delays, task order and election timeouts. A test must pass with any
+/// seed, because any code change can shift the random sequence.
 fn seed() -> u64 {
     std::env::var("MEMBERS_SEED").map_or(1, |seed| seed.parse().unwrap())
 }
@@ -49,7 +47,7 @@ pub fn run(test: impl Future<Output = ()> + 'static) {
     smol::block_on(test);
 }
 
-/// Runs a test on the machine's sockets, in its time.
+/// Runs a test with real sockets and real time.
 pub fn run_on_sockets(test: impl Future<Output = ()>) {
     keep_lines();
     reactor::block_on(test);
@@ -65,7 +63,7 @@ fn keep_lines() {
 static LOGGER: OnceLock<()> = OnceLock::new();
 
 thread_local! {
-    /// A test has a thread of its own, and its members' lines are those of no other.
+    /// The log lines of this thread's test.
     static LINES: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
@@ -96,10 +94,10 @@ pub fn addresses<const N: usize>() -> [Address; N] {
     const FIRST_HOST: u32 = 100;
     const HOSTS: u32 = 150;
     static NEXT: AtomicU32 = AtomicU32::new(0);
-    // A simulated network is the test's own, and the length of an address shifts what is drawn.
+    // A simulated network is private, and the length of an address affects the random sequence.
     let pid = simulated::host().map_or(std::process::id(), |_| 0x1302);
     let taken = u32::try_from(N).unwrap();
-    // Those of one call share a port, so that their order is that of their hosts.
+    // The addresses of one call share a port, so that they sort by host.
     let next = |first: u32| {
         let fits = first % HOSTS + taken <= HOSTS;
         if fits {
@@ -141,7 +139,7 @@ pub fn quick() -> Timing {
     }
 }
 
-/// What the members of one test share.
+/// The resources that the members of one test share.
 pub struct Rig {
     folder: tempfile::TempDir,
     pub worker: Worker,
@@ -167,7 +165,7 @@ impl Rig {
         }
     }
 
-    /// A member's configuration: equal among equals, its state empty.
+    /// Returns the configuration of an empty member with `election: equal`.
     pub fn config(&self, me: &Address, partners: &[&Address]) -> ClusterConfig {
         ClusterConfig {
             name: me.host().into(),
@@ -192,8 +190,7 @@ impl Rig {
         }
     }
 
-    /// A member whose vote counts from the start: its folder, if it has none, holds
-    /// the empty state of a voter.
+    /// Returns the configuration of a voter. A missing data directory is created by `adopt`.
     pub fn voter(&self, me: &Address, partners: &[&Address]) -> ClusterConfig {
         let config = ClusterConfig {
             bootstrap: Bootstrap::New,
@@ -239,32 +236,32 @@ impl Running {
         Interventions::new(self.member.clone())
     }
 
-    /// Ends it; its links are gone when this returns.
+    /// Stops the member, and waits until its connections are closed.
     pub async fn stop(&self) {
         self.member.stop();
         let task = self.task.borrow_mut().take();
         in_time("stopping", task.unwrap()).await;
     }
 
-    /// The lines of its log that hold `what`, those of earlier runs too. For what an operator is told,
-    /// or is not, and for what nothing else shows: a cause, or a state that has passed.
+    /// Returns the member's log lines that contain `what`, including those of earlier runs. Use it
+    /// to test messages, or causes and past states that nothing else exposes.
     pub fn logged(&self, what: &str) -> Vec<String> {
         let name = format!(" {}: ", self.address.host());
         let about = |line: &&String| line.contains(&name) && line.contains(what);
         LINES.with_borrow(|lines| lines.iter().filter(about).cloned().collect())
     }
 
-    /// Its part in the group, as the page shows it now.
+    /// Returns the Raft section of the member's status.
     pub fn raft(&self) -> Raft {
         self.member.assess(&[], Duration::ZERO).raft
     }
 
-    /// Waits until this is why it does not vote.
+    /// Waits until the member stops voting for this reason.
     pub async fn loses_its_vote(&self, reason: Reason) {
         until(reason.name(), async || self.member.reason() == Some(reason)).await;
     }
 
-    /// Waits until nothing speaks against its vote.
+    /// Waits until the member can vote.
     pub async fn gets_its_vote(&self) {
         until("a vote that counts", async || {
             self.member.reason().is_none()
@@ -272,14 +269,14 @@ impl Running {
         .await;
     }
 
-    /// How many folders hold a log that it has set aside (S13).
+    /// Returns the number of archived stale logs (S13).
     pub fn stale_pasts(&self) -> usize {
         let files = std::fs::read_dir(&self.data_dir).unwrap();
         let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
         names.filter(|name| name.starts_with("stale")).count()
     }
 
-    /// Asks it, as an operator would.
+    /// Sends a utility request to the member.
     pub async fn ask(&self, request: UtilityRequest) -> Option<Value> {
         ask(&self.address, &self.keys, request, Duration::from_secs(15)).await
     }
@@ -288,8 +285,8 @@ impl Running {
         StatusReply::decode(&self.ask(UtilityRequest::Status).await?).ok()
     }
 
-    /// Waits until each member has answered its question for the status. Members that say that they hold
-    /// nothing, after they have had it commit something, seem to have forgotten that (S13).
+    /// Waits until every peer has replied to `status`. A peer that reported an empty log after a
+    /// commit would appear to have lost its state (S13).
     pub async fn has_heard_all(&self) {
         until("a status of each", async || {
             let members = self.raft().members;
@@ -329,7 +326,7 @@ impl Running {
         self.shows("a lost link", lost).await;
     }
 
-    /// The members as it tells them.
+    /// Returns the sorted reply to `members`.
     pub async fn members(&self) -> Vec<Address> {
         let reply = self.ask(UtilityRequest::Members).await.unwrap();
         let mut members: Vec<Address> = MembersReply::decode(&reply)
@@ -353,7 +350,7 @@ pub async fn until(what: &str, mut condition: impl AsyncFnMut() -> bool) {
     .await;
 }
 
-/// What must happen within [`LIMIT`].
+/// Awaits `future`, and panics after [`LIMIT`].
 pub async fn in_time<T>(what: &str, future: impl Future<Output = T>) -> T {
     let limit = async {
         pg_witness::reactor::Timer::after(LIMIT).await;
@@ -385,7 +382,7 @@ pub async fn leader_of<'a>(members: &[&'a Running]) -> &'a Running {
     found.take().unwrap()
 }
 
-/// What is expected not to happen while `time` passes.
+/// Runs `check` repeatedly for the duration `time`.
 pub async fn during(time: Duration, mut check: impl AsyncFnMut()) {
     let end = Instant::now() + time;
     while Instant::now() < end {

@@ -1,5 +1,5 @@
-//! S2, S15: a witness that has diverged, or that alone remembers, takes no part,
-//! also after a restart, and takes part again when a leader holds what it holds.
+//! S2, S15: a diverged or orphaned witness stays quarantined, even after a restart, until a leader
+//! has its committed entries.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::members::fake::{Fake, fresh_status, id, noop, set, term};
 use crate::members::hostile::linked;
 use crate::members::rig::{Rig, Running, addresses, during, run, until};
 
-/// What is committed: entries 2 and 3 of term 5.
+/// Returns the committed entries 2 and 3 of term 5.
 fn ours() -> Vec<Entry> {
     let mut entries = vec![noop(2, 5), noop(3, 5)];
     entries[1].command = set("/service/main/leader", 30.0);
@@ -35,13 +35,13 @@ async fn committed(rig: &Rig, here: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fak
     (witness, a, b)
 }
 
-/// `b` contradicts it as leader of term 6.
+/// Makes `b`, as leader of term 6, send entries that conflict with the committed ones.
 async fn contradict(witness: &Running, b: &Fake) {
     b.append(6, id(1, 0), &[noop(2, 6), noop(3, 6), noop(4, 6)], 4);
     until("the divergence", async || witness.member.has_diverged()).await;
 }
 
-/// Both, and it is stopped.
+/// Runs [`committed`] and [`contradict`], and stops the witness.
 async fn contradicted(rig: &Rig, here: &[Address; 3]) -> (Rc<Fake>, Rc<Fake>) {
     let (witness, a, b) = committed(rig, here).await;
     contradict(&witness, &b).await;
@@ -64,7 +64,7 @@ async fn start(rig: &Rig, [w, a, b]: &[Address; 3], fakes: [&Rc<Fake>; 2]) -> Ru
     witness
 }
 
-/// For longer than several elections take: no vote is given or asked for.
+/// Asserts for several election timeouts that the witness does not vote, campaign or acknowledge.
 async fn takes_no_part(a: &Fake, b: &Fake, t: u64) {
     let mut t = t;
     during(Duration::from_secs(3), async || {
@@ -82,7 +82,7 @@ async fn takes_no_part(a: &Fake, b: &Fake, t: u64) {
     .await;
 }
 
-/// It votes for whoever holds all that it holds.
+/// Waits until the witness votes for an up-to-date candidate.
 async fn votes(witness: &Running, a: &Fake) {
     let above = witness.status().await.unwrap().raft_term.get() + 1;
     let mut t = above;
@@ -105,13 +105,13 @@ fn divergence_persists_until_a_leader_has_the_log() {
         let (a, b) = contradicted(&rig, &here).await;
         let witness = start(&rig, &here, [&a, &b]).await;
         takes_no_part(&a, &b, 30).await;
-        // A leader of an earlier term says nothing against it, whatever it holds.
+        // A leader of an earlier term does not end the divergence, even with a matching log.
         a.append(5, id(1, 0), &ours(), 3);
-        // Nor one of a later term that contradicts it too.
+        // Neither does a later leader with a conflicting log.
         b.append(80, id(1, 0), &[noop(2, 6), noop(3, 6)], 3);
         b.append(79, id(1, 0), &ours(), 3);
         takes_no_part(&a, &b, 80).await;
-        // One that holds all is asked to show it, and believed when it has.
+        // A leader with a matching log must send it, which ends the divergence.
         a.drain();
         let mut log = ours();
         log.push(noop(4, 90));
@@ -132,19 +132,19 @@ fn divergence_persists_until_a_leader_has_the_log() {
         .await;
         votes(&witness, &a).await;
         witness.stop().await;
-        // That is durable too.
+        // The end of the divergence is durable too.
         let witness = start(&rig, &here, [&a, &b]).await;
         votes(&witness, &a).await;
     });
 }
 
-/// S13: `b` leads and commits with `a`, so that no leader will ever hold what is committed here.
-/// That is given up without an operator, but not before `b` had time to show that it holds it, nor
-/// for a node of another cluster: what answers at `b`'s address has committed no more.
+/// S13: `b` commits with `a`, so no leader will ever have the witness's committed entries. The
+/// witness archives its log automatically, but only after the grace period, and only if the status
+/// at `b`'s address confirms the commits. Otherwise the sender may belong to another cluster.
 #[test]
 fn diverged_log_is_archived_after_the_grace_period() {
     run(async {
-        // H7: or they have forgotten the term of the leader that contradicted it.
+        // H7: in the second case, the nodes have lost the term of the conflicting leader.
         for (of, is_b) in [(6, true), (5, true), (6, false)] {
             let (rig, here) = (Rig::new(), addresses());
             let (a, b) = contradicted(&rig, &here).await;
@@ -153,7 +153,7 @@ fn diverged_log_is_archived_after_the_grace_period() {
             }
             let witness = start(&rig, &here, [&a, &b]).await;
             let long = limits::DIVERGED_GRACE_PERIOD.as_secs();
-            // One entry more each second, of which the witness is sent all.
+            // The leader appends one entry per second, and sends its whole log.
             for end in 4..2 * long {
                 let log: Vec<_> = (2..=end).map(|i| noop(i, of)).collect();
                 b.append(of, id(1, 0), &log, end);
@@ -165,9 +165,9 @@ fn diverged_log_is_archived_after_the_grace_period() {
                 assert!(end >= long || witness.stale_pasts() == 0, "after {end} s");
             }
             assert_eq!(witness.stale_pasts(), usize::from(is_b));
-            // Its vote took a new proof.
+            // The witness needed a new proof before voting.
             assert_eq!(witness.logged("a voter now").len(), usize::from(is_b));
-            // The leader key is gone with the old log, and not lost.
+            // Archiving the log must not be reported as a lost leader key.
             assert!(witness.logged("there is no primary").is_empty());
             if is_b {
                 votes(&witness, &b).await;
@@ -177,8 +177,9 @@ fn diverged_log_is_archived_after_the_grace_period() {
     });
 }
 
-/// S13: both others show a stale past while the disk fails, and have got a version since that does
-/// not forget its terms: what they lead may be our own past. Nobody has gone on for a minute.
+/// S13: while the disk fails, both peers' statuses indicate a stale log. The peers are then
+/// upgraded to a release that persists its term, so that evidence no longer holds. The grace period
+/// has not expired.
 #[test]
 fn outdated_status_archives_no_diverged_log() {
     run(async {
@@ -198,7 +199,7 @@ fn outdated_status_archives_no_diverged_log() {
                 fake.status.borrow_mut().as_mut().unwrap().version = version.into();
             }
             for fake in [&a, &b] {
-                // With the second question the first answer is known.
+                // A second request shows that the first reply was processed.
                 let asked = fake.asked.get();
                 until("two questions", async || fake.asked.get() > asked + 1).await;
             }
@@ -222,7 +223,7 @@ fn divergence_is_persisted_when_the_disk_recovers() {
         rig.faults.fill(&rig.config(&here[0], &[]).data_dir);
         contradict(&witness, &b).await;
         witness.loses_its_vote(Reason::DiskUnusable).await;
-        // It is notified once: another reason does not make it news again.
+        // The divergence stays set, so that it is not notified a second time.
         assert!(witness.member.has_diverged());
         rig.faults.heal();
         until("the reason in the log", async || {
@@ -257,7 +258,7 @@ fn reset_ends_a_divergence() {
     });
 }
 
-/// A witness that alone remembers [`ours`], for both others showed nothing.
+/// Returns a witness that has [`ours`] and is orphaned, because both peers report an empty log.
 async fn orphaned(rig: &Rig, here: &[Address; 3]) -> (Running, Rc<Fake>, Rc<Fake>) {
     let (witness, a, b) = linked(rig, here).await;
     until("success", async || {
@@ -288,7 +289,7 @@ fn orphaned_witness_votes_again_when_a_peer_has_the_log() {
         let here = addresses();
         let (witness, a, b) = orphaned(&rig, &here).await;
         takes_no_part(&a, &b, 30).await;
-        // It asks on: `b` has its log again, and starts an election with it.
+        // The witness keeps polling. `b` regains its log and campaigns.
         lived(&b, &b.address, 5, 8);
         let mut t = 50;
         until("a vote", async || {
@@ -368,8 +369,8 @@ fn lost_meta_files_do_not_orphan_the_witness() {
     });
 }
 
-/// H21: a leader that was elected with a log that ends before what is committed here can
-/// name no entry to begin behind, however often it is asked to begin there.
+/// H21: a leader whose log ends before the witness's commit index can never send the requested
+/// previous entry.
 #[test]
 fn leader_without_committed_entries_causes_divergence() {
     run(async {
@@ -381,7 +382,7 @@ fn leader_without_committed_entries_causes_divergence() {
         })
         .await;
         witness.shows("the commit", |s| s.commit_idx == 3).await;
-        // Answers that cross what was sent before are no such case.
+        // A reply that crosses an earlier append causes no divergence.
         until("success", async || {
             b.append_behind_its_end(6, 3);
             let asked = b.answer().await;

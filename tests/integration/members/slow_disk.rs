@@ -1,4 +1,4 @@
-//! S23: votes that the disk has promised, and what a slow disk is shown as.
+//! S23: term reservations, and the reporting of a slow disk.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -27,7 +27,8 @@ fn term_reservation_avoids_the_fsync_and_ends_at_shutdown() {
         let (witness, a, b) = following(&rig, &here, false).await;
         let slow = Duration::from_secs(1);
         rig.faults.delay_syncs(slow);
-        // The second one is answered behind the promise, and the third is being written.
+        // The second append is acknowledged after the term reservation, and the third is being
+        // written.
         for at in 2..4 {
             a.append(1, id(at, 1), &[noop(at + 1, 1)], 2);
             while a.answer().await.next != (at + 2).cast_signed() {}
@@ -38,7 +39,7 @@ fn term_reservation_avoids_the_fsync_and_ends_at_shutdown() {
         witness.loses(&a.address).await;
 
         let asked = Instant::now();
-        // Without what is being written it gets none.
+        // A candidate that lacks the entry being written gets no vote.
         b.ask_vote(2, id(4, 1));
         b.ask_vote(3, id(5, 1));
         assert_eq!(voted(&b).await, 3);
@@ -100,7 +101,7 @@ fn hung_write_is_reported_and_suspends_the_vote() {
     });
 }
 
-/// S1: what is committed, and not on our disk yet, is not acknowledged over a new link either.
+/// S1: a committed entry is not acknowledged before it is durable, even on a new connection.
 #[test]
 fn snapshot_acknowledges_only_durable_entries() {
     fn snapshot(leader: &Fake) {

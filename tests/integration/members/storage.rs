@@ -1,4 +1,4 @@
-//! S14, E6, E7: a disk that fails, and one that takes its time.
+//! S14, E6, E7: failing and slow disks.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -13,8 +13,8 @@ use crate::members::fake::{Fake, id, noop, set, term};
 use crate::members::quorum::leading;
 use crate::members::rig::{Rig, Running, addresses, during, run, until};
 
-/// A witness that follows `a`, leader of term 1 whose log ends in entry 2.
-/// `starts_election`: when nobody leads; else never in this test.
+/// Returns a witness that follows `a` in term 1, up to entry 2. Unless `starts_election`, its
+/// election timeout is longer than the test.
 pub async fn following(
     rig: &Rig,
     [w, a, b]: &[Address; 3],
@@ -72,15 +72,15 @@ fn full_disk_affects_no_connection_or_other_cluster() {
             !witness.logged("no vote (disk-unusable)").is_empty()
         })
         .await;
-        // The link is served, and nothing is promised: neither what it was sent
-        // nor, though its memory holds it, what the disk never took.
+        // The witness serves the connection, but does not vote or acknowledge, even for entries
+        // that it has in memory.
         during(Duration::from_secs(2), async || {
             a.append(1, id(3, 1), &[], 3);
             b.ask_vote(next, id(9, 1));
             next += 1;
             assert!(!promised(&a) && !promised(&b));
             assert_eq!(witness.status().await.unwrap().state, NodeState::Follower);
-            // The cluster beside it goes on.
+            // The other cluster is unaffected.
             let at = c.plain.commit.get() + 1;
             c.append(1, id(at, 1), &[noop(at + 1, 1)], at);
             assert!(c.answer().await.success);
@@ -88,7 +88,7 @@ fn full_disk_affects_no_connection_or_other_cluster() {
         })
         .await;
 
-        // It recovers by itself, and has forgotten nothing that it had promised.
+        // The witness recovers automatically, with its term and its acknowledged entries.
         rig.faults.heal();
         b.drain();
         until("success", async || {
@@ -99,7 +99,7 @@ fn full_disk_affects_no_connection_or_other_cluster() {
         .await;
         let status = witness.shows("the entries", |s| s.commit_idx == 3).await;
         assert_eq!(status.raft_term, term(1));
-        // As long as the leader is heard, nobody else is voted for.
+        // The vote is granted only after the leader's heartbeats have stopped.
         until("a vote", async || {
             b.ask_vote(next + 1, id(4, 1));
             pg_witness::reactor::Timer::after(Duration::from_millis(50)).await;
@@ -112,7 +112,7 @@ fn full_disk_affects_no_connection_or_other_cluster() {
 
 #[test]
 fn damaged_hard_state_disables_the_vote() {
-    // S7: `bootstrap: new` stands in the configuration still.
+    // S7: the configuration still has `bootstrap: new`.
     run(async {
         let rig = Rig::new();
         let here = addresses();
@@ -145,7 +145,7 @@ fn damaged_hard_state_disables_the_vote() {
 
 #[test]
 fn a_follower_waits_for_a_slow_sync() {
-    // E6: it goes on reading, starts no election, and answers in order.
+    // E6: the witness keeps reading, starts no election, and replies in order.
     run(async {
         let rig = Rig::new();
         let (witness, a, _b) = following(&rig, &addresses(), true).await;
@@ -176,7 +176,7 @@ fn a_follower_waits_for_a_slow_sync() {
             );
             pg_witness::reactor::Timer::after(Duration::from_millis(100)).await;
         }
-        // Its leader falls silent: what came waits for the disk still.
+        // The leader stops sending while the replies still wait for the disk.
         let mut answers = Vec::new();
         while answers.len() < 5 + sent {
             answers.push(a.answer().await);
@@ -197,7 +197,7 @@ fn a_vote_waits_for_its_sync() {
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses(), false).await;
-        // Beside a leader that is heard nobody gets a vote.
+        // The witness does not vote while its leader is reachable.
         a.hang_up();
         witness.loses(&a.address).await;
         let slow = Duration::from_secs(2);
@@ -208,7 +208,7 @@ fn a_vote_waits_for_its_sync() {
         assert!(asked.elapsed() < slow);
         assert_eq!(voted(&b).await, 5);
         assert!(asked.elapsed() >= slow);
-        // Once in a term, whatever the disk does.
+        // At most one vote per term, even with a slow disk.
         b.ask_vote(5, id(9, 1));
         b.ask_vote(6, id(9, 1));
         assert_eq!(voted(&b).await, 6);
@@ -217,8 +217,8 @@ fn a_vote_waits_for_its_sync() {
 
 #[test]
 fn election_timeout_starts_after_the_fsync() {
-    // S1: the time for an election begins when the others are asked, not when
-    // our own vote for ourselves begins to be written.
+    // S1: the election timeout starts when the vote requests are sent, not when the witness starts
+    // writing its own vote.
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = following(&rig, &addresses(), true).await;
@@ -238,7 +238,7 @@ fn election_timeout_starts_after_the_fsync() {
 
 #[test]
 fn followers_commit_despite_a_slow_leader_disk() {
-    // S1: our own share of a commit waits for our disk, theirs does not.
+    // S1: only the leader's own acknowledgement waits for its disk.
     run(async {
         let rig = Rig::new();
         let (witness, [a, b]) = leading(&rig, &addresses()).await;

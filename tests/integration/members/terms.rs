@@ -1,4 +1,4 @@
-//! S9: no message takes the terms to where nobody could be elected any more.
+//! S9: no message can raise the term so far that elections become impossible.
 
 use std::time::Duration;
 
@@ -41,7 +41,7 @@ fn excessive_term_jump_is_refused() {
 
 #[test]
 fn a_group_whose_terms_are_far_ahead_is_followed() {
-    // S18: somebody took the data nodes there, who believe whatever they are told.
+    // S18: the data nodes accept any term, so a faulty peer may have raised theirs.
     run(async {
         let rig = Rig::new();
         let (witness, a, b) = linked(&rig, &addresses()).await;
@@ -72,8 +72,8 @@ fn a_group_whose_terms_are_far_ahead_is_followed() {
 
 #[test]
 fn misidentified_leader_causes_no_second_vote() {
-    // S1, S3: `a`'s address led to `b`, who may have got the vote of term 5 under that name. So
-    // `a` itself, which is heard now, gets none in that term.
+    // S1, S3: `a`'s address reached `b`, which may have received the vote of term 5 under that
+    // name. The real `a` must therefore get no vote in that term.
     run(async {
         let rig = Rig::new();
         // The witness dials.
@@ -81,7 +81,7 @@ fn misidentified_leader_causes_no_second_vote() {
         let a = Fake::listen(&a, &[&a, &b, &me]).await;
         let b = Fake::listen(&b, &[&a.address, &b, &me]).await;
         let mut config = rig.voter(&me, &[&a.address, &b.address]);
-        // It starts no election itself meanwhile.
+        // Prevent the witness from campaigning.
         config.timing.min_timeout *= 20;
         config.timing.max_timeout *= 20;
         let witness = rig.start(config).await;
@@ -100,7 +100,7 @@ fn misidentified_leader_causes_no_second_vote() {
                 .is_empty()
         })
         .await;
-        // The link that led to `b` is closed with that.
+        // The witness closes the connection that reached `b`.
         until("the link to end", async || !a.is_linked()).await;
         *a.status.borrow_mut() = Some(fresh_status(&a.address));
         a.linked().await;

@@ -46,7 +46,7 @@ fn update_locks_of_several_clusters_do_not_deadlock() {
             leader_of(&cluster.each_ref()).await;
             clusters.push(cluster);
         }
-        // Each has them in another order in its configuration.
+        // The two witnesses list the clusters in opposite order.
         let member = |cluster: usize, board: usize| clusters[cluster][board].member.clone();
         let (one, other) = ([member(0, 0), member(1, 0)], [member(1, 1), member(0, 1)]);
         let (one, other) = smol::future::zip(

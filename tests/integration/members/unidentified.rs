@@ -1,5 +1,5 @@
-//! S9, S10: whoever connects and is no member, or does not show it: the witness lives, and its
-//! links to the members too.
+//! S9, S10: connections from unknown or unidentified peers affect neither the witness nor its
+//! connections to members.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ async fn raw(member: &Running) -> TcpStream {
         .unwrap()
 }
 
-/// Waits until the other side closes; what it said before is dropped.
+/// Discards input until the peer closes the connection.
 async fn closed(stream: &mut TcpStream) {
     in_time("being hung up on", async {
         let mut buffer = [0; 1024];
@@ -34,14 +34,14 @@ async fn closed(stream: &mut TcpStream) {
     .await;
 }
 
-/// It leads, follows and answers as if nothing had been.
+/// Asserts that the witness still replies to `status` and votes.
 async fn lives(witness: &Running, a: &Rc<Fake>) {
     witness.shows("itself", |_| true).await;
     if !a.is_linked() {
         a.dial(&witness.address).await;
     }
     until("a vote", async || {
-        // Anew each time: the witness may start an election itself meanwhile.
+        // Read the term each time, because the witness may campaign.
         let above = witness.status().await.unwrap().raft_term.get() + 1;
         a.ask_vote(above, id(1 << 40, above));
         pg_witness::reactor::Timer::after(Duration::from_millis(100)).await;
@@ -57,7 +57,7 @@ async fn lives(witness: &Running, a: &Rc<Fake>) {
 /// `a` leads, and its first entry is acknowledged.
 async fn appended(witness: &Running, a: &Fake, entry: &Entry) {
     until("success", async || {
-        // Anew each time: on a busy machine the witness has started an election meanwhile.
+        // Read the term each time, because on a busy host the witness may have campaigned.
         let term = witness.status().await.unwrap().raft_term.get();
         a.append(term, id(1, 0), std::slice::from_ref(entry), 1);
         pg_witness::reactor::Timer::after(Duration::from_millis(50)).await;
@@ -79,7 +79,7 @@ fn malformed_hello_closes_the_connection() {
             let mut bytes = vec![0; 1 + round * 7];
             rng.fill(&mut bytes[..]);
             if round % 2 == 0 {
-                // A frame that is whole, of nonsense.
+                // A complete frame with random content.
                 let length = u32::try_from(bytes.len()).unwrap();
                 bytes.splice(0..0, length.to_be_bytes());
             }
@@ -110,8 +110,8 @@ fn oversized_frame_closes_the_connection() {
 
 #[test]
 fn idle_connections_are_evicted_oldest_first() {
-    // S10: the cap holds, established links live, and the crowd is shown out, the
-    // oldest first, so that it keeps nobody out.
+    // S10: the cap holds, established connections survive, and idle ones are evicted oldest first,
+    // so that they block no new connection.
     run_on_sockets(async {
         let rig = Rig::new();
         let (witness, a, _b) = linked(&rig, &addresses()).await;
@@ -126,7 +126,7 @@ fn idle_connections_are_evicted_oldest_first() {
         }
         assert!(begun.elapsed() < limits::HELLO_TIME_MAX);
         assert!(!witness.logged("too many connections").is_empty());
-        // Who comes now is heard, and a member is served as before.
+        // New connections and existing members are still served.
         witness.shows("itself", |_| true).await;
         appended(&witness, &a, &noop(2, 1)).await;
         assert!(begun.elapsed() < limits::HELLO_TIME_MAX);
@@ -140,12 +140,12 @@ fn idle_connections_are_evicted_oldest_first() {
 
 #[test]
 fn evicted_pending_member_must_reconnect() {
-    // S10: its hello waits for its `add` when a crowd comes; then the `add`
-    // arrives. Nothing is taken for a link that is none.
+    // S10: a pending member is evicted before its `add` arrives. Its closed connection must not be
+    // treated as established.
     run_on_sockets(async {
         let rig = Rig::new();
         let mut all = addresses();
-        // The greater dials: here it is the newcomer.
+        // The higher address dials, which here is the pending member.
         all.sort();
         let [w, a, b, new] = all;
         let (witness, a, _b) = linked(&rig, &[w, a, b]).await;
@@ -192,7 +192,7 @@ fn address_outside_allow_from_is_refused() {
             stream.is_some()
         })
         .await;
-        // Hung up on without a word, or reset.
+        // The connection is closed or reset without a reply.
         let read = in_time("the end", stream.unwrap().read(&mut [0])).await;
         assert!(!matches!(read, Ok(1..)), "{read:?}");
         assert!(witness.status().await.is_none());
@@ -229,7 +229,7 @@ fn unknown_node_and_impostor_are_rejected() {
         assert_eq!(witness.logged("which is not a member").len(), 1);
         assert_eq!(witness.status().await.unwrap().log_len, 1);
 
-        // One that says it is ourselves.
+        // A peer that claims the witness's own address.
         let stream = pg_witness::transport::resolve::connect(&witness.address)
             .await
             .unwrap();
@@ -278,7 +278,7 @@ fn wrong_password_is_rejected_and_logged() {
         }
         let lines = witness.logged("password mismatch?");
         assert!((1..=7).contains(&lines.len()), "{lines:?}");
-        // The peer that it dials itself, again and again.
+        // Repeated dials to such a peer do not flood the log either.
         pg_witness::reactor::Timer::after(Duration::from_secs(2)).await;
         let about = witness.logged(w.host());
         assert!(about.len() <= 4, "{about:#?}");

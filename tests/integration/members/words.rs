@@ -1,5 +1,4 @@
-//! What a member says of itself and of its cluster, in its log and to whoever
-//! asks: the reason why it does not vote, and nothing twice.
+//! A member's log and status: they give the reason for not voting, and report each event once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +37,7 @@ async fn alone(rig: &Rig, w: &Address) -> Running {
     witness
 }
 
-/// Has the witness store and commit what follows the first entry.
+/// Replicates and commits `entries` after the first entry.
 async fn commits(leader: &Fake, term: u64, entries: &[Entry]) {
     let last = 1 + u64::try_from(entries.len()).unwrap();
     until("success", async || {
@@ -103,14 +102,14 @@ fn status_reports_divergence_and_its_remedy() {
 
 #[test]
 fn replayed_entries_are_not_reported_again() {
-    // S8: nor does it tell when it was written.
+    // S8: a replayed entry also gives no measurement of clock skew.
     run(async {
         let rig = Rig::new();
         let [w]: [Address; 1] = addresses();
         let witness = alone(&rig, &w).await;
         let client = Fake::client(&w).await;
         let member = Value::str("{\"conn_url\":\"postgres://10.0.0.1:5432/postgres\"}");
-        // One write alone shows no clock.
+        // Measuring clock skew needs two writes.
         for ttl in [599.0, 600.0] {
             client
                 .write(set_to("/service/main/members/pg1", member.clone(), ttl))
@@ -200,7 +199,7 @@ fn a_failover_names_both_primaries() {
         let gone: Vec<_> = scope.members.iter().filter(|m| m.gone).collect();
         assert_eq!((gone.len(), gone[0].name.raw()), (1, "pg1"));
         assert_eq!(gone[0].key.host.as_deref(), Some("10.0.0.1"));
-        // A failover that has just gone well is no red "there is no replica".
+        // Just after a successful failover, the missing replica does not make the verdict "no".
         let verdict = &cluster.failover;
         let told = (verdict.answer, verdict.reason.as_str());
         assert_eq!(told, (FailoverAnswer::UnderWay, "failed-over"));
@@ -321,7 +320,7 @@ fn status_reports_a_password_mismatch() {
         assert_eq!(one.member.vote_state(), VoteState::Hindered);
         other.stop().await;
         let mended = rig.start_with(rig.voter(&b, &[&a]), vec![key("one")]).await;
-        // Each takes the other for what it is.
+        // Each now recognizes the other as a witness.
         for member in [&one, &mended] {
             until("no note", async || concerns(member) == ["second-witness"]).await;
         }
@@ -360,7 +359,7 @@ fn data_node_members_do_not_count_as_witnesses() {
             .await;
             assert!(concerns(member).is_empty(), "{:?}", concerns(member));
         }
-        // One more stays outside, and its status has that one remedy.
+        // A second witness does not join, and its status offers only one remedy.
         let [more] = addresses();
         let second = rig.start(rig.config(&more, &[&a, &b])).await;
         until("it to say why", async || {
@@ -443,7 +442,7 @@ fn non_voter_adds_no_redundancy() {
         })
         .await;
         says(true);
-        // It holds everything, so only who looks has it asked again, of however many clusters.
+        // An up-to-date peer is queried again only on demand, for any number of clusters.
         Timer::after(limits::STATUS_FRESH * 2).await;
         assert!(!one_may_fail());
         witness.member.refresh_peers(usize::MAX).await;
@@ -490,7 +489,7 @@ fn adopt_recognizes_an_existing_voter() {
 
 #[test]
 fn log_status_and_metrics_agree_after_a_reset() {
-    // S7: it is no damage, and nothing was found.
+    // S7: a reset is reported neither as damage nor as existing state.
     run(async {
         let rig = Rig::new();
         let [w, a, b]: [Address; 3] = addresses();
@@ -520,7 +519,7 @@ fn log_status_and_metrics_agree_after_a_reset() {
             unready.starts_with("no vote (recovering): it started without Raft state"),
             "{unready}"
         );
-        // Of no member that answers the verdict tells another reason first.
+        // With no reachable peer, the verdict gives another reason, so this one is in the notes.
         let mut notes = cluster.notes.iter();
         assert!(notes.any(|note| note.text.contains(&why)), "{cluster:?}");
         let overview = Overview {
@@ -535,7 +534,7 @@ fn log_status_and_metrics_agree_after_a_reset() {
         assert!(metrics.contains(&sample), "{metrics}");
         again.stop().await;
 
-        // From now on there is a state, and it is no voter's.
+        // The next start finds the state of a non-voter.
         let third = rig.start(config).await;
         assert_eq!(
             third.logged("state found, term 0, not a voter yet").len(),
