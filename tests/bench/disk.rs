@@ -1,9 +1,8 @@
-//! What durability costs on this machine: bytes and allocations per commit, sync
-//! latency, records per second with group commit, and when one sync of the file system for many
-//! clusters pays.
+//! Measures the cost of durability: bytes and allocations per commit, sync latency, records per
+//! second with group commit, and the benefit of one file system sync for many clusters.
 //!
-//! `cargo bench --bench disk [FOLDER]`; the folder (default: the temporary one)
-//! says which medium is measured.
+//! Usage: `cargo bench --bench disk [DIRECTORY]`. The directory selects the medium, and defaults to
+//! the temporary directory.
 #![allow(clippy::unwrap_used, clippy::cast_precision_loss)]
 
 use std::alloc::System;
@@ -61,7 +60,7 @@ fn one_by_one(dir: &Path, worker: &Worker) {
     block_on(disk.close()).unwrap();
 }
 
-/// One cluster, all appends asked for at once.
+/// One cluster, with all appends submitted at once.
 fn grouped(dir: &Path, worker: &Worker) {
     const RECORDS: u64 = 100_000;
     let (disk, _) = Disk::open(dir, worker).unwrap();

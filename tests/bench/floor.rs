@@ -1,12 +1,12 @@
-//! A member that only answers: one `epoll_wait`, one `recv` and one `send` of the same bytes for each
-//! heartbeat, on one thread, as in `src/reactor/epoll/mod.rs`. What it costs is the kernel's share, which
-//! no witness can save. For `tests/bench/run`, and of many clusters for `tests/bench/many.rs`.
+//! A minimal follower: one `epoll_wait`, one `recv` and one `send` of constant bytes per heartbeat,
+//! on one thread, as in `src/reactor/epoll/mod.rs`. It measures the kernel's share of the cost,
+//! which is the lower bound for any witness. `tests/bench/run` and `tests/bench/many.rs` use it.
 //!
-//! With `--lead` a leader that only sends heartbeats: one wait, and for each partner one `send` of the
-//! same bytes and one `recv` of the answer to those before.
+//! With `--lead` it is a minimal leader: one wait, and for each partner one `send` of a constant
+//! heartbeat and one `recv` of the previous reply.
 //!
-//! `floor [--lead] ADDRESS PARTNER...`, the password in `RAFT_PASSWORD`. It dials, so its address must
-//! be the greatest. Nothing may be written meanwhile.
+//! Usage: `floor [--lead] ADDRESS PARTNER...`, with the password in `RAFT_PASSWORD`. It dials, so
+//! its address must be the highest. The cluster must be idle.
 
 // A benchmark fails by panicking.
 #![allow(
@@ -29,11 +29,11 @@ use pysyncobj::{Codec, Key, Session};
 use rustix::buffer::spare_capacity;
 use rustix::event::{Timespec, epoll};
 
-/// How often an answer must have been the same before it is taken for constant.
+/// The number of identical replies after which the reply is treated as constant.
 const ALIKE: u32 = 20;
 
-/// A partner that does not lead sends no heartbeats, and ends a connection on which nothing comes
-/// for 3.5 s. So often it is sent an answer.
+/// The interval between keepalives to a follower, which sends no heartbeats and closes a connection
+/// after 3.5 s of silence.
 const KEEPALIVE: Duration = Duration::from_secs(1);
 
 /// From one heartbeat of a leader to the next.
@@ -110,13 +110,13 @@ fn answer_all(mut links: Vec<Link>, mut codec: Codec) -> ! {
     }
 }
 
-/// Leads partners of which one leads now.
+/// Takes over from the current leader and sends heartbeats.
 fn lead(mut links: Vec<Link>, mut codec: Codec) -> ! {
     let mut buffer = vec![0; 65536];
     for link in &links {
         link.stream.set_nonblocking(true).unwrap();
     }
-    // It follows until it knows where their logs end: they accept a heartbeat that says so.
+    // Follow first, to learn the last log entry that a heartbeat must name.
     for _ in 0..ALIKE {
         std::thread::sleep(PERIOD);
         for link in &mut links {
@@ -160,9 +160,9 @@ struct Link {
     /// The term of the partner's last heartbeat, and the last entry of its log.
     heard: Option<(Term, EntryId)>,
     alike: u32,
-    /// What is sent again and again.
+    /// The constant message to send.
     reply: Vec<u8>,
-    /// Since the last keepalive.
+    /// Whether data has arrived since the last keepalive.
     was_heard: bool,
 }
 
@@ -189,7 +189,7 @@ impl Link {
         }
     }
 
-    /// Answers what has come. If nothing has, that says that this member is alive.
+    /// Replies to the received data. Without data, the reply serves as a keepalive.
     fn answer(&mut self, codec: &mut Codec, received: &[u8]) {
         if self.alike < ALIKE {
             let before = self.heard;
@@ -205,7 +205,7 @@ impl Link {
         self.stream.write_all(&self.reply).unwrap();
     }
 
-    /// Lets heartbeats like this one lie unread until there are enough.
+    /// Defers reading until a full batch of such heartbeats has arrived.
     fn wait_for_more(&self, heartbeat: &[u8]) {
         // A partner that does not lead has sent none.
         if let Some(length) = heartbeat.first_chunk::<4>() {

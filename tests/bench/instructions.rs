@@ -1,5 +1,5 @@
-//! How many instructions a heartbeat and a write cost a follower: unlike times, they are
-//! equal on a busy machine. `tests/release/packages/test_instructions.py` runs it.
+//! Counts a follower's instructions per heartbeat and per write. Unlike times, the counts do not
+//! depend on the host's load. `tests/release/packages/test_instructions.py` runs it.
 //!
 //!     instructions PROGRAM
 //!
@@ -22,7 +22,7 @@ use pysyncobj::Key;
 
 const PASSWORD: &str = "secret";
 
-/// The fewer events; four times as many are more.
+/// The number of events in the short run. The long run has four times as many.
 const EVENTS: i64 = 250;
 
 #[derive(Clone, Copy)]
@@ -43,7 +43,7 @@ fn main() {
     let mut figures = serde_json::Map::new();
     // Instructions of a heartbeat, as measured last.
     let mut heartbeat = 0;
-    // Each run has addresses of its own, for the nodes of the last one listen still.
+    // Each run needs new addresses, because the nodes of the previous run still listen.
     let mut runs = 1..=u8::MAX;
     for (name, work, password) in [
         ("heartbeat without a password", Work::Heartbeat, None),

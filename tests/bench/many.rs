@@ -1,5 +1,5 @@
-//! Many clusters in one process: what the hundredth costs, and whether one that
-//! is attacked or damaged is felt by the others.
+//! Measures many clusters in one process: the cost of each, and the effect of an attacked or
+//! damaged cluster on the others.
 //!
 //! `cargo bench --bench many [-- CLUSTERS]` runs the program (`PG_WITNESS_BIN`, or as cargo
 //! builds it) with that many members (default 100, at most 1,000), and is itself their peers: two
@@ -48,22 +48,23 @@ use smol::net::TcpStream;
 
 /// How long the idle measurement takes.
 const IDLE: Duration = Duration::from_secs(10);
-/// How long after the start it begins: who only answers decodes the first twenty heartbeats.
+/// The delay before the idle measurement, because the minimal follower decodes its first twenty
+/// heartbeats.
 const SETTLING: Duration = Duration::from_secs(4);
 /// Writes and elections measured one after the other, in all clusters together.
 const WRITES: usize = 2_000;
 const VOTES: usize = 10_000;
 /// The cluster that has a process to itself.
 const ALONE: usize = 3_000;
-/// Where the clusters of the case `undisturbed` begin.
+/// The number of the first cluster in the case `undisturbed`.
 const UNDISTURBED: usize = 1_500;
-/// So many are attacked or damaged in the case `disturbed`.
+/// The number of attacked or damaged clusters in the case `disturbed`.
 const VICTIMS: usize = 2;
-/// How many heartbeats are read at once by those that only answer.
+/// The heartbeat batch sizes of the minimal follower.
 const TOGETHER: [usize; 2] = [1, 3];
-/// From the clusters of a case to those that are only answered, times `TOGETHER`.
+/// The offset of the minimal follower's cluster numbers, to be multiplied by the batch size.
 const ONLY_ANSWERED: usize = 4_000;
-/// The first argument of a process that only answers.
+/// The argument that runs this binary as the minimal follower.
 const FLOOR: &str = "floor";
 
 fn main() {
@@ -75,7 +76,7 @@ fn main() {
     }
     let clusters = arguments.next();
     let clusters = clusters.map_or(100, |clusters| clusters.parse().unwrap());
-    // Each has three sockets here.
+    // Each cluster needs three sockets in this process.
     let mut limit = getrlimit(Resource::Nofile);
     limit.current = limit.maximum;
     setrlimit(Resource::Nofile, limit).unwrap();
@@ -83,7 +84,7 @@ fn main() {
 }
 
 fn measure(clusters: usize) {
-    // Addresses of their own for each case: the peers' stay bound.
+    // Each case needs new addresses, because the earlier peers stay bound.
     for (name, range) in [
         ("one", ALONE..ALONE + 1),
         ("undisturbed", UNDISTURBED + VICTIMS..UNDISTURBED + clusters),
@@ -99,7 +100,7 @@ fn measure(clusters: usize) {
 
     let folder = tempfile::tempdir().unwrap();
     let all = 0..clusters;
-    // The state of one is damaged before the process begins.
+    // Damage one cluster's state before the measured process starts.
     let first = Witness::start(&all, folder.path());
     let state = folder.path().join("c1/hard-state");
     while std::fs::metadata(&state).map_or(0, |found| found.len()) == 0 {
@@ -128,7 +129,7 @@ fn group(cluster: usize) -> Group {
     }
 }
 
-/// The process under measurement; it ends with the measurement, however that ends.
+/// The measured process, which is killed when this is dropped.
 struct Witness {
     child: Child,
     started: Instant,
@@ -161,7 +162,7 @@ impl Witness {
         Self::spawn(Command::new(program).arg("run").arg(file))
     }
 
-    /// A process that only answers in its place.
+    /// Starts the minimal follower in place of the witness.
     fn floor(clusters: &Range<usize>, together: usize) -> Self {
         let addresses = clusters.clone().map(|cluster| group(cluster).witness);
         let mut program = Command::new(std::env::current_exe().unwrap());
@@ -201,17 +202,17 @@ impl Witness {
     }
 }
 
-/// What was seen from outside.
+/// The measurements of one case.
 struct Seen {
     start: Duration,
-    /// Write to acknowledgement, sorted; then the last of one in each cluster at once.
+    /// The sorted latencies from a write to its acknowledgement.
     writes: Vec<Duration>,
     all_written: Duration,
-    /// Vote request to vote, in the same way.
+    /// The sorted latencies from a vote request to the vote.
     votes: Vec<Duration>,
     all_voted: Duration,
     idle_cpu: f64,
-    /// That of who only answers, by `TOGETHER`.
+    /// The idle CPU use of the minimal follower, for each batch size in `TOGETHER`.
     floor_cpu: Option<[f64; 2]>,
     descriptors: usize,
     rss_idle_kib: u64,
@@ -270,7 +271,7 @@ async fn idle_cpu(process: &Witness) -> f64 {
     (process.cpu() - before).as_secs_f64() / begun.elapsed().as_secs_f64()
 }
 
-/// The same of one that only answers the heartbeats of as many clusters, so many at once.
+/// Returns the idle CPU use of the minimal follower for these clusters and this batch size.
 async fn floor_cpu(clusters: &Range<usize>, together: usize) -> f64 {
     let first = clusters.start + ONLY_ANSWERED * together;
     let clusters = first..first + clusters.len();
@@ -279,8 +280,8 @@ async fn floor_cpu(clusters: &Range<usize>, together: usize) -> f64 {
     idle_cpu(&process).await
 }
 
-/// Measures all but the first `victims`: the first is pestered, and one with damage
-/// is served but does not vote.
+/// Measures all clusters except the first `victims`, of which one receives garbage and one has
+/// damaged state.
 async fn drive(witness: &Witness, clusters: &Range<usize>, victims: usize) -> Seen {
     if victims > 0 {
         reactor::spawn(pester(group(0).witness)).detach();
@@ -304,7 +305,7 @@ async fn drive(witness: &Witness, clusters: &Range<usize>, victims: usize) -> Se
     }
     writes.sort();
     votes.sort();
-    // As when the network comes back.
+    // All clusters act at once, as after a network outage.
     let all_written = at_once(&pairs, async |pair| pair.write().await).await;
     let all_voted = at_once(&pairs, async |pair| pair.elect().await).await;
     Seen {
@@ -335,7 +336,7 @@ async fn at_once(
     slowest
 }
 
-/// Garbage, half-said hellos and empty connections, without end.
+/// Keeps sending garbage, truncated hellos and empty connections.
 async fn pester(target: Address) {
     loop {
         if let Ok(mut stream) = TcpStream::connect((target.host(), target.port())).await {

@@ -38,7 +38,7 @@ fn main() {
     reactor::block_on(measure(leader, clients, time));
 }
 
-/// What is under way, and how long what is done has taken.
+/// The writes in flight, and the latencies of completed ones.
 #[derive(Default)]
 struct Writes {
     sent: BTreeMap<i64, Instant>,
@@ -64,7 +64,7 @@ impl Writes {
         self.next += 1;
     }
 
-    /// Notes what is committed, and puts as much under way again.
+    /// Records the committed writes, and starts as many new ones.
     fn committed(&mut self, commit: LogIndex, connection: &Connection) {
         let rest = self.appended.split_off(&commit.next());
         for (_, sent) in std::mem::replace(&mut self.appended, rest) {
@@ -89,7 +89,7 @@ async fn measure(leader: Address, clients: usize, time: Duration) {
         let mut writes = writes.borrow_mut();
         match message {
             Message::AppendEntries(Append { commit, body, .. }) => {
-                // It is told whatever keeps it sending: its log is not ours to keep.
+                // Acknowledge without storing the log, so that the leader keeps sending.
                 let next = match body {
                     AppendBody::Entries { prev, entries } => entries
                         .last()

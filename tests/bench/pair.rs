@@ -29,10 +29,10 @@ pub struct Group {
     pub key: Option<Arc<Key>>,
 }
 
-/// What both nodes hold.
+/// The state that both nodes share.
 struct Held {
     term: Cell<u64>,
-    /// From the entry on with which every log begins.
+    /// The log, including the initial entry.
     log: RefCell<Vec<Entry>>,
 }
 
@@ -43,22 +43,22 @@ impl Held {
     }
 }
 
-/// The leader, and its line to the witness.
+/// The leader and its connection to the witness.
 pub struct Pair {
     group: Group,
     link: Rc<Connection>,
-    /// The other node's.
+    /// The other node's connection.
     other: Rc<Connection>,
     held: Rc<Held>,
     /// How many entries the next append leaves out.
     sent: Cell<usize>,
-    /// Up to where the witness has acknowledged.
+    /// The position up to which the witness has acknowledged.
     promised: Cell<i64>,
     success: Cell<bool>,
     replies: Cell<u64>,
     vote: Cell<u64>,
     arrived: Event,
-    /// The witness has ended the line.
+    /// Whether the witness has closed the connection.
     over: Cell<bool>,
 }
 
@@ -116,7 +116,7 @@ impl Pair {
                     if reply.success {
                         self.promised.set(reply.next - 1);
                     } else if reply.reset {
-                        // It has missed something.
+                        // The witness lacks earlier entries.
                         let sent = usize::try_from(reply.next - 1).unwrap();
                         self.sent.set(sent.clamp(1, self.held.log.borrow().len()));
                     }
@@ -131,7 +131,7 @@ impl Pair {
         self.over.set(true);
     }
 
-    /// Heartbeats, as often as Python's, as long as there is a witness.
+    /// Sends heartbeats at PySyncObj's rate until the witness disconnects.
     pub async fn beat(self: Rc<Self>) {
         while !self.over.get() {
             self.append();
@@ -139,8 +139,8 @@ impl Pair {
         }
     }
 
-    /// The other node goes. From then on the leader needs the witness, which reads at once what it
-    /// is sent (S21).
+    /// Disconnects the other node. Commits then need the witness, which stops deferring reads
+    /// (S21).
     pub fn lose_other(&self) {
         self.other.close();
     }
@@ -207,8 +207,7 @@ impl Pair {
         .await;
     }
 
-    /// Waits until the vote of the witness counts, while heartbeats are sent: it wants to see
-    /// that an entry is committed without it.
+    /// Waits until the witness is a voter, which requires heartbeats and a commit without it.
     pub async fn voter(&self) {
         let begun = Instant::now();
         while !self.success.get() {
@@ -267,7 +266,7 @@ async fn dial(group: &Group, me: &Address) -> Rc<Connection> {
     )
 }
 
-/// Answers what a witness asks a member that it has not met.
+/// Replies to the witness's `status` and `members` requests.
 async fn answer(group: Group, held: Rc<Held>, me: Address, listener: TcpListener) {
     while let Ok((stream, _)) = listener.accept().await {
         let keys: Vec<_> = group.key.iter().cloned().collect();

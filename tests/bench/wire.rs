@@ -84,7 +84,7 @@ fn heartbeat(name: &str, key: Option<Arc<Key>>) {
     );
 }
 
-/// Sends a message, receives it at the other end and takes its meaning.
+/// Encodes a message, and decodes it at the other end.
 fn pass(
     codec: &mut Codec,
     from: &mut Session,
@@ -126,7 +126,7 @@ fn append(entries: Vec<Entry>) -> Message {
     })
 }
 
-/// What a Patroni member writes every ten seconds.
+/// Returns the entry that a Patroni member writes every ten seconds.
 fn entry() -> Entry {
     let value = concat!(
         r#"{"conn_url":"postgres://10.0.0.1:5432/postgres","api_url":"http://10.0.0.1:8008/patroni","#,
@@ -203,7 +203,7 @@ fn levels(name: &str, bytes: &[u8]) {
     );
 }
 
-/// What the shared parts hold on to.
+/// Prints the memory that the shared parts retain.
 fn memory() {
     let region = Region::new(ALLOCATOR);
     let compress = Compress::new(Compression::new(3), true);

@@ -1,5 +1,4 @@
-//! Any pickle as a message, hello, status or entry; what is accepted means the
-//! same when we have written it.
+//! Decodes any pickle as a message, hello, status or entry. Accepted input must round-trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -22,7 +21,7 @@ fuzz_target!(|bytes: &[u8]| {
     if let Ok(mut message) = Message::decode(&value)
         && let Some(back) = again(&message)
     {
-        // What carries a snapshot is written without its commit index, on purpose.
+        // A snapshot message is deliberately encoded without its commit index.
         if let Message::AppendEntries(append) = &mut message
             && matches!(append.body, AppendBody::Snapshot(_))
         {

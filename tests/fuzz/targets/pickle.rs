@@ -1,5 +1,5 @@
-//! Any bytes as a pickle: no panic, no growth beyond the caps, and what decodes
-//! means the same when we have written it.
+//! Decodes any bytes as a pickle, without a panic and within the limits. Accepted input must
+//! round-trip.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
@@ -17,7 +17,7 @@ fuzz_target!(|bytes: &[u8]| {
             assert_eq!(first, second);
             assert_eq!(value.py_eq(&again), again.py_eq(&value));
         }
-        // Written out, shared parts may count for more than the caps allow.
+        // Encoding expands shared objects, which may then exceed the limits.
         Err(error) => assert!(matches!(error, PickleError::Limit(_)), "{error}"),
     }
 });

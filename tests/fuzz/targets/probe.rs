@@ -1,5 +1,5 @@
-//! Any bytes as a server's words, and any text as a `conn_url`. The first byte
-//! chooses the size of the pieces, and whether there is a password.
+//! Parses any bytes as a PostgreSQL response, and any text as a `conn_url`. The first byte selects
+//! the chunk size and whether there is a password.
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;

@@ -59,7 +59,7 @@ fuzz_target!(|bytes: &[u8]| {
                 Err(_) => return,
             }
         }
-        // What a pending connection can make us hold: a hello's answer, no more.
+        // A pending connection may buffer only the reply to its hello.
         assert!(out.len() < 4096);
     }
 });
