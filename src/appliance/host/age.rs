@@ -1,5 +1,5 @@
-//! Notes an OS image that is over a year old. Its age is that of its kernel, which Debian dates, so this
-//! also works on an older image that has only received a new binary. Pure.
+//! Warns of an OS image that is over a year old. The age comes from the kernel's build date, so the
+//! check also works on an old image with a new binary. Pure.
 
 use std::time::{Duration, SystemTime};
 
@@ -10,7 +10,8 @@ const YEAR: Duration = Duration::from_secs(366 * 86_400);
 /// The beginning of the note that PID 1 of every release shows unless NTP has set the clock.
 const UNTRUSTED_CLOCK: &str = "The clock is not trusted";
 
-/// `kernel` is the output of `uname -v`, and `notes` are those of PID 1.
+/// Returns the warning, if it applies. `kernel` is the output of `uname -v`, and `notes` are PID
+/// 1's notes.
 pub(super) fn note(kernel: &str, notes: &[String], now: SystemTime) -> Option<String> {
     let (_, built) = kernel.strip_suffix(')')?.rsplit_once('(')?;
     let is_date = built.split('-').map(str::len).eq([4, 2, 2]);

@@ -1,11 +1,10 @@
-//! Information about the machine: from its kernel, and, on a card where PID 1 is this
-//! program, PID 1's current notes and recent events. `image/board` writes these to files
-//! and `http` shows them. Files, because PID 1 and the witness are two processes and
-//! the witness may be restarted.
+//! Information about the host: kernel statistics and, on an appliance, PID 1's notes and recent
+//! events. `image/board` writes those to files, because the witness is a separate process that may
+//! restart, and `http` shows them.
 //!
-//! * `age`: notes an old OS image;
-//! * [`start`]: why the board has started;
-//! * [`wear`]: what was written to its card.
+//! * `age`: the warning about an old OS image;
+//! * [`start`]: the cause of the last boot;
+//! * [`wear`]: the volume of writes to the SD card.
 
 use std::io::{self, Read as _};
 use std::path::Path;
@@ -19,21 +18,21 @@ mod age;
 pub mod start;
 pub mod wear;
 
-/// PID 1's current notes, one per line. The file exists only on a card.
+/// The file with PID 1's current notes, one per line. It exists only on an appliance.
 pub const NOTES: &str = "/run/appliance/notes";
 
-/// PID 1's last events, one per line: `NUMBER MILLISECONDS TIMES LEVEL TEXT`, with the
-/// time since the epoch. The file exists only on a card.
+/// The file with PID 1's recent events, one per line: `NUMBER MILLISECONDS TIMES LEVEL TEXT`, with
+/// the time since the epoch. It exists only on an appliance.
 pub const EVENTS: &str = "/run/appliance/events";
 
-/// Begins the notification in which the witness tells PID 1 why it does not vote. An older PID 1
-/// ignores it.
+/// The prefix of the notification that reports to PID 1 why the witness does not vote. An older PID
+/// 1 ignores it.
 pub const OBSTACLE: &str = "PG_WITNESS_OBSTACLE=";
 
 /// Longest line of [`EVENTS`] without its text, in bytes: three numbers and a level.
 const EVENT_HEAD_BYTES: usize = 80;
 
-/// Kernel version, load, uptime in seconds and memory, in a few lines.
+/// Returns the kernel version, load, uptime, memory use and SD card wear, one per line.
 pub fn system() -> String {
     let uname = rustix::system::uname();
     let line = |path: &str| {
@@ -52,13 +51,13 @@ pub fn system() -> String {
     )
 }
 
-/// The time since the machine was started.
+/// Returns the time since boot.
 pub fn uptime() -> Duration {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     now.try_into().unwrap_or_default()
 }
 
-/// How much memory is in use, in words.
+/// Returns the memory use as text.
 pub fn memory() -> String {
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     match memory_in_use(&meminfo) {
@@ -67,7 +66,7 @@ pub fn memory() -> String {
     }
 }
 
-/// Memory that is neither free nor a droppable cache, and all memory, in megabytes.
+/// Returns the used and the total memory in megabytes, counting reclaimable caches as unused.
 /// `MemAvailable` is unsuitable, because it excludes the kernel's reserve.
 fn memory_in_use(meminfo: &str) -> Option<(u64, u64)> {
     let kib = |name: &str| -> Option<u64> {
@@ -87,25 +86,24 @@ fn memory_in_use(meminfo: &str) -> Option<(u64, u64)> {
     Some((mb(total.checked_sub(unused)?), mb(total)))
 }
 
-/// The path of this process's control group, such as `/system.slice/pg-witness.service`. None if
-/// the kernel does not say.
+/// Returns this process's cgroup, such as `/system.slice/pg-witness.service`, if it is known.
 pub fn control_group() -> Option<String> {
     let groups = std::fs::read_to_string("/proc/self/cgroup").ok()?;
     control_group_in(&groups).map(str::to_owned)
 }
 
-/// That of the one hierarchy of version 2, which has the number 0.
+/// Returns the path in the cgroup v2 hierarchy, whose ID is 0.
 fn control_group_in(groups: &str) -> Option<&str> {
     groups.lines().find_map(|line| line.strip_prefix("0::"))
 }
 
-/// Whether PID 1 is this program.
+/// Returns `true` if this host is an appliance.
 pub fn is_board() -> bool {
     Path::new(NOTES).parent().is_some_and(Path::is_dir)
 }
 
-/// How the owner of a board empties its data partition. Each text erases once, so this one comes from
-/// the kernel's id of this boot: it is new after each reset, and takes no room on the partition.
+/// Returns the instructions for a factory reset. Each value of `factory_reset` erases only once, so
+/// the suggested value comes from the boot ID, which changes with each reset and needs no storage.
 pub fn factory_reset() -> String {
     let text = read(Path::new("/proc/sys/kernel/random/boot_id"), 6);
     format!(
@@ -129,7 +127,7 @@ pub fn notes() -> Vec<String> {
     notes
 }
 
-/// PID 1's last events, oldest first; empty if there is no such file.
+/// Returns PID 1's recent events, oldest first. Any other host has none.
 pub fn events() -> Vec<KeptEvent> {
     read_events(Path::new(EVENTS))
 }
@@ -161,7 +159,7 @@ fn event(line: &str) -> Option<KeptEvent> {
     })
 }
 
-/// A file's text up to `bytes_max`; empty if it cannot be read.
+/// Reads up to `bytes_max` bytes of a file. Returns an empty string on an error.
 fn read(file: &Path, bytes_max: usize) -> String {
     let bytes_max = u64::try_from(bytes_max).unwrap_or(u64::MAX);
     let mut bytes = Vec::new();

@@ -1,5 +1,5 @@
-//! Why a board has started. PID 1 finds out (`image/board/src/last_end.rs`), and the witness
-//! shows it.
+//! The cause of the appliance's last boot. PID 1 determines it (`image/board/src/last_end.rs`), and
+//! the witness reports it.
 
 use std::fmt;
 use std::io;
@@ -7,28 +7,28 @@ use std::path::Path;
 
 use serde::{Serialize, Serializer};
 
-/// The name of the cause. The file exists only on a card, once the cause is known.
+/// The file with the name of the cause. It exists only on an appliance, once the cause is known.
 const FILE: &str = "/run/appliance/start";
 
 /// Longest name, in bytes.
 const NAME_BYTES_MAX: usize = 32;
 
-/// Why a board has started: how it ended before.
+/// The cause of a boot, derived from how the previous run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum StartCause {
-    /// Nothing is stored on its card.
+    /// The appliance has no stored state.
     FirstStart,
-    /// It ended without a word.
+    /// The previous run ended without recording a reason.
     PowerLoss,
-    /// The hardware watchdog has reset it.
+    /// The hardware watchdog reset the appliance.
     Watchdog,
-    /// PID 1 has panicked, and the kernel with it.
+    /// PID 1 panicked, which caused a kernel panic.
     Crash,
-    /// A new system is to be tried, or undone.
+    /// An OS image is being installed or rolled back.
     Update,
-    /// It was told to restart, or PID 1 had a reason to.
+    /// An operator or PID 1 requested a reboot.
     Reboot,
-    /// It was switched off in order.
+    /// The appliance was shut down cleanly.
     Shutdown,
 }
 
@@ -43,7 +43,7 @@ impl StartCause {
         Self::Shutdown,
     ];
 
-    /// A hyphenated word that does not change between versions.
+    /// Returns the name of the cause, which is stable across versions.
     pub fn name(self) -> &'static str {
         match self {
             Self::FirstStart => "first-start",
@@ -56,17 +56,17 @@ impl StartCause {
         }
     }
 
-    /// The cause of this name.
+    /// Parses the name of a cause.
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|cause| cause.name() == name)
     }
 
-    /// That of this board; none also where this is no board.
+    /// Returns the cause of the last boot, or `None` if it is unknown or this is not an appliance.
     pub fn of_this_board() -> Option<Self> {
         Self::named(&super::read(Path::new(FILE), NAME_BYTES_MAX))
     }
 
-    /// Has the witness show it.
+    /// Publishes the cause for the witness to report.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -75,7 +75,7 @@ impl StartCause {
     }
 }
 
-/// In words that follow "this board started".
+/// Formats the cause as a phrase that follows "started".
 impl fmt::Display for StartCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -90,7 +90,7 @@ impl fmt::Display for StartCause {
     }
 }
 
-/// As its name.
+/// Serializes the cause as its name.
 impl Serialize for StartCause {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_str(self.name())

@@ -1,6 +1,7 @@
-//! How much was written to a board's card, in all and in the last 24 hours, and for how many years a
-//! cheap card bears that. PID 1 tells when the last day began (`image/board/src/wear.rs`). By the time
-//! since the start, because the wall clock of a board may be wrong.
+//! Reports the writes to an appliance's SD card, in total and in the last 24 hours, and estimates
+//! the lifetime of a cheap card. PID 1 publishes the total at the start of that period
+//! (`image/board/src/wear.rs`). Periods are measured by uptime, because the wall clock may be
+//! wrong.
 
 use std::fmt;
 use std::io;
@@ -9,31 +10,31 @@ use std::time::Duration;
 
 use super::{is_board, uptime};
 
-/// Where the kernel tells how much was written to each file system with ext4.
+/// The directory with the kernel's write statistics for each ext4 file system.
 const FILE_SYSTEMS: &str = "/sys/fs/ext4";
 
-/// How many bytes the card had taken when the last 24 hours began, or when the board started. The
-/// file exists only on a card.
+/// The file with the total bytes written as of 24 hours ago, or as of the boot if that is later. It
+/// exists only on an appliance.
 const DAY_BEGAN: &str = "/run/appliance/written";
 
-/// Longest number in it, in bytes.
+/// The maximum length of the number in [`DAY_BEGAN`].
 const NUMBER_BYTES_MAX: usize = 20;
 
-/// Hours of a day.
+/// The number of hours in a day.
 pub const DAY_HOURS: u64 = 24;
 
-/// How often each block of a cheap card can be written.
+/// The number of write cycles that each block of a cheap SD card endures.
 const CARD_CYCLES: u64 = 1_000;
 
-/// How many bytes a card writes for one byte of small writes that are forced.
+/// The write amplification of small, synced writes on an SD card.
 const CARD_AMPLIFICATION: u64 = 20;
 
-/// Bytes since the card was flashed; none without a data partition.
+/// Returns the bytes written since the card was flashed, or `None` without a data partition.
 pub fn written_to_card() -> Option<u64> {
     partition(Path::new(FILE_SYSTEMS)).map(|partition| written(&partition))
 }
 
-/// Has the witness count the last day from these bytes on.
+/// Publishes the total from which the witness counts the last day's writes.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -41,19 +42,19 @@ pub fn publish_day_began(written: u64) -> io::Result<()> {
     super::replace(Path::new(DAY_BEGAN), written.to_string())
 }
 
-/// The whole hours of a time.
+/// Returns a duration in whole hours.
 pub fn full_hours(time: Duration) -> u64 {
     time.as_secs() / 3_600
 }
 
-/// A line about the wear of the card, by the data partition's statistics; nothing where this is
-/// no board.
+/// Returns a line about the card's wear, from the data partition's statistics. It is empty if this
+/// host is not an appliance.
 pub(super) fn line() -> String {
     let Some(partition) = partition(Path::new(FILE_SYSTEMS)).filter(|_| is_board()) else {
         return String::new();
     };
     let device = Path::new("/sys/class/block").join(partition.file_name().unwrap_or_default());
-    // The partition's folder is in that of its card.
+    // In sysfs, a partition's directory is inside that of its disk.
     let card = std::fs::canonicalize(device).map(|folder| folder.join("../size"));
     let wear = CardWear {
         written: written(&partition),
@@ -67,15 +68,15 @@ pub(super) fn line() -> String {
     format!("written to the card: {wear}\n")
 }
 
-/// The folder of the data partition's statistics. There is also a folder that lists what ext4 can
-/// do.
+/// Returns the directory with the data partition's statistics, skipping ext4's `features`
+/// directory.
 fn partition(file_systems: &Path) -> Option<PathBuf> {
     let folders = std::fs::read_dir(file_systems).into_iter().flatten();
     let mut folders = folders.flatten().map(|folder| folder.path());
     folders.find(|folder| folder.join("lifetime_write_kbytes").exists())
 }
 
-/// Bytes since the card was flashed.
+/// Returns the bytes written since the card was flashed.
 fn written(partition: &Path) -> u64 {
     kib(partition, "lifetime_write_kbytes")
 }
@@ -89,13 +90,13 @@ fn number(file: &Path) -> u64 {
     text.trim().parse().unwrap_or_default()
 }
 
-/// What was written to a card, and how long it lasts at that rate.
+/// The write statistics from which a card's lifetime is estimated.
 struct CardWear {
     /// Bytes since the card was flashed.
     written: u64,
-    /// Bytes since the machine was started.
+    /// Bytes since boot.
     written_since_start: u64,
-    /// What `written` was 24 hours ago, or when the machine was started.
+    /// The value of `written` 24 hours ago, or at boot if that is later.
     when_day_began: Option<u64>,
     uptime: Duration,
     card_bytes: u64,
@@ -106,7 +107,7 @@ impl fmt::Display for CardWear {
         let mb = |bytes: u64| bytes / 1_000_000;
         write!(f, "{} MB", mb(self.written))?;
         let hours = full_hours(self.uptime);
-        // The start writes more than the hours after it.
+        // The first hour gives no estimate, because booting writes more than normal operation.
         let a_day = self
             .written_since_start
             .saturating_mul(DAY_HOURS)
@@ -115,7 +116,7 @@ impl fmt::Display for CardWear {
             return Ok(());
         };
         if let Some(began) = self.when_day_began {
-            // A partition that was recreated meanwhile counts anew.
+            // The counter restarts if the partition is recreated.
             let lately = self.written.checked_sub(began).unwrap_or(self.written);
             let hours = hours.min(DAY_HOURS);
             write!(f, ", {} MB of it in the last {hours} h", mb(lately))?;

@@ -20,13 +20,13 @@ pub const APPLIANCE_KEY_FILE: &str = "appliance.key";
 const OPERATOR_LABEL: &str = "pg-witness-operator-key-1:";
 const APPLIANCE_LABEL: &str = "pg-witness-appliance-key-1:";
 
-/// The operator's key. It holds secrets, so it has no `Debug`.
+/// The operator's key. It contains secrets, so it does not implement `Debug`.
 pub struct OperatorKey {
     seed: Zeroizing<KeyBytes>,
     appliance: ApplianceKey,
 }
 
-/// The key on the card. It holds a secret, so it has no `Debug`.
+/// The appliance's key. It contains a secret, so it does not implement `Debug`.
 #[derive(PartialEq, Eq)]
 pub struct ApplianceKey {
     public: KeyBytes,

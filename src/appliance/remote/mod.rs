@@ -1,6 +1,6 @@
-//! Remote administration of an appliance: what `pg-witness appliance` and PID 1
-//! (`image/board/src/remote`) exchange. The witness only relays, so the Raft password authorizes
-//! nothing here, and no quorum is needed.
+//! Remote administration of an appliance: the protocol between `pg-witness appliance` and PID 1
+//! (`image/board/src/remote`). The witness only relays, so the Raft password authorizes nothing
+//! here, and no quorum is needed.
 //!
 //! 1. The sender asks the witness for the [`RemoteState`], which has PID 1's current challenge.
 //! 2. It signs and encrypts a [`request::Request`] with that challenge ([`keys`]), and uploads it

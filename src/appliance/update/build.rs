@@ -1,5 +1,5 @@
-//! What tells two systems of one version apart. A version names the program and the kernel, but not
-//! Debian's revision of that kernel, the drivers, or a mended build.
+//! Distinguishes OS images that have the same version. A version identifies the binary and the
+//! kernel, but not Debian's kernel revision, the drivers, or a corrected build.
 
 use std::fmt;
 use std::fs::File;
@@ -11,21 +11,21 @@ use sha2::{Digest as _, Sha256};
 
 use super::Version;
 
-/// The first eight bytes of a SHA-256, written `#0123456789abcdef`. It tells signed things apart, and
-/// never stands in for a signature.
+/// The first eight bytes of a SHA-256 digest, written `#0123456789abcdef`. It identifies signed
+/// content, and never replaces a signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Fingerprint(u64);
 
 impl Fingerprint {
-    /// That of these bytes.
+    /// Returns the fingerprint of `bytes`.
     pub fn of(bytes: &[u8]) -> Self {
         Self::of_hash(Sha256::new_with_prefix(bytes))
     }
 
-    /// That of these files, one behind the other.
+    /// Returns the fingerprint of the concatenated files.
     ///
     /// # Errors
-    /// One cannot be read.
+    /// A file cannot be read.
     pub fn of_files(files: &[PathBuf]) -> io::Result<Self> {
         let mut hash = Sha256::new();
         for file in files {
@@ -39,7 +39,7 @@ impl Fingerprint {
         Ok(Self::of_hash(hash))
     }
 
-    /// Those in a text that has one in each line.
+    /// Parses one fingerprint per line, and skips invalid lines.
     pub fn all_in(text: &str) -> Vec<Self> {
         text.lines().filter_map(|line| line.parse().ok()).collect()
     }
@@ -66,13 +66,13 @@ impl fmt::Display for Fingerprint {
     }
 }
 
-/// What is tried, kept or refused, written `0.3.0` or `0.3.0+6.12.107 #0123456789abcdef`.
+/// The identity of an update, written `0.3.0` or `0.3.0+6.12.107 #0123456789abcdef`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Build {
-    /// Its version.
+    /// The version of the binary or OS image.
     pub version: Version,
-    /// Of a system's kernel and initial file system. None stands for all that has this version: a
-    /// program, or a system that the PID 1 of 0.2.0 has tried.
+    /// The fingerprint of an OS image's kernel and initramfs. `None` matches every build of the
+    /// version, and is used for a binary and for an OS image that the PID 1 of 0.2.0 has tried.
     pub content: Option<Fingerprint>,
 }
 

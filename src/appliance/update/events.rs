@@ -1,5 +1,4 @@
-//! What becomes of an offered version, step by step. PID 1 tells it, and the witness notifies whom
-//! it notifies.
+//! The progress of an update. PID 1 publishes each step, and the witness sends the notifications.
 
 use std::fmt;
 use std::fs;
@@ -9,22 +8,22 @@ use std::time::Duration;
 
 use crate::appliance::host;
 
-/// The last steps, one per line. The file exists only on a card.
+/// The file with the recent steps, one per line. It exists only on an appliance.
 const FILE: &str = "/run/appliance/update-events";
 
-/// Most steps in it. The witness looks every few seconds.
+/// The maximum number of steps in the file, which the witness polls every few seconds.
 const EVENTS_MAX: usize = 8;
 
-/// How far a version has come.
+/// The stage that an update has reached.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UpdateStep {
-    /// It may run here, and waits for its moment.
+    /// The update is verified, and waits for a safe time to restart.
     Offered,
-    /// It runs, and is watched.
+    /// The update is running on trial.
     OnTrial,
-    /// It is kept.
+    /// The update has passed its trial and is permanent.
     Installed,
-    /// It may not run here, or has failed.
+    /// The update was rejected, or has failed its trial.
     Refused,
 }
 
@@ -40,31 +39,31 @@ impl UpdateStep {
         }
     }
 
-    /// Whether it is the last one of a version.
+    /// Returns `true` if this step is final.
     pub fn is_verdict(self) -> bool {
         matches!(self, Self::Installed | Self::Refused)
     }
 }
 
-/// One step of a version.
+/// One step of an update.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateEvent {
-    /// When, since the machine was started. No two have the same.
+    /// The time since boot, which is unique for each event.
     pub uptime: Duration,
-    /// What has happened.
+    /// The stage that was reached.
     pub step: UpdateStep,
-    /// The same as a sentence.
+    /// The message for the operator.
     pub sentence: String,
 }
 
 impl UpdateEvent {
-    /// The last ones since the machine was started, the oldest first; none where this is no board.
+    /// Returns the recent events of this boot, oldest first. Only an appliance has any.
     pub fn latest() -> Vec<Self> {
         let text = fs::read_to_string(FILE).unwrap_or_default();
         text.lines().filter_map(|line| line.parse().ok()).collect()
     }
 
-    /// Has the witness report a step that was taken now.
+    /// Publishes a step, with the current uptime, for the witness to report.
     ///
     /// # Errors
     /// The file cannot be written.
@@ -90,7 +89,7 @@ fn add(events: &mut Vec<UpdateEvent>, step: UpdateStep, sentence: &str, uptime: 
     events.drain(..surplus);
 }
 
-/// As [`UpdateEvent`] reads it: `MILLISECONDS STEP SENTENCE`.
+/// Formats the event as it is parsed: `MILLISECONDS STEP SENTENCE`.
 impl fmt::Display for UpdateEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (ms, step) = (self.uptime.as_millis(), self.step.as_str());

@@ -1,28 +1,29 @@
-//! A new version of the program on its way onto a board. The witness receives it. PID 1
-//! (`image/board/src/update/mod.rs`) verifies its signature, asks the witness for a quiet moment, tries
-//! it, and keeps it or goes back. They are two processes, and tell each other by files:
+//! Delivery of an update to an appliance. The witness receives the update. PID 1
+//! (`image/board/src/update/mod.rs`) verifies its signature, asks the witness for a safe time to
+//! restart, runs it on trial, and confirms it or rolls back. The two processes communicate through
+//! files:
 //!
-//! | the version | file | who writes it |
+//! | file | contents | writer and use |
 //! |---|---|---|
-//! | arrives | `/data/update/arriving` | the witness: somebody sends it, or `daemon` fetches it |
-//! | is offered | `/data/update/offered` | the witness, once it is whole ([`Inbox`]) |
-//! | is answered | [`receipt::FILE`] | PID 1; the witness hands it to `update push` |
-//! | waits | [`WANTED`], with its number | PID 1; the witness answers [`PERMITTED`] or [`WAITS`] |
-//! | is on trial | `/data/update/trying`, with its [`build`] | PID 1; the next start refuses what it finds there |
-//! | is kept | `/data/update/kept` | PID 1, which verifies it again at each start and runs it |
-//! | was refused | `/data/update/refused` ([`refused`]) | PID 1; the witness fetches none of these |
-//! | is old, on the card | `/data/update/left`, with its [`build`] | PID 1, which refuses it once |
-//! | is a system that runs, is past or was tried | `/data/update/judged`, with its signature's fingerprint | PID 1; the witness fetches none of these as a namesake |
+//! | `/data/update/arriving` | a partial upload, or a download by `daemon` | the witness |
+//! | `/data/update/offered` | the complete update | the witness ([`Inbox`]) |
+//! | [`receipt::FILE`] | the response to the upload | PID 1; the witness relays it to `update push` |
+//! | [`WANTED`] | the version that is waiting | PID 1; the witness replies [`PERMITTED`] or [`WAITS`] |
+//! | `/data/update/trying` | the [`build`] on trial | PID 1, which refuses that build if the file exists at boot |
+//! | `/data/update/kept` | the installed binary | PID 1, which verifies and runs it at each boot |
+//! | `/data/update/refused` | the [`refused`] builds | PID 1; the witness does not download them |
+//! | `/data/update/left` | an outdated [`build`] on the boot partition | PID 1, which reports its refusal only once |
+//! | `/data/update/judged` | the signature fingerprints of running, outdated or tried OS images | PID 1; the witness does not download them as new builds |
 //!
-//! PID 1 removes `offered` and `trying` when it has decided, and tells each step through a file of
-//! [`events`]. A whole system is kept on the boot partition instead.
+//! PID 1 removes `offered` and `trying` when the update is installed or refused. An OS image is
+//! installed on the boot partition, not as `kept`.
 //!
-//! A program travels behind its signature, as one bundle: the four lines that minisign writes,
-//! then the program. The third line says what the program is, and is signed too ([`Release`]).
+//! An update is transferred as one bundle: the four lines of its minisign signature, and then the
+//! payload. The third line describes the update, and is also signed ([`Release`]).
 //!
-//! * [`build`]: what tells namesakes apart, that is systems of one version;
-//! * [`events`]: what becomes of it, for the witness to report;
-//! * [`receipt`]: the first of that, for whoever has sent it;
+//! * [`build`]: distinguishes OS images of the same version;
+//! * [`events`]: the steps of an update, which the witness reports;
+//! * [`receipt`]: the first step, for the sender;
 //! * [`refused`]: the versions that have failed;
 //! * [`trust`]: the keys, for a refusal before the transfer.
 
@@ -42,28 +43,29 @@ pub mod receipt;
 pub mod refused;
 pub mod trust;
 
-/// Where programs are on a board.
+/// The directory for updates on an appliance's data partition.
 pub const FOLDER: &str = "/data/update";
 
-/// The version for which PID 1 waits. The file exists only while it does.
+/// The file with the version that PID 1 is waiting to install. It exists only during that wait.
 pub const WANTED: &str = "/run/appliance/update";
 
-/// The version of the system that runs. The file exists only where another one can take its place.
+/// The file with the version of the running OS image. It exists only if that image can be updated.
 pub const SYSTEM: &str = "/run/appliance/system";
 
-/// Is there if PID 1 tells systems of one version apart. That of 0.2.0 does not.
+/// A file that exists if PID 1 distinguishes OS images of the same version. The PID 1 of 0.2.0 does
+/// not.
 pub const NAMESAKES: &str = "/run/appliance/namesakes";
 
-/// How the witness tells PID 1 which version it may install now (`sd_notify(3)`).
+/// The `sd_notify(3)` variable with the version that the witness permits PID 1 to install now.
 pub const PERMITTED: &str = "X_UPDATE_PERMITTED";
 
-/// How it tells why not now.
+/// The `sd_notify(3)` variable with the reason why the update must wait.
 pub const WAITS: &str = "X_UPDATE_WAITS";
 
-/// How the line begins that says what a program is.
+/// The prefix of the signature line that describes the release.
 const TRUSTED_COMMENT: &str = "trusted comment: ";
 
-/// What must stay free on the data partition.
+/// The space that must stay free on the data partition.
 const FREE_BYTES_MIN: u64 = 4 << 20;
 
 /// How much of [`FREE_BYTES_MIN`] a binary may occupy until it replaces the installed one. Without
@@ -71,46 +73,46 @@ const FREE_BYTES_MIN: u64 = 4 << 20;
 /// their own space.
 const BORROWED_BYTES_MAX: u64 = 3 << 20;
 
-/// Lines of a signature.
+/// The number of lines in a minisign signature.
 const SIGNATURE_LINES: usize = 4;
 
-/// A version, such as `0.3.0`. That of a whole system has its kernel's behind it, `0.3.0+6.12.107`:
-/// the same program may come with a newer kernel.
+/// A version, such as `0.3.0`. An OS image appends its kernel version, as in `0.3.0+6.12.107`,
+/// because the same binary may ship with a newer kernel.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Version {
     program: [u32; 3],
-    /// None of a program alone.
+    /// The kernel version, or `None` for a binary.
     kernel: Option<[u32; 3]>,
 }
 
 impl Version {
-    /// That of this program.
+    /// Returns the version of this binary.
     pub fn own() -> Self {
         let program = numbers(env!("CARGO_PKG_VERSION")).unwrap_or_default();
         let kernel = None;
         Self { program, kernel }
     }
 
-    /// That of the system that runs, if its PID 1 is this program.
+    /// Returns the version of the running OS image, assuming that this binary is its PID 1.
     pub fn of_system() -> Self {
         Self::own().with_kernel(&rustix::system::uname().release().to_string_lossy())
     }
 
-    /// That of a system with this program. `release`: the kernel as it calls itself,
+    /// Adds the kernel version from `release`, which is the output of `uname -r`, such as
     /// `6.12.107+deb13-amd64`.
     fn with_kernel(self, release: &str) -> Self {
         let kernel = release.split(['+', '-']).next().and_then(numbers);
         Self { kernel, ..self }
     }
 
-    /// That of the program alone.
+    /// Returns the version without its kernel part.
     pub fn of_program(self) -> Self {
         let kernel = None;
         Self { kernel, ..self }
     }
 }
 
-/// The three numbers of `0.3.0`.
+/// Parses the three numbers of a version such as `0.3.0`.
 fn numbers(text: &str) -> Option<[u32; 3]> {
     let parts = text.split('.').map_while(|part| part.parse().ok());
     parts.collect::<Vec<u32>>().try_into().ok()
@@ -125,7 +127,7 @@ impl FromStr for Version {
             None => (text, None),
         };
         let program = numbers(program).ok_or(())?;
-        // One text for each version: no signs, no zeros in front.
+        // Accept only the canonical form, without signs or leading zeros.
         let version = Self { program, kernel };
         (version.to_string() == text).then_some(version).ok_or(())
     }
@@ -142,24 +144,24 @@ impl fmt::Display for Version {
     }
 }
 
-/// What a program is, by its signature:
+/// The signed description of an update, such as
 /// `pg-witness 0.3.0 aarch64 state-format 2 expires 2027-12-31`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// Whether it is a whole system, with kernel and PID 1: `pg-witness-system 0.3.0+6.12.107 ...`.
+    /// Whether the update is an OS image: `pg-witness-system 0.3.0+6.12.107 ...`.
     pub is_system: bool,
-    /// Its version.
+    /// The version of the update.
     pub version: Version,
-    /// For which processor it was built, as `std::env::consts::ARCH`.
+    /// The target architecture, as in `std::env::consts::ARCH`.
     pub architecture: String,
-    /// The newest format of the state that it writes.
+    /// The newest state format that the binary writes.
     pub state_format: u32,
-    /// The last day on which it may be installed, `YYYY-MM-DD`.
+    /// The last day on which the update may be installed, as `YYYY-MM-DD`.
     pub expires: Option<String>,
 }
 
 impl Release {
-    /// The system that this program belongs to.
+    /// Describes the OS image that contains this binary.
     pub fn of_this_system() -> Self {
         Self {
             is_system: true,
@@ -170,7 +172,7 @@ impl Release {
         }
     }
 
-    /// Reads the signed comment; none if it is not of a program of ours.
+    /// Parses the trusted comment. Returns `None` unless it describes a pg-witness release.
     pub fn parse(comment: &str) -> Option<Self> {
         let words: Vec<&str> = comment.split_whitespace().collect();
         let (name, words) = words.split_first()?;
@@ -202,17 +204,17 @@ impl Release {
     }
 }
 
-/// A program with its signature, neither of them verified.
+/// A binary or OS image with its unverified signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SignedBinary<'a> {
-    /// The file that minisign writes.
+    /// The contents of the `.minisig` file.
     pub signature: &'a str,
-    /// The program.
+    /// The binary or OS image.
     pub program: &'a [u8],
 }
 
 impl<'a> SignedBinary<'a> {
-    /// Takes a bundle apart.
+    /// Splits a bundle into its signature and its payload.
     pub fn split(bytes: &'a [u8]) -> Option<Self> {
         let ends = bytes.iter().enumerate().filter(|(_, byte)| **byte == b'\n');
         let (end, _) = ends.clone().nth(SIGNATURE_LINES - 1)?;
@@ -223,7 +225,7 @@ impl<'a> SignedBinary<'a> {
         })
     }
 
-    /// Both as one bundle. None if the signature is none of minisign's.
+    /// Returns the bundle, or `None` if the signature lacks any of minisign's four lines.
     pub fn join(&self) -> Option<Vec<u8>> {
         let mut lines = self.signature.lines();
         let lines: [&str; SIGNATURE_LINES] = std::array::from_fn(|_| lines.next().unwrap_or(""));
@@ -231,39 +233,40 @@ impl<'a> SignedBinary<'a> {
         lines.iter().all(|line| !line.is_empty()).then_some(joined)
     }
 
-    /// What the program says that it is.
+    /// Returns the release that the unverified signature describes.
     pub fn release(&self) -> Option<Release> {
         let comment = self.signature.lines().nth(2)?;
         Release::parse(comment.strip_prefix(TRUSTED_COMMENT)?)
     }
 
-    /// That of the signature's last line, which signs both the program and what it says that it is.
+    /// Returns the fingerprint of the signature's last line, which covers both the payload and the
+    /// trusted comment.
     pub fn fingerprint(&self) -> Fingerprint {
         let last = self.signature.lines().nth(SIGNATURE_LINES - 1);
         Fingerprint::of(last.unwrap_or_default().as_bytes())
     }
 }
 
-/// Where a board puts the program that it receives, part by part.
+/// The directory in which an appliance assembles an upload from its parts.
 #[derive(Debug, Clone)]
 pub struct Inbox(PathBuf);
 
 impl Inbox {
-    /// The inbox in a folder, which need not exist yet.
+    /// Returns the inbox in a directory, which need not exist yet.
     pub fn new(folder: impl Into<PathBuf>) -> Self {
         Self(folder.into())
     }
 
-    /// The program that has arrived whole.
+    /// Returns the path of the completed upload.
     pub fn complete(&self) -> PathBuf {
         self.0.join("offered")
     }
 
-    /// Takes the part that begins at `offset`; `total` is the length of all. Returns how much
-    /// has arrived. A part at 0 begins anew.
+    /// Stores the part at `offset` of an upload of `total` bytes, and returns the number of bytes
+    /// received so far. Offset 0 starts a new upload.
     ///
     /// # Errors
-    /// The part does not follow what has arrived, the program is too large, or the disk fails.
+    /// The part is out of order, the upload is too large, or the disk fails.
     pub fn take(&self, part: &[u8], offset: u64, total: u64) -> io::Result<u64> {
         if total > u64::try_from(PROGRAM_BYTES_MAX).unwrap_or(u64::MAX) {
             let why =
@@ -273,7 +276,7 @@ impl Inbox {
         fs::create_dir_all(&self.0)?;
         let arriving = self.0.join("arriving");
         if offset == 0 {
-            // First, because what a power cut has left there takes the room of the next one.
+            // Truncate first, so that an interrupted upload does not count as used space.
             File::create(&arriving)?;
             let disk = rustix::fs::statvfs(&self.0)?;
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
@@ -284,7 +287,7 @@ impl Inbox {
         }
         let after = offset.saturating_add(u64::try_from(part.len()).unwrap_or(u64::MAX));
         let before = length(&arriving);
-        // Sent once more, because the answer was lost.
+        // The sender repeats a part if the reply was lost.
         if offset > 0 && (before == after || (after == total && length(&self.complete()) == after))
         {
             return Ok(after);
@@ -323,7 +326,8 @@ fn length(file: &Path) -> u64 {
     fs::metadata(file).map_or(0, |found| found.len())
 }
 
-/// Why a partition of this size, with so many bytes free, does not take a program of `total` bytes.
+/// Returns the refusal if a partition of `size` bytes, of which `free` are available, cannot store
+/// an upload of `total` bytes.
 fn lack_of_room(total: u64, free: u64, size: u64) -> Option<&'static str> {
     match total.saturating_add(FREE_BYTES_MIN) {
         needed if needed > size => Some(
@@ -337,17 +341,17 @@ fn lack_of_room(total: u64, free: u64, size: u64) -> Option<&'static str> {
     }
 }
 
-/// The version that PID 1 wants to install, if it waits for one.
+/// Returns the version that PID 1 is waiting to install, if any.
 pub fn wanted() -> Option<Version> {
     fs::read_to_string(WANTED).ok()?.parse().ok()
 }
 
-/// The version of the system that runs, if this board takes another one.
+/// Returns the version of the running OS image, if this appliance can update it.
 pub fn system() -> Option<Version> {
     fs::read_to_string(SYSTEM).ok()?.parse().ok()
 }
 
-/// How long to wait for something about an update. Tests are told to wait for a fraction.
+/// Returns the duration of an update's wait. Test builds divide it by `PG_WITNESS_HURRY`.
 pub fn patience(time: Duration) -> Duration {
     #[cfg(feature = "test-hooks")]
     if let Some(factor) = std::env::var("PG_WITNESS_HURRY")
@@ -466,7 +470,7 @@ mod tests {
             assert_eq!(inbox.take(b"de", 3, 5).unwrap(), 5);
         }
         assert_eq!(fs::read(inbox.complete()).unwrap(), b"abcde");
-        // Another begins from the start, and the first one stays until it is whole.
+        // The completed upload remains until the next one is complete.
         assert_eq!(inbox.take(b"x", 0, 2).unwrap(), 1);
         assert_eq!(fs::read(inbox.complete()).unwrap(), b"abcde");
         let too_much = u64::try_from(PROGRAM_BYTES_MAX).unwrap() + 1;

@@ -1,5 +1,4 @@
-//! What PID 1 has made of the last offer, for whoever has sent it. PID 1 writes it, the witness hands
-//! it on as it is, and `update push` reads it.
+//! PID 1's response to the last upload. The witness relays it unchanged to `update push`.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,15 +6,15 @@ use std::str::FromStr;
 use super::build::Fingerprint;
 use super::events::UpdateEvent;
 
-/// The last receipt; empty until there is one. Under the PID 1 of 0.2.0 the file does not exist.
+/// The file with the last receipt, which is initially empty. The PID 1 of 0.2.0 does not create it.
 pub const FILE: &str = "/run/appliance/update-receipt";
 
-/// The first answer to an offer, written `SIGNATURE EVENT`.
+/// The first response to an upload, written `SIGNATURE EVENT`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateReceipt {
-    /// Of the offer's signature.
+    /// The fingerprint of the upload's signature.
     pub signature: Fingerprint,
-    /// What has become of it. Its time tells two answers to the same signature apart.
+    /// The outcome, whose time distinguishes two responses to the same signature.
     pub event: UpdateEvent,
 }
 

@@ -1,4 +1,4 @@
-//! The versions that a board never tries again.
+//! The builds that an appliance never tries again.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -7,27 +7,28 @@ use std::fmt;
 use super::Version;
 use super::build::Build;
 
-/// Most versions that are remembered one by one.
+/// The maximum number of builds in the list.
 const REFUSED_MAX: usize = 16;
 
-/// Stands in the place of a reason: the system has not failed, but has made way for a namesake.
+/// The reason recorded for an OS image that did not fail, but was replaced by another build of the
+/// same version.
 pub const REPLACED: &str = "has run here before, and was replaced";
 
-/// The highest builds that have failed on a board, each with the reason. Once there are
-/// `REFUSED_MAX`, whatever is not higher than the lowest counts as refused too: it may have been. So
-/// the list stays short, and no build ever returns.
+/// The highest builds that have failed on an appliance, each with its reason. Once the list has
+/// `REFUSED_MAX` entries, every version up to the lowest one is refused too, because it may have
+/// been evicted. The list is therefore bounded, and no build is ever retried.
 #[derive(Debug, Default, Clone, PartialEq, Eq)]
 pub struct RefusedVersions(BTreeMap<Build, String>);
 
 impl RefusedVersions {
-    /// Reads the file `refused`: `BUILD REASON` in each line. The PID 1 of 0.2.0 reads a fingerprint
-    /// as a part of the reason, and refuses all namesakes.
+    /// Parses the file `refused`, whose lines are `BUILD REASON`. The PID 1 of 0.2.0 reads a
+    /// fingerprint as part of the reason, and so refuses every build of that version.
     pub fn parse(text: &str) -> Self {
         let lines = text.lines().filter_map(Build::split);
         Self(lines.map(|(build, why)| (build, why.into())).collect())
     }
 
-    /// Adds a build. `why`: one line.
+    /// Adds a build. `why` must be a single line.
     pub fn add(&mut self, build: Build, why: &str) {
         self.0.insert(build, why.into());
         while self.0.len() > REFUSED_MAX {
@@ -35,13 +36,13 @@ impl RefusedVersions {
         }
     }
 
-    /// Whether any build of this version is among them.
+    /// Returns `true` if any build of this version is listed.
     pub fn names(&self, version: Version) -> bool {
         self.0.keys().any(|build| build.version == version)
     }
 
-    /// Why this build is not tried, in words that follow its number; none if it may be. A system
-    /// fails with its program.
+    /// Returns why this build is refused, as a phrase that follows its version, or `None` if it may
+    /// be tried. An OS image is also refused if its binary has failed.
     pub fn why(&self, Build { version, content }: Build) -> Option<String> {
         let covers = |refused: &Build| match refused.content {
             Some(_) => refused.content == content,
@@ -65,7 +66,7 @@ impl RefusedVersions {
     }
 }
 
-/// As the file has it.
+/// Formats the list as the file `refused`.
 impl fmt::Display for RefusedVersions {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (build, why) in &self.0 {
@@ -110,7 +111,7 @@ mod tests {
             let found = refused.why(system(version, content));
             assert_eq!(found.as_deref(), why, "{version} {content}");
         }
-        // As the PID 1 of 0.2.0 reads it.
+        // The PID 1 of 0.2.0 must be able to parse each line.
         for line in file.lines() {
             assert!(line.split_once(' ').unwrap().0.parse::<Version>().is_ok());
         }
@@ -138,7 +139,7 @@ mod tests {
             let mut refused = RefusedVersions::default();
             for (count, minor) in order.iter().enumerate() {
                 refused.add(version(*minor), "it ended");
-                // As at the next start.
+                // Reload the list, as after a reboot.
                 refused = RefusedVersions::parse(&refused.to_string());
                 for earlier in &order[..=count] {
                     assert!(refused.why(version(*earlier)).is_some(), "{earlier}");
