@@ -281,7 +281,9 @@ impl Inbox {
             let disk = rustix::fs::statvfs(&self.0)?;
             let bytes = |blocks: u64| blocks.saturating_mul(disk.f_frsize);
             let free = bytes(disk.f_bavail).saturating_add(self.freed_by(part));
-            if let Some(why) = lack_of_room(total, free, bytes(disk.f_blocks)) {
+            // A configuration has its own inbox, but shares the partition with updates.
+            let is_updating = Self::new(FOLDER).complete().exists();
+            if let Some(why) = lack_of_room(total, free, bytes(disk.f_blocks), is_updating) {
                 return Err(io::Error::other(why));
             }
         }
@@ -328,14 +330,21 @@ fn length(file: &Path) -> u64 {
 
 /// Returns the refusal if a partition of `size` bytes, of which `free` are available, cannot store
 /// an upload of `total` bytes.
-fn lack_of_room(total: u64, free: u64, size: u64) -> Option<&'static str> {
+///
+/// An update occupies extra space until it is installed or refused, so a factory reset is not
+/// advised while one is in progress.
+fn lack_of_room(total: u64, free: u64, size: u64, is_updating: bool) -> Option<&'static str> {
     match total.saturating_add(FREE_BYTES_MIN) {
         needed if needed > size => Some(
             "the data partition is too small for the update; write the new image to the card instead",
         ),
+        needed if needed > free && is_updating => Some(
+            "the data partition has no room while an update is in progress; try again after that \
+             update is installed or refused (see pg-witness help appliance-updates)",
+        ),
         needed if needed > free => Some(
-            "the data partition has no room for the update; factory_reset empties it (see \
-             pg-witness help appliance-updates)",
+            "the data partition has no room for the update; while all servers are up, empty it \
+             with factory_reset (see pg-witness help appliance-updates)",
         ),
         _ => None,
     }
@@ -430,10 +439,20 @@ mod tests {
 
     #[test]
     fn a_reset_is_advised_only_where_it_makes_room() {
-        let why = |total: u64, free: u64| lack_of_room(total << 20, free << 20, 17 << 20);
+        let why = |total: u64, free: u64| lack_of_room(total << 20, free << 20, 17 << 20, false);
         assert_eq!(why(3, 7), None);
         assert!(why(3, 6).unwrap().contains("factory_reset"));
         assert!(why(22, 17).unwrap().contains("write the new image"));
+    }
+
+    #[test]
+    fn no_reset_is_advised_during_an_update() {
+        let why = |total: u64, free: u64| lack_of_room(total << 20, free << 20, 17 << 20, true);
+        assert_eq!(why(3, 7), None);
+        let refusal = why(1, 2).unwrap();
+        assert!(refusal.contains("try again after"), "{refusal}");
+        assert!(!refusal.contains("factory_reset"), "{refusal}");
+        assert!(why(22, 2).unwrap().contains("write the new image"));
     }
 
     #[test]
