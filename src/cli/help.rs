@@ -1,8 +1,9 @@
 //! The help, made from the table of commands ([`super::commands`]).
 
 use super::commands::{self, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
-use super::manual::{self, wrapped};
+use super::manual;
 use super::options::{CommandOption, HELP, VERSION};
+use super::plain_text::{self, wrapped};
 
 /// The exit codes that every command has.
 const EXIT_CODES: [(u8, &str); 4] = [
@@ -65,7 +66,7 @@ examples:
 pub fn topic(topic: manual::Topic) -> String {
     let namesake = commands::all().find(|it| it.name == topic.page.name);
     let help = namesake.map(|it| command(it) + "\n");
-    help.unwrap_or_default() + &manual::shown(&topic.text())
+    help.unwrap_or_default() + &plain_text::shown(&topic.text())
 }
 
 /// The help of one command.

@@ -4,9 +4,6 @@
 
 use crate::util::deflated;
 
-/// Longest line of a help text, in characters.
-const WIDTH: usize = 80;
-
 /// A page of the manual.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ManualPage {
@@ -101,7 +98,7 @@ impl Topic {
     }
 }
 
-fn all() -> impl Iterator<Item = &'static ManualPage> {
+pub(super) fn all() -> impl Iterator<Item = &'static ManualPage> {
     PARTS.into_iter().flat_map(|(_, pages)| pages)
 }
 
@@ -121,63 +118,6 @@ pub fn find(name: &str) -> Option<Topic> {
 /// Returns the names of all pages.
 pub fn names() -> Vec<&'static str> {
     all().map(|page| page.name).collect()
-}
-
-/// Returns a page for a terminal. A terminal is narrower than most tables, so each row becomes a
-/// record, with the column's heading before each cell.
-pub fn shown(page: &str) -> String {
-    let mut text = String::new();
-    let mut headings = Vec::new();
-    for line in page.lines() {
-        if !line.starts_with('|') {
-            headings.clear();
-            text += line;
-            text.push('\n');
-        } else if headings.is_empty() {
-            headings = cells(line);
-        } else if !line.chars().all(|it| "|-: ".contains(it)) {
-            text += &record(&headings, &cells(line));
-        }
-    }
-    text
-}
-
-fn cells(row: &str) -> Vec<&str> {
-    let row = row.trim_end().trim_start_matches('|').trim_end_matches('|');
-    row.split(" |").map(str::trim).collect()
-}
-
-/// Returns one row of a table, with a dash for each empty cell.
-fn record(headings: &[&str], cells: &[&str]) -> String {
-    let mut text = String::new();
-    for (column, (heading, &cell)) in headings.iter().zip(cells).enumerate() {
-        let cell = if cell.is_empty() { "-" } else { cell };
-        let separator = if heading.is_empty() { "" } else { ": " };
-        let field = format!("{heading}{separator}{cell}");
-        text += &match column {
-            0 => format!("  {field}\n"),
-            _ => wrapped(&field, "      "),
-        };
-    }
-    text
-}
-
-/// A paragraph in lines of at most [`WIDTH`], each behind `indent`.
-pub(super) fn wrapped(paragraph: &str, indent: &str) -> String {
-    let mut text = String::new();
-    let mut line = String::new();
-    for word in paragraph.split_whitespace() {
-        if !line.is_empty() && indent.len() + line.len() + 1 + word.len() > WIDTH {
-            text += &format!("{indent}{line}\n");
-            line.clear();
-        }
-        if !line.is_empty() {
-            line.push(' ');
-        }
-        line += word;
-    }
-    text += &format!("{indent}{line}\n");
-    text
 }
 
 #[cfg(test)]
@@ -220,28 +160,6 @@ mod tests {
         for page in all().filter(|page| page.name != "commands") {
             let title = page.text().lines().next().unwrap().to_lowercase();
             assert_eq!(title, format!("# {}", page.name.replace('-', " ")));
-        }
-    }
-
-    #[test]
-    fn each_cell_of_a_table_is_shown_with_its_heading() {
-        let page = "# T\n\n| | default | means |\n|---|--:|---|\n| `a` | | one |\n| `b` | 2 | |\n\n\
-                    | key | means |\n|---|---|\n| `c` | three |\n";
-        assert_eq!(
-            shown(page),
-            "# T\n\n  `a`\n      default: -\n      means: one\n  `b`\n      default: 2\n      means: -\n\n  \
-             key: `c`\n      means: three\n"
-        );
-    }
-
-    #[test]
-    fn every_row_of_the_manual_has_as_many_cells_as_its_heading() {
-        for page in all() {
-            for table in page.text().split("\n\n") {
-                let rows = table.lines().filter(|it| it.starts_with("| "));
-                let counts: Vec<_> = rows.map(|row| cells(row).len()).collect();
-                assert!(counts.is_sorted_by(|a, b| a == b), "{}: {table}", page.name);
-            }
         }
     }
 }

@@ -41,6 +41,7 @@ mod notify;
 mod options;
 mod output;
 mod password;
+mod plain_text;
 mod query;
 mod raft;
 mod recover;

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 
 use crate::cli::commands::{self, CliCommand};
 use crate::cli::help::name;
-use crate::cli::manual::wrapped;
 use crate::cli::options::CommandOption;
+use crate::cli::plain_text::wrapped;
 
 /// The heading at which the generated part of the page starts.
 const FIRST_HEADING: &str = "## Common options and arguments\n";
