@@ -54,7 +54,7 @@ impl Arguments {
                     format!("-{letter}"),
                 ),
             };
-            let option = option.ok_or_else(|| unknown_option(&written))?;
+            let option = option.ok_or_else(|| unknown_option(&written, command))?;
             if option.value.is_some() && options.iter().any(|(name, _)| *name == option.name) {
                 return Err(UsageError::new(format!("{written} is given twice")));
             }
@@ -246,9 +246,14 @@ fn all() -> impl Iterator<Item = CommandOption> {
     options.copied().chain([HELP, VERSION])
 }
 
-fn unknown_option(written: &str) -> UsageError {
-    let names: Vec<&'static str> = all().map(|option| option.name).collect();
-    UsageError::new(match nearest(written, &names) {
+/// Suggests an option that `written` misspells or abbreviates, and that `command` accepts.
+fn unknown_option(written: &str, command: Option<&CliCommand>) -> UsageError {
+    let is_accepted = |option: &CommandOption| {
+        [HELP, VERSION].contains(option) || command.is_none_or(|it| it.options.contains(option))
+    };
+    let names = Vec::from_iter(all().filter(is_accepted).map(|option| option.name));
+    let completed = names.iter().copied().find(|it| it.starts_with(written));
+    UsageError::new(match completed.or_else(|| nearest(written, &names)) {
         Some(meant) => format!("unknown option {}; did you mean {meant}?", shown(written)),
         None => format!("unknown option {}", shown(written)),
     })

@@ -100,7 +100,7 @@ impl HttpConfig {
             return None;
         };
         Some(format!(
-            "port {FORMER_PORT}, the default of version 0.1, stays closed because {reason}; to serve \
+            "the alternative port {FORMER_PORT} stays closed because {reason}; to serve \
              the status there instead of on port {PORT}, set http.listen or PG_WITNESS_HTTP_LISTEN \
              to {}",
             self.former_address()

@@ -71,8 +71,7 @@ fn introduce(config: &Config) {
         cluster.data_dir.display()
     );
     log::info!(
-        "to connect a Patroni node, add this to its YAML:  raft: {{data_dir: ..., self_addr: 127.0.0.1:2223, partner_addrs: ['{}']}}",
-        cluster.self_addr
+        "to set up a real cluster, press Ctrl-C and see pg-witness help getting-started; pg-witness --help lists the commands"
     );
 }
 

@@ -219,6 +219,11 @@ fn refuses_with_a_remedy() {
             "--verbose and --short apply only to the text format (see pg-witness status --help)",
         ),
         (
+            "new-cluster --fast",
+            "unknown option --fast; did you mean --fast-failover? (see --help)",
+        ),
+        ("status --tst", "unknown option --tst (see --help)"),
+        (
             "status --jsn",
             "unknown option --jsn; did you mean --json? (see --help)",
         ),
