@@ -78,7 +78,7 @@ fn bash() -> String {
         };
         let reply = match option.value {
             Some(OptionValue::File) => "compgen -f -- \"$current\"".to_owned(),
-            Some(OptionValue::OneOf(words)) => {
+            Some(OptionValue::OneOf(words) | OptionValue::SuchAs(_, words)) => {
                 format!("compgen -W '{}' -- \"$current\"", words.join(" "))
             }
             _ => "true".into(),
@@ -133,7 +133,9 @@ fn zsh_option(option: &CommandOption) -> String {
         None => String::new(),
         Some(OptionValue::File) => ":file:_files".into(),
         Some(OptionValue::Text(name)) => format!(":{name}: "),
-        Some(OptionValue::OneOf(words)) => format!(":word:({})", words.join(" ")),
+        Some(OptionValue::OneOf(words) | OptionValue::SuchAs(_, words)) => {
+            format!(":word:({})", words.join(" "))
+        }
     };
     format!("'{}[{about}]{value}'", option.name)
 }
@@ -196,7 +198,9 @@ fn fish() -> String {
                 None => String::new(),
                 Some(OptionValue::File) => " -r -F".into(),
                 Some(OptionValue::Text(_)) => " -x".into(),
-                Some(OptionValue::OneOf(words)) => format!(" -x -a '{}'", words.join(" ")),
+                Some(OptionValue::OneOf(words) | OptionValue::SuchAs(_, words)) => {
+                    format!(" -x -a '{}'", words.join(" "))
+                }
             };
             text += &format!(
                 "{seen} -l {}{}{value} -d '{}'\n",

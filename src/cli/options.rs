@@ -26,6 +26,8 @@ pub enum OptionValue {
     Text(&'static str),
     /// One of these words.
     OneOf(&'static [&'static str]),
+    /// Any text, with its name in the help and the words that completion offers.
+    SuchAs(&'static str, &'static [&'static str]),
 }
 
 impl OptionValue {
@@ -33,7 +35,7 @@ impl OptionValue {
     pub fn shown(&self) -> String {
         match self {
             Self::File => "FILE".into(),
-            Self::Text(name) => (*name).into(),
+            Self::Text(name) | Self::SuchAs(name, _) => (*name).into(),
             Self::OneOf(words) => words.join("|"),
         }
     }
@@ -135,7 +137,7 @@ pub const KEY_FILE: CommandOption = flag(
 /// `--accept-loss`
 pub const ACCEPT_LOSS: CommandOption = flag(
     "--accept-loss",
-    "Confirm that DCS writes may be lost (required).",
+    "Confirm that DCS writes and PostgreSQL commits may be lost (required).",
 );
 
 /// `--primary`
@@ -233,17 +235,25 @@ pub(super) const MIGRATE_CONFIG: CommandOption = CommandOption {
 /// `--test`
 pub const TEST: CommandOption = flag("--test", "Send a test notification (required).");
 
-pub(super) const OS_NAMES: [&str; 4] = ["debian-12", "debian-13", "ubuntu-24.04", "rhel-9"];
+pub(super) const OS_NAMES: [&str; 7] = [
+    "debian-12",
+    "debian-13",
+    "ubuntu-22.04",
+    "ubuntu-24.04",
+    "ubuntu-26.04",
+    "rhel-9",
+    "rhel-10",
+];
 
 pub(super) const OS: CommandOption = flag(
     "--os",
-    "Write for this operating system. The default is that of this host if it is one of the servers, and otherwise debian-12.",
+    "Write for debian-12, ubuntu-22.04, rhel-9 or a later release. The default is the system of this host if it is one of the servers, and otherwise debian-12.",
 )
-.takes(OptionValue::OneOf(&OS_NAMES));
+.takes(OptionValue::SuchAs("SYSTEM", &OS_NAMES));
 
 pub(super) const POSTGRESQL: CommandOption = flag(
     "--postgresql",
-    "Install this major version, from 14 to 18. The default depends on --os.",
+    "Install this major version, from 14 to 19. The default depends on --os.",
 )
 .takes(OptionValue::Text("N"));
 

@@ -24,11 +24,13 @@ pub struct NewCluster {
     pub(super) servers: [NewHost; 2],
     pub(super) witness: NewHost,
     pub(super) platform: Platform,
-    pub(super) os: &'static Distribution,
+    pub(super) os: Distribution,
     /// The major version.
     pub(super) postgresql: u8,
     /// The values of `--os` and `--postgresql`, where they were given.
-    pub(super) requested: (Option<&'static Distribution>, Option<u8>),
+    pub(super) requested: (Option<Distribution>, Option<u8>),
+    /// `true` if the surviving server has Patroni from PyPI, as after an upgrade of its system.
+    pub(super) keeps_pinned_patroni: bool,
     pub(super) tls: bool,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
@@ -102,6 +104,11 @@ impl NewCluster {
         self.existing.is_some() && host == first
     }
 
+    /// Returns `true` if Patroni comes from the distribution, and not from PyPI.
+    pub(super) fn has_packaged_patroni(&self) -> bool {
+        self.os.has_patroni_for(self.postgresql) && !self.keeps_pinned_patroni
+    }
+
     pub(super) fn data_dir(&self) -> String {
         match &self.existing {
             Some(server) => server.data_dir.clone(),
@@ -135,8 +142,8 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
              pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9",
         ));
     };
-    let os_name = arguments.text(OS)?;
-    let os = Distribution::named(os_name.as_deref());
+    let requested_os = arguments.text(OS)?.as_deref().map(system).transpose()?;
+    let os = requested_os.unwrap_or(Distribution::DEFAULT);
     let version = arguments.text(POSTGRESQL)?;
     let (name, servers) = (name(cluster)?, [host(first)?, host(second)?]);
     let witness = witness_host(witness)?;
@@ -153,7 +160,8 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         witness,
         os,
         postgresql: version.unwrap_or(os.postgresql),
-        requested: (os_name.map(|_| os), version),
+        requested: (requested_os, version),
+        keeps_pinned_patroni: false,
         tls: arguments.has(TLS),
         fast_failover: arguments.has(FAST_FAILOVER),
         stall_failover: arguments.has(STALL_FAILOVER),
@@ -214,6 +222,11 @@ pub(super) fn name(word: &str) -> Result<String, UsageError> {
         );
         refused(word, &why)
     })
+}
+
+fn system(word: &str) -> Result<Distribution, UsageError> {
+    let why = "--os must be debian-12, ubuntu-22.04, rhel-9 or a later release; for other systems, see pg-witness help other-systems";
+    Distribution::named(word).ok_or_else(|| refused(word, why))
 }
 
 fn major_version(word: &str) -> Result<u8, UsageError> {

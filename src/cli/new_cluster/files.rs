@@ -59,7 +59,7 @@ pub(super) fn installer(cluster: &NewCluster, host: &NewHost) -> Vec<File> {
         files.push(file(host, "takeover.sh", script::TAKEOVER));
     }
     if cluster.is_server(host) {
-        files.push(if cluster.os.has_safe_patroni {
+        files.push(if cluster.has_packaged_patroni() {
             file(host, "patroni-unit.conf", UNIT_SETTINGS)
         } else {
             let unit = format!(

@@ -61,32 +61,67 @@ pub(super) fn text(cluster: &NewCluster) -> String {
         postgresql,
         ..
     } = cluster;
-    let mut text = format!(
-        "Created the directory {name} for PostgreSQL {postgresql} on {}. Its files contain passwords.\n",
-        os.title
+    let mut text = roles(cluster);
+    text += &format!(
+        "\nCreated the directory {name} for PostgreSQL {postgresql} on {os}. Its files contain passwords.\n"
     );
-    if !os.is_tested || *postgresql != os.postgresql {
-        text += "The pg-witness project has not run these commands for this combination.\n";
-    }
+    text += &untested(cluster);
+    // The operator must know the changes to a database before running any step.
     if let Some(server) = &cluster.existing {
         text += &existing::report::text(cluster, server);
     }
-    text += if cluster.fast_failover {
-        FAST_FAILOVER_PRICE
-    } else {
-        FAST_FAILOVER_GAIN
-    };
-    text += if cluster.stall_failover {
-        STALL_FAILOVER_PRICE
-    } else {
-        STALL_FAILOVER_GAIN
-    };
-    text += UPDATES;
-    text += only_if(
-        cluster.clients.is_empty() && cluster.existing.is_none(),
-        NO_CLIENTS,
+    text + &steps(cluster) + &caveats(cluster)
+}
+
+fn roles(cluster: &NewCluster) -> String {
+    let roles = cluster.hosts().map(|host| {
+        let role = match cluster.existing {
+            _ if !cluster.is_server(host) => "the witness, which stores no table data",
+            Some(_) if cluster.has_database(host) => "the primary, and keeps its database",
+            Some(_) => "the standby",
+            None => "a PostgreSQL server",
+        };
+        format!("{} ({}) becomes {role}.\n", host.name, host.address)
+    });
+    format!(
+        "{}If these roles are wrong, delete the directory {}, and repeat the command with the witness last.\n",
+        roles.concat(),
+        cluster.name
+    )
+}
+
+/// Returns a notice unless the tests install this version of PostgreSQL on this system.
+pub(super) fn untested(cluster: &NewCluster) -> String {
+    let (os, postgresql) = (cluster.os, cluster.postgresql);
+    let notice = format!(
+        "The pg-witness project has not run these scripts for PostgreSQL {postgresql} on {os}.\n"
     );
-    text += &connections(cluster);
+    only_if(!os.is_tested_with(postgresql), &notice).into()
+}
+
+fn caveats(cluster: &NewCluster) -> String {
+    [
+        if cluster.fast_failover {
+            FAST_FAILOVER_PRICE
+        } else {
+            FAST_FAILOVER_GAIN
+        },
+        if cluster.stall_failover {
+            STALL_FAILOVER_PRICE
+        } else {
+            STALL_FAILOVER_GAIN
+        },
+        UPDATES,
+        only_if(
+            cluster.clients.is_empty() && cluster.existing.is_none(),
+            NO_CLIENTS,
+        ),
+    ]
+    .concat()
+}
+
+fn steps(cluster: &NewCluster) -> String {
+    let (name, mut text) = (&cluster.name, connections(cluster));
     if cluster.tls {
         let heading = "Each host's subdirectory needs ca.crt, server.crt and server.key. Put your own there,\n\
                        or create them here with OpenSSL 3";
@@ -128,7 +163,7 @@ pub(super) fn installation(cluster: &NewCluster, host: &NewHost) -> String {
     let with = match &cluster.platform {
         _ if cluster.is_server(host) => "",
         Platform::Package => "",
-        Platform::Container => ", with Docker and the container image",
+        Platform::Container => ", with Docker or Podman and the container image",
         Platform::Appliance(network) => return appliance_steps::text(cluster, network.as_ref()),
     };
     let heading = format!("On {} ({}){with}", host.name, host.address);

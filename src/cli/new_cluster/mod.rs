@@ -36,8 +36,12 @@ mod text;
 mod this_host;
 
 /// Writes the cluster's directory into the current one.
-pub(super) fn main(cluster: NewCluster) -> Result<(), Failure> {
-    generate(&this_host::with_own_system(cluster))
+pub(super) fn main(mut cluster: NewCluster) -> Result<(), Failure> {
+    // The manual steps need the configuration files too.
+    if let Err(why) = this_host::use_own_system(&mut cluster) {
+        print(&format!("WARNING: {why}.\n\n"));
+    }
+    generate(&cluster)
 }
 
 /// Does the same with the PostgreSQL server on this host as the first server.

@@ -32,19 +32,28 @@ fn generated(options: &str) -> String {
 
 #[test]
 fn os_and_version_select_packages_and_paths() {
-    for (options, bin_dir, pinned, pgdg, tested) in [
-        ("", "lib/postgresql/15", true, false, true),
-        ("--postgresql 18", "lib/postgresql/18", true, true, false),
-        ("--os debian-13", "lib/postgresql/17", false, false, true),
-        ("--os ubuntu-24.04", "lib/postgresql/16", true, false, false),
-        ("--os rhel-9 --postgresql 16", "pgsql-16", true, true, false),
+    for (options, bin_dir, pinned, tested) in [
+        ("", "lib/postgresql/15", true, true),
+        ("--postgresql 18", "lib/postgresql/18", true, false),
+        ("--os debian-13", "lib/postgresql/17", false, true),
+        (
+            "--os debian-13 --postgresql 19",
+            "lib/postgresql/19",
+            true,
+            false,
+        ),
+        ("--os debian-15", "lib/postgresql/19", true, false),
+        ("--os ubuntu-22.04", "lib/postgresql/14", true, false),
+        ("--os ubuntu-24.04", "lib/postgresql/16", true, false),
+        ("--os ubuntu-26.04", "lib/postgresql/18", true, false),
+        ("--os rhel-9 --postgresql 16", "pgsql-16", true, false),
+        ("--os rhel-10", "pgsql-17", true, false),
     ] {
         let text = generated(options);
         assert!(text.contains(&format!("bin_dir: /usr/{bin_dir}/bin\n")));
         assert_eq!(text.contains(os::PINNED_PATRONI), pinned, "{options}");
         assert_eq!(text.contains("[Install]"), pinned, "{options}");
         assert_eq!(text.contains(" patroni python3-etcd"), !pinned, "{options}");
-        assert_eq!(text.contains("pgdg"), pgdg, "{options}");
         assert_eq!(text.contains("has not run"), !tested, "{options}");
     }
 }
@@ -283,34 +292,17 @@ fn witness_can_have_its_own_port() {
 }
 
 #[test]
-fn os_release_identifies_the_system_and_its_rebuilds() {
-    for (text, expected) in [
-        ("ID=debian\nVERSION_ID=\"12\"\n", Some("Debian 12")),
-        (
-            "VERSION_ID=\"13\"\nID=raspbian\nID_LIKE=debian\n",
-            Some("Debian 13"),
-        ),
-        (
-            "VERSION_ID=\"24.04\"\nID=ubuntu\nID_LIKE=debian\n",
-            Some("Ubuntu 24.04"),
-        ),
-        (
-            "ID=\"rocky\"\nID_LIKE=\"rhel centos\"\nVERSION_ID=\"9.4\"\n",
-            Some("RHEL 9"),
-        ),
-        ("ID=debian\nVERSION_ID=\"120\"\n", None),
-        (
-            "ID=\"ol\"\nID_LIKE=\"fedora\"\nVERSION_ID=\"9.5\"\n",
-            Some("RHEL 9"),
-        ),
-        ("ID=debian\n", None),
-    ] {
-        assert_eq!(
-            os::Distribution::of_host(text).map(|it| it.title),
-            expected,
-            "{text}"
-        );
-    }
+fn output_has_the_roles_then_the_steps_then_the_caveats() {
+    let cluster = ordered("orders db1=10.0.1.1 pi=10.0.3.9 db2=10.0.2.1 --fast-failover").unwrap();
+    let text = instructions::text(&cluster);
+    let order = [
+        "pi (10.0.3.9) becomes a PostgreSQL server",
+        "db2 (10.0.2.1) becomes the witness",
+        "Created",
+        "    pg-witness status",
+        "The price",
+    ];
+    assert!(order.map(|it| text.find(it).unwrap()).is_sorted(), "{text}");
 }
 
 #[test]
@@ -344,8 +336,8 @@ fn invalid_arguments_are_rejected_with_the_remedy() {
         ("10.0.1.1", "localhost", "two other hosts reach"),
         ("10.0.1.1 pg2=10.0.2.1", "db pg2=DB", "the same address"),
         ("orders", "orders --os debian-11", "must be debian-12, "),
-        ("orders", "orders --postgresql 13", "from 14 to 18"),
-        ("orders", "orders --postgresql 17.2", "from 14 to 18"),
+        ("orders", "orders --postgresql 13", "from 14 to 19"),
+        ("orders", "orders --postgresql 17.2", "from 14 to 19"),
         ("10.0.3.9", "10.0.3.9:22", "from 1024 to 65535"),
         (
             "orders",

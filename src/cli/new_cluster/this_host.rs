@@ -2,22 +2,22 @@
 
 use super::args::{NewCluster, NewHost};
 use super::existing::{ExistingServer, inspect};
-use super::os::Distribution;
-use crate::cli::options::OS_NAMES;
+use super::os::{Distribution, SUPPORTED};
 use crate::reactor;
 
 /// Uses this host's system if it is one of the servers and `--os` is absent, because the scripts refuse
-/// any other system.
-pub(super) fn with_own_system(cluster: NewCluster) -> NewCluster {
+/// any other system. Fails if that system is unsupported, and then leaves the default.
+pub(super) fn use_own_system(cluster: &mut NewCluster) -> Result<(), String> {
+    let own = system();
     let is_server = || cluster.servers.iter().any(|it| is_here(it) == Some(true));
-    match (cluster.requested, system()) {
-        ((None, version), Some(os)) if os != cluster.os && is_server() => NewCluster {
-            os,
-            postgresql: version.unwrap_or(os.postgresql),
-            ..cluster
-        },
-        _ => cluster,
+    if let (None, version) = cluster.requested
+        && own != Ok(cluster.os)
+        && is_server()
+    {
+        cluster.os = own?;
+        cluster.postgresql = version.unwrap_or(cluster.os.postgresql);
     }
+    Ok(())
 }
 
 /// Makes the PostgreSQL server on this host the first server.
@@ -29,7 +29,7 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
             first.address, first.name
         ));
     }
-    let os = system().ok_or_else(|| format!("--existing supports only {}", OS_NAMES.join(", ")))?;
+    let os = system()?;
     let server = ExistingServer::new(&inspect::facts(&[])?, cluster.tls)?;
     Ok(NewCluster {
         os,
@@ -39,8 +39,11 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
     })
 }
 
-pub(super) fn system() -> Option<&'static Distribution> {
-    Distribution::of_host(&inspect::read("/etc/os-release").ok()?)
+pub(super) fn system() -> Result<Distribution, String> {
+    let os_release = inspect::read("/etc/os-release").unwrap_or_default();
+    Distribution::of_host(&os_release).ok_or_else(|| {
+        format!("the scripts do not support the operating system of this server, only {SUPPORTED}. For the manual steps, see pg-witness help other-systems")
+    })
 }
 
 /// Returns `None` for a name that does not resolve yet.

@@ -145,9 +145,13 @@ def test_existing_server_must_be_named_first(server):
         (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--postgresql 15", "15 on Debian 13"),
         (13, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "--os debian-12", "15 on Debian 12"),
         (13, "pg1=10.0.1.1 pg2=10.0.2.1 witness=HERE", "", "15 on Debian 12"),
+        (15, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "", "19 on Debian 15"),
+        (11, "pg1=10.0.1.1 pg2=10.0.2.1 witness=HERE", "", "15 on Debian 12"),
         (11, "pg1=HERE pg2=10.0.2.1 witness=10.0.3.9", "", "15 on Debian 12"),
     ],
 )
 def test_server_supplies_the_default_system(host, system, hosts, options, expected):
     host.shell(f"rm /etc/os-release; printf 'ID=debian\\nVERSION_ID={system}\\n' > /etc/os-release")
-    assert f"PostgreSQL {expected}" in plan(host, options, hosts).stdout
+    output = plan(host, options, hosts).stdout
+    assert f"PostgreSQL {expected}" in output
+    assert ("help other-systems" in output.splitlines()[0]) == (system == 11 and "pg1=HERE" in hosts)

@@ -49,7 +49,7 @@ def prepare(host, tmp_path):  # noqa: F811
         mount -t tmpfs tmpfs /root; id pg-witness || useradd --system pg-witness; sed -i '/^postgres:/s|[^:]*$|/bin/false|' /etc/passwd""")
     assert plan(host).returncode == 0
     host.shell("""set -e; umask 022; cd /var/lib; mkdir shims; touch orders/pg-witness_1_$(dpkg --print-architecture).deb
-        mount -t tmpfs tmpfs /opt; mkdir -p /opt/patroni/bin; touch /opt/patroni/bin/pip /opt/patroni/bin/patroni
+        mount -t tmpfs tmpfs /opt; mkdir -p /opt/patroni/bin; install /dev/null /opt/patroni/bin/patroni
         mv orders generated""")
     for name, script in STAND_INS.items():
         host.install(f"/usr/local/bin/{name}", f"#!/bin/sh\n{script}\n", mode="755")

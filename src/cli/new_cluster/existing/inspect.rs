@@ -118,7 +118,7 @@ fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
         .arg(facts.setting("data_directory"));
     unowned.args("-ignore_readdir_race ! -type l ! -user postgres -printf %p -quit".split(' '));
     let mut unwritable = as_postgres("find");
-    let home = this_host::system().map(Distribution::postgres_home);
+    let home = this_host::system().ok().map(Distribution::postgres_home);
     unwritable.arg("-H").args(hba_file.parent()).args(home);
     unwritable.args("-maxdepth 0 ! -writable -printf %p -quit".split(' '));
     let found = [run(&mut unwritable)?, run(&mut unowned)?];

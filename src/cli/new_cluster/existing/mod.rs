@@ -279,4 +279,4 @@ pub(super) fn yaml_text(text: &str) -> String {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

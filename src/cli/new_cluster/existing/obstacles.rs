@@ -29,7 +29,9 @@ pub(super) fn first(facts: &Facts, version: u8, config_dir: &str, has_tls: bool)
 fn against_patroni(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
     let (oldest, newest) = POSTGRESQL_VERSIONS.into_inner();
     let is_taken = |role: &&str| [REPLICATION_ROLE, REWIND_ROLE, WRITE_CHECK_ROLE].contains(role);
-    Some(if !POSTGRESQL_VERSIONS.contains(&version) {
+    Some(if version > newest {
+        format!("PostgreSQL {version} is newer than this release supports; upgrade pg-witness")
+    } else if version < oldest {
         format!(
             "PostgreSQL {version} is not supported; upgrade it to a version from {oldest} to {newest}"
         )

@@ -1,6 +1,7 @@
 use super::*;
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::os::Distribution;
+use crate::cli::new_cluster::script::snapshots::assert_snapshots;
 use crate::cli::new_cluster::tests::{assert_valid_shell, ordered};
 use crate::cli::new_cluster::{files, instructions};
 use crate::config::PatroniAccess;
@@ -38,7 +39,7 @@ slot|cdc|app|pgoutput
 slot|barman";
 
 /// Rows of `changes` take precedence.
-fn inspected(changes: &str) -> Result<ExistingServer, String> {
+pub(in crate::cli::new_cluster) fn inspected(changes: &str) -> Result<ExistingServer, String> {
     let mut facts = Facts::default();
     for line in changes.lines().chain(DEBIAN.lines()) {
         let values = line.split('|').chain([""; 3]).take(4);
@@ -196,15 +197,31 @@ fn plan_does_not_claim_that_asynchronous_commits_wait() {
 
 #[test]
 fn second_server_gets_postgresql_from_the_same_source_on_rhel() {
-    for (bin_dir, command) in [
-        ("/usr/bin", "dnf module enable -y postgresql:15"),
-        ("/usr/pgsql-15/bin", "dnf install -y postgresql15-server"),
+    for (os, bin_dir, command) in [
+        ("rhel-9", "/usr/bin", "dnf module enable -y postgresql:15"),
+        (
+            "rhel-9",
+            "/usr/pgsql-15/bin",
+            "dnf install -y postgresql15-server",
+        ),
+        ("rhel-10", "/usr/bin", "dnf install -y postgresql15-server"),
+        ("rhel-10", "/usr/pgsql-15/bin", "/EL-10-"),
     ] {
         let cluster = NewCluster {
-            os: Distribution::named(Some("rhel-9")),
+            os: Distribution::named(os).unwrap(),
             ..cluster(&format!("setting|bindir|{bin_dir}"))
         };
-        assert!(file(&cluster, "pg2/install.sh").contains(command));
+        let script = file(&cluster, "pg2/install.sh");
+        assert!(script.contains(command), "{script}");
+        assert_eq!(script.contains("dnf module"), os == "rhel-9");
+        assert_eq!(script.contains("pgdg"), bin_dir != "/usr/bin");
         assert!(!file(&cluster, "pg1/install.sh").contains(command));
     }
+}
+
+#[test]
+fn scripts_equal_their_snapshots() {
+    let mut files = files::all(&cluster(""), &ClusterSecrets::default());
+    files.retain(|(name, _)| !name.starts_with("witness"));
+    assert_snapshots("converted", &files);
 }

@@ -4,7 +4,7 @@ use super::Replacement;
 use super::copies::{SYNCHRONIZED_SLOTS, slot_name};
 use super::scripts::{PASSWORD_SCRIPT, UPDATE_SCRIPT};
 use crate::cli::new_cluster::instructions::{
-    UPDATES, create_certificate, enable_watchdog, installation,
+    UPDATES, create_certificate, enable_watchdog, installation, untested,
 };
 use crate::cli::new_cluster::platform::Platform;
 use crate::cli::new_cluster::text::{block, only_if};
@@ -43,6 +43,7 @@ impl Replacement {
             self.new.name,
             self.old.address
         );
+        text += only_if(self.is_of_server(), &untested(&self.cluster));
         let keeps_address = self.cluster.moved().is_none();
         text += only_if(self.is_of_server() && keeps_address, SAME_ADDRESS);
         let mut steps = vec![DISABLE.to_owned()];

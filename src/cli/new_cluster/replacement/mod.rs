@@ -26,7 +26,8 @@ struct Survivor {
     host: NewHost,
     /// The two other hosts, whose names are unknown.
     partners: [NewHost; 2],
-    os: &'static Distribution,
+    os: Distribution,
+    has_pinned_patroni: bool,
     postgresql_port: u16,
     patroni_yml: Zeroizing<String>,
     witness_json: Zeroizing<String>,
@@ -91,6 +92,7 @@ impl Replacement {
             os: survivor.os,
             postgresql: survivor.os.postgresql,
             requested: (None, None),
+            keeps_pinned_patroni: survivor.has_pinned_patroni,
             tls: survivor.ca.is_some(),
             // The dynamic configuration and the survivor's files already have these.
             fast_failover: false,

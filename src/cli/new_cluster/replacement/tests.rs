@@ -1,7 +1,9 @@
 use std::ffi::{OsStr, OsString};
 
 use super::*;
+use crate::cli::new_cluster::existing::tests::inspected;
 use crate::cli::new_cluster::patroni;
+use crate::cli::new_cluster::script::snapshots::assert_snapshots;
 use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
 use crate::cli::{Invocation, parse};
 
@@ -14,6 +16,7 @@ fn survivor(words: &str) -> Survivor {
         scope: cluster.name.clone(),
         partners: [witness, second],
         os: cluster.os,
+        has_pinned_patroni: !cluster.has_packaged_patroni(),
         postgresql_port: 5432,
         dynamic: patroni_yml.clone(),
         patroni_yml: patroni_yml.into(),
@@ -26,9 +29,13 @@ fn survivor(words: &str) -> Survivor {
 }
 
 fn replace(survivor: Survivor, words: &str) -> Result<Vec<File>, String> {
+    plan(survivor, words)?.files("new")
+}
+
+fn plan(survivor: Survivor, words: &str) -> Result<Replacement, String> {
     let words = ["replace-host"].into_iter().chain(words.split_whitespace());
     match parse(words.map(OsString::from), OsStr::new("pg-witness")) {
-        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args)?.files("new"),
+        Ok(Invocation::ReplaceHost(args)) => Replacement::new(survivor, &args),
         other => Err(other.unwrap_err().to_string()),
     }
 }
@@ -135,4 +142,33 @@ fn unsuitable_cluster_is_refused() {
             "{name: pg1, bootstrap: {}}".into())
         .contains("a line of its own")
     );
+}
+
+#[test]
+fn scripts_equal_their_snapshots() {
+    let mut plan = plan(survivor(ORDERS), "pg2=10.0.4.1").unwrap();
+    plan.cluster.existing = Some(Box::new(inspected("").unwrap()));
+    assert_snapshots("replaced", &plan.files("NEW_PASSWORD").unwrap());
+}
+
+#[test]
+fn new_server_gets_the_patroni_of_an_upgraded_survivor() {
+    let upgraded = Survivor {
+        os: Distribution::named("debian-13").unwrap(),
+        ..survivor(ORDERS)
+    };
+    let files = replace(upgraded, "pg2").unwrap();
+    assert!(text(&files, "pg2/install.sh").contains("pip install"));
+}
+
+#[test]
+fn untested_system_is_named_for_a_server() {
+    for (os, name, is_named) in [
+        ("rhel-10", "pg2", true),
+        ("rhel-10", "witness", false),
+        ("debian-13", "pg2", false),
+    ] {
+        let plan = plan(survivor(&format!("{ORDERS} --os {os}")), name).unwrap();
+        assert_eq!(plan.instructions().contains("has not run"), is_named);
+    }
 }

@@ -23,7 +23,7 @@ await() {
 is_system() (
     . /etc/os-release
     [ "$ID" != ol ] || ID=rhel
-    case " $ID ${ID_LIKE:-} ${VERSION_ID:-}." in *" $1 "*"$2".*) ;; *) false ;; esac
+    case " $ID ${ID_LIKE:-}  ${VERSION_ID:-}." in *" $1 "*" $2".*) ;; *) false ;; esac
 )
 
 # Prints the IPv4 address of a host name.
@@ -42,6 +42,15 @@ has_address() {
 require_reverse_lookup() {
     getent hosts "$(lookup "$1")" | awk '{print $2}' | grep -qixF "$1" ||
         refuse "$1 has no forward and reverse lookup; add it to /etc/hosts"
+}
+
+# cloud-init, which Raspberry Pi Imager enables, can rewrite /etc/hosts from a template at each boot. It then names
+# its setting in a comment, and adds only the host's own name.
+require_lasting_entry() {
+    grep -qs manage_etc_hosts /etc/hosts && [ -d /etc/cloud/templates ] || return 0
+    grep -v '^127\.' /etc/hosts | grep -qiwF "$1" || return 0
+    grep -qsiwF "$1" /etc/cloud/templates/hosts.* ||
+        refuse "cloud-init removes $1 from /etc/hosts at the next boot; add that line to the template that /etc/hosts names"
 }
 
 # require_source OWN PEER: pg_hba.conf on PEER admits only the address OWN, but the kernel can prefer another.

@@ -148,6 +148,11 @@ fn check_first_run(
     checks.push(format!(
         "    require_absent '{remedy}. {advice}' \\\n        {own}"
     ));
+    let named = cluster
+        .hosts()
+        .into_iter()
+        .filter(|it| it.address.is_name());
+    checks.extend(named.map(|it| format!("    require_lasting_entry {}", it.address)));
     checks.extend(more.iter().map(|it| format!("    {it}")));
     checks.push(format!(
         "    require_free_ports {}",
@@ -187,5 +192,7 @@ pub(super) fn ip_word(address: &HostAddress) -> String {
     }
 }
 
+#[cfg(test)]
+pub(super) mod snapshots;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! The commands that install the software of a host. Pure.
 
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
-use crate::cli::new_cluster::os::{PINNED_PATRONI, PackageManager};
+use crate::cli::new_cluster::os::{Family, PINNED_PATRONI};
 use crate::util::text::shell_word;
 
 const APT: &str = "apt-get install -y --no-install-recommends";
@@ -13,7 +13,9 @@ pub(super) fn for_witness() -> Vec<String> {
     vec![
         "find_package".into(),
         "if command -v apt-get >/dev/null; then".into(),
-        "    apt-get update".into(),
+        "    # The package rarely needs the archive, which apt rejects while the clock is behind."
+            .into(),
+        "    apt-get update || true".into(),
         format!("    {APT} \"$package\""),
         "else".into(),
         "    dnf install -y \"$package\"".into(),
@@ -23,16 +25,16 @@ pub(super) fn for_witness() -> Vec<String> {
 
 /// Each server gets all locales, because it must have those that the other one's databases and settings use.
 pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
-    let mut commands = match cluster.os.packages {
-        PackageManager::Apt => with_apt(cluster, host),
-        PackageManager::Dnf => with_dnf(cluster, host),
+    let mut commands = match cluster.os.family {
+        Family::Debian | Family::Ubuntu => with_apt(cluster, host),
+        Family::Rhel => with_dnf(cluster, host),
     };
-    if cluster.os.has_safe_patroni {
+    if cluster.has_packaged_patroni() {
         commands.push(
             "create /etc/systemd/system/patroni.service.d/pg-witness.conf install -m 644 patroni-unit.conf".into(),
         );
     } else {
-        commands.extend(pinned_patroni(cluster.os.packages));
+        commands.extend(pinned_patroni(cluster.os.family));
     }
     let directories = cluster.database_directories();
     let directories = Vec::from_iter(directories.iter().map(|it| shell_word(it)));
@@ -63,18 +65,17 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
             .into(),
         "apt-get update".into(),
     ];
-    let mut server = Vec::new();
-    if cluster.postgresql != cluster.os.postgresql {
-        server.push(format!("{APT} postgresql-common ca-certificates gnupg"));
-        server.push("/usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y".into());
-    }
-    // On a second run, an upgrade would restart PostgreSQL.
-    server.push(format!(
-        "{APT} --no-upgrade postgresql-{}",
-        cluster.postgresql
-    ));
+    let version = cluster.postgresql;
+    let server = [
+        format!("if [ -z \"$(apt-cache search --names-only '^postgresql-{version}$')\" ]; then"),
+        format!("    {APT} postgresql-common ca-certificates gnupg"),
+        "    /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y".into(),
+        "fi".into(),
+        // On a second run, an upgrade would restart PostgreSQL.
+        format!("{APT} --no-upgrade postgresql-{version}"),
+    ];
     commands.extend(unless_present(cluster, host, &server));
-    let patroni = if cluster.os.has_safe_patroni {
+    let patroni = if cluster.has_packaged_patroni() {
         "patroni"
     } else {
         // With these C extensions from apt, pip needs no compiler on any architecture.
@@ -93,39 +94,59 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         .existing
         .as_ref()
         .is_some_and(|it| it.bin_dir == "/usr/bin");
-    let server = if is_red_hats {
-        vec![
+    let repository = format!(
+        "dnf install -y \"https://download.postgresql.org/pub/repos/yum/reporpms/\
+         EL-{}-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm\"",
+        cluster.os.version()
+    );
+    let install = format!("dnf install -y postgresql{version}-server postgresql{version}-contrib");
+    let server = match (is_red_hats, cluster.os.has_modules()) {
+        (true, true) => vec![
             format!("dnf module enable -y postgresql:{version}"),
             "dnf install -y postgresql-server postgresql-contrib".into(),
-        ]
-    } else {
-        vec![
-            "dnf install -y \"https://download.postgresql.org/pub/repos/yum/reporpms/\
-             EL-9-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm\""
-                .into(),
+        ],
+        (true, false) => vec![install],
+        (false, true) => vec![
+            repository,
             "dnf module disable -y postgresql".into(),
-            format!("dnf install -y postgresql{version}-server postgresql{version}-contrib"),
-        ]
+            install,
+        ],
+        // Red Hat's packages have the same names as PGDG's, but other paths.
+        (false, false) => vec![
+            repository,
+            format!("{install} --setopt='*appstream*.excludepkgs=postgresql*'"),
+        ],
     };
     let mut commands = Vec::from_iter(unless_present(cluster, host, &server));
     commands.push("dnf install -y python3 tar diffutils glibc-all-langpacks \"$package\"".into());
     commands
 }
 
-fn pinned_patroni(packages: PackageManager) -> [String; 4] {
-    let (venv, extras, links) = match packages {
-        PackageManager::Apt => ("venv --system-site-packages", "etcd3", "/usr/local/bin"),
+fn pinned_patroni(family: Family) -> [String; 3] {
+    let (venv, extras, links) = match family {
+        Family::Debian | Family::Ubuntu => (
+            "venv --system-site-packages",
+            "etcd3",
+            ["/usr/local/bin"].as_slice(),
+        ),
         // There, the PATH of sudo lacks /usr/local/bin.
-        PackageManager::Dnf => ("venv", "etcd3,psycopg3", "/usr/local/bin /usr/bin"),
+        Family::Rhel => (
+            "venv",
+            "etcd3,psycopg3",
+            ["/usr/local/bin", "/usr/bin"].as_slice(),
+        ),
     };
+    let link =
+        |bin: &&str| format!("ln -sb /opt/patroni/bin/patroni /opt/patroni/bin/patronictl {bin}/");
     [
-        format!("[ -e /opt/patroni/bin/pip ] || python3 -m {venv} /opt/patroni"),
+        // An environment stops working when the system gets another version of Python.
         format!(
-            "[ -e /opt/patroni/bin/patroni ] || /opt/patroni/bin/pip install 'patroni[{extras}]=={PINNED_PATRONI}'"
+            "if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then\n    \
+             python3 -m {venv} /opt/patroni\n    \
+             /opt/patroni/bin/pip install 'patroni[{extras}]=={PINNED_PATRONI}'\n\
+             fi"
         ),
-        format!(
-            "for bin in {links}; do ln -sb /opt/patroni/bin/patroni /opt/patroni/bin/patronictl $bin/; done"
-        ),
+        Vec::from_iter(links.iter().map(link)).join("\n"),
         format!(
             "[ ! -e {UNIT} ] || cmp -s patroni.service {UNIT} || cp {UNIT} {UNIT}~\n\
              create {UNIT} install -m 644 patroni.service"

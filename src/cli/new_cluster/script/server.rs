@@ -32,15 +32,17 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
 }
 
 fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
-    let (address, title, (id, version)) = (&host.address, cluster.os.title, cluster.os.release);
+    let (address, os) = (&host.address, cluster.os);
+    let (id, version) = (os.family.id(), os.version());
     let advice = after_a_mistake(cluster);
     let remedy = match cluster.existing {
         Some(_) => "both servers need the same system",
-        None => "generate them again with the right --os",
+        None => "generate them again with the right --os, or see pg-witness help other-systems",
     };
     let mut checks = vec![
+        // The system of an installed server may have been upgraded.
         format!(
-            "is_system {id} {version} || refuse 'these files are for {title}; {remedy}. {advice}'"
+            "is_installed || is_system {id} {version} || refuse 'these files are for {os}; {remedy}. {advice}'"
         ),
         format!(
             "has_address {address} || refuse 'this host lacks the address {address}; run the script on {}. {advice}'",

@@ -1,8 +1,9 @@
 use std::fs;
 
+use super::snapshots::assert_snapshots;
 use super::{FUNCTIONS, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
-use crate::cli::new_cluster::write;
+use crate::cli::new_cluster::{ClusterSecrets, files, write};
 
 /// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
 /// their output.
@@ -134,4 +135,33 @@ fn patroni_requires_the_mounts_of_a_directory_and_of_its_target() {
             "{lines}"
         );
     }
+}
+
+#[test]
+fn scripts_equal_their_snapshots() {
+    let names = "orders pg1=pg1.example.org pg2=pg2.example.org witness=witness.example.org";
+    for (name, words) in [
+        ("new", format!("{ORDERS} --clients 10.0.4.0/24")),
+        ("new-rhel-tls", format!("{names} --os rhel-10 --tls")),
+    ] {
+        let mut files = files::all(&ordered(&words).unwrap(), &ClusterSecrets::default());
+        files.retain(|(name, _)| !name.starts_with("pg2"));
+        assert_snapshots(name, &files);
+    }
+}
+
+#[test]
+fn host_name_that_cloud_init_would_remove_is_refused() {
+    let here = tempfile::tempdir().unwrap();
+    let prelude = format!(
+        "cd '{}'; mkdir -p cloud/templates; {}
+        refuse() {{ echo \"$step\"; }}
+        step=unmanaged; printf '127.0.1.1 own\\n10.0.2.1 pg2\\n' > hosts; require_lasting_entry pg2
+        step=managed; echo '# manage_etc_hosts' >> hosts; require_lasting_entry pg2
+        step=others; require_lasting_entry own; require_lasting_entry in-dns
+        step=repaired; grep pg2 hosts > cloud/templates/hosts.debian.tmpl; require_lasting_entry pg2",
+        here.path().display(),
+        FUNCTIONS.replace("/etc/", "./")
+    );
+    assert_eq!(run_script(ORDERS, "no line", &prelude), "managed\n");
 }

@@ -1,0 +1,64 @@
+#!/bin/sh
+# Written by pg-witness new-cluster. Installs pg1 of the cluster orders, and can be run again.
+set -eu
+cd "$(dirname "$0")"
+. ./functions.sh
+[ "$(id -u)" = 0 ] || refuse 'run this script as root'
+[ $# = 0 ] || refuse "$*: this host's script has no options"
+
+# Check the host.
+is_installed || is_system rhel 10 || refuse 'these files are for RHEL 10; generate them again with the right --os, or see pg-witness help other-systems. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+has_address pg1.example.org || refuse 'this host lacks the address pg1.example.org; run the script on pg1. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+require_reverse_lookup pg2.example.org
+require_reverse_lookup witness.example.org
+find_package
+if ! is_installed; then
+    require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
+    require_lasting_entry pg1.example.org
+    require_lasting_entry pg2.example.org
+    require_lasting_entry witness.example.org
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/patroni/config.yml /etc/patroni/*.crt
+    require_absent 'To keep that database, see pg-witness help existing-server. Otherwise remove it' \
+        /var/lib/pgsql/*/PG_VERSION /var/lib/pgsql/*/*/PG_VERSION
+    require_free_ports 2222 2379 8008 5432 8272
+fi
+
+# Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
+dnf install -y "https://download.postgresql.org/pub/repos/yum/reporpms/EL-10-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm"
+dnf install -y postgresql17-server postgresql17-contrib --setopt='*appstream*.excludepkgs=postgresql*'
+dnf install -y python3 tar diffutils glibc-all-langpacks "$package"
+if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
+    python3 -m venv /opt/patroni
+    /opt/patroni/bin/pip install 'patroni[etcd3,psycopg3]==4.1.6'
+fi
+ln -sb /opt/patroni/bin/patroni /opt/patroni/bin/patronictl /usr/local/bin/
+ln -sb /opt/patroni/bin/patroni /opt/patroni/bin/patronictl /usr/bin/
+[ ! -e /etc/systemd/system/patroni.service ] || cmp -s patroni.service /etc/systemd/system/patroni.service || cp /etc/systemd/system/patroni.service /etc/systemd/system/patroni.service~
+create /etc/systemd/system/patroni.service install -m 644 patroni.service
+start_after_mounts /var/lib/pgsql/patroni/orders
+systemctl daemon-reload
+
+# Start the DCS.
+add pg-witness pg-witness.json /etc/pg-witness/config
+for file in ca.crt server.crt server.key token; do add pg-witness $file /etc/pg-witness/$file; done
+admit "$(lookup pg2.example.org)" 2222 5432 8008 8272
+admit "$(lookup witness.example.org)" 2222 5432 8008 8272
+systemctl enable --now pg-witness
+
+# Start Patroni.
+for file in ca.crt server.crt server.key; do add postgres $file /etc/patroni/$file; done
+quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {print int($2 / 4)}')
+sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
+exclude_from_automatic_updates
+wrap_base_backup
+configure_patronictl
+systemctl enable patroni
+# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.
+add postgres patroni.yml /etc/patroni/config.yml
+systemctl enable --now patroni
+await_patroni pg1
+
+echo 'pg1 is installed. When all hosts are, run on a server: pg-witness status'

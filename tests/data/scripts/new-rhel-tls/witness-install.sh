@@ -1,0 +1,40 @@
+#!/bin/sh
+# Written by pg-witness new-cluster. Installs witness of the cluster orders, and can be run again.
+set -eu
+cd "$(dirname "$0")"
+. ./functions.sh
+[ "$(id -u)" = 0 ] || refuse 'run this script as root'
+[ $# = 0 ] || refuse "$*: this host's script has no options"
+
+# Check the host.
+! has_address pg1.example.org || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+! has_address pg2.example.org || refuse 'this host is pg2; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+has_address witness.example.org || echo 'Note: this host lacks the address witness.example.org, at which the servers must reach it.'
+if ! is_installed; then
+    require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
+    require_absent 'To serve several clusters from one witness, see pg-witness help getting-started. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
+    require_lasting_entry pg1.example.org
+    require_lasting_entry pg2.example.org
+    require_lasting_entry witness.example.org
+    require_free_ports 2222 8272
+fi
+
+# Install the package.
+find_package
+if command -v apt-get >/dev/null; then
+    # The package rarely needs the archive, which apt rejects while the clock is behind.
+    apt-get update || true
+    apt-get install -y --no-install-recommends "$package"
+else
+    dnf install -y "$package"
+fi
+
+# Start the witness.
+add pg-witness pg-witness.json /etc/pg-witness/config
+for file in ca.crt server.crt server.key token; do add pg-witness $file /etc/pg-witness/$file; done
+admit "$(lookup pg1.example.org)" 2222 8272
+admit "$(lookup pg2.example.org)" 2222 8272
+systemctl enable --now pg-witness
+
+echo 'witness is installed. When all hosts are, run on a server: pg-witness status'

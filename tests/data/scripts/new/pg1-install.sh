@@ -1,0 +1,64 @@
+#!/bin/sh
+# Written by pg-witness new-cluster. Installs pg1 of the cluster orders, and can be run again.
+set -eu
+cd "$(dirname "$0")"
+. ./functions.sh
+[ "$(id -u)" = 0 ] || refuse 'run this script as root'
+[ $# = 0 ] || refuse "$*: this host's script has no options"
+
+# Check the host.
+is_installed || is_system debian 12 || refuse 'these files are for Debian 12; generate them again with the right --os, or see pg-witness help other-systems. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+has_address 10.0.1.1 || refuse 'this host lacks the address 10.0.1.1; run the script on pg1. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+find_package
+if ! is_installed; then
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/patroni/config.yml /etc/patroni/*.crt
+    require_source 10.0.1.1 10.0.2.1
+    require_absent 'To keep that database, see pg-witness help existing-server. Otherwise remove it' \
+        /var/lib/postgresql/*/PG_VERSION /var/lib/postgresql/*/*/PG_VERSION
+    require_free_ports 2222 2379 8008 5432
+fi
+
+# Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
+write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'
+write /etc/needrestart/conf.d/patroni.conf '$nrconf{override_rc}{qr(^patroni)} = 0;'
+apt-get update
+if [ -z "$(apt-cache search --names-only '^postgresql-15$')" ]; then
+    apt-get install -y --no-install-recommends postgresql-common ca-certificates gnupg
+    /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
+fi
+apt-get install -y --no-install-recommends --no-upgrade postgresql-15
+apt-get install -y --no-install-recommends --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd locales-all
+apt-get install -y --no-install-recommends "$package"
+if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
+    python3 -m venv --system-site-packages /opt/patroni
+    /opt/patroni/bin/pip install 'patroni[etcd3]==4.1.6'
+fi
+ln -sb /opt/patroni/bin/patroni /opt/patroni/bin/patronictl /usr/local/bin/
+[ ! -e /etc/systemd/system/patroni.service ] || cmp -s patroni.service /etc/systemd/system/patroni.service || cp /etc/systemd/system/patroni.service /etc/systemd/system/patroni.service~
+create /etc/systemd/system/patroni.service install -m 644 patroni.service
+start_after_mounts /var/lib/postgresql/patroni/orders
+systemctl daemon-reload
+
+# Start the DCS.
+add pg-witness pg-witness.json /etc/pg-witness/config
+admit 10.0.2.1 2222 5432 8008
+admit 10.0.3.9 2222 5432 8008
+admit 10.0.4.0/24 5432 8008
+systemctl enable --now pg-witness
+
+# Start Patroni.
+quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {print int($2 / 4)}')
+sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
+exclude_from_automatic_updates
+wrap_base_backup
+configure_patronictl
+systemctl enable patroni
+# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.
+add postgres patroni.yml /etc/patroni/config.yml
+systemctl enable --now patroni
+await_patroni pg1
+
+echo 'pg1 is installed. When all hosts are, run on a server: pg-witness status'

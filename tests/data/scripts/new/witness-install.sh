@@ -1,0 +1,35 @@
+#!/bin/sh
+# Written by pg-witness new-cluster. Installs witness of the cluster orders, and can be run again.
+set -eu
+cd "$(dirname "$0")"
+. ./functions.sh
+[ "$(id -u)" = 0 ] || refuse 'run this script as root'
+[ $# = 0 ] || refuse "$*: this host's script has no options"
+
+# Check the host.
+! has_address 10.0.1.1 || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+! has_address 10.0.2.1 || refuse 'this host is pg2; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+has_address 10.0.3.9 || echo 'Note: this host lacks the address 10.0.3.9, at which the servers must reach it.'
+if ! is_installed; then
+    require_absent 'To serve several clusters from one witness, see pg-witness help getting-started. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
+    require_free_ports 2222
+fi
+
+# Install the package.
+find_package
+if command -v apt-get >/dev/null; then
+    # The package rarely needs the archive, which apt rejects while the clock is behind.
+    apt-get update || true
+    apt-get install -y --no-install-recommends "$package"
+else
+    dnf install -y "$package"
+fi
+
+# Start the witness.
+add pg-witness pg-witness.json /etc/pg-witness/config
+admit 10.0.1.1 2222
+admit 10.0.2.1 2222
+systemctl enable --now pg-witness
+
+echo 'witness is installed. When all hosts are, run on a server: pg-witness status'

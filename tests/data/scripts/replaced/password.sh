@@ -1,0 +1,120 @@
+#!/bin/sh
+# Written by pg-witness replace-host. Changes the Raft password, which shuts out the old host, and can be run again.
+set -eu
+
+. ./functions.sh # The real script contains this file.
+
+scope=orders
+
+# The functions for a host that is a member of the cluster $scope.
+config=/etc/pg-witness/config
+
+if [ "$(docker inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" = true ]; then
+    witness() { docker exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+    # After docker kill, some engines no longer start the container at a boot.
+    reload() { kill -HUP "$(docker inspect -f '{{.State.Pid}}' pg-witness)"; }
+    restart() { docker restart pg-witness; }
+else
+    witness() { pg-witness "$@"; }
+    reload() { systemctl reload pg-witness; }
+    restart() { systemctl restart pg-witness; }
+fi
+
+# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
+find_own() {
+    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
+    for own; do ! grep -qs "\"self_addr\": *\"$own\"" $config || return 0; done
+    false
+}
+
+is_complete() { witness status --verbose --cluster "$scope" | grep '3 of 3 members, one may fail'; }
+
+# With three votes, the quorum survives the restart of this member.
+restart_and_rejoin() {
+    restart
+    await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
+}
+
+# The two servers, the witness, and the passwords.
+first=10.0.1.1:2222 second=10.0.4.1:2222 third=10.0.3.9:2222
+old='' new=NEW_PASSWORD
+
+# After a reload, a member accepts both passwords for an hour. If the change is interrupted for longer, the order
+# of the hosts keeps the primary in the majority: the standby, the primary, and then the witness.
+
+# accepts ADDRESS PASSWORD. Other accounts can see a command's arguments, but not its environment.
+accepts() (
+    export PATRONI_RAFT_PASSWORD="$2"
+    witness raft members "$1" >/dev/null 2>&1
+)
+
+# require_changed ADDRESS...: a firewall can hide a member from this host, so only a response is an obstacle.
+require_changed() {
+    for member; do
+        [ "$member" = "$own" ] || accepts "$member" "$new" || ! accepts "$member" "$old" ||
+            refuse "$member still has the old password. Run this script without an option on the standby," \
+                'then on the primary, and then for the witness'
+    done
+}
+
+has_begun() { accepts "$first" "$new" || accepts "$second" "$new"; }
+
+is_standby() {
+    leader=$(witness dcs get --cluster "$scope" leader) || return
+    [ "$own" != "$third" ] && ! grep -qE "^name: *[\"']?$leader([^a-zA-Z0-9_.-]|\$)" /etc/patroni/config.yml
+}
+
+has_new_password() { printf '"%s"\n' "$new" | grep -qFf - "$1"; }
+
+# replace_password FILE
+replace_password() {
+    ! has_new_password "$1" || return 0
+    [ "$(printf '"%s"\n' "$old" | grep -oFf - "$1" | wc -l)" = 1 ] ||
+        refuse "$1 does not contain the old Raft password exactly once; see pg-witness help raft-password"
+    text=$(cat "$1")
+    printf '%s"%s"%s\n' "${text%%\""$old"\"*}" "$new" "${text#*\""$old"\"}" |
+        create "$(realpath "$1")" install -o "$(stat -Lc %u "$1")" -g "$(stat -Lc %g "$1")" -m "$(stat -Lc %a "$1")" /dev/stdin
+}
+
+change_member() {
+    if ! has_new_password $config; then
+        await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
+        is_standby || require_changed "$first" "$second"
+        replace_password $config
+    fi
+    accepts "$own" "$new" || reload
+    await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'
+    echo 'This host has the new Raft password. Continue on the next one within an hour.'
+}
+
+# Only a restart also closes the connections that were opened with the old password.
+restart_member() {
+    has_new_password $config || refuse 'first run this script without an option, on all three hosts'
+    require_changed "$first" "$second" "$third"
+    await 30 is_complete || refuse 'the Raft group must have three of three votes; see pg-witness status'
+    restart_and_rejoin
+    echo 'This host no longer accepts the old Raft password.'
+}
+
+# change_appliance DIRECTORY: an appliance reboots, and then accepts only the new password.
+change_appliance() {
+    own=$third
+    grep -qs "\"self_addr\": *\"$own\"" "$1/pg-witness.json" || refuse "$1 is not the directory of the appliance $own"
+    require_changed "$first" "$second"
+    has_begun || refuse 'no server responds with the new password; run this on a host that reaches their Raft ports'
+    replace_password "$1/pg-witness.json"
+    # After an interruption, the appliance can have the new password on trial, and would roll it back.
+    if accepts "$own" "$old"; then current=$old; else current=$new; fi
+    printf '%s\n' "$current" | pg-witness appliance configure --cluster "$scope" --password-file /dev/stdin "$1"
+}
+
+if [ $# = 2 ] && [ "$1" = --appliance ]; then
+    change_appliance "$2"
+    exit
+fi
+find_own "$first" "$second" "$third" || refuse "run this script on the hosts of the cluster: $first $second $third"
+case $* in
+    '') change_member ;;
+    --restart) restart_member ;;
+    *) refuse "$*: the options are --restart, and --appliance DIRECTORY" ;;
+esac

@@ -1,0 +1,67 @@
+#!/bin/sh
+# Written by pg-witness replace-host. Tells a surviving host of the cluster orders the new address of pg2,
+# and can be run again.
+set -eu
+
+. ./functions.sh # The real script contains this file.
+
+scope=orders
+
+# The functions for a host that is a member of the cluster $scope.
+config=/etc/pg-witness/config
+
+if [ "$(docker inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" = true ]; then
+    witness() { docker exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+    # After docker kill, some engines no longer start the container at a boot.
+    reload() { kill -HUP "$(docker inspect -f '{{.State.Pid}}' pg-witness)"; }
+    restart() { docker restart pg-witness; }
+else
+    witness() { pg-witness "$@"; }
+    reload() { systemctl reload pg-witness; }
+    restart() { systemctl restart pg-witness; }
+fi
+
+# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
+find_own() {
+    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
+    for own; do ! grep -qs "\"self_addr\": *\"$own\"" $config || return 0; done
+    false
+}
+
+is_complete() { witness status --verbose --cluster "$scope" | grep '3 of 3 members, one may fail'; }
+
+# With three votes, the quorum survives the restart of this member.
+restart_and_rejoin() {
+    restart
+    await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
+}
+
+old=10.0.2.1:2222
+new=10.0.4.1:2222
+find_own 10.0.1.1:2222 10.0.3.9:2222 || refuse 'run this script on the two surviving hosts: 10.0.1.1:2222 10.0.3.9:2222'
+
+members=$(witness raft members "$own")
+! echo "$members" | grep -q "^$old  *connected" || refuse "the old host $old has returned; shut it down permanently"
+
+# Admit the new host.
+if [ -e /etc/patroni/config.yml ]; then
+    ! false || require_reverse_lookup "${new%:*}"
+    admit 10.0.4.1 2222 5432 8008
+    dynamic=$(patronictl -c /etc/patroni/config.yml show-config)
+    printf '%s\n' "$dynamic" | sed -E 's, 10\.0\.2\.1/32( scram-sha-256|$), 10.0.4.1/32\1,' |
+        patronictl -c /etc/patroni/config.yml edit-config --force --quiet --apply -
+else
+    admit 10.0.4.1 2222
+fi
+
+# The two survivors remain the quorum. The new member adds itself once no member is down.
+! echo "$members" | grep -q "^$old " || witness raft remove "$own" "$old"
+await 120 is_complete || witness status --cluster orders || true
+await 5 is_complete || refuse "$new has not joined. Install that host, run this script on the other surviving host," \
+    'and then run it here again'
+
+sed -i --follow-symlinks "s,\"$old\",\"$new\"," $config
+restart_and_rejoin
+! true || await 90 witness dcs get --cluster orders members/pg2 ||
+    refuse 'Patroni does not run on pg2; see journalctl -u patroni there'
+echo "This host now has $new as its partner."
