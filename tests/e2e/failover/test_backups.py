@@ -77,6 +77,11 @@ def set_up(s, release, layout="generated"):
         setup_book(s).run()
     for node in s.nodes.values():
         node.host.shell(f"mount --bind {storage} /mnt/backup")
+    preferred = "/etc/pgbackrest/pgbackrest.conf"
+    s.primary().host.shell(f"install -D /dev/null {preferred}")
+    with pytest.raises(CommandFailed, match=f"test ! -e {preferred}"):
+        setup_book(s).run()
+    s.primary().host.shell(f"mv {preferred} {preferred}.old")
     setup_book(s).run()
     return s.await_well()
 
