@@ -28,9 +28,20 @@ def mirror(archive="debian"):
                     "Created-By: Packages", "Component: main").splitlines()
     for line in listed:
         site, _, entry = line.partition("\t")
-        if site.rstrip("/").endswith(f"/{archive}"):
+        if any(uri.rstrip("/").endswith(f"/{archive}") for uri in uris(site)):
             return site, signed_by(entry) or KEYRING
     return None
+
+
+def uris(site: str) -> list[str]:
+    """Returns the URIs that a source stands for. Debian's cloud images list theirs in a file."""
+    scheme, _, file = site.partition(":")
+    if scheme != "mirror+file":
+        return [site]
+    try:
+        return re.findall(r"(?m)^[^#\s]+", Path(file).read_text())
+    except OSError:
+        return []
 
 
 def signed_by(entry):

@@ -33,6 +33,16 @@ def test_adding_a_source_is_the_remedy_for_a_missing_one(sources):
     assert Archive("sid", "arm64").sources()["sid"][0] == "http://mirror.example.test/debian"
 
 
+@pytest.mark.parametrize("scheme", ["mirror+file:", "mirror+file://"])
+def test_mirror_lists_of_a_cloud_image_are_sources(sources, tmp_path, scheme):
+    archives = {"noble": "ubuntu", "trixie-security": "debian-security", "trixie": "debian"}
+    for suite, archive in archives.items():
+        (tmp_path / suite).write_text(f"#http://old.test/debian\nhttp://mirror.example.test/{archive}/\tpriority:1\n")
+    sources.write_text("".join(f"deb {scheme}{tmp_path}/{suite} {suite} main\n" for suite in ("missing", *archives)))
+    found = {suite: site for suite, (site, _key) in Archive("trixie", "arm64").sources().items()}
+    assert found == {suite: f"mirror+file:{tmp_path}/{suite}" for suite in ("trixie", "trixie-security")}
+
+
 def test_concurrent_builds_take_turns_with_apt(sources, tmp_path, monkeypatch):
     sources.write_text("deb http://mirror.example.test/debian sid main\n")
     monkeypatch.setenv("PG_WITNESS_CACHE", str(tmp_path))
