@@ -5,6 +5,7 @@ import os
 import platform
 import re
 import subprocess
+import sys
 
 import pytest
 from framework.paths import ROOT
@@ -106,3 +107,13 @@ def test_cargo_finds_the_package_that_the_manual_installs(tmp_path):
         # The rest is a build like any other.
         cargo.kill()
     assert "Installing pg-witness v" in said
+
+
+def test_each_tool_names_the_python_that_it_needs():
+    old = ("import runpy, sys; sys.version_info = (3, 9); sys.modules['tomllib'] = None; "
+           "del sys.argv[0]; runpy.run_path(sys.argv[0])")
+    tools = [file for file in (ROOT / "image").iterdir() if file.is_file() and os.access(file, os.X_OK)]
+    assert tools
+    for tool in tools:
+        done = subprocess.run([sys.executable, "-c", old, tool, "--help"], cwd=tool.parent, capture_output=True, text=True)
+        assert done.returncode == 1 and done.stderr.endswith(f"python3.11 {tool} --help\n"), done.stderr
