@@ -25,6 +25,7 @@ use crate::config::{self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, Sou
 use crate::disk::Worker;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
+use crate::util::container;
 use crate::util::limits;
 use crate::util::logging;
 
@@ -55,6 +56,11 @@ pub fn run(config: Config, source: &ConfigSource, describe: Describe) -> Result<
     );
     if let Source::Demo = config.source {
         introduce(&config);
+    }
+    if container::engine().is_some() && config.http.as_ref().is_some_and(HttpConfig::is_loopback) {
+        log::info!(
+            "http: the status page listens on loopback, which a published port does not reach; to let the network read it, create the container with -e PG_WITNESS_HTTP_LISTEN=0.0.0.0:8272 -e PG_WITNESS_HTTP_READ_ONLY=true"
+        );
     }
     // A task of its own: what `block_on` is given is looked at after every event.
     reactor::block_on(reactor::spawn(serve(config, source.clone(), describe)))

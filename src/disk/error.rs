@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use rustix::io::Errno;
 
 use crate::appliance::host;
+use crate::util::container;
 use crate::util::text::shell_word;
 
 /// Why a cluster's state could not be read or written. Each waiting completion gets a
@@ -174,17 +175,22 @@ impl DiskError {
     /// What to do about it, in words that follow the fault.
     fn write_remedy(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let remedy = match self {
+            Self::NotWritable {
+                found: Unwritable::Foreign,
+                ..
+            } => {
+                ", and other software may use it: set data_dir to a directory for pg-witness alone, such as /var/lib/pg-witness"
+            }
             Self::NotWritable { path, uid, found } => {
-                let word = shell_word(&path.display().to_string());
-                match found {
-                    Unwritable::Nothing => {
-                        return write!(f, ": run, as root: mkdir -p {word} && chown {uid} {word}");
+                let command = container::on_host(path, |path| {
+                    let word = shell_word(path);
+                    if *found == Unwritable::Nothing {
+                        format!("mkdir -p {word} && chown {uid} {word}")
+                    } else {
+                        format!("chown -R {uid} {word}")
                     }
-                    Unwritable::Ours => return write!(f, ": run, as root: chown -R {uid} {word}"),
-                    Unwritable::Foreign => {
-                        ", and other software may use it: set data_dir to a directory for pg-witness alone, such as /var/lib/pg-witness"
-                    }
-                }
+                });
+                return write!(f, ": run, as root: {command}");
             }
             Self::ReadOnly { .. } => {
                 ": remount it read-write (after an I/O error, check the disk), or choose a data_dir that the service or container may write, such as /var/lib/pg-witness"

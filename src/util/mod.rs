@@ -2,6 +2,7 @@
 
 pub mod bugs;
 pub(crate) mod codes;
+pub(crate) mod container;
 pub(super) mod deflated;
 pub mod format;
 pub(crate) mod histogram;

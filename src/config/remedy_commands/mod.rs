@@ -1,7 +1,7 @@
 //! Commands for an operator, which work when they are pasted. How this witness was
 //! configured decides what a command needs: a file that is no default is named,
-//! variables are set again, a service is stopped by its unit, and a board has no
-//! shell at all. Nobody else writes such a command.
+//! variables are set again, a service is stopped by its unit, a container by its engine,
+//! and a board has no shell at all. Nobody else writes such a command.
 
 use std::path::Path;
 
@@ -14,6 +14,7 @@ use super::source::file::CREDENTIALS;
 use super::source::variables::{ON_A_BOARD, PATRONI_CONFIGURATION};
 use super::{ClusterConfig, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Source};
 use crate::appliance::{host, remote};
+use crate::util::container::NAME as CONTAINER;
 use crate::util::text::shell_word;
 
 pub(super) mod action;
@@ -33,11 +34,12 @@ const DECISIVE: [&str; 4] = [
 /// The variables that locate the state of the demo cluster.
 const DECISIVE_IN_DEMO: [&str; 2] = ["XDG_STATE_HOME", "HOME"];
 
-/// Returns `NAME=VALUE ` for each of these variables that is set.
-fn assignments(names: &[&str], env: &Env) -> String {
+/// Returns `NAME=VALUE ` for each of these variables that is set, or the engine's option for that.
+fn assignments(names: &[&str], env: &Env, process: &Process) -> String {
+    let option = process.engine.map_or("", |_| "-e ");
     let assignment = |name: &&str| {
         let value = env.text(name).ok().flatten()?;
-        Some(format!("{name}={} ", shell_word(value)))
+        Some(format!("{option}{name}={} ", shell_word(value)))
     };
     names.iter().filter_map(assignment).collect()
 }
@@ -69,8 +71,9 @@ pub struct Commands {
     /// Whether this process serves `etcd3` on a database server.
     is_data_node: bool,
     unit: Option<String>,
+    engine: Option<&'static str>,
     program: String,
-    /// `cd FOLDER && NAME=VALUE ... `, or nothing.
+    /// `cd FOLDER && NAME=VALUE ... `, the start of `docker run`, or nothing.
     before: String,
     /// The variables that locate a systemd credential, which exists only while the service runs.
     credentials: String,
@@ -94,9 +97,11 @@ impl Commands {
     pub fn new(cluster: &ClusterConfig, source: &Source, env: &Env, process: &Process) -> Self {
         let on_a_board = env.path(ON_A_BOARD).is_some();
         let (mut set, file) = match source {
-            Source::Own(file) | Source::Patroni(file) => (assignments(&DECISIVE, env), Some(file)),
-            Source::Environment => (assignments(&DECISIVE, env), None),
-            Source::Demo => (assignments(&DECISIVE_IN_DEMO, env), None),
+            Source::Own(file) | Source::Patroni(file) => {
+                (assignments(&DECISIVE, env, process), Some(file))
+            }
+            Source::Environment => (assignments(&DECISIVE, env, process), None),
+            Source::Demo => (assignments(&DECISIVE_IN_DEMO, env, process), None),
             Source::PatroniVariable => (String::new(), None),
         };
         // A command finds the variables and credentials of the package's service automatically.
@@ -108,9 +113,9 @@ impl Commands {
             .is_some_and(|(file, directory)| file.starts_with(directory));
         let mut credentials = String::new();
         if is_credential && !is_packaged {
-            credentials = assignments(&[CREDENTIALS, PASSWORD_FILE], env);
+            credentials = assignments(&[CREDENTIALS, PASSWORD_FILE], env, process);
         } else if !is_credential && !is_packaged {
-            set += &assignments(&[PASSWORD_FILE], env);
+            set += &assignments(&[PASSWORD_FILE], env, process);
         }
         let named = file.filter(|file| !set.is_empty() || *file != Path::new(DEFAULT_FILE));
         let config = named.and_then(|file| std::path::absolute(file).ok());
@@ -127,7 +132,7 @@ impl Commands {
             true => NAME,
             false => &process.program,
         };
-        Self {
+        let mut commands = Self {
             cluster: cluster.name.clone(),
             self_addr: cluster.self_addr.to_string(),
             has_password: cluster.password.is_some(),
@@ -143,6 +148,7 @@ impl Commands {
             },
             is_data_node: cluster.etcd3.is_some(),
             unit: process.unit.as_deref().map(shell_word),
+            engine: process.engine,
             program: program.into(),
             before: format!("{folder}{set}"),
             credentials,
@@ -150,7 +156,17 @@ impl Commands {
                 format!(" --config {}", shell_word(&file.display().to_string()))
             }),
             patroni_config: cluster.patroni_config.clone(),
+        };
+        // A stopped container runs no command, so a temporary one uses its image and volumes.
+        if let Some(engine) = process.engine {
+            let secret = commands.secret_variable.map(|name| format!("-e {name} "));
+            let secret = secret.unwrap_or_default();
+            commands.before = format!(
+                "{engine} run --rm --network host --volumes-from {CONTAINER} {set}{secret}"
+            );
+            commands.program = format!("$({engine} inspect -f '{{{{.Image}}}}' {CONTAINER})");
         }
+        commands
     }
 
     /// Returns the path of Patroni's configuration on the database servers, for `patronictl -c`.
@@ -315,12 +331,16 @@ impl Commands {
         } else {
             format!("{before}{program} {name}{option} {word}{config}")
         };
-        let (how, command) = match &self.unit {
-            Some(unit) => (
+        let (how, command) = match (self.engine, &self.unit) {
+            (Some(engine), _) => (
+                self.run(),
+                format!("{engine} stop {CONTAINER} && {command}; {engine} start {CONTAINER}"),
+            ),
+            (None, Some(unit)) => (
                 self.run(),
                 format!("systemctl stop {unit} && {command}; systemctl start {unit}"),
             ),
-            None => (
+            (None, None) => (
                 format!("stop {} and {}", self.subject(), self.run()),
                 command,
             ),
@@ -333,9 +353,13 @@ impl Commands {
 
     /// Returns the words that introduce a command.
     fn run(&self) -> String {
-        match self.secret_variable {
-            Some(name) => format!("run, with its {name} in the environment"),
+        let run = match self.engine {
+            Some(_) => format!("run on the host (for a container named {CONTAINER})"),
             None => "run".into(),
+        };
+        match self.secret_variable {
+            Some(name) => format!("{run}, with its {name} in the environment"),
+            None => run,
         }
     }
 }

@@ -1,10 +1,11 @@
 //! How a shell with an empty environment addresses the running process: by the name or path of its
-//! binary, and by its systemd unit.
+//! binary, and by its systemd unit or container engine.
 
 use std::path::Path;
 
 use crate::appliance::host;
 use crate::config::Env;
+use crate::util::container;
 use crate::util::text::shell_word;
 
 /// The name of the installed binary.
@@ -21,6 +22,8 @@ pub struct Process {
     pub program: String,
     /// The system unit whose main process this is.
     pub unit: Option<String>,
+    /// The engine that runs this process from the container image.
+    pub engine: Option<&'static str>,
 }
 
 impl Process {
@@ -34,6 +37,7 @@ impl Process {
         Self {
             program: program(std::env::current_exe().ok().as_deref()),
             unit: group.filter(|_| is_service).map(str::to_owned),
+            engine: container::engine(),
         }
     }
 }

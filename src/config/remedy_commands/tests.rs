@@ -11,6 +11,7 @@ fn process(unit: Option<&str>) -> Process {
     Process {
         program: "pg-witness".into(),
         unit: unit.map(Into::into),
+        engine: None,
     }
 }
 
@@ -56,6 +57,27 @@ fn a_command_names_what_a_shell_elsewhere_lacks() {
              systemctl stop pg-witness@2 && PATRONI_RAFT_DATA_DIR=/e pg-witness reset \
              orders --config {name}; systemctl start pg-witness@2"
         )
+    );
+}
+
+#[test]
+fn container_is_reset_by_a_temporary_one_with_its_variables() {
+    let folder = Folder::new();
+    let file = folder.write("w.yml", 0o600, &format!("scope: orders\nraft: {{{RAFT}}}"));
+    let env = Env::default()
+        .with("PATRONI_RAFT_DATA_DIR", "raft")
+        .with("PATRONI_RAFT_PASSWORD", "hunter2");
+    let process = Process {
+        engine: Some("podman"),
+        ..process(None)
+    };
+    let cluster = &configured(&file, &env).clusters[0];
+    assert_eq!(
+        line(Commands::new(cluster, &Source::Environment, &env, &process).reset()),
+        "run on the host (for a container named pg-witness), with its PATRONI_RAFT_PASSWORD in the \
+         environment: podman stop pg-witness && podman run --rm --network host --volumes-from \
+         pg-witness -e PATRONI_RAFT_DATA_DIR=raft -e PATRONI_RAFT_PASSWORD \
+         $(podman inspect -f '{{.Image}}' pg-witness) reset orders; podman start pg-witness"
     );
 }
 

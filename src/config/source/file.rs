@@ -12,6 +12,7 @@ use super::env::Env;
 use super::variables::ON_A_BOARD;
 use crate::config::ClusterConfig;
 use crate::config::error::{ConfigError, Located, Place};
+use crate::util::container;
 use crate::util::limits::{CLUSTERS_MAX, CONFIG_BYTES_MAX, CONFIG_FILES_MAX, PASSWORD_BYTES_MAX};
 use crate::util::secret::Secret;
 use crate::util::text::shell_word;
@@ -59,7 +60,7 @@ pub(in crate::config) fn commands_to_hide(path: &Path) -> String {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
     let us = rustix::process::geteuid().as_raw();
-    hide(&path.display().to_string(), owner, us, &accounts)
+    container::on_host(path, |file| hide(file, owner, us, &accounts))
 }
 
 /// The commands with which the user `us` hides a file from others. Root may write it for a
@@ -301,6 +302,12 @@ fn read_capped(
 fn unreadable(place: &Place, error: &io::Error) -> ConfigError {
     place.unreadable(match error.kind() {
         io::ErrorKind::NotFound => "no such file; check the path",
+        io::ErrorKind::PermissionDenied if container::engine().is_some() => {
+            return place.unreadable(&format!(
+                "permission denied; on the container's host, run chown {} on the mounted file",
+                rustix::process::geteuid().as_raw()
+            ));
+        }
         io::ErrorKind::PermissionDenied => "permission denied; give this user read access",
         io::ErrorKind::IsADirectory => "it is a directory; specify a file",
         _ => return place.unreadable(&error.to_string()),

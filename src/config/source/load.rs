@@ -22,12 +22,12 @@ use crate::config::syntax::json;
 use crate::config::syntax::node::YamlNode;
 use crate::config::values::level;
 use crate::config::{
-    ClusterConfig, Config, ConfigSource, LogConfig, NotifyConfig, ProbeConfig, Source,
+    ClusterConfig, Config, ConfigSource, DEFAULT_FILE, LogConfig, NotifyConfig, ProbeConfig, Source,
 };
 use crate::config::{http, warnings};
 use crate::reactor;
-use crate::util::limits;
 use crate::util::logging::LogFormat;
+use crate::util::{container, limits};
 
 /// `off`: whatever is not configured is missing, and no demo runs in its stead. The
 /// container image sets it.
@@ -135,11 +135,18 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     if env.text(DEMO)?.and_then(variables::flag) == Some(false)
         || env.text(NOTIFY_SOCKET)?.is_some()
     {
-        return Err(Place::top("configuration").missing(
-            "specify a configuration file, or set PATRONI_RAFT_SELF_ADDR, \
-             PATRONI_RAFT_PARTNER_ADDRS and PATRONI_RAFT_DATA_DIR, and PATRONI_RAFT_PASSWORD if \
-             the servers have a password",
-        ));
+        let file = if container::engine().is_some() {
+            let uid = rustix::process::geteuid().as_raw();
+            format!(
+                "mount a file that uid {uid} can read as {DEFAULT_FILE} (see pg-witness help containers)"
+            )
+        } else {
+            format!("create {DEFAULT_FILE}, specify a configuration file")
+        };
+        return Err(Place::top("configuration").missing(&format!(
+            "{file}, or set PATRONI_RAFT_SELF_ADDR, PATRONI_RAFT_PARTNER_ADDRS and \
+             PATRONI_RAFT_DATA_DIR, and PATRONI_RAFT_PASSWORD if the servers have a password"
+        )));
     }
     let clusters = vec![demo::cluster(env)?];
     let log = log(patroni::level_variable(env)?, None);
