@@ -51,6 +51,9 @@ jobs:
       - run: image/build --to dist
       - run: image/packages --to dist
       - run: image/container --to dist
+      - run: cp image/compose.yml image/compose-new-cluster.yml image/pg-witness.container image/systemd/pg-witness.service dist
+      - run: sha256sum -- * >SHA256SUMS
+        working-directory: dist
       # Each binary votes in a Raft group; those for ARM run in qemu.
       - run: tests/run --images -- -k 'test_programs and votes_in_a_cluster'
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
@@ -72,6 +75,9 @@ jobs:
           persist-credentials: false
       - run: .github/scripts/prepare
       - run: image/cards pi-lts --release --to /tmp/cards/published
+      - run: mkdir dist && cp /tmp/cards/published/pg-witness-pi-lts.img.xz dist
+      - run: sha256sum -- * >SHA256SUMS
+        working-directory: dist
       # The test boots a copy of that image.
       - run: tests/run --images -- -k 'finds_its_disk and lts'
         env:
@@ -79,9 +85,19 @@ jobs:
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: raspberry-pi
-          path: /tmp/cards/published/pg-witness-pi-lts.img.xz
+          path: dist
           if-no-files-found: error
           retention-days: 30
+
+  dockerfile:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: docker build -f image/Dockerfile -t pg-witness .
+      - run: docker run --rm pg-witness --version
 
   manual:
     runs-on: ubuntu-24.04

@@ -37,12 +37,33 @@ def test_only_a_private_repository_may_publish_without_attestations():
 
 
 def test_scripts_and_secrets_of_the_workflows_exist():
-    scripts = {step["run"].split()[0] for step in STEPS if "run" in step} - {"git", "gh", "sha256sum"}
+    scripts = {step["run"].split()[0] for step in STEPS if "run" in step} - {
+        "cp",
+        "docker",
+        "gh",
+        "git",
+        "mkdir",
+        "sha256sum",
+    }
     assert scripts and [script for script in scripts if not os.access(ROOT / script, os.X_OK)] == []
     documented = re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / ".github/CONTRIBUTING.md").read_text(), re.MULTILINE)
     assert set(re.findall(r"secrets\.(\w+)", str(STEPS))) == set(documented)
     # .github/scripts/advisories reads this line.
     assert re.search(r"^deny_version=[\d.]+$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+
+
+@pytest.mark.parametrize("name", ["programs", "raspberry-pi"])
+def test_artifact_has_the_checksums_that_the_manual_verifies(name, tmp_path):
+    *steps, upload = JOBS[f"ci.yml:{name}"]["steps"]
+    directory = upload["with"]["path"]
+    last_change = [step for step in steps if directory in f"{step.get('run')} {step.get('working-directory')}".split()][
+        -1
+    ]
+    assert last_change["working-directory"] == directory
+    (tmp_path / "file").write_text("built")
+    subprocess.run(["sh", "-ec", last_change["run"]], cwd=tmp_path, check=True)
+    (check,) = re.findall(r"(?m)^    (sha256sum .*)", (ROOT / "src/manual/installing.md").read_text())
+    assert subprocess.check_output(check.split(), cwd=tmp_path, text=True) == "file: OK\n"
 
 
 def test_notes_need_the_tag_and_the_section_of_this_version():
