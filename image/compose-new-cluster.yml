@@ -1,4 +1,4 @@
-# The witness of a cluster from `pg-witness new-cluster --witness container`, for Docker Compose.
+# The witness of a cluster from `pg-witness new-cluster --witness container`, for Compose.
 # Instead of the script in the directory `witness`, run as root:
 #
 #     docker load -i pg-witness-0.6.0-oci.tar
@@ -6,14 +6,17 @@
 #     mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config
 #     docker compose -f compose-new-cluster.yml up -d
 #
-# On arm64 or armv7, set PG_WITNESS_IMAGE=pg-witness:0.6.0-arm64 or pg-witness:0.6.0-armv7.
+# With Podman, replace `docker` with `podman`. For a start at each boot, first run:
+# `systemctl enable podman-restart && export PG_WITNESS_RESTART=always`.
+#
+# If `docker load` on ARM lists a tag that ends in -arm64 or -armv7, set PG_WITNESS_IMAGE to it.
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0-amd64}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0}
     container_name: pg-witness
     network_mode: host
-    restart: unless-stopped
+    restart: ${PG_WITNESS_RESTART:-unless-stopped}
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -8,14 +8,18 @@
 #     PATRONI_RAFT_PASSWORD=secret \
 #     docker compose -f compose.yml up -d
 #
-# It refuses to start while one of them is missing. On arm64 or armv7:
-# PG_WITNESS_IMAGE=pg-witness:0.6.0-arm64
+# It refuses to start while one of them is missing.
+#
+# With Podman, replace `docker` with `podman`. For a start at each boot, first run:
+# `systemctl enable podman-restart && export PG_WITNESS_RESTART=always`.
+#
+# If `docker load` on ARM lists a tag that ends in -arm64 or -armv7, set PG_WITNESS_IMAGE to it.
 
 services:
   pg-witness:
-    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0-amd64}
+    image: ${PG_WITNESS_IMAGE:-pg-witness:0.6.0}
     network_mode: host
-    restart: unless-stopped
+    restart: ${PG_WITNESS_RESTART:-unless-stopped}
     read_only: true
     cap_drop: [ALL]
     security_opt: ["no-new-privileges:true"]

@@ -16,6 +16,7 @@ from . import authorities
 #: Nobody in particular; no file of ours names it.
 USER = 65532
 STATE = "var/lib/pg-witness"
+PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 INDEX = "application/vnd.oci.image.index.v1+json"
 MANIFEST = "application/vnd.oci.image.manifest.v1+json"
@@ -42,6 +43,11 @@ class Tar:
         else:
             member.size = len(data)
             self.tar.addfile(member, io.BytesIO(data))
+
+    def link(self, name, target):
+        member = tarfile.TarInfo(name)
+        member.mtime, member.mode, member.type, member.linkname = self.mtime, 0o777, tarfile.SYMTYPE, target
+        self.tar.addfile(member)
 
     def bytes(self):
         self.tar.close()
@@ -80,8 +86,9 @@ def layer(program, licences, mtime):
     for folder in authorities.FOLDERS:
         tar.add(folder, mode=0o755)
     tar.add(authorities.BUNDLE, authorities.bundle())
-    for folder in ("usr", "usr/share", "usr/share/licenses", "usr/share/licenses/pg-witness"):
+    for folder in ("usr", "usr/bin", "usr/share", "usr/share/licenses", "usr/share/licenses/pg-witness"):
         tar.add(folder, mode=0o755)
+    tar.link("usr/bin/pg-witness", "/pg-witness")
     for name, text in sorted(licences.items()):
         tar.add(f"usr/share/licenses/pg-witness/{name}", text)
     for folder in ("var", "var/lib"):
@@ -99,7 +106,7 @@ def config(platform, diff_id, labels, created):
             # Where the state is unless a configuration says otherwise.
             "WorkingDir": f"/{STATE}",
             # Started without variables it says which it wants, and ends.
-            "Env": ["PG_WITNESS_DEMO=off"],
+            "Env": [f"PATH={PATH}", "PG_WITNESS_DEMO=off"],
             "Volumes": {f"/{STATE}": {}},
             "StopSignal": "SIGTERM",
             # Docker's own field: OCI has none, and others pass it over.
@@ -131,6 +138,8 @@ def archive(name, version, programs, licences, labels, epoch):
         manifests.append({**blobs.put_json(manifest, MANIFEST), "platform": platform})
         docker.append({"Config": path_of(described), "Layers": [path_of(filled)],
                        "RepoTags": [f"{name}:{version}-{platform_name.replace('/', '')}"]})
+    # The other stores know the image by this tag alone. Docker's classic store can give it to only one platform.
+    docker[0]["RepoTags"].append(f"{name}:{version}")
     image = blobs.put_json({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests}, INDEX)
     image["annotations"] = {"org.opencontainers.image.ref.name": version,
                             "io.containerd.image.name": f"docker.io/library/{name}:{version}"}

@@ -70,6 +70,11 @@ class Debian:
         return self("env", "DEBIAN_FRONTEND=noninteractive", "dpkg", "--install",
                     self.put(deb, f"/root/{deb.name}"), check=check)
 
+    def install_from_archive(self, *packages: str) -> None:
+        """Needs the host's network."""
+        script = 'apt-get update && apt-get install -y --no-install-recommends -o Dpkg::Options::=--force-unsafe-io "$@"'
+        self.engine("exec", "--env", "DEBIAN_FRONTEND=noninteractive", self.name, "sh", "-c", script, "-", *packages, limit_s=900)
+
     def unit(self, *names):
         """Properties of the service, in order."""
         shown = self("systemctl", "show", "pg-witness", *(f"--property={name}" for name in names)).stdout

@@ -43,10 +43,10 @@ class Engine:
         # The daemon leaves this behind, and with it nobody could remove the folder.
         subprocess.run(["umount", "--quiet", self.folder / "exec/netns/default"], check=False)
 
-    def __call__(self, *words, check=True):
+    def __call__(self, *words, check=True, limit_s=120):
         """Runs `docker` on it; its output is in `.stdout` and `.stderr`."""
         done = subprocess.run(["docker", "--host", f"unix://{self.socket}", *map(str, words)],
-                              capture_output=True, text=True, timeout=120)
+                              capture_output=True, text=True, timeout=limit_s)
         assert not check or done.returncode == 0, f"docker {words}: {done.stdout[-2000:]}{done.stderr}"
         return done
 

@@ -31,7 +31,7 @@ def image(built, engine, tmp_path_factory):
     """The image for this machine, loaded. `image/container` makes it the same way."""
     names = {"x86_64": "amd64", "aarch64": "arm64"}
     loaded = engine.load(container({name: built(name) for name in names}, tmp_path_factory.mktemp("container")))
-    assert loaded == [f"pg-witness:{version()}-{arch}" for arch in ("amd64", "arm64")]
+    assert loaded == [f"pg-witness:{version()}{suffix}" for suffix in ("-amd64", "", "-arm64")]
     return f"pg-witness:{version()}-{names[platform.machine()]}"
 
 

@@ -1,10 +1,8 @@
 """Runs the commands that `new-cluster --witness container` prints, on a host with Docker."""
 
 import contextlib
-import os
 import re
 import shutil
-import subprocess
 import tempfile
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -32,15 +30,6 @@ from kit.artifacts import container
 from release.packages.engine import Container, Engine
 
 pytestmark = pytest.mark.timeout(1500)
-
-
-def test_manuals_command_generates_a_cluster_in_the_container(built, engine, tmp_path):
-    engine.load(container({"x86_64": built("x86_64")}, tmp_path))
-    (line,) = re.findall(r"(?m)^ +(docker run .* new-cluster .*)", (ROOT / "src/manual/installing.md").read_text())
-    subprocess.run(
-        ["sh", "-c", line], cwd=tmp_path, env={**os.environ, "DOCKER_HOST": f"unix://{engine.socket}"}, check=True
-    )
-    assert all((tmp_path / "orders" / host / "install.sh").exists() for host in generated.HOSTS)
 
 
 @pytest.mark.parametrize("starter", ["script", "compose"])

@@ -106,8 +106,8 @@ def test_the_manual_names_what_is_there(released):
     archive = f"{released}/pg-witness-{version()}-oci.tar"
     told = subprocess.run(["tar", "-xOf", archive, "manifest.json"], capture_output=True, check=True).stdout
     tags = {tag for image in json.loads(told) for tag in image["RepoTags"]}
-    assert tags == {f"pg-witness:{version()}-{arch}" for arch in ("amd64", "arm64", "armv7")}
-    assert f"pg-witness:{version()}-amd64" in (released / "compose.yml").read_text()
+    assert tags == {f"pg-witness:{version()}{suffix}" for suffix in ("", "-amd64", "-arm64", "-armv7")}
+    assert f":-pg-witness:{version()}}}" in (released / "compose.yml").read_text()
 
 
 def test_materials_and_licences(released):

@@ -1,0 +1,39 @@
+# shellcheck shell=sh
+# Podman can also provide the command docker. A stopped Docker counts, because it may have the witness's state.
+has_docker() { command -v dockerd || { docker --version | grep ^Docker && docker info; }; }
+if has_docker >/dev/null 2>&1 && ! podman container exists pg-witness 2>/dev/null; then
+    engine=docker
+else
+    engine=podman
+fi
+command -v $engine >/dev/null || refuse 'this host has no container engine; install Docker or Podman'
+
+has_image() { $engine image inspect "$1" >/dev/null 2>&1; }
+
+# load_image ARCHIVE IMAGE: without the archive, uses an image that was built or pulled on this host.
+load_image() {
+    if [ ! -e "$1" ] && has_image "$2"; then return; fi
+    require_present 'Copy the container image beside this directory; see pg-witness help containers' "$1"
+    loaded=$($engine load -i "$1")
+    # Docker's classic image store needs a tag for each architecture.
+    case $loaded in *"$2"-*)
+        # On 32-bit Raspberry Pi OS, uname reports the architecture of the 64-bit kernel.
+        architecture=$($engine version -f '{{.Server.Arch}}' | sed 's/arm$/armv7/')
+        $engine tag "$2-$architecture" "$2" || refuse "$1 has no image for $architecture"
+    esac
+}
+
+# start_container IMAGE
+start_container() {
+    policy=unless-stopped
+    if [ $engine = podman ]; then
+        # Podman has no daemon. At a boot, this unit starts the containers that have this policy.
+        policy=always
+        systemctl enable podman-restart || echo 'Note: make this host run "podman start pg-witness" at each boot.'
+    fi
+    $engine start pg-witness 2>/dev/null || $engine run -d --name pg-witness --restart $policy \
+        --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
+        --log-opt max-size=10m --log-opt max-file=3 \
+        -v pg-witness:/var/lib/pg-witness -v /etc/pg-witness:/etc/pg-witness:ro "$1"
+    await 60 $engine exec pg-witness /pg-witness alive || refuse "the witness does not run; see $engine logs pg-witness"
+}

@@ -1,0 +1,246 @@
+"""Follows the manual's container recipes on hosts with systemd, with Podman and with both of Docker's image stores."""
+
+import json
+import re
+import textwrap
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+from contract import releases
+from framework.network import Network
+from framework.paths import ROOT
+from framework.process import await_that
+from kit.artifacts import container
+from kit.common import version
+
+from release.packages.engine import Engine
+from release.packages.test_readme import LIMIT_S, PG1, PG2, THIRD, Machine, commands
+
+pytestmark = pytest.mark.timeout(3000)
+
+
+@dataclass(frozen=True)
+class Kind:
+    command: str
+    packages: str
+    has_containerd_store: bool = False
+
+
+KINDS = {
+    "podman": Kind("podman", "podman podman-compose"),
+    "docker-classic": Kind("docker", "docker.io docker-cli docker-compose"),
+    "docker-containerd": Kind("docker", "docker.io docker-cli docker-compose", has_containerd_store=True),
+}
+
+#: A container has a read-only /proc/sys, and its systemd manages only a part of the cgroups.
+NESTED_PODMAN = '[containers]\ndefault_sysctls = []\n[engine]\ncgroup_manager = "cgroupfs"\n'
+
+
+def recipe(heading: str) -> list[str]:
+    """Returns the blocks of commands in a section of the manual."""
+    section = (ROOT / "src/manual/installing.md").read_text().split(f"\n### {heading}\n")[1].split("\n#")[0]
+    return [textwrap.dedent(block) for block in re.findall(r"\n\n((?:    .*\n)+)", section)]
+
+
+LOAD, GENERATE, INSTALL, STATUS = recipe("A new cluster")
+
+
+class EngineHost(Machine):
+    """A Debian 13 with a container engine. It is a container itself, so the engine needs volumes and has no bridge."""
+
+    def __init__(self, engine: Engine, kind: Kind) -> None:
+        volumes = [f"--volume=/var/lib/{name}" for name in ("docker", "containerd", "containers")]
+        super().__init__(engine, "witness", "--cap-add=NET_ADMIN", *volumes, release=13)
+        self.kind = kind
+
+    def install_engine(self) -> None:
+        features = {"containerd-snapshotter": self.kind.has_containerd_store}
+        settings = {"bridge": "none", "iptables": False, "ip-forward": False, "features": features}
+        self("mkdir", "-p", "/etc/docker", "/etc/containers")
+        self.write("/etc/containers/containers.conf", NESTED_PODMAN)
+        self.write("/etc/docker/daemon.json", json.dumps(settings))
+        self.fetch(f"apt-get update && apt-get install --no-install-recommends {self.kind.packages}")
+        assert ("io.containerd.snapshotter" in self.follow("docker info")) == self.kind.has_containerd_store
+
+    def follow(self, lines: str, check: bool = True) -> str:
+        """Runs commands that are written for Docker."""
+        script = re.sub(r"\bdocker ", f"{self.kind.command} ", lines)
+        return str(self("sh", "-ec", f"cd /root\n{script}", check=check).stdout)
+
+    def clear(self) -> None:
+        # Podman can remove a container and yet report an error about its mount point.
+        self.wait(lambda: not self.follow("docker ps -aq | xargs -r docker rm -f >&2 || true; docker ps -aq"))
+        self.follow("docker volume ls -q | xargs -r docker volume rm")
+        self.follow("docker system prune -af; rm -rf orders witness /etc/pg-witness")
+        if self.kind.command == "podman":
+            self("systemctl", "disable", "podman-restart")
+
+    def status(self) -> dict[str, Any]:
+        printed = self.follow('docker exec "$(docker ps -q)" pg-witness status --json', check=False)
+        clusters = json.loads(printed).get("status", {}).get("clusters") if printed.startswith("{") else None
+        return dict(clusters[0]) if clusters else {}
+
+    def wait(self, condition: Callable[[], Any]) -> Any:
+        logs = 'exec 2>&1; docker ps -a; docker logs --tail 30 "$(docker ps -aq)"'
+        return await_that(condition, LIMIT_S, lambda: self.follow(logs, check=False), every_s=1)
+
+    def await_vote(self) -> None:
+        self.wait(lambda: all(map(self.status().get("raft", {}).get, ("votes", "quorum"))))
+
+
+@pytest.fixture(scope="module", params=KINDS)
+def installed(request: pytest.FixtureRequest, engine: Engine) -> Iterator[EngineHost]:
+    with Network("box") as network, EngineHost(engine, KINDS[request.param]) as host:
+        host.connect(network, THIRD)
+        host.install_engine()
+        yield host
+
+
+@pytest.fixture
+def host(installed: EngineHost, built: Callable[[str], Path], tmp_path: Path) -> EngineHost:
+    """The witness's host after the first two steps. The archive has a second platform, which must not run."""
+    installed.clear()
+    installed.put(container({"x86_64": built("x86_64"), "aarch64": ROOT / "LICENSE"}, tmp_path), "/root/")
+    (tmp_path / "printed").write_text(installed.follow(LOAD + GENERATE))
+    installed.engine("cp", f"{installed.name}:/root/orders", tmp_path)
+    return installed
+
+
+@pytest.fixture
+def servers(host: EngineHost, tmp_path: Path) -> Iterator[list[Machine]]:
+    """Two fresh hosts with their generated directories."""
+    with Machine(host.engine, "pg1", release=13) as pg1, Machine(host.engine, "pg2", release=13) as pg2:
+        for server, address in ((pg1, PG1), (pg2, PG2)):
+            server.connect(host.network, address)
+            server.put(tmp_path / "orders" / server.name, "/root/")
+        yield [pg1, pg2]
+
+
+@pytest.fixture
+def members(servers: list[Machine], built: Callable[[str], Path]) -> list[Machine]:
+    """The servers with only pg-witness running."""
+    for server in servers:
+        server.put(built("x86_64"), "/usr/bin/pg-witness")
+        server.write("/etc/systemd/system/pg-witness.service", "[Service]\nExecStart=pg-witness run\n")
+        server.type(f"install -D -m 600 {server.name}/pg-witness.json /etc/pg-witness/config")
+        server.type("systemctl start pg-witness")
+    return servers
+
+
+def assert_vote_survives_a_reboot(host: EngineHost, members: list[Machine]) -> None:
+    host.await_vote()
+    host.power_off()
+    members[1].type("systemctl stop pg-witness")
+    host.power_on()
+    # A docker command would start the daemon, so the server is asked first.
+    host.wait(lambda: members[0]("pg-witness", "dcs", "list", check=False).returncode == 0)
+    host.await_vote()
+
+
+def test_script_starts_a_witness_that_survives_a_reboot(host, members):
+    host.follow(INSTALL + INSTALL)
+    host.await_vote()
+    host.follow(recipe("Operating the container")[0])
+    host.wait(lambda: "reload" in host.follow("docker logs pg-witness 2>&1"))
+    assert_vote_survives_a_reboot(host, members)
+    host.cut_power()
+    host.power_on()
+    host.await_vote()
+
+
+def test_script_loads_the_hosts_platform(host, built, tmp_path):
+    host.follow("docker system prune -af")
+    assert "Copy the container image" in host.follow(f"exec 2>&1; ! {INSTALL}")
+    # The first platform is foreign, as on an ARM host.
+    host.put(container({"aarch64": ROOT / "LICENSE", "x86_64": built("x86_64")}, tmp_path), "/root/orders/")
+    assert "witness is installed" in host.follow(INSTALL)
+
+
+def test_offered_reset_works_on_the_host(host, members):
+    host.follow(INSTALL)
+    host.await_vote()
+    host.follow("docker stop pg-witness")
+    for member in members:
+        member.type("systemctl stop pg-witness")
+    members[0].type("pg-witness recover --accept-loss --primary pg1 orders && systemctl start pg-witness")
+    host.follow("docker start pg-witness")
+    offer = host.wait(lambda: re.search(r"(?m)^ +(\w+ stop .* reset .*)", host.follow(STATUS, check=False)))
+    host.type(offer[1])
+    host.await_vote()
+
+
+def test_own_configuration_votes_and_is_reset(host, members):
+    cluster = json.loads(host.type("cat orders/witness/pg-witness.json"))["clusters"][0]
+    host.write("/root/witness.yml", f"scope: {cluster.pop('name')}\nraft: {json.dumps(cluster)}\n")
+    host.follow(recipe("Your own configuration")[0])
+    host.await_vote()
+    host.follow(recipe("Operating the container")[1])
+    host.await_vote()
+
+
+@pytest.mark.parametrize("name", ["compose.yml", "compose-new-cluster.yml"])
+def test_compose_file_starts_a_witness_that_survives_a_reboot(host, members, name):
+    text = (ROOT / "image" / name).read_text()
+    host.write(f"/root/{name}", text)
+    host.follow("docker system prune -af; mv orders/witness .")
+    password = json.loads(host.type("cat witness/pg-witness.json"))["clusters"][0]["password"]
+    first = re.findall(r"`(systemctl .*)`", text) if host.kind.command == "podman" else []
+    host.follow("\n".join(first + re.findall(r"(?m)^# {5}(.*)", text)).replace("=secret", f"={password}"))
+    assert_vote_survives_a_reboot(host, members)
+
+
+def test_advice_leads_from_a_bare_container_to_a_status_page(host, servers):
+    def start(options: str, expected: str) -> re.Match[str]:
+        host.follow("docker rm -f pg-witness", check=False)
+        host.follow(f"docker run -d --name pg-witness --network host {options} pg-witness:{version()}")
+        found: re.Match[str] = host.wait(lambda: re.search(expected, host.follow("docker logs pg-witness 2>&1")))
+        return found
+
+    file, state = "/root/orders/witness/pg-witness.json", "/root/orders/state"
+    target = start("", r"missing; mount a file that uid 65532 can read as (\S+)")[1]
+    host("mkdir", state)
+    mounts = f"-v {file}:{target}:ro -v {state}:/var/lib/pg-witness"
+    host.type(start(mounts, r"run (chown \d+) on the mounted file")[1] + f" {file}")
+    host("chmod", "644", file)
+    for source, mounted_at in ((file, target), (state, "/var/lib/pg-witness")):
+        advice = start(mounts, rf": ([^:]*) \(on the container's host, with the path SOURCE mounted at {mounted_at}\)")
+        host.type(advice[1].replace("SOURCE", source))
+    variables = start(mounts, r"create the container with (-e .*)")[1]
+    assert "SOURCE" not in start(f"{mounts} {variables}", "the status is at").string
+    request = f"import urllib.request; urllib.request.urlopen('http://{THIRD}:8272/')"
+    servers[0]("python3", "-c", request)
+
+
+@pytest.mark.parametrize("installed", ["podman"], indirect=True)
+def test_recipe_reports_yes_and_the_witness_is_replaced(host, servers, built, tmp_path):
+    """`test_generated_container.py` has real Patroni nodes with Docker."""
+
+    def await_yes() -> None:
+        host.wait(lambda: "orders: Yes" in host.follow(STATUS, check=False))
+
+    host.follow(INSTALL)
+    (tmp_path / "package").mkdir()
+    package = releases.package(ROOT, str(built("x86_64")), "99", tmp_path / "package")
+    for server, (line,) in zip(servers, commands((tmp_path / "printed").read_text())[-4:]):
+        server.put(package, "/root/")
+        server.type(line)
+    await_yes()
+
+    primary, standby = servers
+    host.clear()
+    replace = f"cd /root && pg-witness replace-host witness={THIRD} --witness container"
+    host.wait(lambda: primary("sh", "-c", replace, check=False).returncode == 0)
+    host.engine("cp", f"{primary.name}:/root/orders-witness", tmp_path)
+    host.put(tmp_path / "orders-witness/witness", "/root/")
+    host.follow("sh witness/install.sh")
+    await_yes()
+    for option in ("", "--restart"):
+        for member in (standby, primary, host):
+            member.put(tmp_path / "orders-witness/password.sh", "/root/")
+            member.type(f"sh password.sh {option}")
+    await_yes()
+    primary.cut_power()
+    host.wait(lambda: standby.sql("select pg_is_in_recovery()") == "f")
