@@ -142,13 +142,28 @@ def assert_vote_survives_a_reboot(host: EngineHost, members: list[Machine]) -> N
 
 def test_script_starts_a_witness_that_survives_a_reboot(host, members):
     host.follow(INSTALL + INSTALL)
-    host.await_vote()
-    host.follow(recipe("Operating the container")[0])
-    host.wait(lambda: "reload" in host.follow("docker logs pg-witness 2>&1"))
     assert_vote_survives_a_reboot(host, members)
     host.cut_power()
     host.power_on()
     host.await_vote()
+
+
+def test_manual_and_replacement_scripts_control_the_container(host, members):
+    def await_log(text: str, count: int) -> None:
+        host.wait(lambda: host.follow("docker logs pg-witness 2>&1").count(text) == count)
+
+    host.follow(INSTALL)
+    host.await_vote()
+    host.follow(recipe("Operating the container")[0])
+    await_log("configuration reloaded", 1)
+    host.put(ROOT / "src/cli/new_cluster/replacement/member.sh", "/root/")
+    functions = "set -eu; scope=orders; . orders/witness/functions.sh; . ./member.sh"
+    host.type(f"{functions}; reload")
+    await_log("configuration reloaded", 2)
+    host.type(f"{functions}; restart_and_rejoin")
+    await_log("shutting down", 1)
+    query = f"witness raft members {PG1}:2222"
+    host.type(f"{functions}; {query}; export PATRONI_RAFT_PASSWORD=wrong; ! {query}")
 
 
 def test_script_loads_the_hosts_platform(host, built, tmp_path):
