@@ -53,7 +53,7 @@ class Engine:
     def load(self, archive):
         """The names that the images in the archive got."""
         lines = self("load", "--input", archive).stdout.splitlines()
-        return [line.removeprefix("Loaded image: ") for line in lines]
+        return [line.removeprefix("Loaded image: ") for line in lines if line.startswith("Loaded image: ")]
 
 
 class Container:
