@@ -9,11 +9,18 @@ scope=orders
 # The functions for a host that is a member of the cluster $scope.
 config=/etc/pg-witness/config
 
-if [ "$(docker inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" = true ]; then
-    witness() { docker exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+find_engine() {
+    for engine in docker podman; do
+        [ "$($engine inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" != true ] || return 0
+    done
+    false
+}
+
+if find_engine; then
+    witness() { $engine exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
     # After docker kill, some engines no longer start the container at a boot.
-    reload() { kill -HUP "$(docker inspect -f '{{.State.Pid}}' pg-witness)"; }
-    restart() { docker restart pg-witness; }
+    reload() { kill -HUP "$($engine inspect -f '{{.State.Pid}}' pg-witness)"; }
+    restart() { $engine restart pg-witness; }
 else
     witness() { pg-witness "$@"; }
     reload() { systemctl reload pg-witness; }
