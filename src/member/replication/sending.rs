@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
+use pysyncobj::frame::{self, ZlibWriter};
 use pysyncobj::ids::{EntryId, LogIndex, Term};
 use pysyncobj::message::{Append, AppendBody, AppendEntries, Message, SnapshotChunk};
 
@@ -105,6 +106,7 @@ impl Member {
             } => {
                 let connection = still(peer, *conn)?;
                 self.send_entries(
+                    peer,
                     connection,
                     Heartbeat {
                         term,
@@ -149,7 +151,22 @@ impl Member {
         Some(())
     }
 
-    fn send_entries(&self, connection: &Connection, head: Heartbeat, entries: &Range<LogIndex>) {
+    /// Selects compression for a member's backlog, which would occupy a slow link for longer than an
+    /// election timeout. A read-only client must not cause that work: S16 (connection budgets).
+    fn zlib_writer(&self, peer: &Peer) -> ZlibWriter {
+        match (peer, &self.leadership) {
+            (Peer::Member(_), Some(it)) if it.leader.sends_backlog(peer) => frame::compress,
+            _ => frame::store,
+        }
+    }
+
+    fn send_entries(
+        &self,
+        peer: &Peer,
+        connection: &Connection,
+        head: Heartbeat,
+        entries: &Range<LogIndex>,
+    ) {
         if entries.is_empty() {
             return connection.send_heartbeat(head, self.now);
         }
@@ -157,12 +174,13 @@ impl Member {
         let count = entries.end.get().saturating_sub(entries.start.get());
         let count = usize::try_from(count).unwrap_or(usize::MAX);
         let entries = local.log.from(entries.start).take(count);
-        connection.send(&AppendEntries {
+        let append = AppendEntries {
             term: head.term,
             commit: head.commit,
             prev: Some(head.prev),
             entries: entries.map(|stored| &stored.entry),
-        });
+        };
+        connection.send_with(&append, self.zlib_writer(peer));
     }
 
     fn prepare_snapshot(&mut self, peer: &Peer, conn: ConnId) {

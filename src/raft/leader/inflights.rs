@@ -24,7 +24,7 @@ impl Request {
         }
     }
 
-    fn carries_entries(&self) -> bool {
+    pub(super) fn carries_entries(&self) -> bool {
         matches!(*self, Self::Append { prev, end } if end > prev)
     }
 }

@@ -352,6 +352,13 @@ impl Leader {
         link.map_or(0, Link::unanswered)
     }
 
+    /// Returns `true` if the latest entries for the peer are a large batch that it missed before it
+    /// connected.
+    pub fn sends_backlog(&self, peer: &Peer) -> bool {
+        let link = self.peers.get(peer).and_then(|it| it.link.as_ref());
+        link.is_some_and(|link| link.sends_backlog)
+    }
+
     /// Returns `true` if at least one member is connected and each has entries in flight. No
     /// further entries can be sent until one of them replies.
     pub fn is_busy(&self) -> bool {

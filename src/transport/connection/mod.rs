@@ -14,6 +14,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_lite::future;
+use pysyncobj::frame::{self, ZlibWriter};
 use pysyncobj::pickle::Encode;
 use pysyncobj::{Codec, Repetition, Session, SessionError, Value};
 
@@ -157,9 +158,16 @@ impl Connection {
     /// Sends a message, a hello or a reply, or drops it if the connection is
     /// closing.
     pub fn send<T: Encode + ?Sized>(&self, message: &T) {
+        self.send_with(message, frame::store);
+    }
+
+    /// Sends a message whose zlib stream is written by `to_zlib`.
+    pub fn send_with<T: Encode + ?Sized>(&self, message: &T, to_zlib: ZlibWriter) {
         let now = Instant::now();
         let sent = self.enqueue(now, |session, out| {
-            CODEC.with_borrow_mut(|codec| session.send(codec, message, token_time(now), out))
+            CODEC.with_borrow_mut(|codec| {
+                session.send_with(codec, message, to_zlib, token_time(now), out)
+            })
         });
         if let Err(error) = sent {
             log::error!("a message cannot be sent: {error}");

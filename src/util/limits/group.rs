@@ -98,6 +98,10 @@ pub const PROPOSAL_BYTES_MAX: usize = 4 << 20;
 /// in Python's `appendEntriesBatchSizeBytes` (spec 5.5).
 pub const APPEND_BATCH_BYTES: usize = 64 << 10;
 
+/// The bytes of commands from which an append to a follower that is catching up is a backlog. A
+/// smaller one takes less than a second at 64 kbit/s.
+pub const BACKLOG_BYTES_MIN: usize = 4 << 10;
+
 /// Most entries in one append: bounds the frame when commands are tiny.
 pub const APPEND_BATCH_ENTRIES: usize = 1024;
 

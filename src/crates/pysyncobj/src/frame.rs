@@ -1,8 +1,8 @@
 //! Frames: `i32 length | body` (spec 2.1), and the zlib stream inside.
 //!
-//! Python compresses at level 3. We write stored blocks: the largest message, a
-//! snapshot, is already gzipped, and a compressor would add 319 KB to the binary and
-//! take longer than all other work on a message. Measured on x86-64 by
+//! Python compresses at level 3. We normally write stored blocks: the largest message, a
+//! snapshot, is already gzipped, and a compressor needs 319 KB of memory and
+//! takes longer than all other work on a message. Measured on x86-64 by
 //! `tests/bench/wire.rs` (ours against level 3 of miniz_oxide, with reused state):
 //!
 //! | message         | pickle   | stored   | write, read       | level 3  | write, read       |
@@ -11,11 +11,12 @@
 //! | entry of 1 KB   | 968 B    | 979 B    | 64 ns, 108 ns     | 325 B    | 11 us, 6.0 us     |
 //! | snapshot chunk  | 65,624 B | 65,640 B | 22 us, 5.7 us     | 65,645 B | 1.3 ms, 5.5 us    |
 //!
-//! A heartbeat grows by 22 bytes, and an entry, of which Patroni writes a few every ten
-//! seconds, to three times its size. Both ends save the time.
+//! A heartbeat grows by 22 bytes, and an entry to three times its size. Both ends save the time.
+//! Only a backlog of entries is worth [`compress`], because they repeat each other.
 
 use std::fmt;
 
+use miniz_oxide::deflate::compress_to_vec_zlib;
 use miniz_oxide::inflate::TINFLStatus;
 use miniz_oxide::inflate::core::inflate_flags::{
     TINFL_FLAG_COMPUTE_ADLER32, TINFL_FLAG_PARSE_ZLIB_HEADER,
@@ -159,6 +160,14 @@ pub fn write_frame<E: From<FrameError>>(
             Err(error)
         }
     }
+}
+
+/// A function that appends bytes as a zlib stream: [`store`] or [`compress`].
+pub type ZlibWriter = fn(&[u8], &mut Vec<u8>);
+
+/// Appends `bytes` as a zlib stream that is compressed at Python's level.
+pub fn compress(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&compress_to_vec_zlib(bytes, 3));
 }
 
 /// Appends `bytes` as a zlib stream of stored blocks.
@@ -343,7 +352,7 @@ mod tests {
             assert!(inflater.inflate(&damaged, 100, &mut back).is_err(), "{at}");
             assert!(inflater.inflate(&stored[..at], 100, &mut back).is_err());
         }
-        let bomb = miniz_oxide::deflate::compress_to_vec_zlib(&vec![0; 10 << 20], 9);
+        let bomb = compress_to_vec_zlib(&vec![0; 10 << 20], 9);
         let refused = inflater.inflate(&bomb, 1 << 20, &mut back);
         assert_eq!(refused, Err(FrameError::TooLarge));
         assert!(back.capacity() <= (1 << 20) + 1);

@@ -30,7 +30,7 @@ use super::log_view::LogView;
 use super::snapshot::{Chunk, Sending, Transfer};
 use super::{CloseReason, ConnId};
 use crate::reactor::Instant;
-use crate::util::limits::{APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES};
+use crate::util::limits::{APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN};
 
 /// The leader's heartbeat interval and reply timeout.
 #[derive(Debug, Clone, Copy)]
@@ -42,9 +42,9 @@ pub struct LeadershipTiming {
     pub reply_timeout: Duration,
 }
 
-/// Multiplier of the reply timeout during a snapshot transfer. A follower blocks while it loads a
-/// snapshot, and sends no replies.
-const SNAPSHOT_TIMEOUT_FACTOR: u32 = 10;
+/// Multiplier of the reply timeout for a snapshot or a backlog. A follower sends no reply until it
+/// has received and loaded all of it. The kernel still detects a failed link (`LINK_LOSS_TIME`).
+const CATCH_UP_TIMEOUT_FACTOR: u32 = 10;
 
 /// The follower's replication state on this connection.
 #[derive(Debug)]
@@ -138,6 +138,10 @@ pub(super) struct Link {
     restore: bool,
     /// Lowest acceptable last index of a snapshot. An older one would truncate the follower's log.
     snapshot_end_min: LogIndex,
+    /// The follower has been sent our whole log at some time since it connected.
+    has_caught_up: bool,
+    /// The latest append with entries was a backlog: a large one before the follower had caught up.
+    pub(super) sends_backlog: bool,
     /// The commit index in the most recent append.
     commit_sent: Option<LogIndex>,
     sent_at: Option<Instant>,
@@ -155,6 +159,8 @@ impl Link {
             snapshot_failures: 0,
             restore: false,
             snapshot_end_min: LogIndex::FIRST,
+            has_caught_up: false,
+            sends_backlog: false,
             commit_sent: None,
             sent_at: None,
             heard_at: now,
@@ -381,6 +387,11 @@ impl Link {
         if self.inflights.push(request, now).is_err() {
             return;
         }
+        if request.carries_entries() {
+            self.sends_backlog = !self.has_caught_up && is_large(log, prev.index, end);
+        }
+        self.has_caught_up |=
+            end == log.last().index && matches!(self.state, State::Replicate { .. });
         self.commit_sent = Some(log.commit());
         self.sent_at = Some(now);
         self.short = false;
@@ -403,12 +414,13 @@ impl Link {
     /// Returns the time at which the connection times out, unless the follower replies or another
     /// snapshot chunk can be sent.
     pub(super) fn deadline(&self, timing: &LeadershipTiming) -> Option<Instant> {
-        let patient = timing.reply_timeout.saturating_mul(SNAPSHOT_TIMEOUT_FACTOR);
+        let patient = timing.reply_timeout.saturating_mul(CATCH_UP_TIMEOUT_FACTOR);
         if let State::Snapshot(Transfer::Sending(sending)) = &self.state {
             return Some(sending.moved_at + patient);
         }
         let oldest = self.inflights.oldest()?;
         let patience: Duration = match oldest.request {
+            request if request.carries_entries() && self.sends_backlog => patient,
             Request::Append { .. } => timing.reply_timeout,
             Request::Snapshot { .. } => patient,
         };
@@ -449,6 +461,12 @@ fn first_probe(log: &impl LogView, holds: PriorEntries) -> LogIndex {
         }
         _ => last.index,
     }
+}
+
+/// Returns `true` if the commands after `prev` through `end` have [`BACKLOG_BYTES_MIN`].
+fn is_large(log: &impl LogView, prev: LogIndex, end: LogIndex) -> bool {
+    let indexes = (prev.next().get()..=end.get()).filter_map(LogIndex::new);
+    indexes.map(|it| log.command_len(it)).sum::<usize>() >= BACKLOG_BYTES_MIN
 }
 
 /// Returns the last index of the batch that follows `prev`. A batch has up to

@@ -212,7 +212,7 @@ impl Session {
             (Phase::Dialling(_), None) => self.say_hello(codec, now_s, out),
             (Phase::Dialling(_), Some(encryption)) => {
                 let ours = encryption.ours;
-                self.write(codec, &Raw(&ours), now_s, out)
+                self.write(codec, &Raw(&ours), frame::store, now_s, out)
             }
             _ => Ok(()),
         }
@@ -261,7 +261,7 @@ impl Session {
                 (Phase::AwaitKey, Some(encryption)) => {
                     encryption.theirs = Some(random_key(&value)?);
                     let ours = encryption.ours;
-                    self.write(codec, &Raw(&ours), now_s, out)?;
+                    self.write(codec, &Raw(&ours), frame::store, now_s, out)?;
                     self.phase = Phase::AwaitHello;
                 }
                 (Phase::Dialling(_), Some(encryption)) => {
@@ -302,11 +302,26 @@ impl Session {
         now_s: u64,
         out: &mut Vec<u8>,
     ) -> Result<(), SessionError> {
+        self.send_with(codec, message, frame::store, now_s, out)
+    }
+
+    /// Sends a message whose zlib stream is written by `to_zlib`.
+    ///
+    /// # Errors
+    /// The same as for [`Session::send`].
+    pub fn send_with<T: Encode + ?Sized>(
+        &mut self,
+        codec: &mut Codec,
+        message: &T,
+        to_zlib: frame::ZlibWriter,
+        now_s: u64,
+        out: &mut Vec<u8>,
+    ) -> Result<(), SessionError> {
         // Replies to utility requests are sent although the connection never gets up.
         if !matches!(self.phase, Phase::Up | Phase::AwaitHello) {
             return Err(SessionError::NotUp);
         }
-        self.write(codec, message, now_s, out)
+        self.write(codec, message, to_zlib, now_s, out)
     }
 
     /// Sets phase and caps by the first message. Text is a hello, which completes the
@@ -332,7 +347,7 @@ impl Session {
             return Err(SessionError::Handshake);
         };
         self.caps = Caps::MEMBER;
-        self.write(codec, &hello, now_s, out)
+        self.write(codec, &hello, frame::store, now_s, out)
     }
 
     /// Decodes the next frame.
@@ -355,6 +370,7 @@ impl Session {
         &mut self,
         codec: &mut Codec,
         message: &T,
+        to_zlib: frame::ZlibWriter,
         now_s: u64,
         out: &mut Vec<u8>,
     ) -> Result<(), SessionError> {
@@ -372,10 +388,10 @@ impl Session {
             match &mut self.encryption {
                 Some(encryption) => {
                     encryption.stamp_s = encryption.stamp_s.max(now_s);
-                    frame::store(pickle, zlib);
+                    to_zlib(pickle, zlib);
                     encryption.encrypt(zlib, raw, out);
                 }
-                None => frame::store(pickle, out),
+                None => to_zlib(pickle, out),
             }
             Ok(())
         });

@@ -212,7 +212,9 @@ fn request_vote_before_the_key_exchange_is_tolerated() {
             term: Term::ZERO,
         },
     };
-    link.dialler.write(codec, early, 1, &mut there).unwrap();
+    link.dialler
+        .write(codec, early, frame::store, 1, &mut there)
+        .unwrap();
     link.acceptor.feed(&there);
     let nothing = link.acceptor.next(codec, 1, &mut back).unwrap();
     assert!(nothing.is_none() && !link.acceptor.is_up());

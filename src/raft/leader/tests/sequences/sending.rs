@@ -83,6 +83,35 @@ fn unresponsive_peer_is_disconnected_after_reply_timeout() {
     assert_eq!(rig.leader.next_wakeup(), None);
 }
 
+/// Returns the seconds until a follower that does not reply is disconnected.
+fn seconds_until_closed(rig: &mut Rig) -> Option<u64> {
+    (1..60).find(|_| rig.awake(1_000).iter().any(|it| it.starts_with("close")))
+}
+
+#[test]
+fn only_a_large_batch_that_the_follower_missed_gets_the_long_reply_timeout() {
+    for (bytes, was_absent, is_backlog) in [
+        (5_000, true, true),
+        (500, true, false),
+        (5_000, false, false),
+    ] {
+        let mut rig = Rig::replicating(&[0, 1]);
+        rig.after(100);
+        rig.taken(3);
+        rig.log.push(1, bytes);
+        if was_absent {
+            rig.leader.disconnected(&rig.peer, CONN);
+            rig.connect(CONN, Fence::Clean);
+            rig.sent();
+            rig.refused(3);
+        }
+        assert_eq!(rig.sent(), ["after 2/1: 3-3, commit 1"]);
+        assert_eq!(rig.leader.sends_backlog(&rig.peer), is_backlog);
+        let expected = TIMING.reply_timeout * if is_backlog { 10 } else { 1 };
+        assert_eq!(seconds_until_closed(&mut rig), Some(expected.as_secs()));
+    }
+}
+
 #[test]
 fn reply_timeout_is_postponed_after_the_leaders_own_process_was_suspended() {
     // Replies that arrived while the leader's process was suspended must be read before any peer
