@@ -55,6 +55,8 @@ bugs! {
     VotesBehindASync = "votes-behind-a-sync",
     /// Leadership goes to a data node whether or not that hears the others (S22).
     HandsOverBlindly = "hands-over-blindly",
+    /// A witness never transfers the Raft leadership by itself (S22).
+    WitnessKeepsLeadership = "witness-keeps-leadership",
     /// An election starts although no peer has shown a sign of life (S22).
     UnansweredPreVoteWins = "unanswered-pre-vote-wins",
     /// The leader key is released early without rewriting `sync` (S26).

@@ -1,9 +1,10 @@
 //! Leadership transfer with `TimeoutNow`: automatically from a witness to a data node, and from the
-//! current leader to this member. An operator's request is handled in `requested_transfer`.
+//! current leader to this member. This file decides when and to whom, and `requested_transfer`
+//! carries the transfer out.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{LogIndex, Term};
@@ -11,19 +12,23 @@ use pysyncobj::message::Message;
 use pysyncobj::utility::StatusReply;
 
 use super::partial_partition::are_mutually_connected;
+use crate::failover::{Assessment, Scope, Server, WritesReason};
 use crate::kv::call_of;
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
 use crate::member::peers::table::TakesLeadership;
-use crate::patroni::{Key, leader_path};
+use crate::patroni::{Key, ReportedRole, leader_path};
 use crate::raft::leader::{Leader, Peer};
 use crate::reactor::{self, Instant};
 use crate::util::bugs::{Bug, planted};
 
-/// The time for which a data node must stay caught up before leadership is transferred to it.
-const CAUGHT_UP_TIME: Duration = Duration::from_secs(60);
+/// The time for which all members and servers must be healthy before leadership is transferred.
+const HEALTHY_TIME: Duration = Duration::from_secs(60);
 
-/// The retry interval after `TimeoutNow` was sent to a follower.
+/// The committed entries that a healthy follower may lack, because they are in flight.
+const LAG_ENTRIES_MAX: u64 = 32;
+
+/// The retry interval after a transfer was begun.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The retry interval after an attempt that found no suitable transfer target.
@@ -40,20 +45,18 @@ pub(super) struct Follower {
     is_connected: bool,
     /// The follower's match index.
     matched: Option<LogIndex>,
-    /// Whether the follower's software version allows transferring leadership to it automatically,
-    /// only on an operator's request, or never.
     takes_leadership: TakesLeadership,
 }
 
-/// Selects the target of a transfer that an operator requested: the `named` member, or else the
+/// Selects the target of a transfer: the `named` member, or else the
 /// data node with the longest log. The target must be connected, and support transfers.
 pub(super) fn successor(
     followers: impl IntoIterator<Item = Follower>,
     named: Option<&Address>,
 ) -> Option<Address> {
     let least = match named {
-        Some(_) => TakesLeadership::IfNamed,
-        None => TakesLeadership::IfAsked,
+        Some(_) => TakesLeadership::Witness,
+        None => TakesLeadership::Etcd3Node,
     };
     let eligible = followers.into_iter().filter(|follower| {
         named.is_none_or(|named| *named == follower.address)
@@ -68,8 +71,8 @@ pub(super) fn successor(
 /// The state of automatic leadership transfer during one term as leader.
 #[derive(Debug, Default)]
 pub struct LeadershipTransfer {
-    /// The time since which each follower has been caught up.
-    caught_up: BTreeMap<Address, Instant>,
+    /// The time since which all members and servers have been healthy.
+    healthy_since: Option<Instant>,
     /// The last time that each member wrote a Patroni leader key, which only the primary's Patroni
     /// does. Unlike `conn_url`, this identifies the primary's member whatever addresses PostgreSQL
     /// uses.
@@ -79,37 +82,31 @@ pub struct LeadershipTransfer {
 }
 
 impl LeadershipTransfer {
-    /// Returns the followers that have been caught up for long enough and match our log up to
-    /// `last`. Returns none before the retry interval has elapsed.
+    /// Returns the followers whose rank exceeds our `own`, once all followers have kept up with
+    /// `commit` for long enough. Returns none before the retry interval has elapsed.
     fn ready(
         &mut self,
-        followers: impl IntoIterator<Item = Follower>,
-        last: LogIndex,
+        followers: Vec<Follower>,
+        own: TakesLeadership,
+        commit: LogIndex,
         now: Instant,
     ) -> Vec<Address> {
-        let mut ready = Vec::new();
-        for follower in followers {
-            let Follower {
-                address, matched, ..
-            } = follower;
-            // A follower that lacks only the latest entry still counts as caught up.
-            let close = matched.is_some_and(|m| m.get().saturating_add(1) >= last.get());
-            if !(close && follower.takes_leadership == TakesLeadership::Always) {
-                self.caught_up.remove(&address);
-                continue;
-            }
-            let since = *self.caught_up.entry(address.clone()).or_insert(now);
-            if matched == Some(last) && now.saturating_duration_since(since) >= CAUGHT_UP_TIME {
-                ready.push(address);
-            }
-        }
-        if self.again.is_some_and(|again| now < again) {
-            ready.clear();
-        }
-        ready
+        let is_close =
+            |matched: LogIndex| matched.get().saturating_add(LAG_ENTRIES_MAX) >= commit.get();
+        let keeps_up = |it: &Follower| it.is_connected && it.matched.is_some_and(is_close);
+        let since = self.healthy_since.unwrap_or(now);
+        self.healthy_since = followers.iter().all(keeps_up).then_some(since);
+        let is_due = self
+            .healthy_since
+            .is_some_and(|since| now >= since + HEALTHY_TIME)
+            && self.again.is_none_or(|again| now >= again);
+        let ready = followers
+            .into_iter()
+            .filter(|it| is_due && it.takes_leadership > own);
+        ready.map(|it| it.address).collect()
     }
 
-    /// Schedules the next transfer attempt. `was_asked` is `true` if this one sent `TimeoutNow`.
+    /// Schedules the next transfer attempt. `was_asked` is `true` if this one began a transfer.
     fn tried(&mut self, was_asked: bool, now: Instant) {
         self.again = Some(
             now + if was_asked {
@@ -119,6 +116,21 @@ impl LeadershipTransfer {
             },
         );
     }
+}
+
+/// Returns `true` if Patroni's keys show no sign of a failover: there is a primary, all servers run
+/// and renew their keys, and no switchover is due. A scope without servers cannot fail over.
+fn is_healthy(scope: &Scope, wall: SystemTime) -> bool {
+    let runs = |server: &Server| server.is_running() && !server.stale;
+    let requested = scope.keys.requested.as_ref();
+    scope.members.is_empty()
+        || scope.primary_member().is_some_and(|it| {
+            matches!(
+                it.key.role,
+                ReportedRole::Primary | ReportedRole::StandbyLeader
+            )
+        }) && scope.members.iter().all(runs)
+            && !requested.is_some_and(|it| it.is_due(wall))
 }
 
 /// Returns `true` if the data nodes' clocks are close enough for any of them to expire keys on time
@@ -213,14 +225,17 @@ impl Member {
     /// Starts a leadership transfer if a data node is ready for it. A witness leads only while no
     /// data node can do so equally well.
     pub(in crate::member) fn consider_leadership_transfer(&mut self) {
-        let (now, last) = (self.now, self.last_entry().index);
-        if self
-            .last_takeover
-            .as_ref()
-            .is_some_and(|it| it.suspends_transfer(now))
+        let (now, commit) = (self.now, self.commit());
+        let takeover = self.last_takeover.as_ref();
+        if takeover.is_some_and(|it| it.suspends_transfer(now))
+            || planted(Bug::WitnessKeepsLeadership)
         {
             return;
         }
+        let own = match self.config.etcd3 {
+            Some(_) => TakesLeadership::Etcd3Node,
+            None => TakesLeadership::Witness,
+        };
         let followers = self
             .leadership
             .as_ref()
@@ -228,7 +243,9 @@ impl Member {
         let Some((leadership, followers)) = self.leadership.as_mut().zip(followers) else {
             return;
         };
-        let ready = leadership.leadership_transfer.ready(followers, last, now);
+        let ready = leadership
+            .leadership_transfer
+            .ready(followers, own, commit, now);
         // Do not transfer while our disk lags: if the data nodes turn out to be partitioned, we
         // could not regain leadership until it has caught up.
         if ready.is_empty() || self.local.borrow().waits_for_slow_disk() {
@@ -241,6 +258,25 @@ impl Member {
             self.log_postponed_transfer(
                 "it remains the Raft leader while the clocks of the servers differ",
             );
+        }
+    }
+
+    /// Restarts the wait for a transfer if a server or a link has a fault. An election would
+    /// delay the failover that may follow.
+    pub(in crate::member) fn postpone_transfer_if_unhealthy(&mut self, cluster: &Assessment) {
+        let Some(leadership) = &mut self.leadership else {
+            return;
+        };
+        let wall = reactor::wall_clock();
+        let (raft, writes) = (&cluster.raft, &cluster.writes);
+        if writes.level.is_some() && writes.reason != WritesReason::ReadOnly
+            || !raft.cut_lines.is_empty()
+            || !cluster
+                .postgresql
+                .iter()
+                .all(|it| is_healthy(&it.scope, wall))
+        {
+            leadership.leadership_transfer.healthy_since = None;
         }
     }
 
@@ -266,16 +302,22 @@ impl Member {
                 "it remains the Raft leader while no server reaches all other members",
             );
         };
-        // If the target has fallen behind in the meantime, the transfer is retried later.
-        if !self.has_whole_log(&transfer_target) {
-            return;
-        }
-        self.send_timeout_now(&transfer_target);
-        if let Some(leadership) = &mut self.leadership {
-            log::info!(
-                "{}: handing leadership over to {transfer_target}",
-                self.name
+        // The last assessment can be ten seconds old.
+        let wall = reactor::wall_clock();
+        let votes = |member: &Address| statuses.get(member).is_some_and(|it| it.has_vote);
+        if !(self.others().iter().all(votes)
+            && self
+                .postgresql(&[], Duration::ZERO)
+                .iter()
+                .all(|it| is_healthy(it, wall)))
+        {
+            return self.log_postponed_transfer(
+                "it remains the Raft leader until all servers are healthy",
             );
+        }
+        if self.begin_transfer(Some(&transfer_target)).is_some()
+            && let Some(leadership) = &mut self.leadership
+        {
             leadership.leadership_transfer.tried(true, self.now);
         }
     }
@@ -365,30 +407,30 @@ mod tests {
         }
     }
 
-    /// Columns: seconds since we became leader; A's match index in a log of 90 entries; whether A
-    /// is ready for a transfer.
+    /// Columns: seconds since we became leader; the follower besides A, and its match index when 90
+    /// entries are committed; whether a transfer is due.
     #[test]
-    fn automatic_transfer_waits_until_a_follower_is_caught_up_for_60_s_and_retries_after_600_s() {
+    fn automatic_transfer_waits_until_all_followers_keep_up_for_60_s_and_retries_after_600_s() {
         let start = Instant::now();
         let mut leadership_transfer = LeadershipTransfer::default();
-        for (second, matched, asked) in [
-            (0, 90, false),
-            (59, 89, false),
-            // A counts as caught up, but a transfer needs the latest entry too.
-            (60, 89, false),
-            (61, 90, true),
-            (62, 90, false),
-            (660, 90, false),
-            (661, 90, true),
-            // Follower A falls behind, so it must stay caught up for another minute before a
-            // transfer.
-            (1300, 40, false),
-            (1301, 90, false),
-            (1360, 90, false),
-            (1361, 90, true),
+        for (second, other, matched, asked) in [
+            (0, "B", 90, false),
+            (59, "B", 80, false),
+            (60, "B", 80, true),
+            (659, "B", 90, false),
+            (660, "B", 90, true),
+            // A follower that lags or disconnects restarts the minute.
+            (1300, "B", 40, false),
+            (1301, "B", 90, false),
+            (1360, "B", 90, false),
+            (1361, "AWAY", 90, false),
+            (1362, "B", 90, false),
+            (1422, "B", 90, true),
         ] {
             let now = start + Duration::from_secs(second);
-            let ready = leadership_transfer.ready([follower("A", matched)], index(90), now);
+            let followers = vec![follower("A", 90), follower(other, matched)];
+            let ready =
+                leadership_transfer.ready(followers, TakesLeadership::Witness, index(90), now);
             assert_eq!(!ready.is_empty(), asked, "{second} s");
             if asked {
                 leadership_transfer.tried(true, now);
@@ -412,23 +454,30 @@ mod tests {
     }
 
     #[test]
-    fn automatic_transfer_skips_followers_that_lag_or_run_an_old_pysyncobj() {
-        let start = Instant::now();
-        let mut leadership_transfer = LeadershipTransfer::default();
-        let all = || [follower("OLD", 90), follower("B", 90), follower("C", 0)];
-        assert_eq!(leadership_transfer.ready(all(), index(90), start), []);
-        let later = start + CAUGHT_UP_TIME;
-        assert_eq!(
-            leadership_transfer.ready(all(), index(90), later),
-            [address("B")]
-        );
-        leadership_transfer.tried(false, later);
-        assert_eq!(leadership_transfer.ready(all(), index(90), later), []);
-        let again = later + RETRY_INTERVAL_NO_TARGET;
-        assert_eq!(
-            leadership_transfer.ready(all(), index(90), again),
-            [address("B")]
-        );
+    fn automatic_transfer_selects_only_followers_of_a_higher_rank() {
+        use TakesLeadership::{Etcd3Node, Witness};
+        for (own, targets) in [(Witness, "STORE B"), (Etcd3Node, "B")] {
+            let start = Instant::now();
+            let mut transfer = LeadershipTransfer::default();
+            let all = || {
+                ["OLD", "WITNESS", "STORE", "B"]
+                    .map(|it| follower(it, 90))
+                    .to_vec()
+            };
+            assert_eq!(transfer.ready(all(), own, index(90), start), []);
+            let later = start + HEALTHY_TIME;
+            assert_eq!(
+                transfer.ready(all(), own, index(90), later),
+                addresses(targets)
+            );
+            transfer.tried(false, later);
+            assert_eq!(transfer.ready(all(), own, index(90), later), []);
+            let again = later + RETRY_INTERVAL_NO_TARGET;
+            assert_eq!(
+                transfer.ready(all(), own, index(90), again),
+                addresses(targets)
+            );
+        }
     }
 
     #[test]

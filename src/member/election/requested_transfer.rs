@@ -1,4 +1,5 @@
-//! Carries out a leadership transfer that an operator has requested (Raft dissertation, 3.10).
+//! Carries out a leadership transfer that an operator or `leadership_transfer` has requested (Raft
+//! dissertation, 3.10).
 //!
 //! The target can win only with a complete log. The leader therefore appends nothing until the
 //! target has caught up and campaigned, or until one election timeout has passed. Proposals wait in

@@ -41,7 +41,7 @@ pub struct Leadership {
     pub read_only_snapshot: Option<EncodedSnapshot>,
     /// The state of the attempts to transfer leadership to a data node.
     pub leadership_transfer: LeadershipTransfer,
-    /// The latest transfer that an operator has requested.
+    /// The latest transfer that was begun.
     pub requested_transfer: Option<RequestedTransfer>,
 }
 

@@ -46,6 +46,7 @@ impl Member {
         self.servers.logged.log_changes(&assessment);
         let mut scopes = assessment.postgresql.iter();
         self.servers.has_stall_failover = scopes.any(|it| it.stall_failover.enabled);
+        self.postpone_transfer_if_unhealthy(&assessment);
         assessment
     }
 
@@ -305,7 +306,11 @@ impl Member {
         }
     }
 
-    fn postgresql(&self, reports: &[MemberReport], fresh: Duration) -> Vec<Scope> {
+    pub(in crate::member) fn postgresql(
+        &self,
+        reports: &[MemberReport],
+        fresh: Duration,
+    ) -> Vec<Scope> {
         let (now, wall) = (self.now, reactor::wall_clock());
         let since_epoch = wall.duration_since(UNIX_EPOCH).unwrap_or_default();
         let (outdated, behind) = (self.is_store_outdated(), self.behind());

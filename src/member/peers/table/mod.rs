@@ -41,31 +41,28 @@ const OMISSION_TIME: Duration = Duration::from_secs(5);
 /// Interval between the completion of a `status` request and the next request to the same peer.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Condition under which leadership may be transferred to a follower.
+/// A member's rank as a Raft leader. Leadership is transferred automatically only to a higher rank.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TakesLeadership {
     /// The follower ignores transfer requests, or its version is unknown.
     #[default]
     Never,
-    /// Transfer leadership only if an operator names this follower. It is a witness, which should
-    /// lead only while no data node can.
-    IfNamed,
-    /// Transfer leadership only at an operator's request. The follower is pg-witness on a data node
-    /// (`etcd3`).
-    IfAsked,
-    /// Transfer leadership automatically. The follower is a data node with PySyncObj 0.3.16 or
-    /// later.
-    Always,
+    /// A witness, which should lead only while no data node can.
+    Witness,
+    /// pg-witness on a data node (`etcd3`).
+    Etcd3Node,
+    /// A data node with PySyncObj 0.3.16 or later (`raft`).
+    RaftNode,
 }
 
 impl TakesLeadership {
-    /// Determines from a follower's version when leadership may be transferred to it.
+    /// Returns the rank of a member with this version.
     pub fn of(version: &str) -> Self {
         match keeps_its_term(version) {
-            Some(true) => Self::Always,
+            Some(true) => Self::RaftNode,
             Some(false) => Self::Never,
-            None if is_of_witness(version) => Self::IfNamed,
-            None if version.starts_with(PG_WITNESS) => Self::IfAsked,
+            None if is_of_witness(version) => Self::Witness,
+            None if version.starts_with(PG_WITNESS) => Self::Etcd3Node,
             None => Self::Never,
         }
     }

@@ -24,15 +24,15 @@ fn last_status(at: Instant) -> LastStatus {
 
 #[test]
 fn peer_version_determines_whether_it_accepts_leadership_transfer_and_persists_its_term() {
-    use TakesLeadership::{Always, IfAsked, IfNamed, Never};
+    use TakesLeadership::{Etcd3Node, Never, RaftNode, Witness};
     for (version, takes_leadership, forgets_terms) in [
         ("0.3.11", Never, true),
         ("0.3.15", Never, true),
-        ("0.3.16", Always, false),
-        ("0.4.0", Always, false),
-        ("1.0.0", Always, false),
-        ("pg-witness 0.1.0", IfNamed, false),
-        ("pg-witness 0.1.0 (etcd3)", IfAsked, false),
+        ("0.3.16", RaftNode, false),
+        ("0.4.0", RaftNode, false),
+        ("1.0.0", RaftNode, false),
+        ("pg-witness 0.1.0", Witness, false),
+        ("pg-witness 0.1.0 (etcd3)", Etcd3Node, false),
         ("", Never, false),
         ("0.3", Never, false),
     ] {
