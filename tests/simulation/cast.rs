@@ -265,7 +265,7 @@ impl Cast {
                     members: &first,
                     reluctant,
                     withdraws_after: third.is_some().then_some(WITHDRAWS_AFTER),
-                    serves_etcd3: kind.has_etcd3() && (n < 2 || !plan.has_sync_pair()),
+                    serves_etcd3: kind.has_etcd3() && (n < 2 || !plan.has_plain_witness()),
                 };
                 let (registry, incidents) = (cast.registry.clone(), cast.incidents.clone());
                 let mut witness = Witness::new(&setup, registry, incidents, rng.random());

@@ -66,9 +66,12 @@ pub async fn run(
         false => host.to_string(),
     };
     let member_key = format!("/service/orders/members/{name}");
-    let member = format!(r#"{{"conn_url":"postgres://{url_host}:5432/postgres"}}"#);
+    let url = format!("postgres://{url_host}:5432/postgres");
     loop {
-        if patronis.primary.get() == Some(host) {
+        let is_primary = patronis.primary.get() == Some(host);
+        let role = if is_primary { "primary" } else { "replica" };
+        let member = format!(r#"{{"conn_url":"{url}","state":"running","role":"{role}"}}"#);
+        if is_primary {
             let began = simulated::passed();
             patronis.began.set(Some(began));
             while !write(set(LEADER_KEY, &name), REFRESH_TIME).await {

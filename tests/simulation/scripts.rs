@@ -142,6 +142,24 @@ fn recovery_survives_a_kill_at_each_call_to_the_disk() {
     play(Script::ForcedRecovery, [4], |_| {});
 }
 
+/// S18
+#[test]
+fn witness_catches_up_over_a_slow_link() {
+    play(Script::ThinLine, [0], |_| {});
+}
+
+/// E11
+#[test]
+fn leader_compacts_its_log_while_the_witness_is_absent_and_then_sends_a_snapshot() {
+    play(Script::ThinLine, [1], |_| {});
+}
+
+/// S22
+#[test]
+fn witness_returns_the_leadership_to_the_primarys_member() {
+    play(Script::HandBack, [0], |_| {});
+}
+
 /// The longest scripts, and further rows of the others, for `tests/run --long`.
 mod long {
     use super::*;
@@ -241,5 +259,23 @@ mod long {
     #[test]
     fn following_the_status_restores_the_quorum_in_every_combination() {
         play(Script::LostQuorum, (0..64).chain([116]), |_| {});
+    }
+
+    /// S18
+    #[test]
+    fn incompressible_entries_pass_a_slow_link() {
+        play(Script::ThinLine, [2], |_| {});
+    }
+
+    /// S22
+    #[test]
+    fn witness_keeps_the_leadership_until_both_servers_are_healthy() {
+        play(Script::HandBack, 1..5, |_| {});
+    }
+
+    /// S22
+    #[test]
+    fn leadership_transfers_add_no_interruption_while_a_link_keeps_failing() {
+        play(Script::FlappingPair, [0], |_| {});
     }
 }

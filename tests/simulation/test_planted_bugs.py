@@ -74,6 +74,7 @@ SIMULATIONS = {
     "read-without-barrier": ["--kind=stores"],
     "votes-behind-a-sync": ["--script=leader-dies"],
     "hands-over-blindly": ["--script=cut-line"],
+    "witness-keeps-leadership": ["--script=hand-back"],
     "unanswered-pre-vote-wins": ["--script=uplink-fails"],
     "release-without-rewrite": ["--script=release-race"],
     "release-ignores-renewal": ["--script=release-race"],

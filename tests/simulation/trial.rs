@@ -83,6 +83,11 @@ impl Plan {
         })
     }
 
+    /// Returns `true` if the third of three stores is a witness, which serves no `etcd3`.
+    pub fn has_plain_witness(&self) -> bool {
+        self.has_sync_pair() || matches!(self.script, Some(Script::CutLine | Script::FlappingLine))
+    }
+
     /// Returns `true` if its script is played by two stores with a `sync_pair`, and a witness.
     pub fn has_sync_pair(&self) -> bool {
         use Script::*;
@@ -95,6 +100,9 @@ impl Plan {
                     | PrimaryCannotConnect
                     | ReleaseRace
                     | OldPrimary
+                    | ThinLine
+                    | HandBack
+                    | FlappingPair
                     | Script::StoreWithoutDisk
             )
         )

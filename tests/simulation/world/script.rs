@@ -2,7 +2,8 @@
 //! hold *during* that fault (S22 to S27). The seed selects a variant, called a row. This file has
 //! the common setup.
 //!
-//! * `lines`, `uplink`: network faults;
+//! * `lines`, `uplink`, `thin_line`: network faults;
+//! * `hand_back`: leadership transfer from the witness;
 //! * `disks`: slow and unwritable disks;
 //! * `answers`, `troubles`: the failover verdict, and the faults under which it is tested;
 //! * `elections`: election time;
@@ -14,12 +15,14 @@
 mod answers;
 mod disks;
 mod elections;
+mod hand_back;
 mod lines;
 mod machines;
 mod old_primary;
 mod races;
 mod recovery;
 mod releases;
+mod thin_line;
 mod troubles;
 mod uplink;
 
@@ -96,12 +99,18 @@ pub enum Script {
     ForcedRecovery,
     /// Hosts lose their state, move or stay away, and an operator follows the status.
     LostQuorum,
+    /// The witness returns from an absence over a slow link.
+    ThinLine,
+    /// The witness leads a pair with `etcd3`, which becomes healthy.
+    HandBack,
+    /// The link between the servers of such a pair keeps failing.
+    FlappingPair,
 }
 
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 25] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -124,6 +133,9 @@ impl Script {
         Self::StoreLeaderDies,
         Self::ForcedRecovery,
         Self::LostQuorum,
+        Self::ThinLine,
+        Self::HandBack,
+        Self::FlappingPair,
     ];
 }
 
@@ -191,6 +203,9 @@ impl World {
             Script::StoreLeaderDies => self.store_leader_dies(rows),
             Script::ForcedRecovery => self.forced_recovery(rows),
             Script::LostQuorum => self.lost_quorum(rows),
+            Script::ThinLine => self.thin_line(rows),
+            Script::HandBack => self.hand_back(rows),
+            Script::FlappingPair => self.flapping_pair(rows),
         }
     }
 

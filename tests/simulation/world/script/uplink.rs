@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Changes the links between the witness and both servers, in both directions.
-    fn set_uplink(&self, change: impl Fn(&mut network::Line)) {
+    pub(super) fn set_uplink(&self, change: impl Fn(&mut network::Line)) {
         let witness = self.members[self.witness()].host();
         for server in self.members[..self.witness()].iter().map(|it| it.host()) {
             network::set_line(server, witness, &change);
