@@ -6,6 +6,7 @@ import re
 import pytest
 from framework.raft.harness import LIMIT_S
 from framework.paths import ROOT
+from framework.prerequisites import require_programs
 from framework.process import await_that
 
 from . import answers, scene, states
@@ -69,6 +70,7 @@ def test_keys_variables_and_defaults(tmp_path):
 
 
 def test_files_of_the_package(tmp_path):
+    require_programs("dpkg-deb")
     assert unanswered(recorded("package"), lambda _: installed(ROOT, tmp_path)) == []
 
 

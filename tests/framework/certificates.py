@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from . import paths
 from .network import Machine
+from .prerequisites import require_success
 from .process import Process, await_that
 
 #: The options of `openssl req` for each kind of key.
@@ -28,6 +29,13 @@ class Identity(NamedTuple):
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.load_cert_chain(self.cert, self.key)
         return context
+
+
+def shifted_clock(offset: str) -> list[str]:
+    """Returns the prefix of a command whose clock is wrong by `offset`, in libfaketime's notation."""
+    prefix = ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={offset}"]
+    require_success("libfaketime is not installed", *prefix, "true")
+    return prefix
 
 
 class Authority:
@@ -66,7 +74,7 @@ class Authority:
 
     def _request(self, name: str, *options: str | Path, age_s: int = 0) -> Identity:
         made = Identity(self.folder / f"{name}.crt", self.folder / f"{name}.key")
-        clock = ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={-age_s:+d}"] if age_s else []
+        clock = shifted_clock(f"{-age_s:+d}") if age_s else []
         subprocess.run(
             [
                 *clock,

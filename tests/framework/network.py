@@ -16,6 +16,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from .prerequisites import require_namespaces
 from .process import Process
 
 PREFIX = "pgw"
@@ -217,6 +218,7 @@ class Network:
     has left behind is cleared by the next network that is made."""
 
     def __init__(self, tag="", subnet="10.77.0"):
+        require_namespaces()
         self.name = f"{PREFIX}{os.getpid()}{tag}"
         self.switch = f"{self.name}-switch"
         self.subnet = subnet

@@ -6,6 +6,7 @@ import os
 import zlib
 
 import pytest
+from framework.prerequisites import not_applicable
 from framework.raft.harness import Cluster
 from framework import witness
 
@@ -62,7 +63,7 @@ def pytest_collection_modifyitems(config, items):
         config.hook.pytest_deselected(items=list(left_out))
         items[:] = [item for item in items if item not in left_out]
     if config.getoption("--witness") == "python":
-        reason = pytest.mark.skip(reason="Python's witness is known to fail it")
+        reason = pytest.mark.skip(reason=not_applicable("Python's witness is known to fail it"))
         for item in items:
             if "ours" in item.keywords or item.nodeid.startswith(("e2e/etcd3", "e2e/notify", "e2e/status")):
                 item.add_marker(reason)

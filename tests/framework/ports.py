@@ -13,7 +13,12 @@ _RANGES = range(20000, 32000, 500)
 def _own():
     """The ports of a range that this process alone draws from until it ends."""
     for first in _RANGES:
-        lock = open(Path(tempfile.gettempdir()) / f"pg-witness-ports-{first}", "w")
+        file = Path(tempfile.gettempdir()) / f"pg-witness-ports-{first}"
+        try:
+            # The file may belong to another account.
+            lock = open(file, "r" if file.exists() else "w")
+        except PermissionError:
+            continue
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:

@@ -1,9 +1,18 @@
 """One process under test: its log, its signals, and its certain end."""
 
 import os
+import pwd
 import signal
 import subprocess
 import time
+
+
+def run_as(user: str | int | None) -> list[str]:
+    """Returns the prefix of a command that runs under the account with this name or uid."""
+    if user is None or user == os.geteuid():
+        return ["setpriv"]
+    account = pwd.getpwuid(user) if isinstance(user, int) else pwd.getpwnam(user)
+    return ["setpriv", f"--reuid={account.pw_uid}", f"--regid={account.pw_gid}", "--init-groups"]
 
 
 class Process:
@@ -15,11 +24,10 @@ class Process:
 
     def __init__(self, argv, log, machine=None, user=None, cwd=None, env=None):
         self.log = log
-        as_user = ["--reuid", user, "--regid", user, "--init-groups"] if user else []
         prefix = machine.enter if machine else []
         with open(log, "ab") as out:
             self._child = subprocess.Popen(
-                [*prefix, "setpriv", *as_user, "--pdeathsig", "KILL", "--", *map(str, argv)],
+                [*prefix, *run_as(user), "--pdeathsig", "KILL", "--", *map(str, argv)],
                 # Of its own session: a Ctrl-C is for us, who end it in order.
                 stdin=subprocess.DEVNULL, stdout=out, stderr=out, cwd=cwd, start_new_session=True,
                 env={**os.environ, "PYTHONDONTWRITEBYTECODE": "1", **(env or {})},

@@ -3,12 +3,14 @@
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from .prerequisites import require_tracing
 from .process import Process, await_that
 
 
 @contextmanager
 def slow_syncs(process: Process, sync_s: float) -> Iterator[Callable[[], int]]:
     """Delays each sync of `process` by `sync_s`. Yields a function that counts the delayed syncs."""
+    require_tracing(process.pid)
     log = process.log.with_name("strace")
     log.unlink(missing_ok=True)
     strace = Process(["strace", "-f", "-p", process.pid, "-e", "trace=fdatasync",

@@ -1,5 +1,6 @@
 """The scripts that a newcomer runs first install nothing before they have checked their arguments and rights."""
 
+import os
 import re
 import shutil
 import subprocess
@@ -11,7 +12,7 @@ import pytest
 from framework.paths import ROOT
 
 SCRIPTS = ["tests/run", "tests/demo", "tests/setup"]
-NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"]
+NOBODY = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"] if os.geteuid() == 0 else []
 
 
 @pytest.fixture(scope="module")
@@ -20,16 +21,18 @@ def bare():
     with tempfile.TemporaryDirectory() as name:
         root = Path(name)
         root.chmod(0o755)
-        for script in [*SCRIPTS, ".ci/run"]:
+        (root / "home").mkdir()
+        (root / "home").chmod(0o777)
+        for script in [*SCRIPTS, ".ci/run", "tests/framework/environment.sh"]:
             (root / script).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / script, root / script)
         (root / "bin").mkdir()
-        for program in ("bash", "dirname", "id"):
+        for program in ("bash", "dirname", "id", "grep", "mkdir", "realpath", "sed"):
             (root / "bin" / program).symlink_to(shutil.which(program))
 
         def run(*argv, user=()):
             return subprocess.run(
-                [*user, "env", "-i", f"PATH={root}/bin", f"PG_WITNESS_VENVS={root}/venvs", *argv],
+                [*user, "env", "-i", f"PATH={root}/bin", f"HOME={root}/home", *argv],
                 check=False,
                 cwd=root,
                 capture_output=True,
@@ -53,9 +56,25 @@ def test_an_unknown_argument_is_refused(bare, script):
 
 
 @pytest.mark.parametrize("script", SCRIPTS)
-def test_without_root_the_first_line_says_so(bare, script):
+def test_missing_prerequisites_are_named_together(bare, script):
     done = bare(script, user=NOBODY)
-    assert done.returncode == 1 and "run this as root" in done.stderr.splitlines()[0]
+    assert done.returncode == 1
+    assert "* a C compiler" in done.stderr and "* setpriv" in done.stderr and "not found" not in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("line", "refusal"),
+    [
+        ("CI=true tests/run", "CI=true allows no reduced run"),
+        ("CI=true tests/run --quick", "CI=true allows no reduced run"),
+        ("tests/run --images", "--images allows no reduced run"),
+        ("tests/demo --witness none", "--witness none is not available"),
+        ("tests/setup --long", "run this as root"),
+    ],
+)
+def test_request_that_needs_privileges_is_refused_at_once(bare, line, refusal):
+    done = bare(*line.split(), user=NOBODY)
+    assert done.returncode == 1 and refusal in done.stderr.splitlines()[0]
 
 
 @pytest.mark.parametrize(

@@ -26,6 +26,20 @@ def test_fails_once(tmp_path):
 @pytest.mark.timed
 def test_is_slow(speed_limit): speed_limit("outage_s", 9, 5)
 """
+SKIPS = """
+import pytest
+from framework.prerequisites import not_applicable
+
+@pytest.mark.skipif(True, reason="no server")
+def test_marked(): pass
+
+def test_called(): pytest.skip("no server")
+
+def test_not_applicable(): pytest.skip(not_applicable("another witness"))
+
+@pytest.mark.xfail
+def test_expected_failure(): assert False
+"""
 
 
 @pytest.fixture
@@ -77,6 +91,13 @@ def test_failed_teardown_keeps_the_report_of_the_failed_test(run, tmp_path):
     run("-k", "fails_once")
     [cause], [later] = (list(tmp_path.glob(f"results/*/{name}")) for name in ("failure", "teardown-failure"))
     assert "repaired" in cause.read_text() and "OSError: later" in later.read_text()
+
+
+@pytest.mark.parametrize(("ci", "missing"), [("", "skipped"), ("true", "failed")])
+def test_missing_prerequisite_fails_only_in_ci(run, tmp_path, monkeypatch, ci, missing):
+    (tmp_path / "test_example.py").write_text(SKIPS)
+    monkeypatch.setenv("CI", ci)
+    assert run() == {"marked": missing, "called": missing, "not_applicable": "skipped", "expected_failure": "skipped"}
 
 
 def test_speed_limit_fails_only_the_benchmark(run):

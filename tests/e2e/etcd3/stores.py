@@ -8,6 +8,7 @@ import json
 
 from framework import paths, witness
 from framework.ports import free_port
+from framework.prerequisites import require_programs
 from framework.process import Process, await_that
 
 LIMIT_S = 20
@@ -109,6 +110,7 @@ class Etcd(Server):
         return {"error": answer["message"], **answer} if "message" in answer else answer
 
     def __init__(self, folder):
+        require_programs(paths.ETCD)
         port, peers = free_port(), f"http://127.0.0.1:{free_port()}"
         url = f"http://127.0.0.1:{port}"
         super().__init__("etcd", [

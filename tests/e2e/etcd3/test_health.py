@@ -6,6 +6,7 @@ import json
 
 from framework import paths
 from framework.ports import free_port
+from framework.prerequisites import require_programs
 from framework.process import Process, await_that
 from framework.served import LIMIT_S, ServedWitness, partner_of
 
@@ -22,6 +23,7 @@ def health(port: int) -> tuple[int, str] | None:
 
 
 def test_health_equals_that_of_etcd_with_and_without_quorum(tmp_path):
+    require_programs(paths.ETCD)
     clients = {name: free_port() for name in "ab"}
     peers = {name: f"http://127.0.0.1:{free_port()}" for name in "ab"}
     with contextlib.ExitStack() as stack:

@@ -5,8 +5,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from framework import paths
-from framework.certificates import Authority, Identity
+from framework.certificates import Authority, Identity, shifted_clock
 from framework.served import HEALTH, ServedWitness, command
 
 CA = "basicConstraints=critical,CA:TRUE"
@@ -26,7 +25,7 @@ def issue(tmp_path):
         (tmp_path / "extensions").write_text(extensions)
         signer = f"-CA {issuer}.crt -CAkey {issuer}.key" if issuer else f"-signkey {name}.key"
         # Newer versions of openssl refuse a negative number of days.
-        clock = [] if days > 0 else ["env", f"LD_PRELOAD={paths.FAKETIME}", f"FAKETIME={days - 1}d"]
+        clock = [] if days > 0 else shifted_clock(f"{days - 1}d")
         subprocess.run(
             [
                 *clock,

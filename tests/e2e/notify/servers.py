@@ -6,6 +6,7 @@ import email.message
 import email.policy
 import http.server
 import json
+import platform
 import re
 import ssl
 import threading
@@ -15,10 +16,11 @@ from pathlib import Path
 from framework import paths
 from framework.certificates import Identity
 from framework.ports import free_port
+from framework.prerequisites import require_namespaces, require_programs, require_success
 from framework.process import Process, await_that
 
 TOOLS = paths.VENVS.parent / "tools/notify"
-LIBRARIES = TOOLS / "usr/lib/x86_64-linux-gnu"
+LIBRARIES = TOOLS / f"usr/lib/{platform.machine()}-linux-gnu"
 LIMIT_S = 20
 
 
@@ -41,6 +43,7 @@ action(type="omfile" file="{folder}/messages" template="parts")
         (folder / "rsyslog.conf").write_text(self.CONFIG.format(folder=folder, port=self.port, **settings))
         argv = [TOOLS / "usr/sbin/rsyslogd", "-n", "-i", "NONE", "-f", folder / "rsyslog.conf",
                 "-M", LIBRARIES / "rsyslog"]
+        require_programs(argv[0])
         self.process = Process(argv, folder / "rsyslog.log", env={"LD_LIBRARY_PATH": str(LIBRARIES)})
         await_that(lambda: is_open(self.port), LIMIT_S, "rsyslog")
 
@@ -64,13 +67,19 @@ if $inputname == "imtcp" then action(type="omfile" file="{folder}/messages" temp
         super().__init__(folder, identity=identity, ca=ca, mode="x509/certvalid" if verifies_clients else "anon")
 
 
+def python_with_aiosmtpd() -> list[str]:
+    python = ["env", f"PYTHONPATH={paths.UNPACKED}/usr/lib/python3/dist-packages", "/usr/bin/python3"]
+    require_success("aiosmtpd is not installed", *python, "-c", "import aiosmtpd")
+    return python
+
+
 class Smtp:
     """Keeps mails in a Maildir, by this handler of aiosmtpd."""
 
     def __init__(self, folder, handler="aiosmtpd.handlers.Mailbox"):
         self.port = free_port()
         self.folder = folder / "mails"
-        argv = ["/usr/bin/python3", "-m", "aiosmtpd", "-n", "-l", f"127.0.0.1:{self.port}",
+        argv = [*python_with_aiosmtpd(), "-m", "aiosmtpd", "-n", "-l", f"127.0.0.1:{self.port}",
                 "-c", handler, self.folder]
         self.process = Process(argv, folder / "smtp.log", cwd=paths.ROOT / "tests/e2e/notify")
         await_that(lambda: is_open(self.port), LIMIT_S, "aiosmtpd")
@@ -86,7 +95,7 @@ class Submission(Smtp):
     def __init__(self, folder: Path, tls: str, identity: Identity, login: str = "", mechanism: str = "PLAIN") -> None:
         self.port = free_port()
         self.folder = folder / "mails"
-        argv = ["/usr/bin/python3", Path(__file__).with_name("submission.py"), self.port, self.folder, tls, *identity,
+        argv = [*python_with_aiosmtpd(), Path(__file__).with_name("submission.py"), self.port, self.folder, tls, *identity,
                 login, mechanism]
         self.process = Process(argv, folder / "smtp.log")
         await_that(lambda: is_open(self.port), LIMIT_S, self.process.log.read_text)
@@ -99,6 +108,7 @@ class Alertmanager:
     """`alerts()` returns the active alerts. With `identity` it serves https. With `webhook` it notifies that URL."""
 
     def __init__(self, folder, identity=None, webhook=None):
+        require_namespaces()
         self.port = free_port()
         config = folder / "alertmanager.yml"
         route = {"receiver": "all", "group_by": ["alertname"], "group_wait": "0s", "group_interval": "1s"}

@@ -5,6 +5,7 @@ import time
 
 import pytest
 from framework.ports import free_port
+from framework.prerequisites import require_success
 from framework.process import await_that
 from framework.raft.harness import Cluster
 
@@ -85,6 +86,7 @@ def test_alert_survives_a_restart_only_for_the_target_that_lacks_it(tmp_path, st
 
 
 def test_alert_is_synced_before_the_first_attempt_and_a_retry_writes_nothing(tmp_path, start):
+    require_success("strace is not installed, or not permitted", "strace", "-D", "-o", "/dev/null", "true")
     port = free_port()
     notify = {"after": 1, "http": [url(port)]}
     trace = tmp_path / "trace"

@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from framework.certificates import Authority
+from framework.prerequisites import require_namespaces
 from framework.process import await_that
 
 from e2e.notify.sender import Witness, secret_file
@@ -120,6 +121,7 @@ def test_a_webhook_that_requires_a_client_certificate(tmp_path, start, authority
 
 @pytest.mark.parametrize("trusting", ["target", "notify", "SSL_CERT_FILE", "system"])
 def test_only_the_most_specific_source_of_trust_counts(tmp_path, start, authority, identity, trusting):
+    require_namespaces()
     server, other = start(Recorder, None, identity.server_context()), Authority(tmp_path, "other")
     sources = ["target", "notify", "SSL_CERT_FILE", "system"]
     sources = sources[sources.index(trusting) :]

@@ -3,6 +3,7 @@
 import pytest
 from framework.certificates import Authority
 from framework.ports import free_port
+from framework.prerequisites import require_programs
 from framework.process import Process, await_that
 
 from e2e.notify.sender import Witness, secret_file
@@ -16,6 +17,7 @@ class Proxy:
     """Requires the login of `witness`, and opens tunnels only to `tunnel_port`."""
 
     def __init__(self, folder, tunnel_port):
+        require_programs(TOOLS / "usr/bin/tinyproxy")
         self.port = free_port()
         self.url = f"http://127.0.0.1:{self.port}"
         config = folder / "tinyproxy.conf"

@@ -12,13 +12,13 @@ from pathlib import Path
 from framework import paths
 from framework.certificates import Identity
 from framework.ports import free_port
-from framework.process import Process, await_that
+from framework.process import Process, await_that, run_as
 
 #: The major versions that each `--size` tests. `tests/setup` installs those that are available.
 SIZES = {"quick": [paths.POSTGRES_MAJOR], "normal": sorted({10, paths.POSTGRES_MAJOR, 18}), "long": list(range(10, 19))}
 DEBIAN = Path("/usr/lib/postgresql")
 CONDA_FORGE = Path(os.environ.get("PG_WITNESS_POSTGRES", "/opt/pg-witness-tests/postgres")) / "conda-forge"
-USER = "postgres"
+USER = paths.SERVER_USER
 SSL_REQUEST = struct.pack("!II", 8, 80877103)
 
 
@@ -26,12 +26,12 @@ def majors():
     """Installed version -> folder of programs, oldest first. Debian's take precedence."""
     found = {int(stamp.parent.name): stamp.parent / "bin" for stamp in CONDA_FORGE.glob("*/.complete")}
     found |= {int(server.parts[-3]): server.parent for server in DEBIAN.glob("[1-9][0-9]/bin/postgres")}
+    found[paths.POSTGRES_MAJOR] = paths.POSTGRES_BIN
     return dict(sorted(found.items()))
 
 
 def as_user(argv, **kwargs):
-    return subprocess.run(["setpriv", "--reuid", USER, "--regid", USER, "--init-groups", "--",
-                           *map(str, argv)], capture_output=True, text=True, **kwargs)
+    return subprocess.run([*run_as(USER), "--", *map(str, argv)], capture_output=True, text=True, **kwargs)
 
 
 def startup_packet(connection: socket.socket) -> bytes:
@@ -48,7 +48,7 @@ def template(major, folder):
     programs = majors()[major]
     data = folder / f"template-{major}"
     data.mkdir()
-    shutil.chown(data, USER, USER)
+    shutil.chown(data, USER)
     made = as_user([programs / "initdb", "-D", data, "-U", "postgres", "-E", "UTF8", "--locale=C",
                     "-A", "trust", "-N"], cwd="/")
     assert made.returncode == 0, made.stderr
@@ -90,7 +90,7 @@ class Server:
         """Copies a file into the data directory, readable only by the server."""
         copy = self.data / name
         shutil.copyfile(file, copy)
-        shutil.chown(copy, USER, USER)
+        shutil.chown(copy, USER)
         copy.chmod(0o600)
         return copy
 
@@ -115,7 +115,7 @@ class Server:
             self.set(**{k: v for k, v in settings.items() if k in of_server})
             (self.data / "recovery.conf").write_text("".join(
                 f"{k} = '{str(v).strip(chr(39))}'\n" for k, v in settings.items() if k not in of_server))
-            shutil.chown(self.data / "recovery.conf", USER, USER)
+            shutil.chown(self.data / "recovery.conf", USER)
 
     def start(self, until="ready to accept"):
         """Starts it and awaits a line of its log."""

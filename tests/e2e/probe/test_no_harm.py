@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 from framework import paths
+from framework.prerequisites import require_namespaces, require_tracing
 from framework.process import Process, await_that
 
 from e2e.probe.conftest import asks
@@ -49,6 +50,7 @@ def checked(server, password):
 @contextmanager
 def slow_flushes(server):
     """Delays each WAL flush of the sessions that start from now on by a second."""
+    require_tracing(server.pid)
     log = server.log.with_name("strace.log")
     tracer = Process(
         ["strace", "-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_enter=1s", "-p", str(server.pid)], log
@@ -79,6 +81,7 @@ def checkpoint(server):
 
 def inspect(server):
     """Runs in a network namespace that has the first server's address. The Unix socket is reachable from there."""
+    require_namespaces()
     command = [
         "unshare",
         "--net",
@@ -107,9 +110,20 @@ def start_primary(server):
 
 def start_standby(standby, primary):
     shutil.rmtree(standby.data)
-    shutil.chown(standby.data.parent, "postgres")
+    shutil.chown(standby.data.parent, paths.SERVER_USER)
     as_user(
-        [primary.programs / "pg_basebackup", "-NR", "-c", "fast", "-D", standby.data, "-d", primary.url()],
+        [
+            primary.programs / "pg_basebackup",
+            "-NR",
+            "-c",
+            "fast",
+            "-D",
+            standby.data,
+            "-U",
+            "postgres",
+            "-d",
+            primary.url(),
+        ],
         cwd="/",
         check=True,
     )

@@ -7,14 +7,16 @@ import shutil
 import pytest
 from e2e.probe.postgres import USER
 from framework.ports import free_port
+from framework.prerequisites import require_programs
 from framework.process import Process, await_that
 
-PGBOUNCER = "/usr/sbin/pgbouncer"
+PGBOUNCER = shutil.which("pgbouncer") or "/usr/sbin/pgbouncer"
 
 
 @pytest.fixture
 def bouncer(make, tmp_path_factory):
     """A pool before a server of its own: the server, and where the pool listens."""
+    require_programs(PGBOUNCER)
     server = make()
     server.hba("host all all all trust")
     server.start()
@@ -37,7 +39,7 @@ server_login_retry = 1
 query_wait_timeout = 3
 """ + "".join(f"{name} = {value}\n" for name, value in settings.items()))
         for file in (folder, folder / "users", folder / "ini"):
-            shutil.chown(file, USER, USER)
+            shutil.chown(file, USER)
         log = server.data.parent / "pool.log"
         processes.append(Process([PGBOUNCER, folder / "ini"], log, user=USER, cwd="/"))
         await_that(lambda: "listening" in log.read_text(errors="replace"), 10, log.read_text)

@@ -177,7 +177,7 @@ def test_server_near_a_wraparound_refuses_writes(make, check):
     server.stop(signal.SIGINT)
     segment = server.data / "pg_xact/07FF"
     segment.write_bytes(bytes(256 << 10))
-    shutil.chown(segment, USER, USER)
+    shutil.chown(segment, USER)
     as_user([server.programs / "pg_resetwal", "-x", 0x7FF << 20, server.data], check=True, cwd="/")
     server.start()
     assert "wraparound" in check(server).await_state("refuses-writes")["detail"]

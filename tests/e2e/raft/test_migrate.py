@@ -12,6 +12,7 @@ import yaml
 from framework.raft.harness import LIMIT_S, Cluster
 from framework import paths
 from framework.ports import free_port
+from framework.prerequisites import require_namespaces
 from framework.process import await_that
 
 pytestmark = pytest.mark.ours
@@ -81,6 +82,7 @@ def test_advises_only_what_is_missing(cluster, tmp_path):
     ('mount --bind -o ro "${0%/*}" "${0%/*}"', "Read-only file system"),
 ])
 def test_a_file_that_cannot_be_replaced_is_refused_before_any_step(cluster, mount, cause):
+    require_namespaces()
     command = migrate_a(cluster, f"127.0.0.1:{free_port()}")
     done = subprocess.run(["unshare", "--mount", "sh", "-c", f'{mount} && exec "$@"', command[-1], *command],
                           capture_output=True, text=True)

@@ -8,6 +8,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 from e2e.status import view
 from framework import paths
+from framework.prerequisites import require_programs
 from framework.process import await_that
 
 SECRETS = ("secret", "rewinder", "replicator")
@@ -123,8 +124,9 @@ print(json.dumps([[f.name for f in families],
 
 
 def promtool(*args, **options):
-    done = subprocess.run([paths.VENVS.parent / "tools/prometheus/usr/bin/promtool", *args], capture_output=True,
-                          text=True, timeout=60, **options)
+    program = paths.VENVS.parent / "tools/prometheus/usr/bin/promtool"
+    require_programs(program)
+    done = subprocess.run([program, *args], capture_output=True, text=True, timeout=60, **options)
     assert done.returncode == 0 and not done.stderr, done.stdout + done.stderr
 
 

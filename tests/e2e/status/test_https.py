@@ -17,6 +17,7 @@ import pytest
 from framework import paths
 from framework.certificates import Authority
 from framework.ports import free_port
+from framework.prerequisites import require_programs
 from framework.process import Process, await_that
 from framework.served import LIMIT_S, ServedWitness, command
 
@@ -48,6 +49,7 @@ def not_after(certificate: Path) -> int:
 
 
 def test_prometheus_scrapes_with_a_token_or_a_client_certificate_and_alerts_before_the_expiry(witness, tmp_path):
+    require_programs(PROMETHEUS)
     authority, token, port = witness.authority, tmp_path / "token", free_port()
     token.write_text("0123456789abcdef0123456789abcdef\n")
     token.chmod(0o600)
@@ -112,6 +114,7 @@ def test_prometheus_scrapes_with_a_token_or_a_client_certificate_and_alerts_befo
 
 
 def test_a_browser_that_trusts_the_ca_shows_the_page_and_the_warning_until_the_renewal(witness, tmp_path, monkeypatch):
+    require_programs("chromium-headless-shell", "certutil")
     database = tmp_path / ".pki/nssdb"
     database.mkdir(parents=True)
     for options in (["-N", "--empty-password"], ["-A", "-t", "C,,", "-n", "ca", "-i", witness.authority.cert]):

@@ -16,6 +16,7 @@ from e2e.status.browser import Chromium
 from e2e.status.pretender import Pretender, many, recorded
 from framework import paths
 from framework.ports import free_port
+from framework.prerequisites import not_applicable
 from framework.process import await_that
 from framework.witness import launch
 
@@ -417,7 +418,7 @@ def test_a_browser_without_scripts(chromium, crowd):
         assert browser.complaints == []
 
 
-@pytest.mark.skipif("PG_WITNESS_PICTURE" not in os.environ, reason="makes a file of the repository")
+@pytest.mark.skipif("PG_WITNESS_PICTURE" not in os.environ, reason=not_applicable("makes a file of the repository"))
 def test_the_readmes_picture(chromium):
     """`PG_WITNESS_PICTURE=yes pytest tests/e2e/status -k picture` makes `image/page.png` anew."""
     log = ["listening on 10.0.0.9:5010", "connected to 10.0.0.1:5010", "connected to 10.0.0.2:5010",

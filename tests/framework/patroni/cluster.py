@@ -61,6 +61,7 @@ class Cluster:
     node to that node. `batches` loads data through HAProxy once a scenario starts it."""
 
     def __init__(self, **options):
+        self.network = Network("s")
         _sweep()
         self.options = Options(**options)
         self.kind = self.options.witness
@@ -77,7 +78,6 @@ class Cluster:
         self.folder.chmod(0o755)
         #: The directory that `new-cluster` creates.
         self.generated = self.folder / SCOPE
-        self.network = Network("s")
         self.first_addresses = {name: f"{self.network.subnet}.{byte}" for name, byte in LAST_BYTES.items()}
         self.steps = []  # (time, what was done)
         self.began = 0.0  # when the scenario did

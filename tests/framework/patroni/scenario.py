@@ -22,6 +22,8 @@ from typing import Any
 
 import pytest
 
+from framework.prerequisites import not_applicable
+
 from . import judgement
 from .cluster import Cluster
 from .options import DEFAULT_TIMERS, EXISTING, ROLES, TIMERS, Options
@@ -108,7 +110,7 @@ def _parameters(case: dict[str, Any], arguments: list[str], config: pytest.Confi
     if variant.tier != "default":
         marks.append(getattr(pytest.mark, variant.tier))
     if (witness := config.getoption("--witness")) not in ("rust", variant.peer):
-        marks.append(pytest.mark.skip(reason=f"not comparable with --witness {witness}"))
+        marks.append(pytest.mark.skip(reason=not_applicable(f"not comparable with --witness {witness}")))
     elif witness == variant.peer and variant.peer_fails:
         marks.append(pytest.mark.xfail(reason=variant.peer_fails, strict=False))
     return pytest.param(variant, *values.values(), marks=marks, id=_label(variant, values))

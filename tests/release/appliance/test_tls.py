@@ -6,6 +6,7 @@ from pathlib import Path
 
 import pytest
 from framework.certificates import Authority, https_server
+from framework.prerequisites import not_applicable
 from framework.process import await_that
 
 from release.appliance.guest import BOOT_LIMIT_S, PAGE, Guest, Wire, insert, on
@@ -91,7 +92,7 @@ def test_pid_1_serves_the_page_with_the_certificate_while_the_witness_is_down(wi
 @on("x86", cluster="wired")
 def test_the_promise_about_memory_holds_with_https(wired, ca, published, tmp_path):
     if not published:
-        pytest.skip("the program for tests is larger")
+        pytest.skip(not_applicable("the program for tests is larger"))
     witness = wired.witness
     for node in wired.nodes:
         node.start()
