@@ -57,6 +57,7 @@ use_unpacked() {
     local libraries
     [ -d "$unpacked" ] || return 0
     PATH=$PATH:$unpacked/usr/bin:$unpacked/usr/sbin
+    [ ! -f "$unpacked/etc/ssl/openssl.cnf" ] || export OPENSSL_CONF=$unpacked/etc/ssl/openssl.cnf
     for libraries in "$unpacked"{/usr,}/lib/*-linux-*/{,faketime}; do
         [ ! -d "$libraries" ] || export LD_LIBRARY_PATH=$libraries${LD_LIBRARY_PATH:+:$LD_LIBRARY_PATH}
     done

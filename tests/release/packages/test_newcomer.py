@@ -28,7 +28,7 @@ def host(engine, request):
             # Root has run the tests before.
             host("sh", "-ec", "mkdir -p /opt/pg-witness-tests/venvs; touch /tmp/pg-witness-ports-20000")
             refusal = host.run("tests/demo", status=1)
-            (packages,) = re.findall(r"\(Debian: (.*)\)", refusal)
+            packages = " ".join(re.findall(r"\(Debian: (.*)\)", refusal))
             assert "building" not in refusal
             install = f"apt-get update && apt-get install -y --no-install-recommends {packages}"
             host.run(f"{install} && rm -r /var/lib/apt/lists/*", account="root")
