@@ -47,7 +47,7 @@ def require_success(reason: str, *command: str | Path) -> None:
 def require_tracing(pid: int) -> None:
     require_programs("strace")
     # The kernel applies the rules of ptrace to this file.
-    require_success("strace is not permitted to attach to a server", "head", "-c0", f"/proc/{pid}/mem")
+    require_success("strace is not permitted to inspect a server", "head", "-c0", f"/proc/{pid}/mem")
 
 
 def _missing(report: Report) -> str | None:

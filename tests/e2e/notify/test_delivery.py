@@ -5,7 +5,7 @@ import time
 
 import pytest
 from framework.ports import free_port
-from framework.prerequisites import require_success
+from framework.prerequisites import require_success, require_tracing
 from framework.process import await_that
 from framework.raft.harness import Cluster
 
@@ -94,6 +94,8 @@ def test_alert_is_synced_before_the_first_attempt_and_a_retry_writes_nothing(tmp
     tracer = ["strace", "-D", "-f", "-y", "--seccomp-bpf", "-o", trace, "-e", "trace=connect,fdatasync,fsync,/^rename"]
     start(witness.run, tracer)
     await_that(lambda: witness.count("failed"), LIMIT_S, witness.log.read_text)
+    # The sandbox hides the arguments of system calls from a tracer without CAP_SYS_PTRACE.
+    require_tracing(witness.process.pid)
     for failures in (2, 3):
         witness.reload({**notify, "after": failures})
         await_that(lambda failures=failures: witness.count("failed") >= failures, LIMIT_S, witness.log.read_text)
