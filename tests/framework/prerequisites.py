@@ -4,6 +4,7 @@ A skip means that a prerequisite is missing, unless its reason comes from `not_a
 
 import os
 import shutil
+import socket
 import subprocess
 from collections import Counter
 from collections.abc import Generator
@@ -44,10 +45,24 @@ def require_success(reason: str, *command: str | Path) -> None:
             pytest.skip(reason)
 
 
+def require_free_port(port: int) -> None:
+    """For a test of a default port, which a developer's own server may use."""
+    try:
+        if paths.REDUCED:
+            socket.create_server(("127.0.0.1", port)).close()
+    except OSError:
+        pytest.skip(f"port {port} is in use")
+
+
 def require_tracing(pid: int) -> None:
     require_programs("strace")
+    require_inspection(pid)
+
+
+def require_inspection(pid: int) -> None:
+    """The sandbox of pg-witness hides its memory and descriptors, even from its own account."""
     # The kernel applies the rules of ptrace to this file.
-    require_success("strace is not permitted to inspect a server", "head", "-c0", f"/proc/{pid}/mem")
+    require_success("inspecting a server needs CAP_SYS_PTRACE", "head", "-c0", f"/proc/{pid}/mem")
 
 
 def _missing(report: Report) -> str | None:

@@ -17,6 +17,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from framework import paths
 from framework.certificates import Authority
+from framework.prerequisites import require_inspection
 from framework.process import await_that
 from framework.served import HEALTH, LIMIT_S, ServedWitness, command, partner_of
 
@@ -222,6 +223,7 @@ def test_a_flood_of_handshakes_is_bounded_and_stalled_ones_end(witness):
     with partner_of(witness) as partner, ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
         witness.start()
         commit(witness)
+        require_inspection(witness.process.pid)
         watch, done = stack.enter_context(watching(witness)), threading.Event()
         stack.callback(done.set)
         idle, rss_kib, log = descriptors(), witness.process.rss_kib(), witness.log.read_text()

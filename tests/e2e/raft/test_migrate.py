@@ -12,7 +12,7 @@ import yaml
 from framework.raft.harness import LIMIT_S, Cluster
 from framework import paths
 from framework.ports import free_port
-from framework.prerequisites import require_namespaces
+from framework.prerequisites import require_free_port, require_namespaces
 from framework.process import await_that
 
 pytestmark = pytest.mark.ours
@@ -30,6 +30,7 @@ def migrate_a(cluster: Cluster, rest_api: str) -> list[str]:
 
 
 def test_waits_for_an_election(cluster):
+    require_free_port(2379)
     # The Patroni that was stopped was the leader, and the others have none yet.
     stopped, other, witness = cluster.a, cluster.b, cluster.witness
     stopped.kill()
@@ -112,6 +113,7 @@ def test_a_configuration_directory_is_moved_and_restored(cluster, tmp_path):
 
 @pytest.mark.sets("0.3.17")
 def test_a_new_port_gets_a_password_that_is_not_printed(cluster):
+    require_free_port(2379)
     cluster.a.kill()
     command = migrate_a(cluster, f"127.0.0.1:{free_port()}")
     done = subprocess.run([*command, "--write"], capture_output=True, text=True)

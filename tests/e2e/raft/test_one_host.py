@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from framework import paths, witness
 from framework.ports import free_port
+from framework.prerequisites import require_inspection
 from framework.process import await_that
 
 pytestmark = pytest.mark.ours
@@ -96,6 +97,7 @@ def test_a_reload_that_waits_holds_up_nothing(tmp_path):
     one = Witness(tmp_path, "one", f"127.0.0.1:{free_port()}")
     try:
         one.await_log("the status is at")
+        require_inspection(one.process.pid)
         text = one.file.read_bytes()
         one.file.unlink()
         os.mkfifo(one.file, 0o600)
