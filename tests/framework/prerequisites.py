@@ -54,6 +54,10 @@ def require_free_port(port: int) -> None:
         pytest.skip(f"port {port} is in use")
 
 
+def require_ipv6() -> None:
+    require_success("the loopback interface has no IPv6 address", "grep", "-q", " lo$", "/proc/net/if_inet6")
+
+
 def require_tracing(pid: int) -> None:
     require_programs("strace")
     require_inspection(pid)

@@ -15,6 +15,7 @@ from e2e.probe.conftest import asks
 from e2e.probe.postgres import SSL_REQUEST, startup_packet
 from framework.network import Network
 from framework.ports import free_port
+from framework.prerequisites import require_ipv6
 from framework.process import await_that
 
 pytestmark = pytest.mark.quick
@@ -123,6 +124,7 @@ def test_refused_and_names(ask):
     said = ask(f"postgres://127.0.0.1:{port}/")
     assert (said["answer"], said["health"], said["latency_ms"]) == ("refused", "suspect", None)
     assert ask(f"postgres://localhost:{port}/")["answer"] == "refused"
+    require_ipv6()
     assert ask(f"postgres://[::1]:{port}/")["answer"] == "refused"
     unknown = ask("postgres://no-such-host.invalid:5432/")
     assert unknown["answer"] == "unreachable"

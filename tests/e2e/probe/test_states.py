@@ -6,6 +6,7 @@ import os
 import signal
 
 import pytest
+from framework.prerequisites import require_ipv6
 from framework.process import await_that
 
 HOST = "host all all all"
@@ -36,6 +37,7 @@ def test_accepting_by_an_error_of_a_running_server(server, ask, ask_until):
     said = ask(server.url())
     assert (said["answer"], said["sqlstate"], said["severity"]) == ("accepting", "28000", "FATAL")
     assert "pg_hba.conf" in said["message"]
+    require_ipv6()
     # IPv6, a role and a database that are not there.
     assert ask(server.url("[::1]"))["text"] == "asked for no password"
     for unknown in ({"user": "nobody"}, {"database": "nowhere"}):
