@@ -6,6 +6,9 @@ use crate::util::json::Object;
 /// The map in `pg_ident` that admits the account `postgres` as the replication role.
 pub const IDENT_MAP: &str = "patroni_local";
 
+/// The names in a record that match the replication role.
+const ROLES: [&str; 3] = ["all", "replicator", "patroni_replication"];
+
 /// The authentication of that login, according to the dynamic configuration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum LocalLogin {
@@ -29,17 +32,17 @@ impl LocalLogin {
                 .any(|it| !it.starts_with('#'))
         };
         let mut local = postgresql.strings_with("pg_hba", "replication");
-        let method = local.find_map(|it| match *Vec::from_iter(it.split_whitespace()) {
-            // Without a map, this record admits no role other than the account's own.
-            ["local", "replication", "all", "peer"] => Some(None),
-            [
-                "local",
-                "replication",
-                "all" | "replicator" | "patroni_replication",
-                method,
-                ..,
-            ] => Some(Some(method.to_owned())),
-            _ => None,
+        let method = local.find_map(|record| {
+            let fields = Vec::from_iter(record.split_whitespace());
+            let ["local", databases, users, method, ref options @ ..] = *fields else {
+                return None;
+            };
+            let lists = |field: &str, name: &str| field.split(',').any(|it| it == name);
+            let is_for_role = ROLES.into_iter().any(|it| lists(users, it));
+            // Without a map, peer admits no role other than the account's own.
+            let is_useless = users == "all" && method == "peer" && options.is_empty();
+            (lists(databases, "replication") && is_for_role)
+                .then(|| (!is_useless).then(|| method.to_owned()))
         });
         // Patroni leaves a file unchanged if its list is absent.
         let has_lists = has("pg_hba", "") && has("pg_ident", "");
@@ -61,10 +64,16 @@ mod tests {
     fn record_and_map_need_each_other() {
         const RECORD: &str = "local replication replicator peer map=patroni_local";
         const MAP: &str = "patroni_local postgres replicator";
-        let rows: [(&[&str], &[&str], LocalLogin); 10] = [
+        let rows: [(&[&str], &[&str], LocalLogin); 12] = [
             (&[RECORD], &[MAP], Other),
             (&["local replication barman md5", RECORD], &[MAP], Other),
             (&["local replication all trust"], &[MAP], Other),
+            (&["local all,replication all trust"], &[MAP], Other),
+            (
+                &["local replication barman,replicator md5"],
+                &[MAP],
+                Password,
+            ),
             (&["local all all peer"], &["a b c"], Other),
             (&[RECORD], &[], Other),
             (&[], &[MAP], Other),
