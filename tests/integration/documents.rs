@@ -146,6 +146,7 @@ const IMPURE: &[&str] = &[
     "src/status/metrics/manual_tests.rs",
     "src/transport/",
     "src/util/bugs.rs",
+    "src/util/container.rs",
     "src/util/logging/",
 ];
 

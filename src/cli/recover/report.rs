@@ -193,7 +193,7 @@ pub(super) fn plan(config: &ClusterConfig, primary: Option<&str>, names: &str) -
     );
     out += &item(
         "1.",
-        "Stop pg-witness on this host (systemctl stop pg-witness), and run:",
+        "Stop pg-witness on this host (systemctl stop pg-witness, or stop its container), and run:",
     );
     out += &format!("       {}\n", config.commands.confirm_recovery(primary));
     out + &remaining_steps(names, 2)
@@ -216,7 +216,7 @@ pub(super) fn outcome(config: &ClusterConfig, recovery: &Recovery, names: &str) 
 
 fn remaining_steps(names: &str, first: usize) -> String {
     let start = format!(
-        "Start pg-witness on this host (systemctl start pg-witness). Writes resume once Patroni on {} runs and its pg-witness is in the new group.",
+        "Start pg-witness on this host (systemctl start pg-witness, or start its container). Writes resume once Patroni on {} runs and its pg-witness is in the new group.",
         shown(names)
     );
     let others = "Start pg-witness on the other hosts, and follow its status there. An empty host joins automatically. A host with old state needs a reset; two such hosts can have a primary of their own until they reach this one.";
