@@ -177,8 +177,7 @@ impl NotifierState {
             if member.is_some() {
                 let mut watch = self.watch.borrow_mut();
                 notifications.extend(watch.observe_certificates(state, &cluster, moment));
-                notifications.extend(watch.observe_protections(state, &cluster, moment));
-                notifications.extend(watch.observe_audit(state, &cluster, moment));
+                notifications.extend(watch.observe_alarms(state, &cluster, moment));
             }
             let reported = self.watch.borrow().reported(name);
             self.dispatcher.report(&outbox, &reported, notifications);

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use self::certificates::CertificatesWatch;
-use self::problem::{ProblemState, ProblemWatch};
+use self::problem::{ProblemChange, ProblemState, ProblemWatch};
 use self::wording::Wording;
 use super::notification::{Notification, NotificationEvent};
 use crate::appliance::update::events::UpdateEvent;
@@ -102,12 +102,8 @@ struct ClusterWatch {
     failover: ProblemWatch,
     writes: ProblemWatch,
     certificates: CertificatesWatch,
-    protections: ProblemWatch,
-    /// The last alarms about lapsed protections, with their remedies.
-    lapses: Vec<String>,
-    audit: ProblemWatch,
-    /// The last alarms of the audit, with their remedies.
-    audit_alarms: Vec<String>,
+    protections: AlarmsWatch,
+    audit: AlarmsWatch,
     /// The number of the last known change of primary. Those before the first look are not
     /// reported.
     last_failover: Option<u64>,
@@ -117,6 +113,35 @@ struct ClusterWatch {
     has_diverged: bool,
     /// How many divergences were reported.
     divergences: u64,
+}
+
+/// A problem that consists of alarms.
+#[derive(Default)]
+struct AlarmsWatch {
+    problem: ProblemWatch,
+    /// The last alarms, with their remedies.
+    alarms: Vec<String>,
+}
+
+impl AlarmsWatch {
+    /// Returns the change to report. While alarms `may_be_hidden`, their absence resolves nothing.
+    fn observe<'a>(
+        &mut self,
+        alarms: impl Iterator<Item = &'a Note>,
+        may_be_hidden: bool,
+        after: Duration,
+        moment: BothClocks,
+    ) -> Option<ProblemChange> {
+        let alarms: Vec<_> = alarms.map(Note::with_next_step).collect();
+        let state = match alarms.first() {
+            Some(_) => ProblemState::Overdue(Duration::ZERO),
+            None if may_be_hidden => return None,
+            None => ProblemState::Absent,
+        };
+        self.alarms = alarms;
+        let change = self.problem.observe(state, after, moment);
+        change.or(self.problem.count_alarms(self.alarms.len()))
+    }
 }
 
 impl ClustersWatch {
@@ -191,9 +216,11 @@ impl ClustersWatch {
             .recall(since(NotificationEvent::WritesDown), now);
         watch
             .protections
+            .problem
             .recall(since(NotificationEvent::ProtectionLapsed), now);
         watch
             .audit
+            .problem
             .recall(since(NotificationEvent::AuditAlarm), now);
         let certificates = since(NotificationEvent::CertificateExpiring);
         watch.certificates.problem.recall(certificates, now);
@@ -211,8 +238,11 @@ impl ClustersWatch {
         let problems = [
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
-            (NotificationEvent::ProtectionLapsed, &watch.protections),
-            (NotificationEvent::AuditAlarm, &watch.audit),
+            (
+                NotificationEvent::ProtectionLapsed,
+                &watch.protections.problem,
+            ),
+            (NotificationEvent::AuditAlarm, &watch.audit.problem),
             (
                 NotificationEvent::CertificateExpiring,
                 &watch.certificates.problem,
@@ -284,54 +314,38 @@ impl ClustersWatch {
         Some(wording.certificates(change, &watch.due))
     }
 
-    /// Returns the notification about a cluster's protections, if one is due. A lapse that another fault
-    /// or a restart has hidden is not resolved.
-    pub fn observe_protections(
+    /// Returns the notifications that are due about a cluster's protections and its audit. Another fault
+    /// or a restart can hide a lapse, and an outage hides the audit's alarms.
+    pub fn observe_alarms(
         &mut self,
         state: ClusterState<'_>,
         cluster: &Assessment,
         moment: BothClocks,
-    ) -> Option<Notification> {
-        let watch = self.clusters.get_mut(state.name)?;
-        let problem = match cluster.lapses().next() {
-            Some(_) => ProblemState::Overdue(Duration::ZERO),
-            None if cluster.is_protected() => ProblemState::Absent,
-            None => return None,
+    ) -> Vec<Notification> {
+        let Some(ClusterWatch {
+            protections, audit, ..
+        }) = self.clusters.get_mut(state.name)
+        else {
+            return Vec::new();
         };
-        watch.lapses = cluster.lapses().map(Note::with_next_step).collect();
-        let change = watch.protections.observe(problem, self.after, moment);
-        let change = change.or(watch.protections.count_alarms(watch.lapses.len()))?;
+        let is_unaudited = state.writes.level.is_some() || cluster.raft.store_outdated;
+        let lapse = protections.observe(
+            cluster.lapses(),
+            !cluster.is_protected(),
+            self.after,
+            moment,
+        );
+        let finding = audit.observe(cluster.audit_alarms(), is_unaudited, self.after, moment);
         let wording = Wording {
             witness: &self.witness,
             state,
             moment,
         };
-        Some(wording.protections(change, &watch.lapses))
-    }
-
-    /// Returns the notification about a cluster's audit, if one is due. An outage hides the audit's alarms,
-    /// and so does not resolve them.
-    pub fn observe_audit(
-        &mut self,
-        state: ClusterState<'_>,
-        cluster: &Assessment,
-        moment: BothClocks,
-    ) -> Option<Notification> {
-        let watch = self.clusters.get_mut(state.name)?;
-        let problem = match cluster.audit_alarms().next() {
-            Some(_) => ProblemState::Overdue(Duration::ZERO),
-            None if state.writes.level.is_some() || cluster.raft.store_outdated => return None,
-            None => ProblemState::Absent,
-        };
-        watch.audit_alarms = cluster.audit_alarms().map(Note::with_next_step).collect();
-        let change = watch.audit.observe(problem, self.after, moment);
-        let change = change.or(watch.audit.count_alarms(watch.audit_alarms.len()))?;
-        let wording = Wording {
-            witness: &self.witness,
-            state,
-            moment,
-        };
-        Some(wording.audit(change, &watch.audit_alarms))
+        let due = [
+            lapse.map(|it| wording.protections(it, &protections.alarms)),
+            finding.map(|it| wording.audit(it, &audit.alarms)),
+        ];
+        due.into_iter().flatten().collect()
     }
 
     /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
@@ -351,11 +365,11 @@ impl ClustersWatch {
             .level
             .and_then(|_| watch.writes.refresh(moment.now));
         let certificates = watch.certificates.problem.refresh(moment.now);
-        let protections = watch.protections.refresh(moment.now);
-        let audit = watch.audit.refresh(moment.now);
+        let protections = watch.protections.problem.refresh(moment.now);
+        let audit = watch.audit.problem.refresh(moment.now);
         let lasting = [
-            audit.map(|it| wording.audit(it, &watch.audit_alarms)),
-            protections.map(|it| wording.protections(it, &watch.lapses)),
+            audit.map(|it| wording.audit(it, &watch.audit.alarms)),
+            protections.map(|it| wording.protections(it, &watch.protections.alarms)),
             certificates.map(|it| wording.certificates(it, &watch.certificates.due)),
             verdict.map(|it| wording.verdict(it)),
             writes.map(|it| wording.writes(it)),

@@ -32,8 +32,8 @@ fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
             now: start + time,
             wall: UNIX_EPOCH + time,
         };
-        let notification = watch.observe_audit(state, &cluster, moment);
-        reported.extend(notification.map(|it| (minute, it.event.as_str())));
+        let notifications = watch.observe_alarms(state, &cluster, moment);
+        reported.extend(notifications.iter().map(|it| (minute, it.event.as_str())));
     }
     assert_eq!(
         reported,
