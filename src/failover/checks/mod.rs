@@ -1,4 +1,4 @@
-//! The named checks from which a verdict is derived.
+//! The named checks from which a verdict is derived. `manual/monitoring.md` has their thresholds.
 //!
 //! | check | module |
 //! |---|---|
