@@ -12,6 +12,9 @@ use crate::probe::rest_api;
 use crate::util::format::{ms, seconds};
 use crate::util::limits::{EARLY_RELEASES_MAX, EARLY_RELEASES_TIME};
 
+/// A Raft leader that has been silent for this long may have failed.
+const LEADER_SILENCE_MS: u64 = 1_000;
+
 /// A primary and its synchronous standby, with the Raft members that may act on them.
 pub(super) struct ServerPair<'a> {
     pub(super) primary: &'a Server,
@@ -25,12 +28,22 @@ fn require(holds: bool, reason: ArmingState, why: &str) -> Result<(), Disarmed> 
     holds.then_some(()).ok_or_else(|| (reason, why.into()))
 }
 
-/// Checks R1, and excludes what the model does not cover.
+/// Returns `true` if the loss of a Raft leader may have kept a running Patroni from renewing its key.
+pub(super) fn election_delays_renewals(raft: &Raft, scope: &Scope) -> bool {
+    let renewal_ms = ms(scope.config.refresh_time());
+    raft.leader.is_none()
+        || raft.leader_heard_ms > Some(LEADER_SILENCE_MS)
+        || raft.leader_since_ms.is_some_and(|it| it <= renewal_ms)
+}
+
+/// Checks R1, and excludes what the model does not cover. With `excuses_late_key`, the standby stays
+/// eligible although the renewal of its member key is overdue.
 pub(super) fn check<'a>(
     raft: &'a Raft,
     scope: &'a Scope,
     primary: Option<&'a Server>,
     is_alone: bool,
+    excuses_late_key: bool,
 ) -> Result<ServerPair<'a>, Disarmed> {
     let witness = find_witness(raft)?;
     require(
@@ -66,7 +79,7 @@ pub(super) fn check<'a>(
         ArmingState::Switchover,
         "a switchover is requested",
     )?;
-    let pair = find_pair(raft, scope, primary, witness)?;
+    let pair = find_pair(raft, scope, primary, witness, excuses_late_key)?;
     // A schedule can last for days, so it comes last and conceals no other obstacle.
     scheduled_at.map_or(Ok(pair), |at| {
         Err((
@@ -108,6 +121,7 @@ fn find_pair<'a>(
     scope: &'a Scope,
     primary: Option<&'a Server>,
     witness: &'a RaftMember,
+    excuses_late_key: bool,
 ) -> Result<ServerPair<'a>, Disarmed> {
     let primary = primary.filter(|_| scope.key_versions.is_some());
     let primary = primary.ok_or((
@@ -144,8 +158,9 @@ fn find_pair<'a>(
         ArmingState::NoSynchronousStandby,
         &why,
     )?;
-    let is_eligible = standby.is_running()
-        && !(standby.stale || standby.key.nofailover || standby.watchdog_failed());
+    let is_late = standby.stale && !excuses_late_key;
+    let is_eligible =
+        standby.is_running() && !(is_late || standby.key.nofailover || standby.watchdog_failed());
     let why = format!("{} would not be promoted", standby.name);
     require(is_eligible, ArmingState::NotEligible, &why)?;
     let time = seconds(ms(EARLY_RELEASES_TIME));

@@ -256,7 +256,16 @@ impl Arming {
         timeout: Duration,
         now: Instant,
     ) -> Result<(), Disarmed> {
-        let pair = guards::check(raft, scope, scope.primary_member(), is_alone);
+        // If the failed primary's host led the Raft group, the standby renews its key only after an election.
+        let excuses_late_key =
+            self.plan(now).is_some() && guards::election_delays_renewals(raft, scope);
+        let pair = guards::check(
+            raft,
+            scope,
+            scope.primary_member(),
+            is_alone,
+            excuses_late_key,
+        );
         let pair = pair.inspect_err(|_| self.plan = None)?;
         self.confirm(raft, scope, pair.primary, pair.standby, now)?;
         let has_passed = |check: &Check| check.state == CheckState::Passed;

@@ -100,7 +100,7 @@ impl Arming {
         let primary = scope
             .primary_member()
             .or_else(|| self.stalled_without_key(scope));
-        let armed = guards::check(raft, scope, primary, is_alone).and_then(|pair| {
+        let armed = guards::check(raft, scope, primary, is_alone, false).and_then(|pair| {
             self.confirm(raft, scope, pair.primary, pair.standby, now)?;
             check_servers(&pair, standbys)?;
             Ok(pair)

@@ -164,6 +164,26 @@ fn plan_outlasts_the_failure_of_the_primary_briefly() {
 }
 
 #[test]
+fn late_key_of_the_standby_withdraws_the_plan_unless_an_election_explains_it() {
+    let rows: [(Change, bool); 4] = [
+        (|it| it.raft.leader_heard_ms = Some(2_000), true),
+        (|it| it.raft.leader = None, true),
+        (|it| it.raft.leader_since_ms = Some(200), true),
+        (|it| it.raft.leader_since_ms = Some(60_000), false),
+    ];
+    for (row, (change, is_kept)) in rows.into_iter().enumerate() {
+        let late = |case: &mut Case| {
+            case.age("members/b", 27, 3);
+            change(case);
+        };
+        let mut timeline = Timeline::armed(1);
+        timeline.at(33, late);
+        assert_eq!(timeline.watch(33).is_some(), is_kept, "{row}");
+        assert_eq!(timeline.at(60, late), "not-eligible", "{row}");
+    }
+}
+
+#[test]
 fn changed_key_restarts_the_wait() {
     let mut timeline = Timeline::armed(1);
     let rewritten = |case: &mut Case| {
