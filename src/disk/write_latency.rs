@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use crate::reactor::Instant;
+use crate::util::median::RecentMedian;
 
 /// A write that takes so long may outlast a candidate, who asks anew after 0.4 s.
 const SLOW_WRITE: Duration = Duration::from_millis(200);
@@ -23,6 +24,7 @@ pub(super) struct WriteLatency {
     last: Duration,
     /// For how many more writes the disk counts as slow.
     slow_for: u8,
+    pub(super) median: RecentMedian<31>,
 }
 
 impl WriteLatency {
@@ -36,6 +38,7 @@ impl WriteLatency {
     pub(super) fn end(&mut self, writes: usize, now: Instant) {
         let took = self.waiting(now);
         self.last = took;
+        self.median.add(took);
         self.longest = self.longest.max(took);
         self.slow_for = match took >= SLOW_WRITE {
             true => SLOW_FOR_WRITES,

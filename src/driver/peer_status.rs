@@ -1,12 +1,13 @@
 //! Tasks that request `status` from one or more peers and pass the replies to `Member`.
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::rc::Rc;
 use std::time::Duration;
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::Term;
-use pysyncobj::utility::StatusReply;
+use pysyncobj::utility::{ExtendedStatus, StatusReply};
 
 use super::Driver;
 use crate::member::Member;
@@ -32,9 +33,20 @@ impl Driver {
         limit: Duration,
     ) -> Result<StatusReply, NoReply> {
         let (keys, asked) = (self.ask(Member::keys), Instant::now());
-        let reply = ask_extended_status(peer, &keys, limit).await.map(|status| {
+        let reply = ask_extended_status(peer, &keys, limit).await;
+        self.record_reply(peer, asked, reply)
+    }
+
+    fn record_reply(
+        &self,
+        peer: &Address,
+        asked: Instant,
+        reply: Result<ExtendedStatus, NoReply>,
+    ) -> Result<StatusReply, NoReply> {
+        let reply = reply.map(|status| {
             self.tell(|it| it.note_peer_certificates(peer, status.certificates.as_deref()));
             self.tell(|it| it.compare_groups(peer, &status));
+            self.tell(|it| it.note_latencies(peer, asked, status.latencies));
             status.reply
         });
         self.tell(|it| it.record_request_result(peer, asked, reply.as_ref().err()));
@@ -80,11 +92,26 @@ impl Driver {
         self.tell(|it| it.on_verified(&peer, asked, reply.as_ref()));
     }
 
+    /// Refreshes a peer's cached `status`. A late reply is not cached: it only shows that the peer is slow.
     pub(super) async fn refresh(self: Rc<Self>, peer: Address) {
         let was_linked = self.ask(|it| it.is_connected(&peer));
         let limit = self.ask(|it| it.refresh_time_limit(&peer));
-        let status = self.ask_peer(&peer, limit).await.ok();
+        let (keys, asked) = (self.ask(Member::keys), Instant::now());
+        let mut request = pin!(ask_extended_status(
+            &peer,
+            &keys,
+            limits::LATE_STATUS_TIME_MAX
+        ));
+        let reply = within(limit, &mut request).await;
+        let is_pending = reply.is_none();
+        let status = self
+            .record_reply(&peer, asked, reply.unwrap_or(Err(NoReply::Late)))
+            .ok();
         self.tell(|it| it.on_refreshed(&peer, was_linked, status.as_ref()));
+        if is_pending && was_linked {
+            let reported = request.await.ok().map(|it| it.latencies);
+            self.tell(|it| it.note_late_result(&peer, asked, reported));
+        }
     }
 
     /// Checks whether a peer belongs to another group. The reply affects nothing else.

@@ -35,7 +35,12 @@ pub fn why_not_now(cluster: &Assessment, quiet: Duration) -> Option<String> {
     for member in raft.members.iter().filter(|member| !member.this) {
         let address = &member.address;
         if !member.connected {
-            return Some(format!("{name}: {address} is not connected"));
+            let state = if member.is_slow {
+                "slow to respond"
+            } else {
+                "not connected"
+            };
+            return Some(format!("{name}: {address} is {state}"));
         }
         if member.no_vote {
             return Some(format!("{name}: {address} has no vote"));

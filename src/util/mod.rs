@@ -9,5 +9,6 @@ pub(crate) mod histogram;
 pub(crate) mod json;
 pub mod limits;
 pub mod logging;
+pub(crate) mod median;
 pub mod secret;
 pub mod text;

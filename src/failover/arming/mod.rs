@@ -14,25 +14,19 @@ use super::{
 };
 use crate::kv::Store;
 use crate::patroni::settings::FastFailoverSetting;
-use crate::patroni::{Key, Name, SyncMode};
+use crate::patroni::{Key, Name};
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::codes::codes;
 use crate::util::format::{capital, ms, seconds};
 use crate::util::limits::ARMED_GRACE_TIME;
 
+mod estimate;
 mod guards;
 pub(super) mod shared;
 pub(super) mod stall_failover;
 
 pub use self::stall_failover::{Handover, StallFailover};
-
-/// The time from the loss of the leader key to the first commit. Patroni waits 2 s for the old
-/// primary's REST API.
-const PROMOTION_TIME: Duration = Duration::from_secs(3);
-
-/// The additional time in quorum mode, in which the new primary first waits for the old one.
-const QUORUM_MODE_TIME: Duration = Duration::from_secs(4);
 
 codes! {
     /// The state of fast failover: armed, or the reason why it is not.
@@ -182,6 +176,8 @@ pub struct Arming {
     is_confirmed: bool,
     /// This member's plan, and when all checks last passed.
     plan: Option<(ReleasePlan, Instant)>,
+    /// Unlike the other fields, the estimate outlasts a change of the keys.
+    estimate: estimate::Estimate,
 }
 
 impl Arming {
@@ -220,12 +216,9 @@ impl Arming {
         if !enabled {
             self.plan = None;
         }
-        let ttl = scope.config.ttl();
-        let is_quorum = scope.config.synchronous_mode == SyncMode::Quorum;
-        let expected = armed.as_ref().map_or(ttl, |timeout| *timeout)
-            + scope.config.race_backoff
-            + PROMOTION_TIME
-            + QUORUM_MODE_TIME * u32::from(is_quorum);
+        let (expected, delay) = self
+            .estimate
+            .update(raft, scope, armed.as_ref().ok().copied());
         let state = match &armed {
             Ok(_) => "fast failover is armed.".into(),
             Err((_, why)) if enabled => format!("fast failover is not armed, because {why}."),
@@ -239,7 +232,7 @@ impl Arming {
                 .map_or_else(|(reason, _)| *reason, |_| ArmingState::Armed),
             expected_ms: ms(expected),
             sentence: if verdict.answer == FailoverAnswer::Yes {
-                format!("About {}: {state}", seconds(ms(expected)))
+                format!("About {}: {state}{delay}", seconds(ms(expected)))
             } else {
                 capital(&state)
             },
@@ -304,6 +297,7 @@ impl Arming {
             *self = Self {
                 settling: scope.key_versions.map(|versions| (versions, now)),
                 has_seen_change: self.was_current,
+                estimate: self.estimate,
                 ..Self::default()
             };
         }

@@ -14,7 +14,7 @@ impl ArmingState {
     }
 }
 
-fn members_on_standbys<'a>(
+pub(super) fn members_on_standbys<'a>(
     raft: &'a Raft,
     scope: &'a Scope,
 ) -> impl Iterator<Item = &'a RaftMember> {

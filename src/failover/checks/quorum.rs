@@ -30,9 +30,12 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
     }
     if is_alone {
         let subject = capital(raft.subject());
-        let why = format!(
-            "{subject} cannot reach any other member. The information below may be outdated."
-        );
+        let problem = if raft.members.iter().any(|it| it.is_slow) {
+            "gets only slow replies from the other members"
+        } else {
+            "cannot reach any other member"
+        };
+        let why = format!("{subject} {problem}. The information below may be outdated.");
         // Starting the members in an empty or outdated log may not be the next step.
         let has_own_step = is(Reason::Recovering) || is(Reason::OtherGroup);
         let own_step = raft.remedy.clone().filter(|_| has_own_step);
@@ -200,7 +203,7 @@ pub fn passed(raft: &Raft, scope: &Scope) -> CheckFinding {
 
 /// Returns the voters that are connected and are not on the primary's host. If that host is not
 /// identified, the candidate with the best log is left out.
-fn remaining<'a>(raft: &'a Raft, scope: &Scope) -> impl Iterator<Item = &'a RaftMember> {
+pub fn remaining<'a>(raft: &'a Raft, scope: &Scope) -> impl Iterator<Item = &'a RaftMember> {
     let unnamed = Server::default();
     let possible = raft.members_of(scope, scope.primary_member().unwrap_or(&unnamed));
     let is_current = |at: &usize| {
@@ -364,7 +367,7 @@ fn remedy(raft: &Raft, lost: usize) -> Remedy {
     let mut removals = raft.members.iter().filter_map(|it| it.removal.as_ref());
     let advice = if raft.members.len() < 3 {
         "Add a third member to the Raft group"
-    } else if raft.members.iter().all(|it| it.connected) {
+    } else if raft.members.iter().all(|it| it.connected && !it.is_slow) {
         "Check the network between the members' Raft ports, and the status of each member without a vote"
     } else {
         &start_missing(raft)
@@ -376,11 +379,17 @@ fn remedy(raft: &Raft, lost: usize) -> Remedy {
     rival.or(disk).or(removal).unwrap_or_else(|| advice.into())
 }
 
-/// Returns the advice for the members that are not connected.
+/// Returns the advice for the members that are not connected, or else for those that are slow.
 fn start_missing(raft: &Raft) -> String {
-    let missing = raft.members.iter().filter(|it| !it.connected);
+    let missing = raft
+        .members
+        .iter()
+        .filter(|it| !it.connected && !it.is_slow);
     let each = missing.map(|it| format!("{} on {}", raft.process_of(it), it.label()));
     let each = each.collect::<Vec<_>>().join(", and ");
+    if each.is_empty() {
+        return "Check whether the network link is congested, or a host is overloaded; see pg-witness help distant-witness".into();
+    }
     let lost = if_host_is_lost(raft);
     format!("Start {each}. If that is running already, check the network to the Raft port{lost}")
 }
@@ -405,11 +414,12 @@ fn missing(raft: &Raft) -> String {
             false => format!("; {what}: {}", addresses.join(", ")),
         }
     };
-    let gone = list("unreachable", |member| !member.connected);
+    let gone = list("unreachable", |it| !it.connected && !it.is_slow);
+    let slow = list("slow to respond", |it| it.is_slow);
     let without_vote = list("without a vote", |it| {
         it.connected && it.no_vote && it.disk_diagnosis().is_none()
     });
     let disks = raft.members.iter().filter_map(RaftMember::disk_diagnosis);
     let disks: String = disks.map(|it| format!("; {}", it.cause())).collect();
-    gone + &without_vote + &disks
+    gone + &slow + &without_vote + &disks
 }

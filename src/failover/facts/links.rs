@@ -70,6 +70,20 @@ impl RaftMember {
         }
     }
 
+    /// Returns the round trip between the two members. Our own measurement is newer than a report.
+    pub fn round_trip_ms(&self, other: &Self) -> Option<u16> {
+        let measured = |from: &Self, to: &Self| {
+            let mut each = from.latencies.round_trips_ms.iter();
+            each.find(|it| it.0.as_str() == to.address).map(|it| it.1)
+        };
+        let (near, far) = if other.this {
+            (other, self)
+        } else {
+            (self, other)
+        };
+        measured(near, far).or_else(|| measured(far, near))
+    }
+
     /// Returns `true` if its address is on the host of this server.
     pub fn is_on(&self, server: &Server) -> bool {
         let host = self.address.rsplit_once(':').map_or("", |(host, _)| host);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use pysyncobj::utility::Latencies;
 use serde::Serialize;
 
 use super::DiskFault;
@@ -199,6 +200,10 @@ pub struct RaftMember {
     pub connected: bool,
     /// Whether a link to it is open though it does not answer our questions.
     pub is_silent: bool,
+    /// Whether the member counts as silent only because its replies are late.
+    pub is_slow: bool,
+    /// The speed of its disk and links, as the member has measured it.
+    pub latencies: Latencies,
     /// Whether the member reports that it cannot vote.
     pub no_vote: bool,
     /// The fault of its disk. Only pg-witness reports one.

@@ -30,7 +30,7 @@ impl Timeline {
         }
     }
 
-    fn armed(this: usize) -> Self {
+    pub(super) fn armed(this: usize) -> Self {
         let mut timeline = Self::new(this);
         assert_eq!(timeline.at(0, |_| ()), "settling");
         assert_eq!(timeline.at(30, |_| ()), "armed");

@@ -23,6 +23,7 @@ mod promises;
 mod protections;
 mod rejoining;
 mod several_scopes;
+mod slow_witness;
 mod third_server;
 mod tuning;
 mod what_if;

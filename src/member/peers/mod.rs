@@ -8,6 +8,7 @@
 //! * `table`: the state reported by each peer, and pure decisions based on it.
 //! * `verification`: schedules `status` requests.
 //! * `peer_status`: handles `status` replies.
+//! * `latency`: measures round trips for the status.
 //! * `utility`: builds our own replies to `status` and `members`.
 //! * `leaders`: tracks the last contact with a leader.
 //! * `terms`: rejects implausibly high terms.
@@ -15,6 +16,7 @@
 //! * `low_water`: defers reads on idle connections.
 
 mod connections;
+mod latency;
 pub(super) mod leaders;
 mod low_water;
 pub(super) mod peer_connection;

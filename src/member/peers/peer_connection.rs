@@ -8,6 +8,7 @@ use pysyncobj::ids::{EntryId, Term};
 use pysyncobj::message::{Append, NextNodeIdx};
 use pysyncobj::snapshot::Snapshot;
 
+use super::latency::PeerLatency;
 use crate::member::event::Ticket;
 use crate::member::replication::reassembly::Reassembler;
 use crate::raft::epoch::EpochId;
@@ -32,6 +33,7 @@ pub struct PeerConnection {
     pub answer_times: DurationHistogram,
     /// Latency of the peer's latest `status` reply.
     pub last_answer_time: Duration,
+    pub latency: PeerLatency,
     /// Number of connections with a successful handshake, for display only.
     pub links_made: u64,
     pub report: Reported,

@@ -37,6 +37,7 @@ impl Member {
             reply: self.status(),
             certificates: self.own_certificates().and_then(|it| it.encode()),
             primaries: self.primaries_report(),
+            latencies: self.latencies(&self.me),
         }
     }
 

@@ -213,6 +213,7 @@ impl Member {
             let last = peers.last_status(address);
             let connected = this || self.is_reachable(address, heard.as_ref());
             let has_spoken = connected && (last.is_some() || heard.as_ref() == Some(address));
+            let is_silent = !has_spoken && self.is_accepted_by(address);
             let disk = if this {
                 self.disk_fault()
             } else {
@@ -225,7 +226,9 @@ impl Member {
                 this,
                 leader: leader == Some(address),
                 connected,
-                is_silent: !has_spoken && self.is_accepted_by(address),
+                is_silent,
+                is_slow: is_silent && links.get(address).is_some_and(|it| it.latency.is_late),
+                latencies: self.latencies(address),
                 misses: peers
                     .recent_status(address, self.now)
                     .map(|it| it.misses.iter().map(ToString::to_string).collect()),

@@ -66,6 +66,7 @@ fn row(raft: &Raft, member: &RaftMember) -> [String; 6] {
         },
         match (member.this, member.connected) {
             (true, _) => "this one".into(),
+            (false, _) if member.is_slow => "SLOW".into(),
             (false, true) if member.no_vote => "no vote".into(),
             (false, true) => "up".into(),
             (false, false) => "DOWN".into(),

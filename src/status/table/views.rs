@@ -23,6 +23,7 @@ fn topology_of(cluster: &Assessment, style: Style) -> String {
             yes(member.leader, "Raft leader, "),
             match (member.this, member.connected) {
                 (true, _) => yes(raft.votes, "votes, "),
+                (false, _) if member.is_slow => "link SLOW, ",
                 (false, true) if member.no_vote => "link up, NO VOTE, ",
                 (false, true) => "link up, ",
                 (false, false) => "link DOWN, ",

@@ -32,6 +32,9 @@ pub const REFRESHED_CLUSTERS_MAX: usize = 8;
 /// The time for which a refresh waits for a nearby peer before it is shown as unreachable.
 pub const REFRESH_TIME_MAX: Duration = Duration::from_millis(1400);
 
+/// A peer that misses a refresh but replies within this time is shown as slow instead.
+pub const LATE_STATUS_TIME_MAX: Duration = Duration::from_secs(5);
+
 /// First and largest size of the buffer into which one piece of JSON goes, in
 /// bytes: a Raft group with [`STATUS_SERVERS_MAX`] PostgreSQL members.
 pub const JSON_BYTES_FIRST: usize = 4 << 10;

@@ -400,6 +400,30 @@ fn concurrent_refreshes_await_the_pending_status() {
 }
 
 #[test]
+fn peer_is_slow_while_its_replies_are_late() {
+    run(async {
+        let rig = Rig::new();
+        let (witness, [a, _b]) = leading(&rig, &addresses()).await;
+        // Columns: the delay of a reply, and whether the peer is then connected and slow.
+        for (delay_ms, expected) in [
+            (2_100, (false, true)),
+            (60_000, (false, false)),
+            (0, (true, false)),
+        ] {
+            a.status_delay.set(Duration::from_millis(delay_ms));
+            until("the peer's state", async || {
+                witness.member.refresh_peers(1).await;
+                let members = condition(&witness).raft.members;
+                let peer = members.iter().find(|it| it.address == a.address.as_str());
+                peer.map(|it| (it.connected, it.is_slow)) == Some(expected)
+            })
+            .await;
+        }
+        witness.stop().await;
+    });
+}
+
+#[test]
 fn disk_fault_that_a_peer_reports_is_in_the_assessment() {
     run(async {
         let rig = Rig::new();

@@ -161,6 +161,7 @@ pub struct StatusReply {
 const PARTNER: &str = "partner_node_status_server_";
 const READONLY: &str = "readonly_node_status_server_";
 const NEXT: &str = "next_node_idx_server_";
+const ROUND_TRIP: &str = "round_trip_ms_server_";
 const MATCH: &str = "match_idx_server_";
 
 impl StatusReply {
@@ -231,6 +232,39 @@ impl StatusReply {
 /// Maximum number of partners and clients in a `status` reply.
 const PARTNERS_MAX: usize = 64;
 
+/// The recent medians that a node has measured. Only pg-witness reports them, from 0.7.0 on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Latencies {
+    /// The duration of a durable write to its disk.
+    pub sync_ms: Option<u16>,
+    /// The round trip to each of its partners.
+    pub round_trips_ms: Vec<(Address, u16)>,
+}
+
+impl Latencies {
+    fn decode(status: &Value, partners: &[PartnerStatus]) -> Self {
+        let ms = |key: &str| u16::try_from(count(status.get(key))?).ok();
+        let round_trip = |PartnerStatus { address, .. }: &PartnerStatus| {
+            Some((address.clone(), ms(&format!("{ROUND_TRIP}{address}"))?))
+        };
+        Self {
+            sync_ms: ms("sync_ms"),
+            round_trips_ms: partners.iter().filter_map(round_trip).collect(),
+        }
+    }
+
+    fn encode_entries(&self, w: &mut PickleWriter<'_>) {
+        if let Some(ms) = self.sync_ms {
+            w.str("sync_ms");
+            w.uint(ms.into());
+        }
+        for (partner, ms) in &self.round_trips_ms {
+            w.str(&format!("{ROUND_TRIP}{partner}"));
+            w.uint((*ms).into());
+        }
+    }
+}
+
 /// The reply to `status` with the reports that only pg-witness sends and reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtendedStatus {
@@ -240,6 +274,8 @@ pub struct ExtendedStatus {
     pub certificates: Option<String>,
     /// The PostgreSQL primaries of the node's group, as JSON. It is sent only after a recovery.
     pub primaries: Option<String>,
+    /// The speed of the node's disk and links.
+    pub latencies: Latencies,
 }
 
 impl ExtendedStatus {
@@ -248,8 +284,10 @@ impl ExtendedStatus {
     /// # Errors
     /// See [`StatusReply::decode`].
     pub fn decode(value: &Value) -> Result<Self, MessageError> {
+        let reply = StatusReply::decode(value)?;
         Ok(Self {
-            reply: StatusReply::decode(value)?,
+            latencies: Latencies::decode(value, &reply.partners),
+            reply,
             certificates: text(value.get("etcd3_certificates")).map(Into::into),
             primaries: text(value.get("primaries")).map(Into::into),
         })
@@ -260,6 +298,7 @@ impl Encode for ExtendedStatus {
     fn encode(&self, w: &mut PickleWriter<'_>) {
         w.dict();
         self.reply.encode_entries(w);
+        self.latencies.encode_entries(w);
         if let Some(certificates) = &self.certificates {
             w.str("etcd3_certificates");
             w.str(certificates);

@@ -1,0 +1,122 @@
+//! Estimates the time from a power cut of the primary to the next commit. No decision depends on it.
+//!
+//! Without the primary's host, each DCS write waits for a round trip to the witness and for its disk.
+//! A Raft election adds nothing, because it runs while the failure is detected.
+//! `tests/bench/test_distant_witness.py` compares the estimate with real failovers.
+
+use std::time::Duration;
+
+use super::shared::members_on_standbys;
+use crate::failover::checks::quorum;
+use crate::failover::{Raft, RaftMember, Scope};
+use crate::patroni::SyncMode;
+use crate::util::format::{ms, seconds};
+use crate::util::limits::REACH_REPLY_TIME_MAX;
+
+/// The time from the loss of the leader key to the first commit. Patroni waits 2 s for the old
+/// primary's REST API.
+const PROMOTION_TIME: Duration = Duration::from_secs(3);
+
+/// The additional time in quorum mode, in which the new primary first waits for the old one.
+const QUORUM_MODE_TIME: Duration = Duration::from_secs(4);
+
+/// The witness confirms a failure over a new connection: TCP, the key exchange and the request.
+const CONFIRMATION_ROUND_TRIPS: u64 = 3;
+
+/// Fast failover rewrites `sync`, and then deletes the leader key.
+const RELEASE_WRITES: u64 = 2;
+
+/// Patroni makes about two DCS writes each to finish its running cycle, to take the leader key, and to
+/// prepare the promotion.
+const PROMOTION_WRITES: u64 = 6;
+
+/// The reported delay is in whole seconds, and stays until the measured one differs by more than this.
+const HYSTERESIS_MS: u64 = 750;
+
+/// The member whose acknowledgement completes a quorum without the primary's host.
+struct DecidingMember<'a> {
+    member: &'a RaftMember,
+    /// The round trip to the standby's member.
+    round_trip_ms: u64,
+    /// The duration of one DCS write by the standby.
+    write_ms: u64,
+}
+
+impl<'a> DecidingMember<'a> {
+    /// A time that no member has reported counts as zero.
+    fn find(raft: &'a Raft, scope: &'a Scope) -> Option<Self> {
+        let standby = members_on_standbys(raft, scope).next()?;
+        let each = quorum::remaining(raft, scope).map(|member| {
+            let round_trip_ms = standby.round_trip_ms(member).map_or(0, u64::from);
+            // A write first travels to the Raft leader.
+            let round_trips = 1 + u64::from(member.leader);
+            let sync_ms = member.latencies.sync_ms.map_or(0, u64::from);
+            Self {
+                member,
+                round_trip_ms,
+                write_ms: round_trips * round_trip_ms + sync_ms,
+            }
+        });
+        let mut members: Vec<_> = each.collect();
+        members.sort_by_key(|it| it.write_ms);
+        members.into_iter().nth(raft.needed.checked_sub(1)?)
+    }
+
+    fn describe(&self, added: Duration) -> String {
+        let (host, added, round_trip) =
+            (self.member.host(), seconds(ms(added)), self.round_trip_ms);
+        let sync = self
+            .member
+            .latencies
+            .sync_ms
+            .map(|it| format!(", fsync {it} ms"));
+        let sync = sync.unwrap_or_default();
+        format!(
+            " That includes {added} for slow replies from {host} (round trip {round_trip} ms{sync})."
+        )
+    }
+}
+
+/// The last reported delay by slow links and disks.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Estimate {
+    delay: Duration,
+}
+
+impl Estimate {
+    /// Returns the expected time, and a sentence to append if a slow member adds to it. `armed` is the
+    /// `failure_timeout` while fast failover is armed.
+    pub(super) fn update(
+        &mut self,
+        raft: &Raft,
+        scope: &Scope,
+        armed: Option<Duration>,
+    ) -> (Duration, String) {
+        let (config, deciding) = (&scope.config, DecidingMember::find(raft, scope));
+        let (confirmation_ms, write_ms) = deciding.as_ref().map_or((0, 0), |it| {
+            (CONFIRMATION_ROUND_TRIPS * it.round_trip_ms, it.write_ms)
+        });
+        let release_ms = match armed {
+            None => 0,
+            // The confirmation would be too late, so the leader key expires.
+            Some(timeout) if confirmation_ms > ms(REACH_REPLY_TIME_MAX) => {
+                ms(config.ttl().saturating_sub(timeout))
+            }
+            Some(_) => confirmation_ms + RELEASE_WRITES * write_ms,
+        };
+        let delay_ms = release_ms.saturating_add(PROMOTION_WRITES * write_ms);
+        if delay_ms.abs_diff(ms(self.delay)) > HYSTERESIS_MS {
+            self.delay = Duration::from_secs(delay_ms.saturating_add(500) / 1_000);
+        }
+        let expected = armed.unwrap_or(config.ttl())
+            + config.race_backoff
+            + PROMOTION_TIME
+            + QUORUM_MODE_TIME * u32::from(config.synchronous_mode == SyncMode::Quorum)
+            + self.delay;
+        let slow = deciding.filter(|_| !self.delay.is_zero());
+        (
+            expected,
+            slow.map(|it| it.describe(self.delay)).unwrap_or_default(),
+        )
+    }
+}
