@@ -13,7 +13,9 @@ pub fn meant(word: &str) -> Result<&str, UsageError> {
             "to read the log, run journalctl -u pg-witness, or docker logs CONTAINER".into()
         }
         "start" | "stop" | "restart" | "reload" => {
-            format!("to control the service, run systemctl {word} pg-witness")
+            format!(
+                "to control the service, run systemctl {word} pg-witness; for a container, see pg-witness help containers"
+            )
         }
         "failover" | "switchover" | "pause" | "resume" => {
             format!("on a server, run patronictl {word}")

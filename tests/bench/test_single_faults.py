@@ -9,6 +9,7 @@ from framework.patroni import early_release, faults, judgement, stalls
 from framework.patroni.application import Application
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.cuts import await_whole
+from framework.patroni.failover_time import begin_raft_leadership
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import ANY_ROLE, scenario
 
@@ -120,7 +121,7 @@ def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
         early_release.await_reason(s, "armed")
         stalls.await_reason(s, "armed")
     leads = s.in_role(leader).name
-    s.give_raft_to(leads)
+    begin_raft_leadership(s, leads)
     await_whole(s)
     # The fault comes at any moment of the loops of Patroni and of the write check.
     s.endure(1 + random.uniform(0, 5))

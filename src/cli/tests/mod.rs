@@ -194,7 +194,7 @@ fn refuses_with_a_remedy() {
         ),
         (
             "restart",
-            "unknown command \"restart\"; to control the service, run systemctl restart pg-witness (see \
+            "unknown command \"restart\"; to control the service, run systemctl restart pg-witness; for a container, see pg-witness help containers (see \
              --help)",
         ),
         (

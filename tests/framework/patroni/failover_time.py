@@ -28,12 +28,22 @@ CAUSES = {
 }
 
 
+def begin_raft_leadership(s: Cluster, name: str) -> None:
+    """Makes `name` the Raft leader for at least a minute. A witness returns the leadership after that time, so one
+    that leads already must begin again."""
+    if name == s.witness.name == s.raft_leader():
+        s.give_raft_to(s.await_well().name)
+    s.give_raft_to(name)
+
+
 def measure(s: Cluster, failure: faults.Fault, leader: str, is_fast: bool) -> None:
     """Lets the primary fail while the role `leader` leads Raft. `s.seen` receives the seconds from the
     failure to each step."""
     old = s.await_well()
     new, leads = s.other(old), s.in_role(leader).name
-    s.give_raft_to(leads)
+    if is_fast:
+        await_reason(s, "armed")
+    begin_raft_leadership(s, leads)
     await_whole(s)
     if is_fast:
         await_reason(s, "armed")
