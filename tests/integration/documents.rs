@@ -105,6 +105,7 @@ const IMPURE: &[&str] = &[
     "src/cli/new_cluster/existing/inspect.rs",
     "src/cli/new_cluster/mod.rs",
     "src/cli/new_cluster/replacement/survey.rs",
+    "src/cli/new_cluster/script/snapshots.rs",
     "src/cli/new_cluster/this_host.rs",
     "src/config/appliance/card.rs",
     "src/config/source/file.rs",
