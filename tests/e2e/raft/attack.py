@@ -289,7 +289,7 @@ def main():
     attack = Attack(arguments.address, arguments.duration)
     # Together, these processes get the CPU share of one, so that the witness keeps its quarter of a core. The kernel's
     # autogroups do that too, but not in a container.
-    os.nice(10)
+    os.nice(6)
     # A process each, or they wait for one another.
     each = [multiprocessing.Process(target=attack.run, args=(kind,), daemon=True)
             for kind in arguments.kinds.split(",")]
