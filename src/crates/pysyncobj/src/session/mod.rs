@@ -8,13 +8,14 @@
 use std::fmt;
 use std::sync::Arc;
 
+use encryption::{Encryption, Raw, Wrapped, random_key, unwrap};
 use pysyncobj_fernet::{Key, TokenError};
 pub use repeated::Repetition;
 use repeated::{LastReceived, LastSent};
 
 use super::frame::{self, FrameBuffer, FrameError, Inflater};
 use super::message::Hello;
-use super::pickle::{self, Decoder, Encode, PickleError, PickleWriter};
+use super::pickle::{self, Decoder, Encode, PickleError};
 use super::value::Value;
 use crate::limits::{
     FRAME_BYTES_MAX, HELLO_BYTES_MAX, HELLO_VALUES_MAX, KEPT_BUFFER_BYTES_MAX, PASSWORDS_MAX,
@@ -128,20 +129,6 @@ pub type Keys = heapless::Vec<Arc<Key>, PASSWORDS_MAX>;
 
 /// Returns an unpredictable initialization vector. Each encrypted message needs a new one.
 pub type NewIv = fn() -> [u8; 16];
-
-/// The keys of an encrypted connection.
-struct Encryption {
-    /// Keys of the accepted passwords. The first one encrypts. While a password is
-    /// being changed, an acceptor may have more; the peer's first frame selects one.
-    keys: Keys,
-    /// Our random key, with which every message to us begins.
-    ours: [u8; 32],
-    /// The peer's random key, with which every message to it begins.
-    theirs: Option<Arc<[u8]>>,
-    /// The largest timestamp sent: peers since 0.3.12 refuse a lower one.
-    stamp_s: u64,
-    new_iv: NewIv,
-}
 
 /// One connection.
 pub struct Session {
@@ -442,66 +429,7 @@ fn decode_body(
     Ok(value)
 }
 
-impl Encryption {
-    /// Decrypts a token. The first token selects the key.
-    fn decrypt<'a>(&mut self, token: &[u8], raw: &'a mut Vec<u8>) -> Result<&'a [u8], TokenError> {
-        // `theirs` is set by the first frame.
-        if self.theirs.is_none() && self.keys.len() > 1 {
-            let fits = |key: &Arc<Key>| key.decrypt(token, raw).is_ok();
-            if let Some(at) = self.keys.iter().position(fits) {
-                self.keys.swap(0, at);
-                self.keys.truncate(1);
-            }
-        }
-        let key = self.keys.first().ok_or(TokenError::NotToken)?;
-        key.decrypt(token, raw)
-    }
-
-    fn encrypt(&self, plaintext: &[u8], raw: &mut Vec<u8>, out: &mut Vec<u8>) {
-        if let Some(key) = self.keys.first() {
-            key.encrypt(plaintext, self.stamp_s, (self.new_iv)(), raw, out);
-        }
-    }
-}
-
-/// A message with the peer's random key: `(key, message)`.
-struct Wrapped<'a, T: ?Sized> {
-    key: &'a [u8],
-    message: &'a T,
-}
-
-impl<T: Encode + ?Sized> Encode for Wrapped<'_, T> {
-    fn encode(&self, writer: &mut PickleWriter<'_>) {
-        writer.bytes(self.key);
-        self.message.encode(writer);
-        writer.pair();
-    }
-}
-
-/// A Python `bytes`.
-struct Raw<'a>(&'a [u8]);
-
-impl Encode for Raw<'_> {
-    fn encode(&self, writer: &mut PickleWriter<'_>) {
-        writer.bytes(self.0);
-    }
-}
-
-/// The peer's random key. Python's has 32 bytes. The length is capped because every
-/// message to the peer repeats it.
-fn random_key(value: &Value) -> Result<Arc<[u8]>, SessionError> {
-    let key = value.as_bytes().filter(|key| (1..=64).contains(&key.len()));
-    key.cloned().ok_or(SessionError::Handshake)
-}
-
-/// The message of `(key, message)`, if `key` is our random key.
-fn unwrap(ours: &[u8; 32], value: &Value) -> Result<Value, SessionError> {
-    match value.as_seq() {
-        Some([Value::Bytes(key), message]) if **key == ours[..] => Ok(message.clone()),
-        _ => Err(SessionError::Handshake),
-    }
-}
-
+mod encryption;
 mod repeated;
 #[cfg(test)]
 mod tests;
