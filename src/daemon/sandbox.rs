@@ -327,10 +327,13 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs Landlock"]
     fn in_the_sandbox_the_state_alone_can_be_written() {
         // This restricts its own thread alone.
         let thread = std::thread::spawn(|| restrict_files(&[]).unwrap());
         if thread.join().unwrap() == RulesetStatus::NotEnforced {
+            let is_ci = std::env::var("CI").is_ok_and(|it| it == "true");
+            assert!(!is_ci, "with CI=true, the kernel must have Landlock");
             // Past libtest, which shows what a test prints only if it fails.
             let _ = writeln!(io::stderr(), "skipped: this kernel has no Landlock");
             return;

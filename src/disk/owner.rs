@@ -72,14 +72,12 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs root"]
     fn only_our_files_change_their_owner_and_no_link_is_followed() {
         let parent = tempfile::tempdir().unwrap();
         let at = |path: &str| parent.path().join(path);
         assert!(Owner::of(&at("main")).is_none());
-        // Only root can give a file away.
-        if chown(parent.path(), Some(7), Some(7)).is_err() {
-            return;
-        }
+        chown(parent.path(), Some(7), Some(7)).unwrap();
         let owner = Owner::of(&at("main")).unwrap();
         fs::create_dir_all(at("main/stale-reset")).unwrap();
         let ours = ["main/lock", "main/stale-reset/log-a"];

@@ -333,10 +333,9 @@ fn options_of_one_name_take_the_same_value() {
     }
 }
 
-/// A shell loads its script, and completes what the table has. Shells that are not
-/// installed are left out, but bash is everywhere.
+/// The tests of the Debian package cover zsh and fish.
 #[test]
-fn shells_complete_what_the_table_has() {
+fn bash_completes_commands_options_and_files() {
     let folder = tempfile::tempdir().unwrap();
     let completed = |words: &str| {
         let script = folder.path().join("bash");
@@ -367,16 +366,5 @@ fn shells_complete_what_the_table_has() {
         ("status --cluster x", ""),
     ] {
         assert_eq!(completed(words), expected, "{words}");
-    }
-    for (shell, program) in [(Shell::Zsh, "zsh"), (Shell::Fish, "fish")] {
-        let script = folder.path().join(program);
-        std::fs::write(&script, completions::script(shell)).unwrap();
-        let check = std::process::Command::new(program)
-            .arg("--no-execute")
-            .arg(&script)
-            .output();
-        if let Ok(check) = check {
-            assert!(check.status.success(), "{check:?}");
-        }
     }
 }

@@ -56,6 +56,14 @@ def test_the_manual_is_formatted_without_a_warning(root):
         assert "DESCRIPTION" in done.stdout
 
 
+@pytest.mark.timeout(1500)
+def test_zsh_parses_its_completions_and_fish_completes_a_command(root, tmp_path):
+    subprocess.run(["zsh", "-n", root / "usr/share/zsh/vendor-completions/_pg-witness"], check=True)
+    script = root / "usr/share/fish/vendor_completions.d/pg-witness.fish"
+    command = ["fish", "--no-config", "-c", "source $argv; complete -C 'pg-witness topo'", script]
+    assert subprocess.check_output(command, cwd=tmp_path, text=True).startswith("topology\t")
+
+
 def test_man_page_keeps_the_lines_of_output_in_a_step() -> None:
     assert manual.blocks(["1. Run it.", "", "   ```text", "   a", "   b", "   ```"])[2:] == manual.code(["   a", "   b"])
 
