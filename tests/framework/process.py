@@ -11,8 +11,9 @@ def run_as(user: str | int | None) -> list[str]:
     """Returns the prefix of a command that runs under the account with this name or uid."""
     if user is None or user == os.geteuid():
         return ["setpriv"]
-    account = pwd.getpwuid(user) if isinstance(user, int) else pwd.getpwnam(user)
-    return ["setpriv", f"--reuid={account.pw_uid}", f"--regid={account.pw_gid}", "--init-groups"]
+    # setpriv resolves a name, because the account may exist only in a host's mount namespace.
+    group = pwd.getpwuid(user).pw_gid if isinstance(user, int) else user
+    return ["setpriv", f"--reuid={user}", f"--regid={group}", "--init-groups"]
 
 
 class Process:
