@@ -108,10 +108,12 @@ def test_replica_without_patroni(s):
     wrong_host.hosts["pg3"] = s.standby()
     with pytest.raises(CommandFailed, match="does not exist"):
         wrong_host.run()
+    wrong_host.hosts["pg3"] = s.primary()
+    with pytest.raises(CommandFailed, match="does not exist"):
+        wrong_host.run()
     replica.lose_main_site("Promoting it")
     assert not replica.copy_again()
     replica.sql("TABLE after_the_disaster")
-    replica.sql("DROP ROLE write_check")
     plan = replica.node.host.shell(
         f"cd /var/lib && PGPORT={replica.port} pg-witness new-cluster next pg3={replica.node.machine.address} "
         "pg4=10.0.5.1 witness=10.0.6.1 --existing"
