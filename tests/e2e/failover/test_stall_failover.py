@@ -269,8 +269,8 @@ def test_handover_is_interrupted(s, event):
     s.slow(s.nodes["pg2"], 200)
     await_whole(s)
     old, new = _arm(s, "primary")
-    sync = DcsKey(old, "sync")
-    revision = sync.revision()
+    sync, leader = DcsKey(old, "sync"), DcsKey(old, "leader")
+    revision, leader_revision = sync.revision(), leader.revision()
     with faults.DISK_HANGS(s, old):
         await_that(lambda: sync.revision() != revision, 90, "the rewrite of sync", every_s=0.01)
         is_between = not attempts(s, s.began)
@@ -285,6 +285,8 @@ def test_handover_is_interrupted(s, event):
             # The next handover needs a new settling period.
             _await_handover(s)
         elif event == "the standby's Patroni is killed":
+            # The primary's renewal can defeat an attempt, and none would follow without the standby's Patroni.
+            await_that(lambda: leader.revision() != leader_revision, 90, "the transfer", every_s=0.01)
             new.patroni.kill()
             _await_handover(s)
     if event == "the standby's Patroni is killed":
