@@ -55,6 +55,9 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
     primary, standby, role = s.primary(), s.standby(), replication_role(s)
     library = paths.POSTGRES_BIN.parent / "lib/plpgsql.so"
     extension = f"/usr/share/postgresql/{paths.POSTGRES_MAJOR}/extension/hstore.control"
+    # Just after the standby's base backup, the audit can need a second waiting segment; see monitoring.md.
+    segment = s.query(primary, "SELECT pg_walfile_name(pg_switch_wal())")
+    await_that(lambda: s.query(primary, "SELECT last_archived_wal FROM pg_stat_archiver") == segment, 60, segment)
     s.query(primary, "ALTER SYSTEM SET archive_command = '/nonexistent --key=hunter2 %p'")
     s.query(primary, "SELECT pg_reload_conf()")
     s.query(primary, f"ALTER ROLE {role} VALID UNTIL 'yesterday'")
@@ -91,7 +94,9 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
     standby.host.shell(f"umount --lazy {library} {extension}")
     await_topics(s, set(), CONFIRMED_S)
     await_nagios(s, 0, "PG-WITNESS OK", 30)
-    assert s.addon(Syslog).notifications().count("audit-alarm") == 1
+    # Each notification adds an alarm. The first two alarms come from different servers, so they can arrive separately.
+    notified = [it for it in s.addon(Syslog).notifications().splitlines() if "audit-alarm" in it]
+    assert [len(re.findall("has expired|cannot load|has stalled", it)) for it in notified] in ([2, 3], [1, 2, 3])
     assert len(said(s.witness.log, "^the audit has found a problem: ")) == 3
 
 
