@@ -21,11 +21,13 @@ GAP_MIN_S = 1
 NOISE_S = 2
 #: These replace a higher published worst run, so that a new measurement does not raise a limit.
 CEILINGS_S = {
+    "primary: power cut": 4.9,
     "primary: network cable pulled": 4.8,
     "primary: PostgreSQL frozen": 12.9,
     "primary: Patroni killed": 3.9,
     "primary: Patroni frozen": 16.7,
     "primary: disk hangs": 13.3,
+    "primary: disk read-only": 4.3,
     "standby: power cut": 5.2,
     "standby: network cable pulled": 5.8,
     "standby: all processes frozen": 5.7,
