@@ -61,7 +61,9 @@ def test_zsh_parses_its_completions_and_fish_completes_a_command(root, tmp_path)
     subprocess.run(["zsh", "-n", root / "usr/share/zsh/vendor-completions/_pg-witness"], check=True)
     script = root / "usr/share/fish/vendor_completions.d/pg-witness.fish"
     command = ["fish", "--no-config", "-c", "source $argv; complete -C 'pg-witness topo'", script]
-    assert subprocess.check_output(command, cwd=tmp_path, text=True).startswith("topology\t")
+    # fish completes only a command that is on the PATH.
+    variables = {"PATH": f"{root}/usr/bin:{os.environ['PATH']}", "HOME": str(tmp_path)}
+    assert subprocess.check_output(command, cwd=tmp_path, env=variables, text=True).startswith("topology\t")
 
 
 def test_man_page_keeps_the_lines_of_output_in_a_step() -> None:
