@@ -47,10 +47,11 @@ old=10.0.2.1:2222
 new=10.0.4.1:2222
 find_own 10.0.1.1:2222 10.0.3.9:2222 || refuse 'run this script on the two surviving hosts: 10.0.1.1:2222 10.0.3.9:2222'
 
-witness raft members "$own" >/dev/null
 # After a power cut, each member's connection times out separately.
-is_old_disconnected() { members=$(witness raft members "$own") && ! echo "$members" | grep "^$old  *connected"; }
-await 30 is_old_disconnected || refuse "the old host $old has returned; shut it down permanently"
+is_old_disconnected() { ! witness raft members "$own" | grep "^$old  *connected"; }
+await 30 is_old_disconnected || true
+members=$(witness raft members "$own")
+! echo "$members" | grep -q "^$old  *connected" || refuse "the old host $old has returned; shut it down permanently"
 
 # Admit the new host.
 if [ -e /etc/patroni/config.yml ]; then
