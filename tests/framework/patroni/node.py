@@ -155,7 +155,8 @@ class Node(Member):
 
     def rejected_logins(self) -> list[str]:
         """Returns PostgreSQL's log messages about rejected logins and failed TLS handshakes, with their details."""
-        pattern = r"^.*(?:FATAL: .*(?:pg_hba|authentication|does not exist)|LOG: .*SSL connection).*(?:\n.*DETAIL: .*)?$"
+        reason = 'pg_hba|authentication|(?:role|database) ".*" does not exist'
+        pattern = rf"^.*(?:FATAL: .*(?:{reason})|LOG: .*SSL connection).*(?:\n.*DETAIL: .*)?$"
         return re.findall(pattern, self.log.read_text(errors="replace"), re.MULTILINE)
 
     @contextmanager
