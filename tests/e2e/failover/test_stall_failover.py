@@ -262,6 +262,7 @@ def test_handover_defeats_the_primarys_write_of_sync(s):
         "the Raft leader fails",
         "the standby's pg-witness is killed",
         "the standby's Patroni is killed",
+        "the standby's Patroni is killed after the transfer",
     ],
 )
 def test_handover_is_interrupted(s, event):
@@ -285,13 +286,17 @@ def test_handover_is_interrupted(s, event):
             # The next handover needs a new settling period.
             _await_handover(s)
         elif event == "the standby's Patroni is killed":
-            # The primary's renewal can defeat an attempt, and none would follow without the standby's Patroni.
+            new.patroni.kill()
+            # The primary's renewal can defeat this attempt, and none would follow without the standby's Patroni.
+            await_that(lambda: attempts(s, s.began), 90, "the result of the attempt")
+        elif event == "the standby's Patroni is killed after the transfer":
             await_that(lambda: leader.revision() != leader_revision, 90, "the transfer", every_s=0.01)
             new.patroni.kill()
             _await_handover(s)
-    if event == "the standby's Patroni is killed":
-        # The key expires, and the old primary takes it again.
-        await_that(lambda: old.demotions(), 60, s.describe)
+    if event.startswith("the standby's Patroni is killed"):
+        if handovers(s, s.began):
+            # The key expires, and the old primary takes it again.
+            await_that(lambda: old.demotions(), 60, s.describe)
         first_commit(s.proxied, old, clock.now() + 5)
         new.patroni.start()
     s.endure(STALL_TIMEOUT_S)
