@@ -2,6 +2,7 @@
 
 import json
 
+from framework.patroni.administration import await_redundancy
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.early_release import hosts
 from framework.patroni.node import Node
@@ -21,14 +22,17 @@ def await_trigger(s: Cluster, new: Node, trigger: str) -> None:
 def test_history_tells_switchover_crash_and_shutdown_apart(s: Cluster) -> None:
     one = s.await_well()
     other = s.other(one)
+    # The history expects no loss only if the sync check had confirmed the standby.
+    await_redundancy(s)
     s.switch_over(one, other)
     await_trigger(s, other, "switchover")
 
+    await_redundancy(s)
     other.postgres.kill()
     s.await_failover(other)
     await_trigger(s, one, "crash")
 
-    s.await_well()
+    await_redundancy(s)
     one.patroni.stop()
     s.await_failover(one)
     await_trigger(s, other, "shutdown")
