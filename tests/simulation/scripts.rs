@@ -56,6 +56,14 @@ fn a_slow_disk_delays_no_election() {
 
 /// S23
 #[test]
+fn slow_witness_is_elected_if_the_survivor_lacks_a_write() {
+    let script = Some(Script::LeaderDies);
+    let report = run(&Plan { script, ..plan(4) });
+    assert_eq!(report.measured[0].witness_led, 1);
+}
+
+/// S23
+#[test]
 fn witness_restart_deposes_no_leader() {
     play(Script::WitnessReturns, [11], |_| {});
 }

@@ -13,6 +13,15 @@ use crate::oracle::{Violation, ensure};
 /// How long each sync of a worn card takes.
 pub(super) const SYNCS_MS: [u64; 3] = [600, 1_200, 3_000];
 
+/// How long the standby receives nothing before the Raft leader fails.
+const MISSED_TIME: Duration = Duration::from_millis(600);
+
+/// The witness's longest election timeout, and the election.
+const WITNESS_ELECTION_TIME: Duration = Duration::from_secs(5);
+
+/// The number of syncs in which the witness stores what a failed leader has sent.
+const PENDING_SYNCS: u32 = 3;
+
 /// How long a disk hangs.
 const HANG: Duration = Duration::from_secs(30);
 
@@ -42,15 +51,24 @@ impl World {
         let syncs = SYNCS_MS.map(|ms| Some(Duration::from_millis(ms)));
         let sync = rows.pick(&[syncs[0], syncs[1], syncs[2], None]);
         let roles = self.stage(Role::Primary)?;
-        let (witness, dead) = (roles[Role::Witness], roles[Role::Primary]);
+        let [dead, survivor, witness] = roles.0;
+        let misses_write = sync.is_some() && rows.pick(&[false, true]);
+        if misses_write {
+            self.registry.patronis.loop_wait.set(MISSED_TIME / 2);
+        }
         let loop_wait = self.registry.patronis.loop_wait.get();
         let row = match sync {
+            Some(sync) if misses_write => format!("syncs of {sync:?}, the standby misses a write"),
             Some(sync) => format!("syncs of {sync:?}, loop_wait {loop_wait:?}"),
             None => format!("a hang of {HANG:?}"),
         };
         let row = self.begin_row(row);
-        let limit = if let Some(sync) = sync {
+        let mut limit = if let Some(sync) = sync {
             self.slow_down(witness, sync)?;
+            if misses_write {
+                self.set_cut([dead, survivor], [true; 2]);
+                self.pass(MISSED_TIME)?;
+            }
             self.stop(dead, true);
             Duration::from_secs(if sync.as_secs() < 3 { 2 } else { 5 })
         } else {
@@ -63,7 +81,17 @@ impl World {
             self.mend(witness);
             Duration::from_secs(5)
         };
-        let time = self.time_until(limit, |world| world.leader().is_some())?;
+        let has_leader = |world: &Self| world.leader().is_some();
+        let mut time = self.time_until(limit, has_leader)?;
+        let log_end = |n: usize| self.members[n].view().map(|it| it.end);
+        // Only the witness can win now. Its election timer starts when its pending writes are durable.
+        if let Some(sync) = sync
+            && !has_leader(self)
+            && log_end(witness) > log_end(survivor)
+        {
+            limit = WITNESS_ELECTION_TIME + PENDING_SYNCS * sync;
+            time += self.time_until(limit.saturating_sub(time), has_leader)?;
+        }
         ensure(time <= limit, || {
             format!("S23: {row}: no leader after {limit:?}")
         })?;
