@@ -61,8 +61,8 @@ def streaming(stereo):
             return False
         standbys = [node for node in stereo.nodes.values() if node.running and node is not primary]
         told = stereo.query(primary, "SELECT application_name, state FROM pg_stat_replication")
-        streams = dict(row.split() for row in told.splitlines())
-        if streams != {node.name: "streaming" for node in standbys}:
+        streams = {tuple(row.split()) for row in told.splitlines()}
+        if streams != {(node.name, "streaming") for node in standbys}:
             return False
         now = stereo.query(primary, "SELECT pg_current_wal_insert_lsn() - '0/0'::pg_lsn")
         replayed = (f"SELECT pg_last_wal_replay_lsn() - '0/0'::pg_lsn >= {now} "
