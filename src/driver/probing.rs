@@ -58,9 +58,11 @@ impl Driver {
             }
             if may_change {
                 // Request `status` from healthy peers only once per `LOG_REPORT_PERIOD`, unless the
-                // quorum is in doubt or a PostgreSQL server is silent. The future is boxed to keep
-                // this mostly idle task small.
-                let asks_all = in_doubt || asked.elapsed() >= LOG_REPORT_PERIOD;
+                // quorum is in doubt, a PostgreSQL server is silent, or a leadership transfer depends
+                // on the replies. The future is boxed to keep this mostly idle task small.
+                let asks_all = in_doubt
+                    || self.ask(Member::awaits_leadership_transfer)
+                    || asked.elapsed() >= LOG_REPORT_PERIOD;
                 if asks_all {
                     asked = Instant::now();
                 }

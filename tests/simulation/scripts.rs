@@ -281,6 +281,12 @@ mod long {
         play(Script::HandBack, 1..5, |_| {});
     }
 
+    /// S22: the witness must notice the partition although nobody requests its status.
+    #[test]
+    fn witness_keeps_the_leadership_for_a_minute_after_a_partition() {
+        play(Script::HandBack, [19, 24, 39], |_| {});
+    }
+
     /// S22
     #[test]
     fn leadership_transfers_add_no_interruption_while_a_link_keeps_failing() {

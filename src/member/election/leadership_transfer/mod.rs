@@ -222,6 +222,20 @@ impl Member {
         }
     }
 
+    fn own_rank(&self) -> TakesLeadership {
+        match self.config.etcd3 {
+            Some(_) => TakesLeadership::Etcd3Node,
+            None => TakesLeadership::Witness,
+        }
+    }
+
+    /// Returns `true` if we lead only until the cluster has been healthy for long enough. That
+    /// includes the links between our peers, which only their `status` replies show.
+    pub(crate) fn awaits_leadership_transfer(&self) -> bool {
+        let outranks_us = |peer: &Address| self.peers.takes_leadership(peer) > self.own_rank();
+        self.leads() && self.others().iter().any(outranks_us)
+    }
+
     /// Starts a leadership transfer if a data node is ready for it. A witness leads only while no
     /// data node can do so equally well.
     pub(in crate::member) fn consider_leadership_transfer(&mut self) {
@@ -232,10 +246,7 @@ impl Member {
         {
             return;
         }
-        let own = match self.config.etcd3 {
-            Some(_) => TakesLeadership::Etcd3Node,
-            None => TakesLeadership::Witness,
-        };
+        let own = self.own_rank();
         let followers = self
             .leadership
             .as_ref()
