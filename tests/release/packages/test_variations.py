@@ -43,6 +43,7 @@ login() {{ psql -wh /run/postgresql -U $1 -d postgres -c 'SELECT 1'; }}
 ARCHIVER = "install -m 755 /bin/cp /usr/local/bin/ship; install -d -o postgres /srv/archive"
 WAL_DISK = "install -d -o postgres /srv/disk"
 LOCALE = "localedef -i de_DE -f UTF-8 de_XX.UTF-8"
+CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
 LOGS = "install -d -o postgres /srv/logs"
 
 #: For each major version, the Debian release, the options, and the variations that its server has together.
@@ -79,7 +80,8 @@ SERVERS = {
             Variation(
                 "custom locale",
                 f"{LOCALE}; setting lc_monetary de_XX.UTF-8",
-                "sql 'SELECT 1::money' | grep 1,00",
+                # Each update of that package would delete the locale.
+                "sql 'SELECT 1::money' | grep 1,00 && ! dpkg -s locales-all",
                 "install the locale",
                 LOCALE,
             ),
@@ -107,6 +109,12 @@ SERVERS = {
                 "touch /etc/empty; setting include /etc/empty; echo work_mem=9MB > /etc/managed; "
                 "ln -s /etc/managed $etc/conf.d/a.conf",
                 "sql 'SHOW work_mem' | grep 9MB",
+            ),
+            Variation(
+                "standard locales under other names",
+                r"printf 'de_DE ISO-8859-1\nen_IN UTF-8\n' > /etc/locale.gen; locale-gen; "
+                "setting lc_monetary german; setting lc_time en_IN.utf8",
+                "sql 'SELECT 1::money' | grep 1,00 && dpkg -s locales-all",
             ),
         ],
     ),
@@ -198,6 +206,8 @@ def test_accepted_server_survives_a_power_cut_and_a_new_copy(engine, today, tmp_
         check(pg1)
         pg2.type(plan.on_pg2)
         await_standby(d, pg1)
+        # The manual's installation of all locales must also spare a custom one.
+        d.follow(CATCHING_UP, {"PRIMARY": pg1, "STANDBY": pg2}, steps=[1], page="upgrading.md")
 
         pg1.cut_power()
         d.await_promotion(pg2)

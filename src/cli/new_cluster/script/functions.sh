@@ -171,6 +171,30 @@ exclude_from_automatic_updates() {
     fi
 }
 
+# Prints each name of Debian's own locales, without hyphens.
+standard_locales() {
+    {
+        printf '%s\n' C C.UTF-8 POSIX
+        sed -E 's/^([^.@ ]+)([^@ ]*)([^ ]*) (.+)/\1\2\3\n\1.\4\3/' /usr/share/i18n/SUPPORTED
+        awk '{ print $1 }' /etc/locale.alias
+    } 2>/dev/null | tr -d -
+}
+
+# install_all_locales REQUIRED_LOCALE...: Debian's package deletes every other locale at its installation and at each
+# update, so a server that has or requires a custom locale does not get it.
+install_all_locales() {
+    ! dpkg-query -s locales-all 2>/dev/null | grep -q '^Status: .* installed' || return 0
+    custom=$(
+        { localedef --list-archive; printf '%s\n' C "$@"; } | tr -d - | grep -vixF "$(standard_locales)" || true
+        ls /usr/local/share/i18n/locales 2>/dev/null || true
+    )
+    if [ -z "$custom" ]; then
+        apt-get install -y --no-install-recommends locales-all
+    else
+        printf '%s\n' 'Note: Keep the locales of both servers equal. This script omits locales-all, which would delete:' "$custom"
+    fi
+}
+
 # start_after_mounts DIRECTORY...: without its volume, a directory can show an old copy of the database. systemd
 # does not resolve symbolic links.
 start_after_mounts() {

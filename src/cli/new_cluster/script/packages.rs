@@ -24,6 +24,7 @@ pub(super) fn for_witness() -> Vec<String> {
 }
 
 /// Each server gets all locales, because it must have those that the other one's databases and settings use.
+/// The exception is a server with a custom locale, which that package would delete.
 pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = match cluster.os.family {
         Family::Debian | Family::Ubuntu => with_apt(cluster, host),
@@ -81,9 +82,10 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         // With these C extensions from apt, pip needs no compiler on any architecture.
         "python3-venv python3-psycopg2 python3-psutil python3-yaml"
     };
-    commands.push(format!(
-        "{APT} --no-upgrade {patroni} python3-etcd locales-all"
-    ));
+    commands.push(format!("{APT} --no-upgrade {patroni} python3-etcd"));
+    let required = cluster.existing.iter().flat_map(|it| &it.locales);
+    let required = String::from_iter(required.map(|it| format!(" {}", shell_word(it))));
+    commands.push(format!("install_all_locales{required}"));
     commands.push(format!("{APT} \"$package\""));
     commands
 }
@@ -118,7 +120,10 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         ],
     };
     let mut commands = Vec::from_iter(unless_present(cluster, host, &server));
-    commands.push("dnf install -y python3 tar diffutils glibc-all-langpacks \"$package\"".into());
+    commands.push("dnf install -y python3 tar diffutils \"$package\"".into());
+    // The package replaces this file, which holds any custom locale.
+    commands
+        .push("[ -e /usr/lib/locale/locale-archive ] || dnf install -y glibc-all-langpacks".into());
     commands
 }
 
