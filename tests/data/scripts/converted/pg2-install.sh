@@ -32,7 +32,8 @@ if [ ! -x /usr/bin/postgres ]; then
     fi
     apt-get install -y --no-install-recommends --no-upgrade postgresql-15
 fi
-apt-get install -y --no-install-recommends --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd locales-all
+apt-get install -y --no-install-recommends --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
+install_all_locales
 apt-get install -y --no-install-recommends "$package"
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv --system-site-packages /opt/patroni
