@@ -110,12 +110,6 @@ SERVERS = {
                 "ln -s /etc/managed $etc/conf.d/a.conf",
                 "sql 'SHOW work_mem' | grep 9MB",
             ),
-            Variation(
-                "standard locales under other names",
-                r"printf 'de_DE ISO-8859-1\nen_IN UTF-8\n' > /etc/locale.gen; locale-gen; "
-                "setting lc_monetary german; setting lc_time en_IN.utf8",
-                "sql 'SELECT 1::money' | grep 1,00 && dpkg -s locales-all",
-            ),
         ],
     ),
     17: (
@@ -135,6 +129,12 @@ SERVERS = {
                 "setting synchronous_commit local",
                 "sql 'SHOW synchronous_commit' | grep local",
                 report="synchronous_commit stays local",
+            ),
+            Variation(
+                "standard locales under other names",
+                r"printf 'de_DE ISO-8859-1\nen_IN UTF-8\n' > /etc/locale.gen; locale-gen; "
+                "setting lc_monetary german; setting lc_time en_IN.utf8",
+                "sql 'SELECT 1::money' | grep 1,00 && dpkg -s locales-all",
             ),
         ],
     ),
