@@ -123,7 +123,7 @@ class Machine(Debian):
 
     def type(self, line: str) -> str:
         """Runs a line of the instructions."""
-        is_download = re.search(r"(?m)^apt |\bpip install |/install.sh( --prepare)?$", line)
+        is_download = re.search(r"(?m)(^|\|\| )apt |\bpip install |/install.sh( --prepare)?$", line)
         return self.fetch(line) if is_download else self("sh", "-c", f"cd /root && {line}").stdout
 
     def sql(self, statement: str, database: str = "postgres") -> str:
