@@ -182,6 +182,7 @@ standard_locales() {
 
 # install_all_locales REQUIRED_LOCALE...: Debian's package deletes every other locale at its installation and at each
 # update, so a server that has or requires a custom locale does not get it.
+# shellcheck disable=SC2120 # A new cluster requires none.
 install_all_locales() {
     ! dpkg-query -s locales-all 2>/dev/null | grep -q '^Status: .* installed' || return 0
     custom=$(
