@@ -16,10 +16,9 @@ from framework.patroni.administration import (
 )
 from framework.patroni.cluster import await_that
 from framework.patroni.options import LIGHT, Addon
-from framework.patroni.runbook import CommandFailed, Runbook
+from framework.patroni.runbook import CATCHING_UP, CommandFailed, Runbook
 from framework.patroni.scenario import scenario
 
-CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
 STARTED = "SELECT pg_postmaster_start_time()"
 MAPS = "SELECT string_agg(map_name, ' ' ORDER BY map_name) FROM pg_ident_file_mappings WHERE error IS NULL"
 

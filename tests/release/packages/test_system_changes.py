@@ -4,6 +4,7 @@ import shlex
 
 import pytest
 from framework.paths import ROOT
+from framework.patroni.runbook import CATCHING_UP
 
 from release.packages.conversion import APT, empty_hosts
 from release.packages.new_cluster import Case, set_up, wait
@@ -29,7 +30,7 @@ def d(request, engine, today, tmp_path_factory):
         primary, standby = made.await_redundancy()
         if made.case.generator:
             made.follow(
-                "Updating a cluster that version 0.6.0 or earlier generated",
+                CATCHING_UP,
                 {"PRIMARY": primary, "STANDBY": standby},
                 {"runuser": "yes REWIND_PASSWORD | runuser"},
                 page="upgrading.md",
@@ -43,6 +44,21 @@ def test_standby_has_the_locales_of_the_primary(d):
     assert f"LANG={standby.sql('SHOW lc_collate')}\n" in primary.type("cat /etc/default/locale")
     assert primary.sql("CREATE DATABASE french TEMPLATE template0 LOCALE 'fr_FR.UTF-8'")
     wait(d.members, lambda: standby.sql("SELECT 1", "french") == "1")
+
+
+def test_locale_outside_the_archive_survives_an_update(d):
+    command = "localedef --no-archive"
+    assert f"`{command}`" in (ROOT / "src/manual/getting-started.md").read_text()
+    for server in d.await_redundancy():
+        server.type(f"{command} -i de_DE -f UTF-8 de_XX.UTF-8")
+        server.fetch("apt-get install -y --reinstall locales-all")
+        assert "1,00" in server.sql("SET lc_monetary = 'de_XX.UTF-8'; SELECT 1::money")
+
+
+def test_script_names_the_custom_locale_that_it_spares(d):
+    d.outside.put(ROOT / "src/cli/new_cluster/script/functions.sh", "/root/")
+    note = d.outside.type(". ./functions.sh; install_all_locales C.utf8 de_XX.UTF-8")
+    assert note.split("would delete:")[1].split() == ["de_XX.UTF-8"]
 
 
 def test_only_a_manual_upgrade_replaces_postgresql(d):

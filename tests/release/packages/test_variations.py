@@ -6,6 +6,7 @@ from dataclasses import dataclass
 
 import pytest
 from e2e.probe.postgres import majors
+from framework.patroni.runbook import CATCHING_UP
 
 from release.packages.conversion import (
     PACKAGED,
@@ -43,7 +44,6 @@ login() {{ psql -wh /run/postgresql -U $1 -d postgres -c 'SELECT 1'; }}
 ARCHIVER = "install -m 755 /bin/cp /usr/local/bin/ship; install -d -o postgres /srv/archive"
 WAL_DISK = "install -d -o postgres /srv/disk"
 LOCALE = "localedef -i de_DE -f UTF-8 de_XX.UTF-8"
-CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
 LOGS = "install -d -o postgres /srv/logs"
 
 #: For each major version, the Debian release, the options, and the variations that its server has together.

@@ -171,13 +171,13 @@ exclude_from_automatic_updates() {
     fi
 }
 
-# Prints each name of Debian's own locales, without hyphens.
+# Prints a pattern for each name of Debian's own locales. Hyphens are optional, because glibc writes UTF-8 as utf8.
 standard_locales() {
     {
         printf '%s\n' C C.UTF-8 POSIX
         sed -E 's/^([^.@ ]+)([^@ ]*)([^ ]*) (.+)/\1\2\3\n\1.\4\3/' /usr/share/i18n/SUPPORTED
         awk '{ print $1 }' /etc/locale.alias
-    } 2>/dev/null | tr -d -
+    } 2>/dev/null | sed 's/-/-*/g'
 }
 
 # install_all_locales REQUIRED_LOCALE...: Debian's package deletes every other locale at its installation and at each
@@ -186,7 +186,7 @@ standard_locales() {
 install_all_locales() {
     ! dpkg-query -s locales-all 2>/dev/null | grep -q '^Status: .* installed' || return 0
     custom=$(
-        { localedef --list-archive; printf '%s\n' C "$@"; } | tr -d - | grep -vixF "$(standard_locales)" || true
+        { localedef --list-archive; printf '%s\n' C "$@"; } | LC_ALL=C grep -vix "$(standard_locales)" || true
         ls /usr/local/share/i18n/locales 2>/dev/null || true
     )
     if [ -z "$custom" ]; then

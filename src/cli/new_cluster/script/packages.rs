@@ -24,7 +24,7 @@ pub(super) fn for_witness() -> Vec<String> {
 }
 
 /// Each server gets all locales, because it must have those that the other one's databases and settings use.
-/// The exception is a server with a custom locale, which that package would delete.
+/// The exception is a server with a custom locale, which the package of all locales would delete.
 pub(super) fn for_server(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = match cluster.os.family {
         Family::Debian | Family::Ubuntu => with_apt(cluster, host),
