@@ -54,7 +54,7 @@ pub(in crate::cli::new_cluster) fn plan(
     let mut plan = Replacement::new(survivor, args)?;
     if let Some(port) = reactor::block_on(open_port(&plan, &members)) {
         return Err(format!(
-            "the old host {} still responds on port {port}; shut it down permanently. The name witness selects the witness, and any other name the other server",
+            "the old host {} still responds on port {port}; shut it down permanently. If it has just failed, repeat this command in 30 seconds. The name witness selects the witness, and any other name the other server",
             plan.old.address
         ));
     }
