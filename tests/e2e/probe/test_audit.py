@@ -111,9 +111,12 @@ def test_late_archiving_of_old_segments_is_no_wait(server, audit):
     admin = restart(server, archive_mode="on", archive_command="true")
     assert not it.next()["segment_waits"]
     await_archived(admin, complete_segment(admin))
+    expected = value(admin, "SELECT archived_count FROM pg_stat_archiver") + len(old)
     admin.execute("SELECT pg_drop_replication_slot('keep')")
+    # The checkpoint hands the old segments to the archiver in the directory's order, so any of them can be the last.
     admin.execute("CHECKPOINT")
-    await_archived(admin, old[-1])
+    await_that(lambda: value(admin, "SELECT archived_count FROM pg_stat_archiver") == expected, 30, "the old segments")
+    assert value(admin, "SELECT last_archived_wal FROM pg_stat_archiver") in old
     assert not it.next()["segment_waits"]
     admin.execute("SELECT pg_stat_reset_shared('archiver')")
     assert not it.next()["segment_waits"]
