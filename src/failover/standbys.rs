@@ -85,7 +85,9 @@ impl<'a> Standbys<'a> {
             let it = standby.candidacy;
             let states = it.findings.iter().map(|finding| finding.check.state);
             let passed = states.filter(|state| *state == CheckState::Passed).count();
-            let rank = (!it.ready, !it.unknown, !it.is_promoted, standby.server.gone);
+            let gone = standby.server.gone;
+            let is_down = gone && !standby.server.accepts_connections();
+            let rank = (!it.ready, !it.unknown, !it.is_promoted, gone, is_down);
             (rank, if it.ready { passed } else { 0 })
         })
     }

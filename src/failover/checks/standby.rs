@@ -51,6 +51,9 @@ pub enum Silence {
     Unheard(Diagnosis),
 }
 
+/// Patroni's main loop blocks if the primary's host fails during one of its queries there.
+const IF_BLOCKED: &str = "If Patroni has stopped logging, kill it and start it again";
+
 /// Returns the cause if the server has no key, or has not renewed it although it could have.
 pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
     // A Raft group that has just elected its leader could not accept a write for a while.
@@ -77,6 +80,8 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
         format!(
             "Start pg-witness and Patroni on {name}; if they are running, check its network{lost}"
         )
+    } else if server.accepts_connections() {
+        format!("Start Patroni on {name}; if it is running, check its network. {IF_BLOCKED}")
     } else {
         format!("Start Patroni on {name}; if it is running, check its network")
     };
@@ -99,7 +104,10 @@ fn unheard(scope: &Scope, server: &Server, members: &[&RaftMember]) -> Diagnosis
     } else if scope.expires_too_soon.as_ref() == Some(name) {
         early_expiry(name)
     } else {
-        Diagnosis::new(cause, format!("Check Patroni's log on {name}"))
+        Diagnosis::new(
+            cause,
+            format!("Check Patroni's log on {name}. {IF_BLOCKED}"),
+        )
     }
 }
 

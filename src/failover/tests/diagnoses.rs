@@ -60,7 +60,7 @@ fn remedy_belongs_to_the_reported_cause() {
                 c.rest_api("b", |_| ());
             },
             "has not written to the DCS for 20 s",
-            "Check Patroni's log on b",
+            "Check Patroni's log on b. If Patroni has stopped logging, kill it",
         ),
         (tag_nosync, "the tag nosync", "Remove the tag nosync"),
         (
@@ -81,6 +81,24 @@ fn remedy_belongs_to_the_reported_cause() {
         assert!(remedy.starts_with(advice), "{cause}: {remedy}");
         assert!(!remedy.contains("clock"), "{cause}: {remedy}");
     }
+}
+
+#[test]
+fn remedy_names_the_running_standby_if_both_member_keys_have_expired() {
+    let mut case = Case::healthy();
+    with_etcd3(&mut case);
+    case.remove("leader");
+    case.probe("a", "unhealthy", "unreachable");
+    case.in_recovery("b", true);
+    case.remembered = |scope| {
+        lose_key(scope, 0, 40);
+        lose_key_as(ReportedRole::Replica, scope, 1, 40);
+    };
+    assert_eq!(
+        case.judged().failover.remedy.unwrap().to_string(),
+        "To avoid data loss, restart a. Start Patroni on b; if it is running, check its network. \
+         If Patroni has stopped logging, kill it and start it again"
+    );
 }
 
 #[test]

@@ -294,6 +294,10 @@ impl Case {
 
 /// Replaces a server by one that was the primary, and has had no key for `age_s`.
 pub(crate) fn lose_key(scope: &mut Scope, at: usize, age_s: u64) {
+    lose_key_as(ReportedRole::Primary, scope, at, age_s);
+}
+
+pub(crate) fn lose_key_as(role: ReportedRole, scope: &mut Scope, at: usize, age_s: u64) {
     let server = &scope.members[at];
     let last = PostgresServer {
         path: scope.path.raw().into(),
@@ -305,7 +309,7 @@ pub(crate) fn lose_key(scope: &mut Scope, at: usize, age_s: u64) {
             .as_ref()
             .map(|it| format!("postgres://{it}").into()),
         api_url: None,
-        role: ReportedRole::Primary,
+        role,
         is_unreplicated: false,
         zone: None,
         timeline: None,
