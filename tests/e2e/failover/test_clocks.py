@@ -1,6 +1,7 @@
 """Wall clocks that are wrong. Patroni stamps its keys with them; pg-witness expires by
 the time that passed (S8), Python by its own wall clock."""
 
+from framework.patroni.cluster import await_that
 from framework.patroni.scenario import RAFT, scenario
 
 
@@ -8,6 +9,16 @@ def _wrong(node, ahead_s):
     node.patroni.clock_ahead_s = ahead_s
     node.patroni.stop()
     node.patroni.start()
+
+
+def _await_timeline_check(s):
+    """Returns the primary once the standby's Patroni has finished querying it. test_blocked_patroni.py has a power cut
+    during that query."""
+    primary, log = s.await_well(), s.standby().log
+    # The first of these loops may have begun before the primary was promoted.
+    loops = log.read_bytes().count(b"no action") + 2
+    await_that(lambda: log.read_bytes().count(b"no action") >= loops, 60, "two loops of the standby's Patroni")
+    return primary
 
 
 @scenario(**RAFT, cases=[{"ahead_s": 3600, "tier": "default"}, {"ahead_s": -3600}],
@@ -34,7 +45,7 @@ def test_primarys_clock_wrong(s, ahead_s):
     _wrong(s.primary(), ahead_s)
     s.await_well()
     s.give_raft_to("witness")
-    old = s.await_well()
+    old = _await_timeline_check(s)
     old.crash()
     s.await_failover(old, limit_s=s.timing["ttl"] + abs(ahead_s) + 3 * s.timing["loop_wait"] + 5)
     old.start()
@@ -48,7 +59,7 @@ def test_both_nodes_clocks_wrong(s, ahead_s):
     _wrong(s.primary(), ahead_s)
     s.await_well()
     s.give_raft_to("witness")
-    old = s.await_well()
+    old = _await_timeline_check(s)
     old.crash()
     s.await_failover(old)
     old.start()
