@@ -55,7 +55,6 @@ def power_on(cluster, words):
     cluster.witness.start(f"{ADDRESS} {words}")
     for node in cluster.nodes:
         node.start()
-    return cluster.settle()
 
 
 def offer(witness, file):
@@ -88,6 +87,7 @@ def test_generated_file_keeps_the_state_across_a_power_cut(wired, key, tmp_path)
     witness = wired.witness
     insert(witness.image, "pg-witness.json", generate(wired, os.path.abspath(pg_witness())))
     power_on(wired, "")
+    wired.settle()
     assert "sandbox: complete" in witness.output()
     assert "volatile-state" not in witness.page("/status.json")
     # PID 1 can refuse an update only if the sandbox has let the witness store it.
@@ -117,6 +117,7 @@ def test_released_binary_has_the_last_vote_after_a_rollback(released, key, tmp_p
     assert hook in binary
     offer(witness, made(tmp_path, key, "91.0.0", binary.replace(hook, renamed.encode())))
     power_on(released, f"PG_WITNESS_HURRY=5 {renamed}=45000")
+    released.settle()
     released.lead(released.a)
     witness.await_line(STORED)
     released.settle()
@@ -154,6 +155,7 @@ def test_power_cut_during_the_move_and_a_second_update(released, key, dice, tmp_
     disk = Disk(witness.image, tmp_path / "nbd")
     witness.drive = disk.url
     try:
+        # The update starts soon after the witness votes, so a wait for the cluster to settle could outlast it.
         power_on(released, HURRY)
         witness.await_line("Version 91.0.0 is on trial")
         # The released binary has stopped, and nothing but the move is flushed now.
