@@ -56,6 +56,8 @@ class Machine(Debian):
     def connect(self, network: Network, address: str) -> None:
         self.network, self.address = network, address
         self.pid = self.engine("inspect", "--format", "{{.State.Pid}}", self.name).stdout.strip()
+        # The kernel removes the link of a stopped container with a delay.
+        subprocess.run(["ip", "-n", network.switch, "link", "delete", f"to-{self.name}"], capture_output=True)
         subprocess.run(["sh", "-ec", f"""
             ip -n {network.switch} link add to-{self.name} type veth peer name eth0 netns {self.pid}
             ip -n {network.switch} link set to-{self.name} master switch up
@@ -87,7 +89,6 @@ class Machine(Debian):
         self.engine("wait", self.name)
 
     def power_on(self) -> None:
-        subprocess.run(["ip", "-n", self.network.switch, "link", "delete", f"to-{self.name}"], capture_output=True)
         self.engine("start", self.name)
         self.connect(self.network, self.address)
 
