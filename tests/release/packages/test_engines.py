@@ -70,13 +70,15 @@ class EngineHost(Machine):
         script = re.sub(r"\bdocker ", f"{self.kind.command} ", lines)
         return str(self("sh", "-ec", f"cd /root\n{script}", check=check).stdout)
 
+    def remove_containers(self) -> None:
+        self.follow("docker ps -aq | xargs -r docker rm -f")
+
     def clear(self) -> None:
-        # Podman can remove a container and yet report an error about its mount point.
-        self.wait(lambda: not self.follow("docker ps -aq | xargs -r docker rm -f >&2 || true; docker ps -aq"))
+        self.remove_containers()
         self.follow("docker volume ls -q | xargs -r docker volume rm")
         self.follow("docker system prune -af; rm -rf orders witness /etc/pg-witness")
         if self.kind.command == "podman":
-            self("systemctl", "disable", "podman-restart")
+            self("systemctl", "disable", "--now", "podman-restart")
 
     def status(self) -> dict[str, Any]:
         printed = self.follow('docker exec "$(docker ps -q)" pg-witness status --json', check=False)
@@ -146,6 +148,8 @@ def test_script_starts_a_witness_that_survives_a_reboot(host, members):
     host.cut_power()
     host.power_on()
     host.await_vote()
+    # An upgrade needs this. With Podman, it fails if the container was not stopped before the reboot.
+    host.remove_containers()
 
 
 def test_manual_and_replacement_scripts_control_the_container(host, members):
@@ -205,6 +209,7 @@ def test_compose_file_starts_a_witness_that_survives_a_reboot(host, members, nam
     first = re.findall(r"`(systemctl .*)`", text) if host.kind.command == "podman" else []
     host.follow("\n".join(first + re.findall(r"(?m)^# {5}(.*)", text)).replace("=secret", f"={password}"))
     assert_vote_survives_a_reboot(host, members)
+    host.remove_containers()
 
 
 def test_advice_leads_from_a_bare_container_to_a_status_page(host, servers):

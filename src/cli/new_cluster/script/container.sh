@@ -27,9 +27,10 @@ load_image() {
 start_container() {
     policy=unless-stopped
     if [ $engine = podman ]; then
-        # Podman has no daemon. At a boot, this unit starts the containers that have this policy.
+        # Podman has no daemon. This unit starts the containers that have this policy, and stops them at a shutdown if
+        # it is active. Otherwise Podman restarts them during the shutdown, and cannot remove them later (podman#23504).
         policy=always
-        systemctl enable podman-restart || echo 'Note: make this host run "podman start pg-witness" at each boot.'
+        systemctl enable --now podman-restart || echo 'Note: make this host run "podman start pg-witness" at each boot.'
     fi
     $engine start pg-witness 2>/dev/null || $engine run -d --name pg-witness --restart $policy \
         --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
