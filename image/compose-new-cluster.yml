@@ -7,7 +7,7 @@
 #     docker compose -f compose-new-cluster.yml up -d
 #
 # With Podman, replace `docker` with `podman`. For a start at each boot, first run:
-# `systemctl enable --now podman-restart && export PG_WITNESS_RESTART=always`.
+# `systemctl enable --now podman-restart; export PG_WITNESS_RESTART=always`.
 #
 # If `docker load` on ARM lists a tag that ends in -arm64 or -armv7, set PG_WITNESS_IMAGE to it.
 

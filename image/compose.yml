@@ -11,7 +11,7 @@
 # It refuses to start while one of them is missing.
 #
 # With Podman, replace `docker` with `podman`. For a start at each boot, first run:
-# `systemctl enable --now podman-restart && export PG_WITNESS_RESTART=always`.
+# `systemctl enable --now podman-restart; export PG_WITNESS_RESTART=always`.
 #
 # If `docker load` on ARM lists a tag that ends in -arm64 or -armv7, set PG_WITNESS_IMAGE to it.
 
