@@ -8,6 +8,7 @@
 #
 # With Podman, replace `docker` with `podman`. For a start at each boot, first run:
 # `systemctl enable --now podman-restart; export PG_WITNESS_RESTART=always`.
+# If that host has other containers, see `pg-witness help containers`.
 #
 # If `docker load` on ARM lists a tag that ends in -arm64 or -armv7, set PG_WITNESS_IMAGE to it.
 

@@ -39,10 +39,13 @@ KINDS = {
 NESTED_PODMAN = '[containers]\ndefault_sysctls = []\n[engine]\ncgroup_manager = "cgroupfs"\n'
 
 
+def section(heading: str) -> str:
+    return (ROOT / "src/manual/installing.md").read_text().split(f"\n### {heading}\n")[1].split("\n#")[0]
+
+
 def recipe(heading: str) -> list[str]:
     """Returns the blocks of commands in a section of the manual."""
-    section = (ROOT / "src/manual/installing.md").read_text().split(f"\n### {heading}\n")[1].split("\n#")[0]
-    return [textwrap.dedent(block) for block in re.findall(r"\n\n((?:    .*\n)+)", section)]
+    return [textwrap.dedent(block) for block in re.findall(r"\n\n((?:    .*\n)+)", section(heading))]
 
 
 LOAD, GENERATE, INSTALL, STATUS = recipe("A new cluster")
@@ -70,6 +73,10 @@ class EngineHost(Machine):
         script = re.sub(r"\bdocker ", f"{self.kind.command} ", lines)
         return str(self("sh", "-ec", f"cd /root\n{script}", check=check).stdout)
 
+    def boot_commands(self, instructions: str) -> list[str]:
+        """Returns the inline commands with which this engine starts the container at each boot."""
+        return re.findall(r"`(systemctl .*?)`", instructions) if self.kind.command == "podman" else []
+
     def remove_containers(self) -> None:
         self.follow("docker ps -aq | xargs -r docker rm -f")
 
@@ -79,6 +86,7 @@ class EngineHost(Machine):
         self.follow("docker system prune -af; rm -rf orders witness /etc/pg-witness")
         if self.kind.command == "podman":
             self("systemctl", "disable", "--now", "podman-restart")
+            self("systemctl", "disable", "--now", "pg-witness-podman", check=False)
 
     def status(self) -> dict[str, Any]:
         printed = self.follow('docker exec "$(docker ps -q)" pg-witness status --json', check=False)
@@ -142,14 +150,54 @@ def assert_vote_survives_a_reboot(host: EngineHost, members: list[Machine]) -> N
     host.await_vote()
 
 
+def break_podman_restart(host: EngineHost) -> None:
+    """Adds a container that cannot start. The unit then fails at each boot, and systemd kills its processes."""
+    host.follow(f"podman create --name other --restart always --entrypoint /missing pg-witness:{version()}")
+    host("systemctl", "enable", "podman-restart")
+
+
+def assert_supervised_without_podman_restart(host: EngineHost) -> None:
+    host.wait(lambda: host("systemctl", "is-failed", "podman-restart", check=False).returncode == 0)
+    host.wait(host.status)
+    host.follow("kill -KILL $(podman inspect -f '{{.State.Pid}}' pg-witness)")
+    host.wait(host.status)
+
+
 def test_script_starts_a_witness_that_survives_a_reboot(host, members):
     host.follow(INSTALL + INSTALL)
     assert_vote_survives_a_reboot(host, members)
     host.cut_power()
     host.power_on()
     host.await_vote()
-    # An upgrade needs this. With Podman, it fails if the container was not stopped before the reboot.
+    # An upgrade removes the container. Podman cannot remove one that was not stopped before the reboot.
     host.remove_containers()
+
+
+@pytest.mark.parametrize("installed", ["podman"], indirect=True)
+def test_witness_survives_a_reboot_although_another_container_cannot_start(host):
+    break_podman_restart(host)
+    host.follow(INSTALL)
+    for stop in (host.power_off, host.cut_power):
+        stop()
+        host.power_on()
+        assert_supervised_without_podman_restart(host)
+    host.remove_containers()
+
+
+@pytest.mark.parametrize("installed", ["podman"], indirect=True)
+def test_removed_container_leaves_no_failed_unit_and_is_installed_again(host):
+    def state_after_a_reboot() -> str:
+        host.power_off()
+        host.power_on()
+        host.wait(lambda: host("systemctl", "is-active", "multi-user.target", check=False).returncode == 0)
+        return str(host("systemctl", "is-active", "pg-witness-podman", check=False).stdout.strip())
+
+    host.follow(INSTALL)
+    host.remove_containers()
+    assert state_after_a_reboot() == "inactive"
+    host.follow(INSTALL)
+    assert state_after_a_reboot() == "active"
+    host.wait(host.status)
 
 
 def test_manual_and_replacement_scripts_control_the_container(host, members):
@@ -191,25 +239,44 @@ def test_offered_reset_works_on_the_host(host, members):
     host.await_vote()
 
 
-def test_own_configuration_votes_and_is_reset(host, members):
+def test_own_configuration_votes_after_a_reset_and_a_reboot(host, members):
     cluster = json.loads(host.type("cat orders/witness/pg-witness.json"))["clusters"][0]
     host.write("/root/witness.yml", f"scope: {cluster.pop('name')}\nraft: {json.dumps(cluster)}\n")
-    host.follow(recipe("Your own configuration")[0])
+    heading = "Your own configuration"
+    host.follow("\n".join([recipe(heading)[0], *host.boot_commands(section(heading))]))
     host.await_vote()
     host.follow(recipe("Operating the container")[1])
-    host.await_vote()
+    assert_vote_survives_a_reboot(host, members)
+    host.remove_containers()
 
 
-@pytest.mark.parametrize("name", ["compose.yml", "compose-new-cluster.yml"])
-def test_compose_file_starts_a_witness_that_survives_a_reboot(host, members, name):
+def follow_instructions_in(name: str, host: EngineHost) -> None:
+    """Copies a file of `image` to the host, and runs the commands in its first comment."""
     text = (ROOT / "image" / name).read_text()
     host.write(f"/root/{name}", text)
     host.follow("docker system prune -af; mv orders/witness .")
     password = json.loads(host.type("cat witness/pg-witness.json"))["clusters"][0]["password"]
-    first = re.findall(r"`(systemctl .*)`", text) if host.kind.command == "podman" else []
-    host.follow("\n".join(first + re.findall(r"(?m)^# {5}(.*)", text)).replace("=secret", f"={password}"))
+    lines = host.boot_commands(text) + re.findall(r"(?m)^# {5}(.*)", text)
+    host.follow("\n".join(lines).replace("=secret", f"={password}"))
+
+
+@pytest.mark.parametrize("name", ["compose.yml", "compose-new-cluster.yml"])
+def test_compose_file_starts_a_witness_that_survives_a_reboot(host, members, name):
+    follow_instructions_in(name, host)
     assert_vote_survives_a_reboot(host, members)
     host.remove_containers()
+
+
+@pytest.mark.parametrize("installed", ["podman"], indirect=True)
+def test_quadlet_starts_a_witness_that_survives_a_reboot(host, members):
+    try:
+        follow_instructions_in("pg-witness.container", host)
+        break_podman_restart(host)
+        assert_vote_survives_a_reboot(host, members)
+        assert_supervised_without_podman_restart(host)
+        host.await_vote()
+    finally:
+        host.type("systemctl stop pg-witness; rm /etc/containers/systemd/pg-witness.*; systemctl daemon-reload")
 
 
 def test_advice_leads_from_a_bare_container_to_a_status_page(host, servers):

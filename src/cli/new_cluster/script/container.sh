@@ -23,18 +23,36 @@ load_image() {
     esac
 }
 
+# Podman has no daemon, so a unit starts the container at a boot. The unit must be active at a shutdown: otherwise Podman
+# restarts the container meanwhile, and cannot remove it later (podman#23504). Podman's own podman-restart.service fails if
+# any container cannot start, and systemd then kills conmon, which logs and restarts the witness.
+enable_podman_unit() {
+    install -m 644 /dev/stdin /etc/systemd/system/pg-witness-podman.service <<END || return
+[Unit]
+Description=The Podman container pg-witness
+Wants=network-online.target
+After=network-online.target
+Before=podman-restart.service
+
+[Service]
+Type=oneshot
+RemainAfterExit=yes
+ExecCondition=podman container exists pg-witness
+ExecStart=podman start pg-witness
+ExecStop=podman stop --ignore pg-witness
+
+[Install]
+WantedBy=multi-user.target
+END
+    systemctl enable --now pg-witness-podman
+}
+
 # start_container IMAGE
 start_container() {
-    policy=unless-stopped
-    if [ $engine = podman ]; then
-        # Podman has no daemon. This unit starts the containers that have this policy, and stops them at a shutdown if
-        # it is active. Otherwise Podman restarts them during the shutdown, and cannot remove them later (podman#23504).
-        policy=always
-        systemctl enable --now podman-restart || echo 'Note: make this host run "podman start pg-witness" at each boot.'
-    fi
-    $engine start pg-witness 2>/dev/null || $engine run -d --name pg-witness --restart $policy \
+    $engine start pg-witness 2>/dev/null || $engine run -d --name pg-witness --restart unless-stopped \
         --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
         --log-opt max-size=10m --log-opt max-file=3 \
         -v pg-witness:/var/lib/pg-witness -v /etc/pg-witness:/etc/pg-witness:ro "$1"
+    [ $engine = docker ] || enable_podman_unit || echo 'Note: make this host run "podman start pg-witness" at each boot.'
     await 60 $engine exec pg-witness /pg-witness alive || refuse "the witness does not run; see $engine logs pg-witness"
 }
