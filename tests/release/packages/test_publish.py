@@ -49,7 +49,7 @@ def test_scripts_and_secrets_of_the_workflows_exist():
     documented = re.findall(r"^\| `([A-Z_]+)` \|", (ROOT / ".github/CONTRIBUTING.md").read_text(), re.MULTILINE)
     assert set(re.findall(r"secrets\.(\w+)", str(STEPS))) == set(documented)
     # .github/scripts/advisories reads this line.
-    assert re.search(r"^deny_version=[\d.]+$", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+    assert re.search(r"^deny_version=[\d.]+$", (ROOT / ".ci/lint-rust").read_text(), re.MULTILINE)
 
 
 @pytest.mark.parametrize("name", ["programs", "raspberry-pi"])
