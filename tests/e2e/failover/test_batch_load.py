@@ -32,7 +32,7 @@ def test_failover_during_a_batch_load(s: Cluster) -> None:
 
 @scenario()
 def test_forced_failover_stays_on_offer_while_the_lag_limit_prevents_a_promotion(s: Cluster) -> None:
-    s.configure({"maximum_lag_on_failover": DEFAULT_LAG_LIMIT})
+    s.apply({"maximum_lag_on_failover": DEFAULT_LAG_LIMIT})
     old, new, failed = cut_power_while_standby_lags(s)
 
     def is_offered() -> bool:

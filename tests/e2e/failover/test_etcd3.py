@@ -1,7 +1,5 @@
 """pg-witness on all three machines, in place of an etcd server beside each Patroni."""
 
-import json
-
 from framework import clock
 from framework.patroni.cluster import Cluster
 from framework.patroni.node import Node
@@ -146,9 +144,7 @@ def test_old_primary_returns_with_stale_store(s, fault):
 
 
 def _set_failsafe_mode(s: Cluster, enabled: bool) -> None:
-    s.configure({"failsafe_mode": enabled})
-    saved = [node.postgres_data / "patroni.dynamic.json" for node in s.nodes.values()]
-    await_that(lambda: all(f'"failsafe_mode": {json.dumps(enabled)}' in file.read_text() for file in saved), 60, s.describe)
+    s.apply({"failsafe_mode": enabled})
     if enabled:
         await_that(lambda: "/service/stereo/failsafe" in (s.store() or {"store": {}})["store"], 60, s.describe)
 

@@ -345,7 +345,7 @@ def test_slots_keep_wal_up_to_their_limit(s: Cluster) -> None:
     set_parameter(s, "wal_keep_size", "16MB")
     set_parameter(s, "max_wal_size", "64MB")
     set_parameter(s, "max_slot_wal_keep_size", "256MB")
-    s.configure({"ignore_slots": [{"name": "subscriber"}]})
+    s.apply({"ignore_slots": [{"name": "subscriber"}]})
 
     def slots() -> dict[str, str]:
         return dict(
@@ -398,7 +398,7 @@ def test_partitioned_primary_is_rewound(s: Cluster) -> None:
 @scenario(parameters={"wal_level": "logical"})
 def test_slow_subscriber_stays_connected(s: Cluster) -> None:
     primary = s.await_well()
-    s.configure({"ignore_slots": [{"name": "copy"}]})
+    s.apply({"ignore_slots": [{"name": "copy"}]})
     s.query(primary, "CREATE DATABASE copy")
     for database in (s.database, "copy"):
         s.query(primary, "CREATE TABLE events (id int)", database)

@@ -164,7 +164,7 @@ def test_reset_that_ends_the_quorum_is_undone(s):
 @scenario(production=True)
 def test_recovery_after_a_temporary_table_has_blocked_the_demotion(s):
     """The cluster is an older one, without `watch-shutdown`."""
-    s.configure({"postgresql": {"before_stop": None}})
+    s.apply({"postgresql": {"before_stop": None}})
     primary, lost = s.primary(), (s.standby(), s.witness)
     book, abort = (
         Runbook(s, PAGE, heading) for heading in ("Loss of quorum", "If PostgreSQL does not finish its shutdown")

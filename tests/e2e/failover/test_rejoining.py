@@ -35,7 +35,7 @@ def test_failed_rewind(s):
 @scenario(**RECOMMENDED)
 def test_rewinds_are_left_off(s):
     old = s.primary()
-    s.configure({"postgresql": {"use_pg_rewind": False}})
+    s.apply({"postgresql": {"use_pg_rewind": False}})
     with faults.UNPLUGGED(s, old):
         s.await_failover(old)
     await_cause(s, "has not been rewound")

@@ -364,13 +364,24 @@ class Cluster:
         return done.stdout
 
     def configure(self, change):
-        """Changes Patroni's dynamic configuration, by the REST API of a node that runs."""
+        """Changes Patroni's dynamic configuration, by the REST API of a node that runs. Returns the result."""
         self.step(f"operator: {str(change)[:200]}")
         node = self.primary() or next(node for node in self.nodes.values() if node.running)
         request = urllib.request.Request(f"http://{node.machine.address}:{REST_PORT}/config",
                                          json.dumps(change).encode(), node.rest_api_headers(), method="PATCH")
-        node.machine.do(lambda: urllib.request.urlopen(request, timeout=30).close())
+        stored = node.machine.do(lambda: json.load(urllib.request.urlopen(request, timeout=30)))
         self.failsafe = change.get("failsafe_mode", self.failsafe)
+        return stored
+
+    def apply(self, change: dict[str, Any]) -> None:
+        """Calls `configure`, and waits until every Patroni has loaded the change, which takes up to one `loop_wait`."""
+        stored = self.configure(change)
+
+        def has_loaded(node: Node) -> bool:
+            file = node.postgres_data / "patroni.dynamic.json"
+            return file.exists() and json.loads(file.read_text()) == stored
+
+        await_that(lambda: all(map(has_loaded, self.nodes.values())), 60, f"each Patroni to load {change}")
 
     def switch_over(self, old, new):
         """`patronictl switchover`, which may return before it is carried out."""
