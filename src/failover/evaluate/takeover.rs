@@ -198,7 +198,7 @@ fn unsettled(scope: &Scope, standbys: Standbys<'_>) -> Option<Verdict> {
         let why = format!("{primary} holds the leader key, and is not promoted yet.");
         let advice = format!(
             "Check the logs of Patroni and PostgreSQL on {primary}: WAL replay or its restore_command \
-             may hang"
+             may hang, or a disk may be saturated"
         );
         let overdue = Verdict::no(VerdictReason::NoTakeover, &Diagnosis::new(&why, advice));
         let why = Diagnosis::without_remedy(why);

@@ -57,15 +57,19 @@ def test_profile_has_its_properties_and_survives_a_power_cut(s):
 @scenario(**PRODUCTION)
 def test_standby_that_rejoins_during_a_checkpoint_loses_no_commit(s):
     old, new, profile = s.primary(), s.standby(), s.addon(Production)
+    checkpoint_s = 90
     with faults.PATRONI_STOPPED(s, new):
         await_that(lambda: not s.query(old, "SHOW synchronous_standby_names"), 60, s.describe)
         s.application.await_writes(5)
-        profile.begin_busy_checkpoint(old, seconds=90)
+        profile.begin_busy_checkpoint(old, seconds=checkpoint_s)
     await_that(lambda: "busy checkpoint" in cluster(s).get("failover", {}).get("sentence", ""), 60, lambda: cluster(s))
     assert profile.is_checkpointer_busy(old)
     s.await_well(180)
     early_release.await_reason(s, "armed")
     with ExitStack() as power_cut, old.machine.partitioned([new.machine, s.witness.machine], "drop"):
+        # The standby's restartpoint writes the same pages to its slow disk, which can block the promotion that long:
+        # PostgreSQL reads the tablespace's directories, and ext4 waits for its journal to update their access times.
+        await_that(lambda: s.roles()[new.name] == "primary", checkpoint_s + s.timing["ttl"], s.describe)
         first_commit(new.application, new, clock.now())
         power_cut.enter_context(faults.POWER_CUT(s, old))
 
