@@ -31,9 +31,11 @@ mod completions;
 mod configured;
 mod dcs;
 mod diagnose;
+mod end_readers;
 mod failure;
 mod group;
 mod help;
+mod local_psql;
 mod manual;
 mod migrate;
 mod new_cluster;
@@ -95,6 +97,8 @@ pub enum Invocation {
     ServerEnv(PathBuf),
     /// Watch the shutdown of that Patroni's server; in this process, if the flag is set.
     WatchShutdown(PathBuf, bool),
+    /// End the readers that delay the promotion of that Patroni's server.
+    EndReaders(PathBuf),
     /// Write the files of a new cluster.
     NewCluster(new_cluster::args::NewCluster),
     /// Write the files of a cluster whose first server is the PostgreSQL on this host.
@@ -195,6 +199,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::ServerEnv(file) => server_env::main(&file),
+        Invocation::EndReaders(file) => end_readers::main(&file),
         Invocation::WatchShutdown(file, is_foreground) => {
             watch_shutdown::main(&file, is_foreground)
         }
@@ -325,6 +330,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
         "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
         "env" => Invocation::ServerEnv(patroni_file(arguments)),
+        "end-readers" => Invocation::EndReaders(patroni_file(arguments)),
         "watch-shutdown" => {
             Invocation::WatchShutdown(patroni_file(arguments), arguments.has(options::FOREGROUND))
         }

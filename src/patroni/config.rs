@@ -7,7 +7,7 @@ use super::release::{PatroniRelease, has};
 use super::settings::values::{integer, is_on, truth};
 use super::settings::{
     FastFailoverSetting, PRIMARY_PARAMETERS, PostgresSettings, RecoverySettings, StallTimeout,
-    Timers,
+    Timers, pre_promote,
 };
 use crate::util::codes::codes;
 use crate::util::json::Object;
@@ -63,6 +63,8 @@ pub struct Config {
     pub race_backoff: Duration,
     /// A setting that is present, and that Patroni 4.1 ignores. It is assumed to apply.
     pub later_setting: Option<&'static str>,
+    /// Whether `pre_promote` ends the readers that would delay a promotion.
+    pub ends_readers: bool,
     /// The PostgreSQL settings.
     pub postgresql: PostgresSettings,
     /// The settings for the return of a failed server.
@@ -117,6 +119,7 @@ impl Config {
             check_timeline: is_on(config, "check_timeline"),
             ttl_s: timers.ttl_s,
             loop_wait_s: timers.loop_wait_s,
+            ends_readers: pre_promote::ends_readers(&postgresql),
             postgresql: PostgresSettings::read(config),
             recovery: RecoverySettings::read(config),
             fast_failover: FastFailoverSetting::read(config),

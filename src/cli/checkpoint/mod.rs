@@ -2,15 +2,13 @@
 //! its shutdown checkpoint, so this command writes the dirty buffers while they still commit. It
 //! never changes the DCS, and Patroni stops whatever its result is.
 
-use std::ffi::OsStr;
-use std::fs;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use super::check_config::check::ANSWER_TIME;
 use super::failure::Failure;
+use super::local_psql;
 use super::output::print;
 use crate::config::PatroniAccess;
 use crate::net::http::{BodyLimit, ClientRequest};
@@ -64,7 +62,9 @@ async fn objection(patroni: &PatroniAccess) -> Option<String> {
 }
 
 async fn checkpoint(patroni: &PatroniAccess, deadline: Instant) -> Result<(), String> {
-    let mut psql = psql(patroni)?;
+    let mut psql = local_psql::command(patroni)?;
+    psql.args(["-o", "/dev/null", "-c", NO_TIMEOUT, "-c", "CHECKPOINT"])
+        .stdin(Stdio::null());
     let name = psql.get_program().display().to_string();
     let failed = |error| format!("cannot run {name}: {error}");
     let mut child = psql.spawn().map_err(failed)?;
@@ -81,26 +81,4 @@ async fn checkpoint(patroni: &PatroniAccess, deadline: Instant) -> Result<(), St
     Err(format!(
         "the checkpoint has not finished within {limit} s; PostgreSQL continues it"
     ))
-}
-
-fn psql(patroni: &PatroniAccess) -> Result<Command, String> {
-    let file = patroni.data_dir.join("postmaster.pid");
-    let lock_file = fs::read_to_string(&file).map_err(|error| {
-        let file = file.display();
-        format!("cannot read {file}: {error}; run this command as Patroni's user")
-    })?;
-    let (directory, port) = plan::socket(&lock_file)
-        .ok_or("PostgreSQL has no Unix socket; set unix_socket_directories")?;
-    let mut psql = Command::new(patroni.bin_dir.join("psql"));
-    psql.args(["-Xqw", "-h", directory, "-p", port, "-d", "postgres"])
-        .args(["-o", "/dev/null", "-c", NO_TIMEOUT, "-c", "CHECKPOINT"])
-        .env("PGOPTIONS", "-c statement_timeout=0")
-        .stdin(Stdio::null());
-    if let Some(user) = &patroni.superuser {
-        psql.env("PGUSER", user);
-    }
-    if let Some(password) = &patroni.password {
-        psql.env("PGPASSWORD", OsStr::from_bytes(password.expose()));
-    }
-    Ok(psql)
 }

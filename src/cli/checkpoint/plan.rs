@@ -31,13 +31,6 @@ pub(super) fn is_another_useful(durations: &[Duration]) -> bool {
     }
 }
 
-/// Returns the socket directory and the port in the text of `postmaster.pid`.
-pub(super) fn socket(lock_file: &str) -> Option<(&str, &str)> {
-    let mut lines = lock_file.lines().skip(3);
-    let (port, directory) = (lines.next()?, lines.next()?);
-    (!directory.is_empty()).then_some((directory, port))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -72,14 +65,5 @@ mod tests {
             let durations = Vec::from_iter(durations_ms.iter().copied().map(Duration::from_millis));
             assert_eq!(is_another_useful(&durations), expected, "{durations_ms:?}");
         }
-    }
-
-    #[test]
-    fn lock_file_names_the_socket_once_the_server_has_one() {
-        let start = "41\n/data\n1790000000\n5433\n";
-        let running = format!("{start}/run/postgresql\n10.0.1.1\n");
-        assert_eq!(socket(&running), Some(("/run/postgresql", "5433")));
-        assert_eq!(socket(&format!("{start}\n10.0.1.1\n")), None);
-        assert_eq!(socket(start), None);
     }
 }

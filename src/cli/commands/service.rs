@@ -70,6 +70,20 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "end-readers",
+        summary: "End the queries that delay a promotion.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "Patroni's pre_promote starts this command in the background. FILE is Patroni's \
+             configuration, by default /etc/patroni/config.yml.",
+            "While WAL replay waits for a reader, the command ends every session that is in a \
+             transaction. It exits when the server is not in recovery, when Patroni is not promoting \
+             it, or after ten minutes. See pg-witness help readers-during-a-promotion.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "completions",
         summary: "Print a shell completion script.",
         forms: &[("bash|zsh|fish", "")],

@@ -3,6 +3,7 @@
 mod fast_failover;
 mod local_login;
 mod postgresql;
+pub mod pre_promote;
 mod recovery;
 mod timers;
 pub(crate) mod values;

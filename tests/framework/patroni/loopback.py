@@ -86,6 +86,10 @@ class LoopbackCluster:
             re.sub(r"peer.*", "trust", record).replace("/32", "/8")
             for record in bootstrap["dcs"]["postgresql"]["pg_hba"]
         ]
+        # Both hooks read Patroni's file, and the one at the default path may belong to a real cluster.
+        hooks, file = bootstrap["dcs"]["postgresql"], shlex.quote(str(home / "patroni.yml"))
+        server["before_stop"] = f"{hooks['before_stop']} {file}"
+        server["pre_promote"] = hooks["pre_promote"].replace(" &'", f" \"$0\" &' {file}")
         server |= {"bin_dir": programs, "data_dir": str(home / "data"), "pgpass": str(home / "pgpass")}
         # A killed server would leave its segments in /dev/shm.
         server["parameters"] |= {"unix_socket_directories": str(home), "dynamic_shared_memory_type": "mmap"}
