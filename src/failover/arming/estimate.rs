@@ -8,7 +8,8 @@ use std::time::Duration;
 
 use super::shared::members_on_standbys;
 use crate::failover::checks::quorum;
-use crate::failover::{Raft, RaftMember, Scope};
+use crate::failover::checks::replication::replay_lag;
+use crate::failover::{CheckName, CheckState, Raft, RaftMember, Scope, Verdict};
 use crate::patroni::SyncMode;
 use crate::util::format::{ms, seconds};
 use crate::util::limits::REACH_REPLY_TIME_MAX;
@@ -119,4 +120,22 @@ impl Estimate {
             slow.map(|it| it.describe(self.delay)).unwrap_or_default(),
         )
     }
+}
+
+/// Returns a sentence to append if the candidate's replay lags. The estimate omits that time, because
+/// the speed of replay is unknown while a reader holds it up.
+pub(super) fn pending_replay(scope: &Scope, verdict: &Verdict) -> Option<String> {
+    let mut checks = verdict.checks.iter();
+    checks.find(|it| it.name == CheckName::Replay && it.state == CheckState::NotChecked)?;
+    let (name, lag) = scope
+        .replicas()
+        .find_map(|it| Some((&it.name, replay_lag(scope, it)?)))?;
+    let readers = if scope.config.ends_readers {
+        ""
+    } else {
+        ", and its readers can delay that"
+    };
+    Some(format!(
+        " In addition, {name} must replay a lag of {lag}{readers}."
+    ))
 }

@@ -9,8 +9,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use super::checks::replication::replay_lag;
 use super::{
-    Check, CheckState, FailoverAnswer, Level, Note, Raft, Reason, Scope, Server, Topic, Verdict,
+    Check, CheckName, CheckState, FailoverAnswer, Level, Note, Raft, Reason, Scope, Server, Topic,
+    Verdict,
 };
 use crate::kv::Store;
 use crate::patroni::settings::FastFailoverSetting;
@@ -232,7 +234,8 @@ impl Arming {
                 .map_or_else(|(reason, _)| *reason, |_| ArmingState::Armed),
             expected_ms: ms(expected),
             sentence: if verdict.answer == FailoverAnswer::Yes {
-                format!("About {}: {state}{delay}", seconds(ms(expected)))
+                let replay = estimate::pending_replay(scope, verdict).unwrap_or_default();
+                format!("About {}: {state}{delay}{replay}", seconds(ms(expected)))
             } else {
                 capital(&state)
             },
@@ -261,8 +264,14 @@ impl Arming {
         );
         let pair = pair.inspect_err(|_| self.plan = None)?;
         self.confirm(raft, scope, pair.primary, pair.standby, now)?;
-        let has_passed = |check: &Check| check.state == CheckState::Passed;
-        if verdict.answer != FailoverAnswer::Yes || !verdict.checks.iter().all(has_passed) {
+        // R3 concerns received WAL, all of which a promotion replays. A lag of replay therefore costs
+        // only time, and little of it if no reader can hold up the promotion.
+        let is_lag_tolerated =
+            scope.config.ends_readers && replay_lag(scope, pair.standby).is_some();
+        let is_met = |check: &Check| {
+            check.state == CheckState::Passed || check.name == CheckName::Replay && is_lag_tolerated
+        };
+        if verdict.answer != FailoverAnswer::Yes || !verdict.checks.iter().all(is_met) {
             return Err((
                 ArmingState::Checks,
                 "not every check of a failover has passed".into(),

@@ -99,11 +99,10 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
     const NAME: CheckName = CheckName::Replay;
     let name = &member.name;
     let Replaying::Measured {
-        lag_ms,
         stalled_ms,
-        is_bounded,
         is_paused,
         age_ms,
+        ..
     } = member.wal.replaying
     else {
         let cause = member.wal.replaying.doubt().unwrap_or_default();
@@ -111,8 +110,7 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
     };
     let lag = bytes(member.wal.replay_lag_bytes.unwrap_or(0));
     let version = member.rest_api().and_then(|it| it.server_version);
-    let delay_ms = ms(member.settings.apply_delay);
-    let beyond_delay = |time_ms: u64| time_ms.saturating_sub(delay_ms);
+    let stall_time = REPLAY_STALL_TIME.max(scope.config.loop_wait() * 3);
     let finding = if is_paused && version.is_some_and(|it| it < PROMOTION_ENDS_PAUSE) {
         let why = "has paused WAL replay, which blocks a promotion before PostgreSQL 13";
         let advice = format!("Run SELECT pg_wal_replay_resume() on {name}");
@@ -131,7 +129,7 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
             name,
             &format!("has paused WAL replay, with a lag of {lag}"),
         )
-    } else if beyond_delay(stalled_ms) >= ms(REPLAY_STALL_TIME.max(scope.config.loop_wait() * 3)) {
+    } else if beyond_apply_delay(member, stalled_ms) >= ms(stall_time) {
         let why = format!(
             "has replayed no WAL for {}, and lags by {lag}",
             seconds(stalled_ms)
@@ -142,10 +140,8 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
              postgresql.recovery_conf in the dynamic configuration, or let the probe log in"
         );
         CheckFinding::failed(NAME, name, Diagnosis::new(why, advice))
-    } else if beyond_delay(lag_ms) > ms(REPLAY_LAG_TIME + scope.config.loop_wait())
-        || !is_bounded && delay_ms == 0
-    {
-        let cause = format!("its replay lags by {lag} and at least {}", seconds(lag_ms));
+    } else if let Some(lag) = replay_lag(scope, member) {
+        let cause = format!("its replay lags by {lag}");
         CheckFinding::not_checked(
             NAME,
             &format!("how long the promotion of {name} takes"),
@@ -157,4 +153,26 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
         CheckFinding::passed(NAME, name, &why)
     };
     finding.aged(age_ms)
+}
+
+/// Returns the lag of replay as text, if it makes the duration of a promotion uncertain.
+pub fn replay_lag(scope: &Scope, member: &Server) -> Option<String> {
+    let Replaying::Measured {
+        lag_ms,
+        is_bounded,
+        is_paused: false,
+        ..
+    } = member.wal.replaying
+    else {
+        return None;
+    };
+    let is_long = beyond_apply_delay(member, lag_ms)
+        > ms(REPLAY_LAG_TIME + scope.config.loop_wait())
+        || !is_bounded && ms(member.settings.apply_delay) == 0;
+    let size = bytes(member.wal.replay_lag_bytes.unwrap_or(0));
+    is_long.then(|| format!("{size} and at least {}", seconds(lag_ms)))
+}
+
+fn beyond_apply_delay(member: &Server, time_ms: u64) -> u64 {
+    time_ms.saturating_sub(ms(member.settings.apply_delay))
 }

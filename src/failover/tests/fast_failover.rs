@@ -237,6 +237,62 @@ fn unknown_patroni_marks_the_yes_and_stays_armed() {
     assert!(cluster.postgresql[0].fast_failover.armed);
 }
 
+/// Returns the status after replay has not advanced for `held_s`, while the standby receives all WAL.
+fn with_held_replay(hook: &str, held_s: u64) -> (Timeline, Assessment) {
+    let mut timeline = Timeline::armed(1);
+    let assessed = (31..=31 + held_s).map(|second| {
+        timeline.assess(second, |case| {
+            let hook = format!(r#""postgresql": {{"pre_promote": "{hook}", "#);
+            let config = CONFIG.replace(SYNCHRONOUS, ENABLED);
+            case.set("config", config.replace(r#""postgresql": {"#, &hook));
+            case.position("a", LSN + (2 << 20));
+            case.position("b", LSN + (2 << 20));
+        })
+    });
+    let last = assessed.last().unwrap();
+    (timeline, last)
+}
+
+#[test]
+fn replay_lag_disarms_only_without_the_hook() {
+    let generated = crate::patroni::settings::pre_promote::generated();
+    let lag = "In addition, b must replay a lag of 2097 kB and at least 30 s";
+    for (hook, expected) in [
+        (
+            &*generated,
+            format!("About 5 s: fast failover is armed. {lag}."),
+        ),
+        (
+            "/usr/local/bin/fence",
+            format!(
+                "About 33 s: fast failover is not armed, because not every check of a failover has \
+                 passed. {lag}, and its readers can delay that."
+            ),
+        ),
+    ] {
+        let (_, cluster) = with_held_replay(hook, 30);
+        assert_eq!(cluster.postgresql[0].fast_failover.sentence, expected);
+        assert_eq!(cluster.failover.unchecked.len(), 1);
+    }
+}
+
+#[test]
+fn stalled_or_unknown_replay_disarms_despite_the_hook() {
+    let hook = crate::patroni::settings::pre_promote::generated();
+    let (timeline, cluster) = with_held_replay(&hook, 90);
+    assert_eq!(cluster.failover.reason, VerdictReason::ReplayStalled);
+    assert_eq!(timeline.watch(121), None);
+
+    let reason = Timeline::armed(1).at(31, |case| {
+        case.set("members/b", replica(""));
+        case.remembered = |scope| {
+            scope.key_versions = Some(VERSIONS);
+            scope.config.ends_readers = true;
+        };
+    });
+    assert_eq!(reason, "checks");
+}
+
 #[test]
 fn race_backoff_adds_to_the_expected_time() {
     let cluster = Timeline::armed(1).assess(31, |case| {
