@@ -45,6 +45,14 @@ impl HostAddress {
         }
     }
 
+    /// Returns Patroni's `postgresql.listen` for a server that also accepts connections to `localhost`.
+    pub(super) fn listen_with_loopback(&self, port: u16) -> String {
+        match self {
+            Self::Ip(ip) => format!("localhost,{ip}:{port}"),
+            Self::Name(_) => self.listen(port),
+        }
+    }
+
     /// Returns the wildcard address of this host's address family.
     pub(super) fn wildcard(&self) -> &'static str {
         if self.is_ipv6() { "::" } else { "0.0.0.0" }

@@ -53,7 +53,7 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         },
         database_listen = match existing {
             Some(it) => format!("{}:{port}", it.listen_addresses(&server.address, is_first)),
-            None => server.address.listen(port),
+            None => server.address.listen_with_loopback(port),
         },
         database = server.address.with_port(port),
         directories = directories(cluster),
@@ -172,6 +172,7 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
             lines.push("- local all all peer".into());
             lines.push(local_replication);
             lines.push("- local replication all peer".into());
+            lines.extend(["127.0.0.1/32", "::1/128"].map(|from| record("all", "all", from)));
             lines.extend(clients);
             lines.push("# The two servers.".into());
             lines.extend(from_servers("all", "all"));

@@ -90,6 +90,8 @@ class LoopbackCluster:
         hooks, file = bootstrap["dcs"]["postgresql"], shlex.quote(str(home / "patroni.yml"))
         server["before_stop"] = f"{hooks['before_stop']} {file}"
         server["pre_promote"] = hooks["pre_promote"].replace(" &'", f" \"$0\" &' {file}")
+        # Both servers have the same port, so neither listens on localhost.
+        server["listen"] = server["connect_address"]
         server |= {"bin_dir": programs, "data_dir": str(home / "data"), "pgpass": str(home / "pgpass")}
         # A killed server would leave its segments in /dev/shm.
         server["parameters"] |= {"unix_socket_directories": str(home), "dynamic_shared_memory_type": "mmap"}

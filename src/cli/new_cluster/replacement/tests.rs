@@ -89,7 +89,7 @@ fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
 fn edits_of_the_operator_are_kept_however_the_file_was_saved() {
     let mut edited = survivor(ORDERS);
     let yml = edited.patroni_yml.replacen(
-        "\"10.0.1.1:5432\"",
+        "\"localhost,10.0.1.1:5432\"",
         "localhost, 10.9.9.9,10.0.1.1:5433 # a: 1",
         1,
     );
