@@ -15,6 +15,13 @@ const LOGIN_TIMEOUT: &str = "
         # After a hang, the old primary's shutdown waits this long for abandoned logins.
         authentication_timeout: 20s";
 
+/// The first version of PostgreSQL whose default of locks is not the one that Patroni passes.
+const DOUBLED_LOCKS_VERSION: u8 = 19;
+
+const DOUBLED_LOCKS: &str = "
+        # PostgreSQL's default, which Patroni would override with that of older versions.
+        max_locks_per_transaction: 128";
+
 const REST_API_TLS: &str = "
   certfile: /etc/patroni/server.crt
   keyfile: /etc/patroni/server.key
@@ -127,9 +134,10 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         wal_keep_size = size(existing.map(|it| it.wal_keep_mb), "1GB"),
         slot_limit = size(existing.and_then(ExistingServer::slot_limit_mb), "4GB"),
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
-        carried_over = existing
-            .map(ExistingServer::parameters_yaml)
-            .unwrap_or_default(),
+        carried_over = match existing {
+            Some(server) => server.parameters_yaml(),
+            None => only_if(cluster.postgresql >= DOUBLED_LOCKS_VERSION, DOUBLED_LOCKS).into(),
+        },
         pg_ident = list(pg_ident(cluster)),
         pg_hba = list(pg_hba(cluster)),
     )

@@ -429,6 +429,14 @@ fn the_files_are_private_and_make_one_group() {
 }
 
 #[test]
+fn only_postgresql_19_and_later_get_more_locks() {
+    for (version, is_set) in [(18, false), (19, true)] {
+        let text = generated(&format!("--postgresql {version}"));
+        assert_eq!(text.contains("max_locks_per_transaction: 128\n"), is_set);
+    }
+}
+
+#[test]
 fn nothing_is_overwritten() {
     let (cluster, here) = (ordered(ORDERS).unwrap(), tempfile::tempdir().unwrap());
     let (directory, link) = (here.path().join("orders"), here.path().join("link"));

@@ -36,6 +36,7 @@ def d(engine, today, tmp_path):
 def survive_a_power_cut(d):
     primary, standby = d.await_redundancy("fast failover is armed")
     assert primary.sql("SHOW server_version").startswith("19")
+    assert primary.sql("SHOW max_locks_per_transaction") == "128"
     for host in d.members:
         wait(
             d.members,
