@@ -53,6 +53,16 @@ require_lasting_entry() {
         refuse "cloud-init removes $1 from /etc/hosts at the next boot; add that line to the template that /etc/hosts names"
 }
 
+# report_dns NAME...: a failure of DNS together with the primary delays the failover.
+report_dns() {
+    in_dns=
+    for name; do
+        sed 's/#.*//' /etc/hosts | grep -E '^\s*[0-9.]+\s' | tr -s '[:space:]' '\n' | grep -qixF "$name" || in_dns="$in_dns $name"
+    done
+    [ -z "$in_dns" ] || echo "Note: this host needs DNS to resolve$in_dns, so a failure of DNS can delay a failover by half a" \
+        'minute. To prevent that, add a line ADDRESS NAME for each to /etc/hosts.'
+}
+
 # require_source OWN PEER: pg_hba.conf on PEER admits only the address OWN, but the kernel can prefer another.
 require_source() {
     route=$(ip -o route get "$2" 2>/dev/null | grep -oE '(via \S+ )?dev \S+|src \S+' | xargs)

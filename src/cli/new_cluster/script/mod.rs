@@ -57,6 +57,11 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
     for Step(comment, commands) in steps.iter().filter(|it| !it.1.is_empty()) {
         text += &format!("\n# {comment}\n{}\n", commands.join("\n"));
     }
+    let named = cluster.partners(host).filter(|it| it.address.is_name());
+    let names = String::from_iter(named.map(|it| format!(" {}", it.address)));
+    if !names.is_empty() {
+        text += &format!("\nreport_dns{names}\n");
+    }
     if cluster.moved().is_some() {
         return text
             + &format!(

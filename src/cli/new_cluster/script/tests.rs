@@ -165,3 +165,23 @@ fn host_name_that_cloud_init_would_remove_is_refused() {
     );
     assert_eq!(run_script(ORDERS, "no line", &prelude), "managed\n");
 }
+
+#[test]
+fn script_names_the_hosts_that_only_dns_resolves() {
+    let (here, hosts) = (tempfile::tempdir().unwrap(), "a pg1=pg1 pg2=pg2.lan w=w");
+    let file = here.path().join("hosts");
+    let prelude = format!(r#"sed() {{ command sed "$1" '{}'; }}"#, file.display());
+    for (entries, expected) in [
+        ("", Some("pg2.lan w,")),
+        ("10.0.2.1\tpg2 PG2.lan\r\n# 10.0.3.9 w\n", Some("w,")),
+        ("10.0.2.1 pg2.lan.org # w\nfd00::3 w\n", Some("pg2.lan w,")),
+        (" 10.0.2.1 pg2.lan\n10.0.3.9 w", None),
+    ] {
+        fs::write(&file, entries).unwrap();
+        let output = run_script(hosts, "report_dns", &prelude);
+        match expected {
+            Some(names) => assert!(output.contains(&format!("resolve {names}")), "{output}"),
+            None => assert_eq!(output, ""),
+        }
+    }
+}

@@ -62,4 +62,6 @@ add postgres patroni.yml /etc/patroni/config.yml
 systemctl enable --now patroni
 await_patroni pg1
 
+report_dns pg2.example.org witness.example.org
+
 echo 'pg1 is installed. When all hosts are, run on a server: pg-witness status'

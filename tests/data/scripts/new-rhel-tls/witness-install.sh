@@ -37,4 +37,6 @@ admit "$(lookup pg1.example.org)" 2222 8272
 admit "$(lookup pg2.example.org)" 2222 8272
 systemctl enable --now pg-witness
 
+report_dns pg1.example.org pg2.example.org
+
 echo 'witness is installed. When all hosts are, run on a server: pg-witness status'
