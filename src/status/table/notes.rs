@@ -8,7 +8,7 @@ use crate::failover::NoteReason::{Cluster, Member};
 use crate::failover::{Concern, Level, Note, NoteReason, Remedy, Topic};
 
 /// Advice that a default setup gets permanently, and its summary.
-const SUMMARIES: [(NoteReason, &str); 13] = [
+const SUMMARIES: [(NoteReason, &str); 12] = [
     (Member(Concern::NoPassword), "set a Raft password"),
     (Cluster(Topic::OldPysyncobj), "upgrade PySyncObj"),
     (Cluster(Topic::NoFailsafeMode), "enable failsafe_mode"),
@@ -17,7 +17,6 @@ const SUMMARIES: [(NoteReason, &str); 13] = [
     (Cluster(Topic::LagLimit), TUNE),
     (Cluster(Topic::NoSlotLimit), TUNE),
     (Cluster(Topic::MemberSlotsTtl), TUNE),
-    (Cluster(Topic::WalKeepSize), TUNE),
     (Cluster(Topic::PrimaryStartTimeout), TUNE),
     (Cluster(Topic::NoShutdownWatch), TUNE),
     (Cluster(Topic::PromotionNeedsPassword), TUNE),
@@ -54,8 +53,17 @@ pub(super) fn advice(notes: &[Note], detail: Detail) -> String {
         return out;
     }
     for note in notes().filter(|note| !SUMMARIES.iter().any(|(it, _)| note.is_about(*it))) {
-        let more = note.remedy.as_ref().map_or("", |_| " (see status -v)");
+        // Ordinary tuning causes this note, and its consequence appears only after a failover.
+        let shown = note
+            .remedy
+            .as_ref()
+            .filter(|_| note.is_about(Topic::WalKeepSize));
+        let is_hidden = note.remedy.is_some() && shown.is_none();
+        let more = if is_hidden { " (see status -v)" } else { "" };
         caption(&format!("Note: {}{more}", note.text), &mut out);
+        if let Some(found) = shown {
+            remedy(found, &mut out);
+        }
     }
     let mut summaries: Vec<&str> = SUMMARIES
         .iter()
