@@ -1,0 +1,69 @@
+"""Ordinary applications and tuning work on the README's cluster, also after a failover."""
+
+from framework.patroni.administration import PAGE, README, await_status, cut_power, shell, sql
+from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.runbook import Runbook, blocks
+from framework.patroni.scenario import scenario
+
+
+def setting_of_each(s, name):
+    return {sql(node, f"SHOW {name}") for node in s.nodes.values()}
+
+
+def restart(s, name, value):
+    book = Runbook(s, PAGE, "Changing a setting", words={"shared_buffers": name, "256MB": value})
+    book.skip(through=1)
+    book.run()
+
+
+@scenario(**README)
+def test_localhost_requires_a_password(s):
+    for node in s.nodes.values():
+        for host in ("localhost", "127.0.0.1", "::1"):
+            login = f"psql -XAtw -h {host} -U app -c 'SELECT 1' app"
+            assert shell(node, f"PGPASSWORD={APPLICATION_PASSWORD} {login}") == "1"
+            assert "no password supplied" in node.host.shell(login, check=False).stderr
+
+
+@scenario(**README)
+def test_pg_cron_runs_its_job_after_a_failover(s):
+    book = Runbook(s, PAGE, "Scheduling jobs with pg_cron")
+    book.run(through=2)
+    restart(s, "shared_preload_libraries", "pg_cron")
+    book.run()
+
+    def await_job():
+        primary = s.await_well()
+        since = sql(primary, "SELECT now()")
+        runs = f"SELECT status FROM cron.job_run_details WHERE start_time > '{since}' AND end_time IS NOT NULL"
+        assert await_that(lambda: sql(primary, runs, database="app"), 90, "a job", every_s=2) == "succeeded"
+
+    await_job()
+    cut_power(s)
+    await_job()
+    await_status(s, "differs|cannot load", is_present=False)
+
+
+@scenario(**README)
+def test_plain_status_prints_the_command_for_a_larger_max_wal_size(s):
+    primary = s.primary()
+    shell(primary, "patronictl -c /etc/patroni/config.yml edit-config --force -p max_wal_size=4GB")
+    await_status(s, "wal_keep_size=4096MB")
+    assert s.witness.host.shell("pg-witness status --nagios", check=False).returncode == 0
+    (command,) = [it for it in shell(primary, "pg-witness status").splitlines() if "wal_keep_size=" in it]
+    primary.host.shell(command)
+    await_status(s, "wal_keep_size", is_present=False)
+    await_that(lambda: setting_of_each(s, "wal_keep_size") == {"4GB"}, 30, "the new setting")
+
+
+@scenario(**README)
+def test_upgrade_to_postgresql_19_doubles_the_locks_once(s):
+    """Only the new version's number matters for this step, so a script stands for that server."""
+    primary = s.primary()
+    primary.host.install("/srv/postgres", "#!/bin/sh\necho 'postgres (PostgreSQL) 19.1'\n", mode="755")
+    heading = "Upgrading PostgreSQL to a new major version"
+    lines = next(it.lines for it in blocks("upgrading.md", heading) if it.step == 4)
+    for _ in range(2):
+        shell(primary, "\n".join(lines).replace("/usr/lib/postgresql/18/bin", "/srv"))
+    restart(s, "max_locks_per_transaction", "128")
+    assert setting_of_each(s, "max_locks_per_transaction") == {"128"}
