@@ -2,6 +2,7 @@
 
 from framework.patroni.administration import PAGE, README, await_status, cut_power, shell, sql
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.options import LIGHT, Addon
 from framework.patroni.runbook import Runbook, blocks
 from framework.patroni.scenario import scenario
 
@@ -16,7 +17,14 @@ def restart(s, name, value):
     book.run()
 
 
-@scenario(**README)
+class DebianHostsFile(Addon):
+    """localhost has both addresses, as after an installation of Debian."""
+
+    def prepare_host(self, member):
+        member.host.shell("echo '::1 localhost' >> /etc/hosts")
+
+
+@scenario(**LIGHT, addons=(DebianHostsFile,))
 def test_localhost_requires_a_password(s):
     for node in s.nodes.values():
         for host in ("localhost", "127.0.0.1", "::1"):

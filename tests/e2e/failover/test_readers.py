@@ -211,7 +211,7 @@ def test_converted_cluster_has_the_hook(s):
 
 def run_hook(s, node):
     """Runs the generated hook as Patroni does. Returns its duration."""
-    hook, output = s.configure({})["postgresql"]["pre_promote"], s.folder / "hook.log"
+    hook, output = node.settings()["bootstrap"]["dcs"]["postgresql"]["pre_promote"], s.folder / "hook.log"
     began = time.monotonic()
     node.host.shell(f"runuser -u postgres -- {shlex.join(shlex.split(hook))} >{output} 2>&1")
     return time.monotonic() - began
@@ -247,7 +247,7 @@ def test_fencing_precedes_the_hook_and_can_cancel_the_promotion(s):
     for node in s.nodes.values():
         node.host.install("/usr/local/bin/fence", "#!/bin/sh\ntest -e /srv/fenced\n", mode="755")
     Runbook(s, "failover.md", "Combining the hook with fencing").run()
-    s.apply({})
+    s.apply({"ttl": s.timing["ttl"]})
     create_stock(s)
     old, new, readers = s.primary(), s.standby(), hold_replay(s)
     old.crash()
