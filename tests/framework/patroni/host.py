@@ -15,11 +15,19 @@ DATABASE_DISK, ARCHIVE = "/var/lib/postgresql", "/var/lib/wal-archive"
 SCOPE = "stereo"
 DATA_DIR, STORE_DIR, RAFT_DIR = f"{DATABASE_DISK}/patroni/{SCOPE}", "/var/lib/pg-witness", f"{DATABASE_DISK}/raft"
 
+#: Makes /etc writable in memory. $1: an empty directory.
+#: An overlay hides the mounts below /etc, such as a container's /etc/hosts, so their contents are copied into it.
+OVERLAY_ETC = """mount -t tmpfs -o mode=755 tmpfs "$1"; mkdir "$1/etc" "$1/work"
+findmnt --list --noheadings --output TARGET | while read -r it; do
+    case $it in /etc/*) [ ! -e "$it" ] || cp -a --parents "$it" "$1" ;; esac
+done
+mount -t overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/work" overlay /etc"""
+
 #: $1: an empty directory. $2: Patroni's bin directory. $3: pg-witness.
 _MOUNT = f"""set -e; umask 022
-mount -t tmpfs -o mode=755 tmpfs "$1"; mkdir "$1/etc" "$1/work" "$1/bin"
+{OVERLAY_ETC}
+mkdir "$1/bin"
 ln -s "$2/patroni" "$2/patronictl" "$2/patroni_raft_controller" "$1/bin"; [ ! -e "$3" ] || install "$3" "$1/bin/pg-witness"
-mount -t overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/work" overlay /etc
 mount --bind "$1/bin" /usr/local/bin
 mount -t tmpfs -o mode=755 tmpfs /var/lib
 mount -t tmpfs tmpfs /dev/shm
