@@ -8,7 +8,7 @@ use std::sync::Arc;
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConnection, Connection, Error, ServerConnection};
 use smol::future::yield_now;
-use smol::lock::Semaphore;
+use smol::lock::Mutex;
 
 use super::cause::{NO_COMMON_KEY, explain};
 use super::verifier::PresentedCertificate;
@@ -28,15 +28,17 @@ async fn off_thread<T: Send + 'static>(
     queue: HandshakeQueue,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> T {
-    static OUTGOING: Semaphore = Semaphore::new(1);
-    static STATUS: Semaphore = Semaphore::new(1);
-    static STORE: Semaphore = Semaphore::new(1);
-    let semaphore = match queue {
+    // A `Semaphore` lets each new caller overtake a woken one, so a flood would delay a handshake
+    // until its timeout. A `Mutex` stops that once a caller has had to wait.
+    static OUTGOING: Mutex<()> = Mutex::new(());
+    static STATUS: Mutex<()> = Mutex::new(());
+    static STORE: Mutex<()> = Mutex::new(());
+    let lock = match queue {
         HandshakeQueue::Outgoing => &OUTGOING,
         HandshakeQueue::Status => &STATUS,
         HandshakeQueue::Store => &STORE,
     };
-    let permit = semaphore.acquire().await;
+    let permit = lock.lock().await;
     smol::unblock(move || {
         let _permit = permit;
         work()
@@ -219,4 +221,37 @@ async fn receive(tcp: &TcpStream) -> Result<Vec<u8>, TlsError> {
     };
     bytes.truncate(count);
     Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::pin::pin;
+    use std::sync::mpsc;
+    use std::time::Duration;
+
+    use smol::future::poll_once;
+
+    use super::*;
+    use crate::reactor::{Timer, block_on, within};
+
+    /// On a busy host, the task of a new connection always runs before that of a woken one.
+    #[test]
+    fn flood_does_not_starve_a_waiting_handshake() {
+        // S16
+        block_on(async {
+            let mut waiting = pin!(off_thread(HandshakeQueue::Store, || ()));
+            for _ in 0..100 {
+                let (release, released) = mpsc::channel::<()>();
+                let mut new = pin!(off_thread(HandshakeQueue::Store, move || released.recv()));
+                assert!(poll_once(&mut new).await.is_none());
+                if poll_once(&mut waiting).await.is_some() {
+                    return;
+                }
+                Timer::after(Duration::from_millis(1)).await;
+                drop(release);
+                within(Duration::from_millis(200), new).await;
+            }
+            panic!("100 later handshakes have overtaken the first");
+        });
+    }
 }
