@@ -176,8 +176,7 @@ impl NotifierState {
             let mut notifications = self.watch.borrow_mut().observe(state, moment);
             if member.is_some() {
                 let mut watch = self.watch.borrow_mut();
-                notifications.extend(watch.observe_certificates(state, &cluster, moment));
-                notifications.extend(watch.observe_alarms(state, &cluster, moment));
+                notifications.extend(watch.observe_findings(state, &cluster, moment));
             }
             let reported = self.watch.borrow().reported(name);
             self.dispatcher.report(&outbox, &reported, notifications);

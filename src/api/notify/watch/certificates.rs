@@ -21,7 +21,6 @@ pub(super) const DESCRIBED_MAX: usize = 5;
 /// The reports about the certificates of one cluster.
 #[derive(Default)]
 pub(super) struct CertificatesWatch {
-    pub problem: ProblemWatch,
     /// When a problem of an earlier process was restored.
     pub recalled: Option<Instant>,
     /// The certificates that need renewal, the earliest expiry first.
@@ -34,6 +33,7 @@ impl CertificatesWatch {
     /// Records the certificates at one check, and returns the notification that is due.
     pub(super) fn observe(
         &mut self,
+        problem: &mut ProblemWatch,
         cluster: &Assessment,
         after: Duration,
         moment: BothClocks,
@@ -55,8 +55,8 @@ impl CertificatesWatch {
         } else {
             ProblemState::Overdue(Duration::ZERO)
         };
-        let change = self.problem.observe(state, after, moment);
-        let Some(since) = self.problem.open_since() else {
+        let change = problem.observe(state, after, moment);
+        let Some(since) = problem.open_since() else {
             self.announced.clear();
             return change;
         };
@@ -90,7 +90,11 @@ mod tests {
 
     /// Checks every 40 s. Each word lists the holders whose certificates need renewal, with a capital
     /// for an expired one; `-` is none, and `?` is none while a member is down.
-    fn reported(mut watch: CertificatesWatch, start: Instant, checks: &str) -> String {
+    fn reported(is_recalled: bool, checks: &str) -> String {
+        let start = Instant::now();
+        let (mut watch, mut problem) = (CertificatesWatch::default(), ProblemWatch::default());
+        problem.recall(is_recalled.then_some(UNIX_EPOCH), start);
+        watch.recalled = is_recalled.then_some(start);
         let mut reported = String::new();
         for (step, word) in (0..).zip(checks.split(' ')) {
             let mut cluster = Assessment::default();
@@ -109,7 +113,7 @@ mod tests {
                 now: start + Duration::from_secs(40 * step),
                 wall: UNIX_EPOCH,
             };
-            let change = watch.observe(&cluster, Duration::from_secs(1), moment);
+            let change = watch.observe(&mut problem, &cluster, Duration::from_secs(1), moment);
             reported.push(match change.map(|it| it.phase) {
                 None => '.',
                 Some(ProblemPhase::Ended(_)) => 'E',
@@ -122,15 +126,11 @@ mod tests {
     #[test]
     fn each_certificate_is_announced_once_and_again_when_it_expires() {
         let checks = "- a a ab b ab aB aB ? ? - - a";
-        let found = reported(CertificatesWatch::default(), Instant::now(), checks);
-        assert_eq!(found, ".B.B..B....EB");
+        assert_eq!(reported(false, checks), ".B.B..B....EB");
     }
 
     #[test]
     fn restart_neither_repeats_nor_resolves_the_problem() {
-        let (mut watch, start) = (CertificatesWatch::default(), Instant::now());
-        watch.problem.recall(Some(UNIX_EPOCH), start);
-        watch.recalled = Some(start);
-        assert_eq!(reported(watch, start, "- a a - -"), "....E");
+        assert_eq!(reported(true, "- a a - -"), "....E");
     }
 }

@@ -8,19 +8,18 @@
 
 mod certificates;
 mod problem;
+mod tracks;
 mod wording;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
-use self::certificates::CertificatesWatch;
-use self::problem::{ProblemChange, ProblemState, ProblemWatch};
+use self::problem::{ProblemState, ProblemWatch};
+use self::tracks::Tracks;
 use self::wording::Wording;
 use super::notification::{Notification, NotificationEvent};
 use crate::appliance::update::events::UpdateEvent;
-use crate::failover::{
-    Assessment, Failover, FailoverAnswer, Level, Note, Verdict, Writes, WritesAnswer,
-};
+use crate::failover::{Assessment, Failover, FailoverAnswer, Level, Verdict, Writes, WritesAnswer};
 use crate::reactor::Instant;
 use crate::util::limits::NOTIFICATION_AGE_MAX;
 
@@ -101,9 +100,7 @@ struct ClusterWatch {
     was_ready: bool,
     failover: ProblemWatch,
     writes: ProblemWatch,
-    certificates: CertificatesWatch,
-    protections: AlarmsWatch,
-    audit: AlarmsWatch,
+    tracks: Tracks,
     /// The number of the last known change of primary. Those before the first look are not
     /// reported.
     last_failover: Option<u64>,
@@ -113,35 +110,6 @@ struct ClusterWatch {
     has_diverged: bool,
     /// How many divergences were reported.
     divergences: u64,
-}
-
-/// A problem that consists of alarms.
-#[derive(Default)]
-struct AlarmsWatch {
-    problem: ProblemWatch,
-    /// The last alarms, with their remedies.
-    alarms: Vec<String>,
-}
-
-impl AlarmsWatch {
-    /// Returns the change to report. While alarms `may_be_hidden`, their absence resolves nothing.
-    fn observe<'a>(
-        &mut self,
-        alarms: impl Iterator<Item = &'a Note>,
-        may_be_hidden: bool,
-        after: Duration,
-        moment: BothClocks,
-    ) -> Option<ProblemChange> {
-        let alarms: Vec<_> = alarms.map(Note::with_next_step).collect();
-        let state = match alarms.first() {
-            Some(_) => ProblemState::Overdue(Duration::ZERO),
-            None if may_be_hidden => return None,
-            None => ProblemState::Absent,
-        };
-        self.alarms = alarms;
-        let change = self.problem.observe(state, after, moment);
-        change.or(self.problem.count_alarms(self.alarms.len()))
-    }
 }
 
 impl ClustersWatch {
@@ -214,17 +182,7 @@ impl ClustersWatch {
         watch
             .writes
             .recall(since(NotificationEvent::WritesDown), now);
-        watch
-            .protections
-            .problem
-            .recall(since(NotificationEvent::ProtectionLapsed), now);
-        watch
-            .audit
-            .problem
-            .recall(since(NotificationEvent::AuditAlarm), now);
-        let certificates = since(NotificationEvent::CertificateExpiring);
-        watch.certificates.problem.recall(certificates, now);
-        watch.certificates.recalled = certificates.map(|_| now);
+        watch.tracks.recall(&reported.open, now);
         if reported.last_failover.is_some() {
             (watch.last_failover, watch.is_recalled) = (reported.last_failover, true);
         }
@@ -238,21 +196,12 @@ impl ClustersWatch {
         let problems = [
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
-            (
-                NotificationEvent::ProtectionLapsed,
-                &watch.protections.problem,
-            ),
-            (NotificationEvent::AuditAlarm, &watch.audit.problem),
-            (
-                NotificationEvent::CertificateExpiring,
-                &watch.certificates.problem,
-            ),
         ];
         let open = problems
             .iter()
             .filter_map(|(event, it)| Some((*event, it.open_since()?)));
         Reported {
-            open: open.collect(),
+            open: open.chain(watch.tracks.open()).collect(),
             last_failover: watch.last_failover,
         }
     }
@@ -297,55 +246,22 @@ impl ClustersWatch {
         notifications
     }
 
-    /// Returns the notification about a cluster's certificates, if one is due.
-    pub fn observe_certificates(
-        &mut self,
-        state: ClusterState<'_>,
-        cluster: &Assessment,
-        moment: BothClocks,
-    ) -> Option<Notification> {
-        let watch = &mut self.clusters.get_mut(state.name)?.certificates;
-        let change = watch.observe(cluster, self.after, moment)?;
-        let wording = Wording {
-            witness: &self.witness,
-            state,
-            moment,
-        };
-        Some(wording.certificates(change, &watch.due))
-    }
-
-    /// Returns the notifications that are due about a cluster's protections and its audit. Another fault
-    /// or a restart can hide a lapse, and an outage hides the audit's alarms.
-    pub fn observe_alarms(
+    /// Returns the notifications that are due about a cluster's certificates, protections and audit.
+    pub fn observe_findings(
         &mut self,
         state: ClusterState<'_>,
         cluster: &Assessment,
         moment: BothClocks,
     ) -> Vec<Notification> {
-        let Some(ClusterWatch {
-            protections, audit, ..
-        }) = self.clusters.get_mut(state.name)
-        else {
+        let Some(watch) = self.clusters.get_mut(state.name) else {
             return Vec::new();
         };
-        let is_unaudited = state.writes.level.is_some() || cluster.raft.store_outdated;
-        let lapse = protections.observe(
-            cluster.lapses(),
-            !cluster.is_protected(),
-            self.after,
-            moment,
-        );
-        let finding = audit.observe(cluster.audit_alarms(), is_unaudited, self.after, moment);
         let wording = Wording {
             witness: &self.witness,
             state,
             moment,
         };
-        let due = [
-            lapse.map(|it| wording.protections(it, &protections.alarms)),
-            finding.map(|it| wording.audit(it, &audit.alarms)),
-        ];
-        due.into_iter().flatten().collect()
+        watch.tracks.observe(cluster, self.after, &wording)
     }
 
     /// Returns the reported problems of a cluster that still last, once a minute. Alertmanager keeps
@@ -364,17 +280,10 @@ impl ClustersWatch {
             .writes
             .level
             .and_then(|_| watch.writes.refresh(moment.now));
-        let certificates = watch.certificates.problem.refresh(moment.now);
-        let protections = watch.protections.problem.refresh(moment.now);
-        let audit = watch.audit.problem.refresh(moment.now);
-        let lasting = [
-            audit.map(|it| wording.audit(it, &watch.audit.alarms)),
-            protections.map(|it| wording.protections(it, &watch.protections.alarms)),
-            certificates.map(|it| wording.certificates(it, &watch.certificates.due)),
-            verdict.map(|it| wording.verdict(it)),
-            writes.map(|it| wording.writes(it)),
-        ];
-        lasting.into_iter().flatten().collect()
+        let mut lasting = watch.tracks.refresh(&wording);
+        lasting.extend(verdict.map(|it| wording.verdict(it)));
+        lasting.extend(writes.map(|it| wording.writes(it)));
+        lasting
     }
 }
 

@@ -1,7 +1,7 @@
 //! The notifications about the alarms of the audit.
 
 use super::*;
-use crate::failover::Topic;
+use crate::failover::{Note, Topic};
 
 #[test]
 fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
@@ -32,7 +32,7 @@ fn audit_alarm_is_reported_once_and_outlasts_an_outage() {
             now: start + time,
             wall: UNIX_EPOCH + time,
         };
-        let notifications = watch.observe_alarms(state, &cluster, moment);
+        let notifications = watch.observe_findings(state, &cluster, moment);
         reported.extend(notifications.iter().map(|it| (minute, it.event.as_str())));
     }
     assert_eq!(
