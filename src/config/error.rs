@@ -1,5 +1,5 @@
-//! What can be wrong with a configuration: the file, the path of the key inside it, the value and
-//! the remedy. A secret's value is never part of an error (S11).
+//! Configuration errors. Each names the file, the path of the key, the value and the remedy. A
+//! secret's value is never part of an error (S11).
 
 use std::fmt;
 use std::time::Duration;
@@ -7,18 +7,18 @@ use std::time::Duration;
 use crate::util::limits::SECONDS_MAX;
 use crate::util::text::escaped;
 
-/// Where a value is written: a file and the path inside it, or a variable of the
-/// environment. Displays as `pg-witness.json: clusters[1].self_addr`.
+/// The location of a value: a file and a key path, or an environment variable. Displays as
+/// `pg-witness.json: clusters[1].self_addr`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     origin: String,
     path: String,
-    /// Whether keys inside are variables that begin with the path.
+    /// Whether nested keys are environment variables that have `path` as their prefix.
     variables: bool,
 }
 
 impl Place {
-    /// The top of a file, or the environment.
+    /// Returns the place of the top level of a file, or of the environment.
     pub fn top(origin: impl Into<String>) -> Self {
         Self {
             origin: origin.into(),
@@ -27,7 +27,7 @@ impl Place {
         }
     }
 
-    /// A variable of the environment.
+    /// Returns the place of an environment variable.
     pub fn variable(name: impl Into<String>) -> Self {
         Self {
             origin: "environment".into(),
@@ -36,7 +36,7 @@ impl Place {
         }
     }
 
-    /// The variables of the environment that begin with `prefix`.
+    /// Returns the place of the environment variables that begin with `prefix`.
     pub fn variables(prefix: &str) -> Self {
         Self {
             variables: true,
@@ -73,35 +73,37 @@ impl Place {
         }
     }
 
-    /// A value that is written here.
+    /// Attaches this place to a value.
     pub fn with<T>(&self, value: T) -> Located<T> {
         let place = self.clone();
         Located { value, place }
     }
 
-    /// That what is written here is invalid, for this reason. The value may be a secret: it is
-    /// not shown.
+    /// Returns the error for an invalid value at this place. The value is omitted, because it may
+    /// be a secret.
     pub fn refuse(&self, why: impl Into<String>) -> ConfigError {
         ConfigError(format!("{self}: {}", why.into()))
     }
 
-    /// That this value, which is no secret, is invalid, for this reason.
+    /// Returns the error for an invalid value. The error shows the value, which must not be a
+    /// secret.
     pub fn refuse_value(&self, value: &str, why: impl Into<String>) -> ConfigError {
         self.refuse(format!("\"{}\": {}", shown(value), why.into()))
     }
 
-    /// That a value of another kind is needed here than the one that was `found`, such as "the
-    /// number 83"; never a secret's value.
+    /// Returns the error for a value of the wrong type. `found` describes the value, such as "the
+    /// number 83", and must never contain a secret.
     pub fn wrong_type(&self, found: &str, remedy: &str) -> ConfigError {
         self.refuse(format!("{found}; {remedy}"))
     }
 
-    /// That a value is missing here.
+    /// Returns the error for a missing value.
     pub fn missing(&self, remedy: &str) -> ConfigError {
         self.refuse(format!("missing; {remedy}"))
     }
 
-    /// That this file or folder cannot be opened or read: what the system said, and what to do.
+    /// Returns the error for a file or directory that cannot be read. `why` has the cause and the
+    /// remedy.
     pub fn unreadable(&self, why: &str) -> ConfigError {
         self.refuse(format!("cannot be read: {why}"))
     }
@@ -113,7 +115,7 @@ impl Place {
         ))
     }
 
-    /// That this file is neither YAML nor JSON. `line` and `column` are counted from 1.
+    /// Returns a YAML or JSON syntax error. `line` and `column` are counted from 1.
     pub fn syntax(&self, line: usize, column: usize, what: &str) -> ConfigError {
         self.refuse(format!("line {line}, column {column}: {what}"))
     }
@@ -134,12 +136,12 @@ impl fmt::Display for Place {
 pub struct Located<T> {
     /// The value.
     pub value: T,
-    /// Where it is written.
+    /// The location of the value.
     pub place: Place,
 }
 
 impl Located<String> {
-    /// That this text, which is no secret, is invalid, for this reason.
+    /// Returns the error for this string. The error shows the string, which must not be a secret.
     pub fn refuse(&self, why: impl Into<String>) -> ConfigError {
         self.place.refuse_value(&self.value, why)
     }
@@ -154,14 +156,15 @@ impl Located<String> {
 }
 
 impl Located<f64> {
-    /// These seconds, if they are from `min` to [`SECONDS_MAX`].
+    /// Converts the seconds to a duration. Returns `None` unless they are from `min` to
+    /// [`SECONDS_MAX`].
     pub fn duration(&self, min: f64) -> Option<Duration> {
         let duration = Duration::try_from_secs_f64(self.value).ok();
         duration.filter(|_| (min..=SECONDS_MAX).contains(&self.value))
     }
 }
 
-/// For tests, which do not ask for the place.
+/// For tests in which the place is irrelevant.
 #[cfg(test)]
 impl From<&str> for Located<String> {
     fn from(text: &str) -> Self {
@@ -169,7 +172,7 @@ impl From<&str> for Located<String> {
     }
 }
 
-/// Why a configuration is refused, as one line for the operator. A [`Place`] makes it.
+/// The reason why a configuration is rejected, as one line for the operator. [`Place`] creates it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ConfigError(String);
 
@@ -181,7 +184,7 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
-/// A text from outside as one harmless line of bounded length.
+/// Escapes and truncates untrusted text, so that it can be printed on one line.
 pub fn shown(text: &str) -> String {
     const CHARS_MAX: usize = 100;
     let end = text.char_indices().nth(CHARS_MAX);

@@ -1,5 +1,6 @@
-//! Where the status is served, and to whom. On the loopback to everybody; on
-//! another address with a token or a client certificate, or, said explicitly, for reading only.
+//! The section `http`: the address of the status server, and its authentication. A loopback address
+//! needs none. Any other address requires a token, a client certificate, or an explicit
+//! `read_only`.
 
 use std::path::{Path, PathBuf};
 
@@ -26,22 +27,22 @@ const FORMER_PORT: u16 = 8010;
 /// The default address: this host only.
 const HOST: &str = "127.0.0.1";
 
-/// Where the status is served.
+/// The settings of the status server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HttpConfig {
     /// The address to listen on.
     pub listen: Bind,
     /// Whether the default port of version 0.1 is also served.
     pub former_port: FormerPort,
-    /// What whoever asks must show.
+    /// The token that clients must present.
     pub token: Option<Secret>,
-    /// The file it came from.
+    /// The file that contains the token.
     pub token_file: Option<PathBuf>,
-    /// Whether all may read, and what changes something needs the token, or is
-    /// refused where there is none.
+    /// Allows every client to read. A request that changes state still needs the token, and is
+    /// rejected if no token is configured.
     pub read_only: bool,
-    /// Names, in small letters, by which it may be asked for beside this machine's
-    /// addresses: a page of any other name may be somebody else's (DNS rebinding).
+    /// The host names, in lower case, that are accepted in addition to this host's addresses. A web
+    /// page under any other name may belong to an attacker (DNS rebinding).
     pub hosts: Vec<String>,
     /// The certificate files, if the port uses TLS.
     pub tls: Option<TlsServerFiles>,
@@ -76,7 +77,7 @@ impl Default for HttpConfig {
 }
 
 impl HttpConfig {
-    /// Whether only this machine can reach it.
+    /// Returns `true` if only this host can reach the server.
     pub fn is_loopback(&self) -> bool {
         self.listen.is_loopback()
     }
@@ -88,7 +89,7 @@ impl HttpConfig {
             .is_some_and(|it| it.client_ca_file.is_some())
     }
 
-    /// The address that is served beside `listen`, if it is free.
+    /// Returns the address that is served in addition to `listen`, if its port is free.
     pub fn former(&self) -> Option<Bind> {
         (self.former_port == FormerPort::Served).then(|| self.former_address())
     }
@@ -115,8 +116,8 @@ impl HttpConfig {
     }
 }
 
-/// Checks and types the section `http`, with the variables over it. None if it is switched off;
-/// else with the place of its address, unless that is a default that may give way.
+/// Validates the section `http`, which environment variables override. Returns `None` if the server
+/// is disabled. The place of the address is `None` for a default that yields to a cluster's port.
 fn read(
     mut http: Section,
     card: Option<HttpConfig>,
@@ -124,7 +125,7 @@ fn read(
 ) -> Result<Option<(HttpConfig, Option<Place>)>, ConfigError> {
     let mut place = card.as_ref().map(|_| http.place.key("listen"));
     let mut config = card.unwrap_or_default();
-    // A card is open for reading only while its file names no token.
+    // An appliance defaults to read-only access only if its file names no token.
     config.read_only &= !http.has("token_file");
     variables::overlay(&mut http, env)?;
     if let Some(listen) = http.text("listen") {
@@ -162,8 +163,9 @@ fn host(name: &str) -> Result<String, &'static str> {
     }
 }
 
-/// Where the status is served. An address that was said must be free; the
-/// default gives way to a cluster that was there before it. `card`: the defaults of one.
+/// Reads the section `http` and checks its address against the clusters' ports. A conflict is an
+/// error for a configured address, and disables the server for the default address. `card` contains
+/// the defaults of an appliance.
 pub(super) fn beside_clusters(
     http: Section,
     card: Option<HttpConfig>,
@@ -181,7 +183,7 @@ pub(super) fn beside_clusters(
         .filter(|host| address::ip(host).is_none());
     http.hosts
         .extend(names.map(|name| name.to_ascii_lowercase()));
-    // The same clusters in another order are no other page.
+    // Reordering the clusters must not count as a change of the server's settings.
     http.hosts.sort();
     http.hosts.dedup();
     if let Some(former) = http.former() {
@@ -241,7 +243,7 @@ fn is_patroni_installed(env: &Env) -> bool {
     directories.any(|it| it.join("patroni").is_file())
 }
 
-/// The token in a file named on the command line.
+/// Reads the token from a file that is named on the command line.
 pub fn file_token(path: &Path, env: &Env) -> Result<Secret, ConfigError> {
     file::read_password(path, "--token-file", env)
 }

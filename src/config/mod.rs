@@ -1,6 +1,5 @@
-//! What the operator said: file, environment and flags, parsed once, validated
-//! and typed. Nothing outside this module reads a file of the operator's, except that `net` reads
-//! certificates.
+//! Parses and validates the configuration once, from files, environment variables and flags. No
+//! other module reads the operator's files, except that `net` reads certificates.
 //!
 //! There are two formats: Patroni's own YAML, so that a witness can replace `patroni_raft_controller`,
 //! and our JSON, for many clusters and for settings that Patroni lacks.
@@ -73,26 +72,26 @@ pub use values::tls::TlsListener;
 
 pub use self::remedy_commands::{Commands, RemedyStep};
 
-/// Everything that was configured.
+/// The complete, validated configuration.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Config {
     /// The clusters to vote in, at least one.
     pub clusters: Vec<ClusterConfig>,
     /// How to log.
     pub log: LogConfig,
-    /// Where to serve the status; none if it is switched off.
+    /// The settings of the status server, or `None` if it is disabled.
     pub http: Option<HttpConfig>,
     /// How PostgreSQL servers are probed.
     pub probe: ProbeConfig,
-    /// Who is notified that a failover would not work.
+    /// The targets that are notified when a failover would not work.
     pub notify: NotifyConfig,
-    /// How the machine is to be set up, where it is ours.
+    /// The host settings of an appliance.
     pub appliance: Option<ApplianceConfig>,
-    /// Where all this came from.
+    /// The source of this configuration.
     pub source: Source,
-    /// The file of the service's variables that were read too, if it was.
+    /// The service's environment file, if it was read too.
     pub environment_file: Option<PathBuf>,
-    /// What is odd but no reason to stop; to be logged at start.
+    /// Problems that do not prevent a start. They are logged at startup.
     pub warnings: Vec<String>,
 }
 
@@ -106,55 +105,56 @@ impl Config {
 /// One cluster: a field for each of its keys.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ClusterConfig {
-    /// How logs and commands call it; in our file also its folder.
+    /// The name in logs and commands. In the JSON format it also names the default data directory.
     pub name: String,
-    /// The address by which the others know this member.
+    /// The address that identifies this member to its peers.
     pub self_addr: Address,
     /// Where to listen, when that is not what `self_addr` implies; see
     /// [`ClusterConfig::bind`].
     pub bind_addr: Option<Bind>,
     /// The other members as configured, without `self_addr`, without repetition.
     pub partner_addrs: Vec<Address>,
-    /// The folder of this cluster's state.
+    /// The directory of this cluster's state.
     pub data_dir: PathBuf,
-    /// The password, whichever way it was given.
+    /// The Raft password, from any source.
     pub password: Option<Secret>,
-    /// The file it came from, if it came from one.
+    /// The file that contains the password, if there is one.
     pub password_file: Option<PathBuf>,
-    /// What an empty state means (S7).
+    /// How the member starts without Raft state; see S7 (voter eligibility).
     pub bootstrap: Bootstrap,
     /// How eagerly to start elections.
     pub election: Election,
-    /// The times.
+    /// The Raft timeouts and intervals.
     pub timing: Timing,
-    /// Where the members stand, and what follows from it.
+    /// The members' zones, and the voting policy.
     pub placement: PlacementConfig,
-    /// Who may reach the Raft port; all, if none is named.
+    /// The networks that may connect to the Raft port. An empty list allows all.
     pub allow_from: Vec<Subnet>,
-    /// Where the store is served to Patroni's `etcd3:`, if it is.
+    /// The port on which the key-value store is served to Patroni's `etcd3:`, if any.
     pub etcd3: Option<Etcd3Config>,
     /// The absolute path of Patroni's configuration on the database servers, if it is configured.
     pub patroni_config: Option<String>,
-    /// What is to be done with its state before it starts.
+    /// The repairs to apply to the state before the cluster starts.
     pub repair: RepairRequest,
     /// The commands that an operator may need for this cluster.
     pub commands: Commands,
 }
 
-/// Repairs of a state, each by the code of the state that is meant.
+/// The requested repairs. Each contains the repair code that identifies the state to which it
+/// applies.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct RepairRequest {
     /// Vote again although the state was lost.
     pub adopt: Option<String>,
-    /// Set the state aside and begin anew.
+    /// Archive the state and restart with an empty log.
     pub reset: Option<String>,
     /// Rebuild the Raft group from this state. The primary's name follows the code and a colon.
     pub recover: Option<String>,
 }
 
 impl ClusterConfig {
-    /// Listens in a tunnel alone, if `self_addr` is there and nothing else was configured.
-    /// `address`: that of this machine in the tunnel.
+    /// Listens only in the tunnel, if `self_addr` is this host's tunnel `address` and `bind_addr`
+    /// is not set.
     fn stay_within(&mut self, address: IpAddr) {
         if self.bind_addr.is_none() && self.self_addr.host().parse() == Ok(address) {
             self.bind_addr = Some(Bind {
@@ -188,13 +188,13 @@ pub struct Bind {
 }
 
 impl Bind {
-    /// Whether only this machine can reach it.
+    /// Returns `true` if only this host can reach the address.
     pub fn is_loopback(&self) -> bool {
         let host = self.host.as_str();
         host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
     }
 
-    /// Whether two sockets could not listen on both.
+    /// Returns `true` if the two addresses cannot be bound at the same time.
     fn collides(&self, other: &Self) -> bool {
         let wild = |host: &str| matches!(host, "0.0.0.0" | "::");
         self.port == other.port
@@ -208,15 +208,16 @@ impl std::fmt::Display for Bind {
     }
 }
 
-/// What an empty state means (S7).
+/// How a member starts without Raft state (S7).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Bootstrap {
-    /// Nobody says: a first deployment in steps is possible, where the hosts of
-    /// the nodes that are missing refuse connections for a while.
+    /// Not configured. The first deployment can proceed in steps, if the hosts of the missing nodes
+    /// refuse connections for a while.
     Unset,
-    /// The cluster exists: only all members together can show that it is new.
+    /// The cluster is expected to exist. Only all members together can prove that it is new.
     Join,
-    /// The operator says that the cluster is new: refused once is enough.
+    /// The operator declares that the cluster is new, so one refused connection is sufficient
+    /// evidence.
     New,
 }
 
@@ -233,9 +234,9 @@ impl std::fmt::Display for Bootstrap {
 /// How eagerly to start elections.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Election {
-    /// Three times the peers' timeout: lead only when nobody else does.
+    /// Waits three times the peers' timeout, and so leads only if no other member does.
     Reluctant,
-    /// As any other member.
+    /// Uses the same timeout as any other member.
     Equal,
 }
 
@@ -260,13 +261,13 @@ pub struct LogConfig {
 /// Where a configuration came from.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Source {
-    /// Nothing was configured: one cluster to try.
+    /// Nothing was configured, so the demo cluster runs.
     Demo,
     /// The variables `PATRONI_RAFT_*` alone.
     Environment,
     /// The YAML in `PATRONI_CONFIGURATION`.
     PatroniVariable,
-    /// Patroni's YAML file, or a folder of them.
+    /// Patroni's YAML file, or a directory of such files.
     Patroni(PathBuf),
     /// Our JSON file.
     Own(PathBuf),
@@ -284,31 +285,29 @@ impl std::fmt::Display for Source {
     }
 }
 
-/// Where a package keeps the configuration: what every command reads when no file
-/// is named.
+/// The package's configuration file, which every command reads if no file is named.
 pub const DEFAULT_FILE: &str = "/etc/pg-witness/config";
 
 /// The location of Patroni's configuration in Debian's package and in a cluster from `new-cluster`.
 pub const DEFAULT_PATRONI_FILE: &str = "/etc/patroni/config.yml";
 
-/// What the command line says about the configuration.
+/// The command-line options that select the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConfigSource {
-    /// The file or folder named.
+    /// The file or directory that was specified.
     pub file: Option<PathBuf>,
-    /// The file that is read if none is named, it exists, and the environment alone
-    /// configures nothing. The variables of its service are in `environment` beside it.
+    /// The file that is read if none is specified, it exists, and the environment alone configures
+    /// nothing. The service's variables are in the file `environment` in the same directory.
     pub default_file: Option<PathBuf>,
-    /// Whether we stand in for `patroni_raft_controller`: then a file that does
-    /// not exist leaves the word to the environment, and nothing configured is
-    /// an error, no demo.
+    /// Whether this process replaces `patroni_raft_controller`. If so, a missing file falls back to
+    /// the environment, and a missing configuration is an error instead of starting the demo.
     pub as_controller: bool,
     /// The log format, if the command line sets it.
     pub log_format: Option<LogFormat>,
 }
 
 impl ConfigSource {
-    /// What an operator's command reads: the file named, else the package's.
+    /// Returns the source for an operator's command: the specified file, or else the package's.
     pub fn named(file: Option<PathBuf>) -> Self {
         Self {
             file,

@@ -1,6 +1,6 @@
-//! How the PostgreSQL servers of all clusters are probed: `probe` of our own
-//! file, and `PG_WITNESS_PROBE_*`, which go over it and are all that Patroni's
-//! file, whose words are not ours to add to, leaves room for.
+//! The settings for probing the PostgreSQL servers of all clusters: `probe` of the JSON file, and
+//! the `PG_WITNESS_PROBE_*` variables, which override it. With Patroni's YAML only the variables
+//! are available, because we cannot add keys to Patroni's format.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -21,32 +21,32 @@ use crate::net::tls::{CertificateCheck, TlsClient};
 use crate::util::limits::{NETWORKS_MAX, PROBE_TRIES_MAX, SECONDS_MAX};
 use crate::util::secret::Secret;
 
-/// Longest name of a role or a database: PostgreSQL's own.
+/// PostgreSQL's limit for the name of a role or a database.
 const NAME_BYTES_MAX: usize = 63;
 
-/// Shortest time: a server is asked at most once a second.
+/// The minimum of each duration, so that a server is probed at most once a second.
 const SECONDS_MIN: f64 = 1.0;
 
 /// How PostgreSQL servers are probed.
 #[derive(Debug, Clone, PartialEq)]
 pub struct ProbeConfig {
-    /// Whether they are.
+    /// Enables probing of the PostgreSQL servers.
     pub enabled: bool,
-    /// From the beginning of one probe of a server to that of the next.
+    /// The interval between the starts of two probes of a server.
     pub interval: Duration,
-    /// Longest that one host may take.
+    /// The timeout for one host.
     pub timeout: Duration,
-    /// Failures in a row that make a server unhealthy.
+    /// The number of consecutive failures after which a server is unhealthy.
     pub tries: u32,
-    /// From one try to the next while they fail.
+    /// The interval between attempts after a failure.
     pub retry_pause: Duration,
     /// The role of the startup packet.
     pub user: String,
     /// The database of the startup packet.
     pub database: String,
-    /// With it the probe logs in.
+    /// The password with which the probe logs in.
     pub password: Option<Secret>,
-    /// Where that came from.
+    /// The file that contains the password.
     pub password_file: Option<PathBuf>,
     /// Enables the write check, which needs the password.
     pub write_check: bool,
@@ -54,9 +54,9 @@ pub struct ProbeConfig {
     pub sync_check: bool,
     /// The pause between two commits of the write check.
     pub write_interval: Duration,
-    /// To whom it logs in: the data nodes, and what `allow` lists.
+    /// The hosts to which the probe may log in: the data nodes and the entries of `allow`.
     pub login_to: Vec<LoginHost>,
-    /// Whether it answers a server that asks for MD5.
+    /// Allows MD5 authentication if a server requests it.
     pub md5: bool,
     /// Whether connections to PostgreSQL use TLS.
     pub sslmode: SslMode,
@@ -89,13 +89,13 @@ const SSL_MODES: [(&str, (SslMode, CertificateCheck)); 6] = [
     ("verify-full", (SslMode::Require, CertificateCheck::Full)),
 ];
 
-/// Where the probe may log in. The store names servers too, but any member, and
-/// without a password anybody, can write to it.
+/// A host to which the probe may log in. The DCS names servers too, but is not trusted: any member
+/// can write to it, and so can anyone else if there is no password.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum LoginHost {
-    /// Addresses.
+    /// The addresses in a network.
     Network(Subnet),
-    /// A name, in small letters, as the `conn_url` has it.
+    /// A host name as it appears in `conn_url`, in lower case.
     Name(String),
 }
 
@@ -110,7 +110,7 @@ impl LoginHost {
         }
     }
 
-    /// Whether this is a loopback, so that the cluster is on this host.
+    /// Returns `true` for a loopback address or name, which means that the cluster is on this host.
     pub fn is_loopback(&self) -> bool {
         match self {
             Self::Network(network) => network.is_loopback(),
@@ -118,7 +118,7 @@ impl LoginHost {
         }
     }
 
-    /// Whether it is the host that is called `name` and was found at `address`.
+    /// Returns `true` if this entry matches the host `name`, which resolved to `address`.
     pub fn is(&self, name: &str, address: IpAddr) -> bool {
         match self {
             Self::Network(network) => network.contains(address),
@@ -128,10 +128,10 @@ impl LoginHost {
 }
 
 impl ProbeConfig {
-    /// Lets it log in to the data nodes of a cluster too.
+    /// Allows the probe to log in to the data nodes of a cluster.
     pub fn trust(&mut self, partners: &[Address]) {
         for partner in partners {
-            // An address of a member is a host, so this never fails.
+            // A member's address always has a valid host, so this never fails.
             let Ok(host) = LoginHost::new(partner.host()) else {
                 continue;
             };
@@ -148,8 +148,8 @@ impl ProbeConfig {
         found.map_or("", |(name, _)| name)
     }
 
-    /// How old an answer may be before it is shown as old: two rounds with all
-    /// their tries.
+    /// Returns the age after which a result is reported as stale: two rounds with all their
+    /// attempts.
     pub fn fresh(&self) -> Duration {
         let tries = (self.timeout + self.retry_pause).saturating_mul(self.tries);
         (self.interval + tries).saturating_mul(2)
@@ -164,9 +164,8 @@ impl Default for ProbeConfig {
             timeout: Duration::from_secs(5),
             tries: 3,
             retry_pause: Duration::from_secs(7),
-            // Both exist nearly everywhere: where `pg_hba.conf` says `trust`, a
-            // name that does not would be an error in the server's log at each
-            // probe.
+            // This role and database exist nearly everywhere. With `trust` in `pg_hba.conf`, an
+            // unknown name would put an error in the server's log at each probe.
             user: "postgres".into(),
             database: "postgres".into(),
             password: None,
@@ -184,7 +183,7 @@ impl Default for ProbeConfig {
 }
 
 impl ProbeConfig {
-    /// Checks and types the section `probe`, with the variables over it.
+    /// Validates the section `probe`, which environment variables override.
     pub(super) fn read(mut probe: Section, env: &Env) -> Result<Self, ConfigError> {
         variables::overlay_checked(&mut probe, &mut [], keys::PROBE_PREFIX, env)?;
         let default = Self::default();

@@ -1,5 +1,5 @@
-//! What can be meant as it is written, and more likely is a slip. It is said at the
-//! start, in the log, and by `check-config`; nothing is refused for it.
+//! Warnings about settings that are valid but probably unintended. They are logged at startup and
+//! shown by `check-config`, and never cause a configuration to be rejected.
 
 use std::collections::HashSet;
 
@@ -14,7 +14,7 @@ use super::{Bootstrap, ClusterConfig};
 /// The password is the only key of the Raft traffic, and PySyncObj derives it with a fixed salt.
 const PASSWORD_BYTES_MIN: usize = 16;
 
-/// The doubts about one cluster: as it was `written`, and as it is in effect.
+/// Returns the warnings for one cluster, from its `written` settings and those in effect.
 pub fn of_cluster(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = partners(written, cluster);
     doubts.extend(loopback(written, cluster));
@@ -42,7 +42,7 @@ fn password(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     })
 }
 
-/// Partners that are none, and none at all.
+/// Warns if `partner_addrs` contains `self_addr` or a duplicate, or is empty.
 fn partners(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = Vec::new();
     let mut seen = HashSet::new();
@@ -68,7 +68,7 @@ fn partners(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     doubts
 }
 
-/// A member that others cannot reach by the name it has.
+/// Warns if loopback and other addresses are mixed, because some members are then unreachable.
 fn loopback(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     let ours = is_loopback(cluster.self_addr.host());
     let place = match ours {
@@ -86,7 +86,7 @@ fn loopback(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     ))
 }
 
-/// B5: without a password whoever reaches the port is a member.
+/// B5: warns that without a password, any client that reaches the port can act as a member.
 fn plain(cluster: &ClusterConfig, place: &Place) -> Option<String> {
     let bind = cluster.bind();
     if cluster.password.is_some() || !cluster.allow_from.is_empty() || is_loopback(&bind.host) {
@@ -107,7 +107,7 @@ fn plain(cluster: &ClusterConfig, place: &Place) -> Option<String> {
     ))
 }
 
-/// The doubts about a card: `clusters` with their places.
+/// Warns of each cluster whose `self_addr` differs from the appliance's static address.
 pub fn of_card<'a>(
     card: &ApplianceConfig,
     clusters: impl Iterator<Item = (&'a ClusterConfig, &'a Place)>,

@@ -1,25 +1,25 @@
-//! Where a machine's address comes from, as the configuration says it.
+//! Parses the IPv4 and IPv6 address settings of an appliance.
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::str::FromStr;
 
 use crate::config::error::{ConfigError, Located};
 
-/// Where an address comes from.
+/// The source of an interface's address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Addressing<A> {
-    /// From the network: DHCP, or IPv6's own router advertisements.
+    /// Assigned by DHCP, or by IPv6 router advertisements.
     Automatic,
-    /// From the file.
+    /// Set in the configuration.
     Static {
         /// The address.
         address: A,
-        /// How many of its bits name the network.
+        /// The prefix length in bits.
         prefix: u8,
         /// The router to other networks.
         gateway: Option<A>,
     },
-    /// There is to be none.
+    /// No address of this family is configured.
     Off,
 }
 
@@ -27,9 +27,9 @@ pub enum Addressing<A> {
 pub trait Bits: Copy + FromStr {
     /// How many bits an address has.
     const WIDTH: u8;
-    /// How an address with its prefix is written.
+    /// An example of an address with a prefix length, for error messages.
     const EXAMPLE: &'static str;
-    /// The address in the topmost bits.
+    /// Returns the address in the most significant bits.
     fn bits(self) -> u128;
 }
 
@@ -50,10 +50,11 @@ impl Bits for Ipv6Addr {
 }
 
 impl<A: Bits> Addressing<A> {
-    /// From what was written, if anything was. `automatic`: the word for [`Addressing::Automatic`].
+    /// Parses the optional address and gateway. `automatic` is the keyword for
+    /// [`Addressing::Automatic`].
     ///
     /// # Errors
-    /// It is no address with its prefix, or the gateway does not belong to it.
+    /// The address or its prefix length is invalid, or the gateway does not match the address.
     pub fn parse(
         address: Option<&Located<String>>,
         gateway: Option<&Located<String>>,
@@ -94,7 +95,7 @@ impl<A: Bits> Addressing<A> {
         let near = |gateway: A| {
             let differ = gateway.bits() ^ address.bits();
             let link_local = A::WIDTH == 128 && gateway.bits() >> 118 == 0xfe80 >> 6;
-            // As clouds give them: the gateway is on the link all the same.
+            // Cloud providers assign /32 addresses, whose gateway is nevertheless on the link.
             let alone = A::WIDTH == 32 && prefix == 32;
             differ.leading_zeros() >= u32::from(prefix) || link_local || alone
         };
@@ -170,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn an_ipv6_gateway_may_be_known_on_the_link_alone() {
+    fn ipv6_gateway_may_be_link_local() {
         for (gateway, well) in [
             ("fe80::1", true),
             ("2001:db8::1", true),

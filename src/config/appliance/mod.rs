@@ -1,6 +1,7 @@
-//! The machine itself, where it is ours (`image/board`): the section
-//! `appliance` of our own file, which any laptop can edit on the card. On other
-//! machines the section may stand there and means nothing.
+//! The section `appliance` of pg-witness's JSON file, which configures the host of the appliance
+//! image (`image/board`). Any laptop can edit that file on the SD card. On other hosts the section
+//! does not configure the host, but still selects the appliance's defaults for `data_dir` and
+//! `http`.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -21,12 +22,11 @@ pub(super) mod salvage;
 pub(super) mod update;
 pub(super) mod wireguard;
 
-/// Where the data partition is mounted: the folder of all state unless the file
-/// says another.
+/// The mount point of the data partition, and the default directory for all state.
 pub const DATA: &str = "/data";
 
-/// Asked for the time when neither the file nor the network names a server. Who sells images
-/// builds them with a name of their own, as the pool asks.
+/// The NTP server that is used if neither the file nor DHCP names one. The NTP pool requires
+/// vendors to use their own zone, which they set when they build an image.
 const NTP_DEFAULT: &str = match option_env!("PG_WITNESS_DEFAULT_NTP") {
     Some(server) if !server.is_empty() => server,
     _ => "pool.ntp.org",
@@ -35,35 +35,35 @@ const NTP_DEFAULT: &str = match option_env!("PG_WITNESS_DEFAULT_NTP") {
 /// Longest text of `factory_reset`.
 const OCCASION_BYTES_MAX: usize = 64;
 
-/// How the machine is to be set up.
+/// The host settings of an appliance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplianceConfig {
-    /// Its name, for the DHCP server and the console.
+    /// The host name, for the DHCP server and the console.
     pub hostname: String,
-    /// Its IPv4 address.
+    /// The IPv4 address.
     pub ipv4: Addressing<Ipv4Addr>,
-    /// Its IPv6 address.
+    /// The IPv6 address.
     pub ipv6: Addressing<Ipv6Addr>,
-    /// The name servers; none: those that DHCP names.
+    /// The name servers. If the list is empty, those from DHCP are used.
     pub dns: Vec<IpAddr>,
-    /// Where the time comes from.
+    /// The time source.
     pub ntp: Ntp,
-    /// Which new versions of the program are taken.
+    /// The settings for automatic updates.
     pub update: UpdateConfig,
-    /// The encrypted line to the data nodes.
+    /// The WireGuard tunnel to the data nodes.
     pub wireguard: Option<WireguardConfig>,
-    /// Whether `HOSTNAME.local` is answered for.
+    /// Enables mDNS responses for `HOSTNAME.local`.
     pub mdns: bool,
-    /// Everything that the machine has stored is erased once for each text that stands here.
+    /// Each new value erases the appliance's stored state once.
     pub factory_reset: Option<String>,
 }
 
-/// Where the time comes from.
+/// The time source of an appliance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ntp {
-    /// From the servers that DHCP names, else from the public pool.
+    /// The servers from DHCP, or else this default server.
     Automatic(&'static str),
-    /// From these servers, none of them: not at all.
+    /// These servers. An empty list disables NTP.
     Servers(Vec<String>),
 }
 
@@ -83,8 +83,8 @@ impl Default for ApplianceConfig {
     }
 }
 
-/// Checks and types the section `appliance` of a file, with the variables over it. None where the
-/// machine is not ours.
+/// Validates the section `appliance`, which environment variables override. Returns `None` if the
+/// section is absent and this host is not an appliance.
 pub(super) fn read(top: &mut Section, env: &Env) -> Result<Option<ApplianceConfig>, ConfigError> {
     if !top.has("appliance") && env.text(ON_A_BOARD)?.is_none() {
         return Ok(None);
@@ -141,7 +141,7 @@ fn hostname(said: &Located<String>) -> Result<String, ConfigError> {
     Err(said.refuse(why))
 }
 
-/// Any short text, by which one factory reset is told from the next.
+/// Validates `factory_reset`: any short string, which distinguishes one reset from the next.
 fn occasion(said: &Located<String>) -> Result<String, ConfigError> {
     let text = said.value.trim();
     said.place
@@ -155,8 +155,8 @@ fn occasion(said: &Located<String>) -> Result<String, ConfigError> {
     Err(said.refuse(why))
 }
 
-/// The page's default on a card: for everybody to read, by IPv4 and IPv6, changing
-/// nothing.
+/// Returns an appliance's defaults for the status page: read-only access for every client, over
+/// IPv4 and IPv6.
 pub fn page() -> super::HttpConfig {
     super::HttpConfig {
         listen: super::Bind {
@@ -178,7 +178,7 @@ mod tests {
     #[test]
     fn the_example_on_the_card_is_accepted() {
         let text = include_str!("../../../image/card/pg-witness.example.txt");
-        // Comments stand behind two blanks, or far to the right.
+        // In the example, a comment follows two spaces or is deeply indented.
         let code = |line: &str| {
             let trimmed = line.trim_start();
             let near = line.len() - trimmed.len() < 10;
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_factory_reset_has_a_text_of_its_own() {
+    fn factory_reset_requires_a_short_printable_value() {
         assert_eq!(occasion(&" 2026-12-20 ".into()).unwrap(), "2026-12-20");
         for wrong in ["", " ", "a\nb"] {
             let refused = occasion(&wrong.into()).unwrap_err().to_string();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernels_command_line_goes_over_the_file() {
+    fn kernel_command_line_overrides_the_file() {
         let file = |text| json::read(text, &Place::top("t"), keys::FILE).unwrap();
         let mut top = file(r#"{"appliance": {"hostname": "from-the-file"}}"#);
         let env: Env = [

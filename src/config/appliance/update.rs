@@ -1,4 +1,4 @@
-//! Which new versions of the program a board takes.
+//! The settings for an appliance's automatic updates.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -10,19 +10,19 @@ use crate::config::values::remote::{HttpUrl, http_url};
 use crate::net::tls::TlsClient;
 use crate::util::limits::SERVERS_MAX;
 
-/// New versions of the program.
+/// The source of updates, and the keys that may sign them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct UpdateConfig {
-    /// Public keys of minisign, beside that of the release.
+    /// The minisign public keys that are trusted in addition to the release key.
     pub keys: Vec<String>,
-    /// A folder on a web server in which the board looks for them once a day.
+    /// A directory on a web server, which the appliance checks for updates once a day.
     pub from: Option<HttpUrl>,
-    /// From which hour on it looks there, UTC.
+    /// The earliest hour of the daily check, in UTC.
     pub hour: u8,
 }
 
 impl UpdateConfig {
-    /// Checks and types the keys of `appliance` that begin with `update_`.
+    /// Validates the keys of `appliance` that begin with `update_`.
     pub(in crate::config) fn read(appliance: &Section) -> Result<Self, ConfigError> {
         let hour = |said: &Located<u32>| {
             let hour = u8::try_from(said.value).ok().filter(|hour| *hour < 24);
@@ -42,7 +42,7 @@ impl UpdateConfig {
     }
 }
 
-/// A public key as minisign prints it: `Ed`, the number of the key, and the key.
+/// Validates a minisign public key, which encodes `Ed`, the key ID and the key.
 fn public_key(text: &str) -> Result<String, &'static str> {
     let bytes = BASE64.decode(text).unwrap_or_default();
     match bytes.len() == 42 && bytes.starts_with(b"Ed") {

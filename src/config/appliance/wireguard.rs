@@ -1,4 +1,4 @@
-//! The encrypted line of a board to the data nodes: the section `wireguard` of `appliance`.
+//! The section `wireguard` of `appliance`: an encrypted tunnel to the data nodes.
 
 use std::net::IpAddr;
 
@@ -14,10 +14,10 @@ use crate::net::Endpoint;
 use crate::util::limits::PARTNERS_MAX;
 use crate::util::secret::Secret;
 
-/// Where a peer listens unless it says otherwise.
+/// The default port of a peer.
 const PORT: u16 = 51_820;
 
-/// Seconds between two messages that keep a NAT's table alive.
+/// The default interval in seconds between keepalives, which preserve a NAT mapping.
 const KEEPALIVE: u16 = 25;
 
 /// A WireGuard interface.
@@ -25,30 +25,31 @@ const KEEPALIVE: u16 = 25;
 pub struct WireguardConfig {
     /// The address of this machine in the tunnel.
     pub address: IpAddr,
-    /// The bits of it that all machines in the tunnel have in common.
+    /// The prefix length of the tunnel's network.
     pub prefix: u8,
-    /// Its private key in base64; none: one that it makes itself.
+    /// The private key in base64. With `None`, the appliance generates one.
     pub private_key: Option<Secret>,
-    /// The UDP port; 0: any.
+    /// The UDP port, or 0 for any port.
     pub listen_port: u16,
-    /// The machines at the other end.
+    /// The hosts at the other end of the tunnel.
     pub peers: Vec<WireguardPeer>,
 }
 
-/// A machine at the other end.
+/// A host at the other end of the tunnel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WireguardPeer {
-    /// Its public key.
+    /// The peer's public key.
     pub public_key: [u8; 32],
-    /// Where it is reached; none: it dials.
+    /// The peer's address. With `None`, the peer must initiate the connection.
     pub endpoint: Option<Endpoint>,
-    /// The addresses that it has in the tunnel.
+    /// The peer's addresses in the tunnel.
     pub allowed_ips: Vec<Subnet>,
-    /// Seconds between two messages that keep the way back open; 0: none are sent.
+    /// The interval in seconds between keepalives, which keep the return path open. 0 disables
+    /// them.
     pub keepalive: u16,
 }
 
-/// The bytes of a key in base64, which may be a private one.
+/// Decodes a base64 key. The result is zeroized on drop, because the key may be private.
 pub fn key(text: &str) -> Option<Zeroizing<[u8; 32]>> {
     let bytes = Zeroizing::new(BASE64.decode(text).ok()?);
     let key: [u8; 32] = bytes.as_slice().try_into().ok()?;
@@ -56,7 +57,7 @@ pub fn key(text: &str) -> Option<Zeroizing<[u8; 32]>> {
 }
 
 impl WireguardConfig {
-    /// Checks and types the section `wireguard`.
+    /// Validates the section `wireguard`.
     pub(in crate::config) fn read(mut tunnel: Section) -> Result<Self, ConfigError> {
         let peers = tunnel.take_all("peers");
         let said = tunnel.required("address", "write 10.99.0.9/24")?;
@@ -113,7 +114,7 @@ fn peer(peer: &Section) -> Result<WireguardPeer, ConfigError> {
     })
 }
 
-/// A number that `keys` holds to 16 bits.
+/// Returns a number that the schema in `keys` limits to 16 bits.
 fn short(section: &Section, key: &str) -> Option<u16> {
     section.whole(key)?.value.try_into().ok()
 }

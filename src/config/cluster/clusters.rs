@@ -1,5 +1,5 @@
-//! The clusters of our own file together: how many there may be, which variables go over them,
-//! and what must differ between them.
+//! Validates the list of clusters in pg-witness's JSON file: their number, the environment
+//! variables that override them, and the settings that must be unique.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -14,7 +14,7 @@ use crate::config::source::variables;
 use crate::config::{Bind, ClusterConfig, patroni, warnings};
 use crate::util::limits;
 
-/// Refuses no clusters at all, and more than one process may serve.
+/// Rejects an empty list, and more clusters than one process may serve.
 pub fn check_count(clusters: &[Section], place: &Place) -> Result<(), ConfigError> {
     let place = place.key("clusters");
     match clusters.len() {
@@ -30,8 +30,8 @@ pub fn check_count(clusters: &[Section], place: &Place) -> Result<(), ConfigErro
     }
 }
 
-/// What the environment says goes over the only cluster of a file. Of several it would not be clear
-/// which one is meant.
+/// Applies the environment variables to the only cluster of a file. With several clusters, the
+/// variables for a single cluster are ambiguous and are rejected.
 pub fn overlay(
     clusters: &mut [Section],
     path: &Path,
@@ -52,7 +52,7 @@ pub fn overlay(
     }
 }
 
-/// Checks and types the clusters of our own file, each by itself and against the others.
+/// Validates the clusters of the JSON file, individually and against each other.
 pub fn read(
     written: &mut [Section],
     top: &Section,
@@ -81,7 +81,7 @@ pub fn read(
     Ok(clusters)
 }
 
-/// What must differ from cluster to cluster: name, address, folder and port.
+/// Verifies that each cluster has its own name, address, data directory and ports.
 fn check_distinct<'a>(
     clusters: impl Iterator<Item = (&'a ClusterConfig, &'a Place)>,
 ) -> Result<(), ConfigError> {

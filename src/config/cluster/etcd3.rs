@@ -1,4 +1,5 @@
-//! Where a cluster's store is served to Patroni's `etcd3:`, and to whom.
+//! The section `etcd3` of a cluster: the port on which Patroni reaches the key-value store, and its
+//! authentication.
 
 use std::net::IpAddr;
 
@@ -15,21 +16,21 @@ use crate::net::tls::TlsServerFiles;
 use crate::util::secret::Secret;
 use crate::util::text::authority;
 
-/// Where the store is served.
+/// The settings of the `etcd3` port.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Etcd3Config {
     /// The address to listen on.
     pub listen: Bind,
-    /// The same as clients know it.
+    /// The URL at which clients reach the port.
     pub url: String,
-    /// The name and password that clients must show.
+    /// The user name and password that clients must present.
     pub login: Option<(String, Secret)>,
     /// The certificate files, if the port uses TLS.
     pub tls: Option<TlsServerFiles>,
 }
 
 impl Etcd3Config {
-    /// Checks and types the section `etcd3`. `self_addr` is the witness's own address.
+    /// Validates the section `etcd3`. `self_addr` is this member's Raft address.
     pub(in crate::config) fn read(
         etcd3: &Section,
         self_addr: &Address,
@@ -83,13 +84,14 @@ impl Etcd3Config {
         (&self.listen, &self.url, &self.login)
     }
 
-    /// Whether it is reached wherever the member at `self_addr` is.
+    /// Returns `true` if the hosts that reach the member at `self_addr` also reach this port.
     pub fn is_shared(&self, self_addr: &Address) -> bool {
         !self.listen.is_loopback() || address::is_loopback(self_addr.host())
     }
 
-    /// A number that is equal among the members of a group that accept the same user and password.
-    /// It is short and depends on the group's `password`, so that it betrays neither.
+    /// Returns a digest that is equal among the members of a group that accept the same user and
+    /// password. It is short and depends on the group's `password`, so that it reveals neither
+    /// password.
     pub fn login_digest(&self, password: Option<&Secret>) -> u16 {
         let mut digest = Sha256::new_with_prefix(password.map_or(&[][..], Secret::expose));
         if let Some((user, password)) = &self.login {
@@ -102,7 +104,7 @@ impl Etcd3Config {
     }
 }
 
-/// The URL for clients; of all addresses, that of the witness.
+/// Returns the URL for clients. A wildcard address is replaced by the host of `self_addr`.
 fn url(bind: &Bind, self_addr: &Address, is_tls: bool) -> String {
     let ip: Option<IpAddr> = bind.host.parse().ok();
     let host = match ip {

@@ -1,5 +1,5 @@
-//! One cluster, from whichever file or variable: here texts become addresses, names, times and
-//! secrets.
+//! Converts the settings of one cluster, from any file or environment variable, to validated
+//! addresses, names, durations and secrets.
 
 use std::path::{Path, PathBuf};
 
@@ -23,17 +23,18 @@ pub(super) mod timing;
 /// Linux's `PATH_MAX`.
 const PATH_BYTES_MAX: usize = 4096;
 
-/// Whose rules hold where a value is missing.
+/// The format of the configuration, which determines the defaults of missing values.
 #[derive(Clone, Copy)]
 pub enum Dialect<'a> {
-    /// Patroni's `raft:` section or its environment, with its `scope`. That is Patroni's to choose:
-    /// it names log lines, never a folder.
+    /// Patroni's `raft:` section or environment variables, with the `scope`. Patroni allows any
+    /// scope, so it labels log lines but is never used as a directory name.
     Patroni(Option<&'a str>),
-    /// Our own JSON, with the folder for all clusters.
+    /// pg-witness's JSON format, with the top-level `data_dir`.
     Own(Option<&'a Path>),
 }
 
-/// Checks and types a cluster, with our own variables over it. `top` is the top of its file.
+/// Validates a cluster after applying the `PG_WITNESS_*` variables. `top` is the top level of its
+/// file.
 pub fn read(
     cluster: &mut Section,
     top: &Section,
@@ -61,7 +62,7 @@ pub fn read(
     let etcd3 = etcd3.transpose()?;
     let placement = match (&etcd3, cluster.text("vote")) {
         (None, _) => PlacementConfig::read(cluster, top)?,
-        // Zones are for the vote of a witness.
+        // Zones affect only the vote of a witness.
         (Some(_), None) => PlacementConfig::default(),
         (Some(_), Some(vote)) => {
             let why = "not allowed with etcd3, because the member on a server always votes; remove \
@@ -99,8 +100,8 @@ pub fn read(
     Ok(config)
 }
 
-/// The partners without ourselves and without repetition: Python keeps them
-/// in a set and drops its own address, so that all nodes may have one list.
+/// Returns the partners without `self_addr` and without duplicates. PySyncObj keeps them in a set
+/// and drops its own address, so that all nodes can use the same list.
 fn partners(cluster: &Section, self_addr: &Address) -> Result<Vec<Address>, ConfigError> {
     let Some(said) = cluster.texts("partner_addrs") else {
         return Ok(Vec::new());
@@ -119,8 +120,8 @@ fn partners(cluster: &Section, self_addr: &Address) -> Result<Vec<Address>, Conf
     Ok(partners)
 }
 
-/// Without partners there is nobody to join: Patroni's controller then founds
-/// a cluster of its own, and our file must say so.
+/// Reads `bootstrap`. Without partners there is no group to join: Patroni's controller then creates
+/// a new one, whereas the JSON format requires an explicit `new`.
 fn bootstrap(
     cluster: &Section,
     dialect: Dialect<'_>,
@@ -137,7 +138,7 @@ fn bootstrap(
     }
 }
 
-/// The member of a data node leads as readily as its partners.
+/// Reads `election`. By default, the member on a data node campaigns as readily as its partners.
 fn election(cluster: &Section, is_data_node: bool) -> Result<Election, ConfigError> {
     let words = [
         ("reluctant", Election::Reluctant),
@@ -156,7 +157,7 @@ fn data_dir(cluster: &Section, dialect: Dialect<'_>, name: &str) -> Result<PathB
             Err(said.refuse("a path cannot contain a zero byte"))
         }
         (Some(said), _) if !said.value.is_empty() => Ok(PathBuf::from(&said.value)),
-        // Python keeps its files in the current directory, which Patroni writes as an empty text.
+        // PySyncObj defaults to the current directory, which Patroni writes as an empty string.
         (Some(_), _) | (None, Dialect::Patroni(_)) => Ok(PathBuf::from(".")),
         (None, Dialect::Own(Some(folder))) => Ok(folder.join(name)),
         (None, Dialect::Own(None)) => Err(cluster.missing(
@@ -181,7 +182,7 @@ fn patroni_config(said: &Located<String>) -> Result<String, ConfigError> {
     )))
 }
 
-/// The password, which may be empty in Patroni's file, or that of the file that is named for it.
+/// Returns `password`, which may be empty in Patroni's file, or the content of `password_file`.
 pub(super) fn password(cluster: &Section, env: &Env) -> Result<Option<Secret>, ConfigError> {
     match (cluster.text("password"), cluster.path("password_file")) {
         (Some(_), Some(file)) => Err(file
@@ -193,7 +194,7 @@ pub(super) fn password(cluster: &Section, env: &Env) -> Result<Option<Secret>, C
     }
 }
 
-/// A name that is one harmless folder.
+/// Validates a cluster name, which must be safe to use as one path component.
 fn safe_name(said: &Located<String>) -> Result<String, ConfigError> {
     let name = &said.value;
     let harmless = |b: u8| b.is_ascii_alphanumeric() || b"._-".contains(&b);

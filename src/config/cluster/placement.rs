@@ -1,6 +1,6 @@
-//! Where the witness stands, where the data nodes stand, and what follows from
-//! it: `zone` and `zone_policy` of the file, and `member_zones`, `vote` and
-//! `vote_withdraws_after` of a cluster.
+//! The zones of the witness and the data nodes, and their effect on the vote: `zone` and
+//! `zone_policy` at the top level, and `member_zones`, `vote` and `vote_withdraws_after` of a
+//! cluster.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,20 +12,19 @@ use crate::util::limits::{MEMBERS_MAX, SECONDS_MAX, ZONE_BYTES_MAX};
 /// How long a group must be stable before a vote that it does not need is withdrawn.
 const WITHDRAWS_AFTER: Duration = Duration::from_secs(600);
 
-/// The least of it, in seconds: a look at every member takes a moment.
+/// The minimum of `vote_withdraws_after` in seconds, because polling every member takes time.
 const WITHDRAWS_AFTER_MIN_S: f64 = 10.0;
 
-/// Where the members of a cluster stand.
+/// The zones of a cluster's members, and the voting policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlacementConfig {
     /// The failure domain of this witness, such as an availability zone.
     pub zone: Option<String>,
-    /// Those of Patroni's members, by their names; what stands here goes over
-    /// the tag `zone` that a member shows.
+    /// The zones of Patroni's members, by member name. An entry overrides the member's tag `zone`.
     pub member_zones: BTreeMap<String, String>,
-    /// What to do when a data node has ours.
+    /// The reaction to a data node in the witness's zone.
     pub zone_policy: ZonePolicy,
-    /// Whether to vote at all.
+    /// The conditions under which the witness votes.
     pub vote: VotePolicy,
     /// With [`VotePolicy::Auto`]: how long a group must have been stable before a vote
     /// that it does not need is withdrawn.
@@ -44,13 +43,13 @@ impl Default for PlacementConfig {
     }
 }
 
-/// What to do when a data node is in the witness' zone.
+/// The reaction to a data node in the witness's zone.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ZonePolicy {
-    /// Say so.
+    /// Report a warning.
     #[default]
     Warn,
-    /// Say so, and neither vote nor start elections.
+    /// Report a warning, and neither vote nor start elections.
     Enforce,
 }
 
@@ -66,13 +65,13 @@ impl std::fmt::Display for ZonePolicy {
 /// Whether the witness votes.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum VotePolicy {
-    /// As any other member.
+    /// Votes like any other member.
     #[default]
     Always,
-    /// While the data nodes are fewer than three or an even number; else it leaves the
-    /// Raft group and only reads.
+    /// Votes while the number of data nodes is even or less than three. Otherwise the witness
+    /// leaves the Raft group and only reads.
     Auto,
-    /// Never: it stores and shows, and neither votes nor starts elections.
+    /// Stores and reports the state, but neither votes nor starts elections.
     Never,
 }
 
@@ -87,7 +86,7 @@ impl std::fmt::Display for VotePolicy {
 }
 
 impl PlacementConfig {
-    /// Checks and types the keys of a cluster, and those at the `top` of its file.
+    /// Validates the placement keys of a cluster and of the top level of its file.
     pub(in crate::config) fn read(cluster: &Section, top: &Section) -> Result<Self, ConfigError> {
         let policies = [("warn", ZonePolicy::Warn), ("enforce", ZonePolicy::Enforce)];
         let votes = [

@@ -1,5 +1,6 @@
-//! The times of a cluster: PySyncObj's own (spec 8.2). Those that Patroni lends to its name cache
-//! (spec 8.1) are checked and not used. All in seconds where they are written.
+//! The timeouts and intervals of a cluster, as PySyncObj defines them (spec 8.2). The settings that
+//! Patroni uses for its DNS cache (spec 8.1) are validated but not used. All are configured in
+//! seconds.
 
 use std::time::Duration;
 
@@ -7,20 +8,20 @@ use crate::config::error::{ConfigError, Located, Place};
 use crate::config::schema::section::Section;
 use crate::util::limits::SECONDS_MAX;
 
-/// The times of one cluster, checked against one another.
+/// The timeouts and intervals of one cluster, validated against each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Timing {
-    /// From one heartbeat of a leader to the next.
+    /// The interval between a leader's heartbeats.
     pub append_entries_period: Duration,
     /// Shortest time without a leader before an election.
     pub min_timeout: Duration,
     /// Longest time without a leader before an election.
     pub max_timeout: Duration,
-    /// Silence after which a peer counts as gone.
+    /// The period of silence after which a peer is considered down.
     pub connection_timeout: Duration,
-    /// From one attempt to reach a peer to the next.
+    /// The interval between attempts to connect to a peer.
     pub connection_retry_time: Duration,
-    /// Time without a majority after which a leader steps down.
+    /// The time without a quorum after which a leader steps down.
     pub leader_fallback_timeout: Duration,
 }
 
@@ -39,7 +40,7 @@ impl Default for Timing {
 }
 
 impl Timing {
-    /// The times of a cluster over the defaults.
+    /// Reads the timing settings of a cluster. Missing ones keep their defaults.
     pub(in crate::config) fn read(cluster: &Section) -> Result<Self, ConfigError> {
         let mut timing = Self::default();
         for (key, field) in timing.fields() {
@@ -47,7 +48,7 @@ impl Timing {
                 *field = duration(said)?;
             }
         }
-        // Patroni's own have no effect here.
+        // Patroni's own timing settings are validated too, although they have no effect here.
         for setting in cluster.keys.iter().filter(|it| it.in_raft.is_some()) {
             cluster.seconds(setting.name).map(duration).transpose()?;
         }
@@ -66,27 +67,28 @@ impl Timing {
         ]
     }
 
-    /// All times, with their keys.
+    /// Returns all durations with their keys.
     pub fn all(mut self) -> [(&'static str, Duration); 6] {
         self.fields().map(|(key, time)| (key, *time))
     }
 
-    /// About how long a link may be silent before something is sent over it; in the worst case almost
-    /// three times as long, which is still less than `connection_timeout`. At most what suits that
-    /// time's default, which Patroni's nodes may have all the same.
+    /// Returns the approximate idle time after which a keepalive is sent on a connection. In the
+    /// worst case the gap is almost three times as long, which is still less than
+    /// `connection_timeout`. The result is capped at the value for the default timeout, which
+    /// Patroni's nodes may still use.
     pub fn keepalive(&self) -> Duration {
         let usual = Self::default().connection_timeout;
         self.connection_timeout.min(usual) * 2 / 7
     }
 
-    /// How long a leader may hear nothing from us while we have nothing else to say than that we are
-    /// there: less than a keepalive would take, because three heartbeats are read first, and several
-    /// times less than would make us count as gone.
+    /// Returns the idle time after which a repeated heartbeat is answered although the reply is
+    /// unchanged. It is shorter than the keepalive interval, because three heartbeats are read
+    /// first, and several times shorter than the timeout after which the leader considers us down.
     pub fn sign_of_life(&self) -> Duration {
         (self.keepalive() * 3 / 4).min(self.leader_fallback_timeout / 4)
     }
 
-    /// PySyncObj's times that are not as by default, with their keys.
+    /// Returns the PySyncObj settings that differ from their defaults, with their keys.
     pub fn changed(&self) -> impl Iterator<Item = (&'static str, Duration)> {
         let default = Self::default().all();
         self.all()
@@ -94,7 +96,7 @@ impl Timing {
             .filter(move |it| !default.contains(it))
     }
 
-    /// PySyncObj's own rules (spec 8.2).
+    /// Enforces PySyncObj's constraints (spec 8.2).
     fn check(&self, cluster: &Place) -> Result<(), ConfigError> {
         let refuse = |key, value: Duration, rule, other: Duration| {
             let (value, other) = (value.as_secs_f64(), other.as_secs_f64());

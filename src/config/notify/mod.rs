@@ -1,9 +1,9 @@
-//! Who is notified, and how: `notify` of our own file, and `PG_WITNESS_NOTIFY_*`, which
-//! override it and are the only way beside Patroni's YAML. `read` checks what was
-//! written.
+//! The notification settings: `notify` of the JSON file, and the `PG_WITNESS_NOTIFY_*` variables.
+//! The variables override the file, and are the only way to configure notifications with Patroni's
+//! YAML. `read` validates the settings.
 //!
-//! Every TLS connection is verified. Tokens, and the paths of URLs, which often are as good as a
-//! token, are never printed (S11).
+//! Every TLS connection is verified. Tokens, and the paths of URLs, which often contain a
+//! credential, are never printed (S11).
 
 use std::fmt;
 use std::path::PathBuf;
@@ -20,16 +20,16 @@ mod read;
 /// The default of `after`: as long as the alert in `image/monitoring/alerts.yml` waits.
 const AFTER: Duration = Duration::from_secs(180);
 
-/// What runs the commands of `on_change`.
+/// The shell that runs the commands of `on_change`.
 pub const SHELL: &str = "/bin/sh";
 
-/// Who is notified, and when.
+/// The targets and the timing of notifications.
 #[derive(Debug, Clone, PartialEq)]
 pub struct NotifyConfig {
     /// How long a failover must have been impossible, or possible again, before a
     /// notification is sent.
     pub after: Duration,
-    /// Requested every minute while all is well.
+    /// The URL that is requested every minute while there is no problem.
     pub alive_url: Option<HttpUrl>,
     /// Where notifications are sent.
     pub targets: Vec<NotifyTarget>,
@@ -49,7 +49,7 @@ impl Default for NotifyConfig {
 }
 
 impl NotifyConfig {
-    /// Whether there is neither a target nor `alive_url`.
+    /// Returns `true` if there is neither a target nor `alive_url`.
     pub fn is_off(&self) -> bool {
         self.targets.is_empty() && self.alive_url.is_none()
     }
@@ -58,10 +58,10 @@ impl NotifyConfig {
 /// One receiver of notifications.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NotifyTarget {
-    /// Its key and its place in that list, such as `http-1`: its name in logs, metrics and
-    /// commands.
+    /// The name in logs, metrics and commands: the key and the position in its list, such as
+    /// `http-1`.
     pub name: String,
-    /// How it is reached.
+    /// The delivery channel.
     pub channel: Channel,
 }
 
@@ -72,7 +72,7 @@ pub enum Channel {
     Syslog {
         /// The server.
         server: Endpoint,
-        /// Whether over TCP or TLS, with octet counting; else over UDP.
+        /// Selects TCP or TLS, with octet counting, instead of UDP.
         tcp: bool,
     },
     /// A URL to which a body is posted.
@@ -151,12 +151,12 @@ impl fmt::Display for Channel {
     }
 }
 
-/// The format of what is posted.
+/// The format of the request body.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HttpFormat {
     /// An object with our own fields and those of Alertmanager's webhooks.
     Json,
-    /// What Alertmanager itself accepts at `/api/v2/alerts`.
+    /// The format that Alertmanager accepts at `/api/v2/alerts`.
     Alertmanager,
     /// A text with ntfy's headers, for the URL of a topic.
     Ntfy,

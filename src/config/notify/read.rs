@@ -1,4 +1,4 @@
-//! Checks and types the section `notify`.
+//! Validates the section `notify`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -23,15 +23,15 @@ const SMTP_PORT: u16 = 25;
 /// SMTP that begins with TLS.
 const SMTPS_PORT: u16 = 465;
 
-/// Where Alertmanager accepts alerts.
+/// The path at which Alertmanager accepts alerts.
 const ALERTMANAGER_PATH: &[u8] = b"/api/v2/alerts";
 
 /// Longest mail address, in bytes (RFC 5321, 4.5.3.1.3).
 const MAILBOX_BYTES_MAX: usize = 254;
 
 impl NotifyConfig {
-    /// Reads the section with the variables over it, which replace a whole list of the file.
-    /// `card`: this is for a card, which has no shell.
+    /// Reads the section and applies the environment variables, which replace a whole list of the
+    /// file. `card` is `true` for an appliance, which has no shell.
     pub(in crate::config) fn read(
         mut notify: Section,
         card: bool,

@@ -1,6 +1,6 @@
-//! Patroni's own file, as `pg-witness migrate` changes it: the section `etcd3` comes or goes,
-//! and every other byte stays. Patroni takes the first store in the order of the alphabet, so
-//! `etcd3` counts where `raft` stands beside it, and `raft` counts again without it.
+//! Edits Patroni's configuration for `pg-witness migrate`: the section `etcd3` is added or removed,
+//! and every other byte is preserved. Patroni uses the first DCS in alphabetical order, so `etcd3`
+//! takes precedence over `raft`, and removing it makes Patroni use `raft` again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -57,7 +57,7 @@ impl PatroniFile {
     /// Reads the file, or the files of the directory.
     ///
     /// # Errors
-    /// It is no file of Patroni's, or names a store that counts before `raft`.
+    /// The file is not a Patroni configuration, or names a DCS that takes precedence over `raft`.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let patroni = Self::read_any(path)?;
         if let Some(other) = PREFERRED.iter().find(|name| has(&patroni.sections, name)) {
@@ -107,7 +107,7 @@ impl PatroniFile {
         &self.sections
     }
 
-    /// Whether Patroni uses `etcd3` from its next start on.
+    /// Returns `true` if Patroni will use `etcd3` after its next start.
     pub fn has_etcd3(&self) -> bool {
         has(&self.sections, "etcd3")
     }
@@ -129,7 +129,7 @@ impl PatroniFile {
         })
     }
 
-    /// Where Patroni's REST API is, as `host:port`.
+    /// Returns the address of Patroni's REST API, as `host:port`.
     pub fn rest_api(&self) -> Option<&str> {
         let api = self.sections.get(&YamlKey::text("restapi"))?;
         let address = |key| api.get(key)?.as_str();
@@ -139,7 +139,7 @@ impl PatroniFile {
     /// Refuses a section `etcd3` that does not lead to pg-witness, which listens at `listen`.
     ///
     /// # Errors
-    /// It names no server, or one of which `is_ours` does not hold.
+    /// The section names no server, or a server for which `is_ours` returns `false`.
     pub fn check_etcd3(
         &self,
         listen: &Bind,
@@ -227,7 +227,7 @@ impl PatroniFile {
     /// is written.
     ///
     /// # Errors
-    /// The file is written in a way to which nothing can be added.
+    /// The layout of the file does not allow a section to be appended.
     pub fn with_etcd3(&self, new: &Etcd3Section) -> Result<Self, ConfigError> {
         let entry = |key, value: &str| (YamlKey::text(key), YamlNode::text(value));
         let mut keys = BTreeMap::from([entry("hosts", &new.address)]);
@@ -249,11 +249,11 @@ impl PatroniFile {
         self.changed(parts, Some(&etcd3))
     }
 
-    /// Returns the configuration without its section `etcd3`: that of [`Self::with_etcd3`] is
-    /// removed, one of the operator's becomes a comment. Nothing is written.
+    /// Returns the configuration without its section `etcd3`. A section from [`Self::with_etcd3`]
+    /// is removed, and one that the operator wrote is commented out. Nothing is written.
     ///
     /// # Errors
-    /// The section does not have its lines to itself.
+    /// The section shares its lines with other content.
     pub fn without_etcd3(&self, address: &str) -> Result<Self, ConfigError> {
         let generated = section(&Etcd3Section {
             address: address.into(),
@@ -307,7 +307,8 @@ impl PatroniFile {
 }
 
 impl Part {
-    /// Takes `text` and returns `true` if it has this section `etcd3`, and changes no other.
+    /// Adopts `text` and returns `true` if it has this section `etcd3` and changes no other
+    /// section.
     fn edit(&mut self, text: String, etcd3: Option<&YamlNode>) -> bool {
         let parsed = (
             sections(&self.text, &self.place),
@@ -361,7 +362,7 @@ fn server(text: &str, default_port: u16) -> Bind {
     Bind { host, port }
 }
 
-/// The text with `#` before each line of the section `etcd3`.
+/// Returns the text with the section `etcd3` commented out.
 fn etcd3_as_comment(text: &str) -> String {
     let (mut changed, mut is_inside) = (String::new(), false);
     for line in text.split_inclusive('\n') {
@@ -391,8 +392,7 @@ fn sections(text: &str, place: &Place) -> Result<BTreeMap<YamlKey, YamlNode>, Co
     patroni::sections(yaml::parse(text, place)?, place)
 }
 
-/// Replaces the text of a file at once, so that it is never half of it. Owner and permissions
-/// stay.
+/// Replaces the content of a file atomically, and preserves its owner and permissions.
 fn replace(path: &Path, text: &str) -> io::Result<()> {
     let path = fs::canonicalize(path)?;
     let before = fs::metadata(&path)?;
@@ -434,7 +434,7 @@ mod tests {
     }
 
     #[test]
-    fn a_section_comes_and_goes_and_the_rest_stays() {
+    fn adding_and_removing_etcd3_preserves_the_file() {
         for text in [TEXT, TEXT.trim_end()] {
             let (folder, read) = file(text);
             let patroni = read.unwrap();
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_changed_is_left_with_the_remedy() {
+    fn unsupported_file_is_rejected_and_left_unchanged() {
         let (folder, read) = file("{raft: {self_addr: '10.0.0.1:2222'}}\n");
         let error = read
             .unwrap()

@@ -1,5 +1,5 @@
-//! Patroni's own configuration: the `raft:` section of its YAML and its
-//! variables (spec 8.1, 8.2). The rest of the file is Patroni's and is let be.
+//! Reads Patroni's configuration: the `raft:` section of its YAML and its environment variables
+//! (spec 8.1, 8.2). The rest of the file belongs to Patroni and is not validated.
 
 use std::collections::BTreeMap;
 
@@ -25,8 +25,8 @@ pub(super) mod raft_conflict;
 pub(super) mod server;
 pub(super) mod value_lints;
 
-/// Sections of our own JSON that somebody may look for in Patroni's YAML, and what
-/// says the same beside it.
+/// Keys of the JSON format that an operator may put into Patroni's YAML by mistake, each with the
+/// supported alternative.
 const OWN_SECTIONS: [(&str, &str); 6] = [
     (
         "appliance",
@@ -48,10 +48,10 @@ const OWN_SECTIONS: [(&str, &str); 6] = [
     ("zone_policy", "set PG_WITNESS_ZONE_POLICY"),
 ];
 
-/// What every variable of the section begins with.
+/// The prefix of the environment variables for the `raft:` section.
 const PREFIX: &str = "PATRONI_RAFT_";
 
-/// What Patroni's file says to us.
+/// The settings that pg-witness takes from Patroni's configuration.
 pub struct Patroni {
     /// The `raft:` section.
     pub cluster: Section,
@@ -59,7 +59,8 @@ pub struct Patroni {
     pub scope: Option<String>,
     /// `log.level`, when it was given.
     pub level: Option<LevelFilter>,
-    /// The hosts of `connect_address`, of `restapi` and of `postgresql`: those of a data node.
+    /// The hosts of `restapi.connect_address` and `postgresql.connect_address`, which identify a
+    /// data node.
     pub server_hosts: Vec<String>,
     /// The certificate files of `ctl` and `restapi`.
     pub(super) rest_api_files: RestApiFiles,
@@ -76,7 +77,7 @@ pub fn sections(root: YamlNode, place: &Place) -> Result<BTreeMap<YamlKey, YamlN
     }
 }
 
-/// Understands a tree; `warnings` gets what is odd but harmless.
+/// Extracts the settings from a YAML document. Harmless problems are added to `warnings`.
 pub fn read(
     root: YamlNode,
     place: &Place,
@@ -136,7 +137,7 @@ fn host_of(address: &str) -> &str {
 }
 
 impl Patroni {
-    /// Where there is no file, and all is said by variables.
+    /// Returns empty settings, for a configuration that consists only of environment variables.
     pub fn of_variables() -> Self {
         Self {
             cluster: Section::new(Place::variables(PREFIX), keys::CLUSTER),
@@ -147,8 +148,9 @@ impl Patroni {
         }
     }
 
-    /// Refuses the file of a data node that was copied to another machine as it is: the witness would
-    /// vote under that node's name. `is_ours`: whether a host is this machine, if that can be told.
+    /// Rejects a data node's file that was copied unchanged to another host, because the witness
+    /// would vote under that node's address. `is_ours` returns whether a host is the local one, or
+    /// `None` if that is unknown.
     pub fn refuse_copy(&self, is_ours: impl Fn(&str) -> Option<bool>) -> Result<(), ConfigError> {
         let Some(self_addr) = self.cluster.text("self_addr") else {
             return Ok(());
@@ -168,13 +170,13 @@ impl Patroni {
     }
 }
 
-/// The scope, if it may stand in a log line and on a command line.
+/// Returns the scope if it is safe to print in a log line and on a command line.
 fn printable(scope: &str) -> Option<String> {
     let harmless = |c: char| !c.is_control() && !c.is_whitespace();
     ((1..=255).contains(&scope.len()) && scope.chars().all(harmless)).then(|| scope.into())
 }
 
-/// The rest of `log:` is Patroni's; so a level we do not know is no error.
+/// Reads `log.level`. The section belongs to Patroni, so an unknown level causes only a warning.
 fn log_level(log: &YamlNode, place: &Place, warnings: &mut Vec<String>) -> Option<LevelFilter> {
     let place = place.key("log").key("level");
     match log.get("level")? {
@@ -209,7 +211,7 @@ fn read_raft(
     Ok(())
 }
 
-/// The value of a key of `raft:`; none if it is as if the key were not there.
+/// Converts the value of a key of `raft:`. Returns `None` if the key is to be treated as absent.
 fn value(
     node: YamlNode,
     kind: RaftKind,
@@ -219,7 +221,7 @@ fn value(
     use RaftKind::{Address, Addresses, Folder, Password, Time, TimeOrDigits};
     let seconds = |value| Written::Seconds(place.with(value));
     Ok(Some(match (kind, node) {
-        // Not the partners: forgotten ones must not found a cluster.
+        // A null `partner_addrs` is an error: forgotten partners must not bootstrap a new cluster.
         (Address | Password | Time | TimeOrDigits, YamlNode::Null) => return Ok(None),
         (Address | Folder | Password, YamlNode::Text(text)) => {
             Written::Text(place.with(text.as_str().into()))
@@ -229,7 +231,7 @@ fn value(
             Written::Text(place.with(String::from_utf8(bytes).map_err(|_| place.refuse(why))?))
         }
         (Addresses, YamlNode::List(list)) => partners(&list, place)?,
-        // Patroni itself stops at a text with commas; it is taken for what it means.
+        // Patroni rejects a comma-separated string, but its meaning is clear, so it is accepted.
         (Addresses, YamlNode::Text(text)) => {
             warnings.push(format!(
                 "{place}: Patroni needs a list here, not a string; write it as [{}]",
@@ -237,7 +239,7 @@ fn value(
             ));
             partners_text(&text, place)?
         }
-        // A day is the cap, so what is beyond an i32 is refused as too long.
+        // The limit is one day, so a value that exceeds an i32 is rejected as too long.
         (Time | TimeOrDigits, YamlNode::Int(value)) => {
             let value = value.and_then(|value| i32::try_from(value).ok());
             seconds(value.map_or(f64::INFINITY, f64::from))
@@ -259,7 +261,8 @@ fn wrong_type(found: &YamlNode, wanted: RaftKind, place: &Place) -> ConfigError 
         }
         RaftKind::Folder => "write a path, in quotes if necessary, such as /var/lib/pg-witness",
         RaftKind::Time | RaftKind::TimeOrDigits => keys::GIVE_SECONDS,
-        // PySyncObj calls `password.encode()`, which only a text has. The value is not shown (S11).
+        // PySyncObj calls `password.encode()`, which only a string has. The value is not shown
+        // (S11).
         RaftKind::Password => {
             let remedy = "Patroni also fails with such a password; put it in quotes, here and on the servers";
             return place.wrong_type(found.kind(), remedy);
@@ -279,8 +282,8 @@ fn partners(list: &[YamlNode], place: &Place) -> Result<Written, ConfigError> {
     Ok(Written::Texts(place.with(texts)))
 }
 
-/// A list of the environment: YAML, wrapped in brackets when it neither starts
-/// with a hyphen nor holds a bracket (Patroni 4.1.5, `_parse_list`).
+/// Parses a list in an environment variable. The value is YAML, and is wrapped in brackets unless
+/// it starts with a hyphen or contains a bracket (Patroni 4.1.5, `_parse_list`).
 fn partners_text(text: &str, place: &Place) -> Result<Written, ConfigError> {
     let wrapped = match text.trim().starts_with('-') || text.contains('[') {
         true => text.into(),
@@ -293,12 +296,12 @@ fn partners_text(text: &str, place: &Place) -> Result<Written, ConfigError> {
     }
 }
 
-/// Whether the environment alone makes a configuration.
+/// Returns `true` if any known `PATRONI_RAFT_*` variable is set.
 pub fn configured(env: &Env) -> bool {
     env.names(PREFIX).any(|name| setting(name).is_some())
 }
 
-/// Whether the environment says which member this is, so that no file is needed.
+/// Returns `true` if the environment sets this member's address, so that no file is needed.
 pub fn names_a_member(env: &Env) -> bool {
     env.path("PATRONI_RAFT_SELF_ADDR").is_some()
 }
@@ -309,9 +312,9 @@ fn setting(variable: &str) -> Option<&'static Setting> {
     settings.find(|setting| setting.variable == Some(variable))
 }
 
-/// A variable that sets nothing: refused where it is a slip of the pen, for the
-/// demo must not start in its stead; else only told, for Kubernetes sets such
-/// names for a service called patroni-raft, and Patroni ignores them.
+/// Handles an unknown variable. A likely typo is an error, so that the demo does not start instead
+/// of the intended cluster. Any other name causes only a warning, because Kubernetes sets such
+/// variables for a service named patroni-raft, and Patroni ignores them.
 fn stray(variable: &str, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     let place = Place::variable(variable);
     let key = variable.strip_prefix(PREFIX).unwrap_or(variable);
@@ -326,14 +329,14 @@ fn stray(variable: &str, warnings: &mut Vec<String>) -> Result<(), ConfigError> 
     Ok(())
 }
 
-/// Looks at the variables where none of them configures anything.
+/// Checks the unknown `PATRONI_RAFT_*` variables, for an environment that configures no cluster.
 pub fn strays(env: &Env, warnings: &mut Vec<String>) -> Result<(), ConfigError> {
     env.names(PREFIX)
         .filter(|variable| setting(variable).is_none())
         .try_for_each(|variable| stray(variable, warnings))
 }
 
-/// The variables over a cluster.
+/// Applies the `PATRONI_RAFT_*` variables to a cluster.
 pub fn overlay(
     cluster: &mut Section,
     env: &Env,
@@ -347,7 +350,7 @@ pub fn overlay(
         let Some(said) = env.located(variable)? else {
             continue;
         };
-        // Either way to give the password replaces the other one of the file.
+        // Each password variable overrides both `password` and `password_file` of the file.
         match variable {
             keys::PASSWORD => cluster.set("password_file", None),
             keys::PASSWORD_FILE if env.path(keys::PASSWORD).is_some() => {
@@ -366,12 +369,12 @@ pub fn overlay(
     Ok(())
 }
 
-/// `PATRONI_SCOPE`, which names the cluster over `scope:`.
+/// Returns `PATRONI_SCOPE`, which overrides `scope:` as the cluster's name.
 pub fn scope(env: &Env) -> Result<Option<String>, ConfigError> {
     Ok(env.text("PATRONI_SCOPE")?.and_then(printable))
 }
 
-/// `PATRONI_LOG_LEVEL`, or `PATRONI_LOGLEVEL` of old.
+/// Reads `PATRONI_LOG_LEVEL`, or the older `PATRONI_LOGLEVEL`.
 pub fn level_variable(env: &Env) -> Result<Option<LevelFilter>, ConfigError> {
     for name in ["PATRONI_LOG_LEVEL", "PATRONI_LOGLEVEL"] {
         if let Some(said) = env.located(name)? {
@@ -381,8 +384,8 @@ pub fn level_variable(env: &Env) -> Result<Option<LevelFilter>, ConfigError> {
     Ok(None)
 }
 
-/// Several files of a folder as one: a later one wins key by key, and a null
-/// removes (Patroni's `patch_config`).
+/// Merges one more file of a directory into `config`. The later file wins key by key, and a null
+/// removes the key (Patroni's `patch_config`).
 pub fn patch(config: &mut BTreeMap<YamlKey, YamlNode>, over: BTreeMap<YamlKey, YamlNode>) {
     for (key, value) in over {
         match (config.get_mut(&key), value) {

@@ -1,5 +1,6 @@
-//! What a template, a word processor or YAML itself has made of a value against its writer's will. Patroni
-//! takes such a file as it is, and so does the witness, with a warning that never shows the value (S11).
+//! Detects values that a template, a word processor or YAML itself has changed unintentionally.
+//! Patroni accepts such a file, and so does pg-witness, with a warning that never shows the value
+//! (S11).
 
 use std::collections::BTreeMap;
 
@@ -8,16 +9,16 @@ use crate::config::schema::keys;
 use crate::config::syntax::node::YamlNode;
 use crate::config::syntax::yaml;
 
-/// What stands for a password in this manual, and in many others.
+/// Placeholder passwords from this manual and many others.
 const EXAMPLES: [&str; 3] = ["choose-one", "changeme", "change-me"];
 
-/// What templates put around a name.
+/// The delimiters of template variables.
 const BRACKETS: [(&str, &str); 2] = [("{{", "}}"), ("${", "}")];
 
 /// Quotation marks, straight and typographic.
 const QUOTES: &str = "\"'“”„‘’‚«»";
 
-/// The warning for a value that is unlikely to be meant as it is.
+/// Returns a warning if the value is probably not the intended one.
 pub fn of_value(value: &str, place: &Place) -> Option<String> {
     let is_within = |(open, close): &(&str, &str)| {
         let after = value.split_once(open);
@@ -48,7 +49,8 @@ pub fn of_value(value: &str, place: &Place) -> Option<String> {
     Some(format!("{place}: {why}"))
 }
 
-/// The same for a password, which must stay that of the data nodes.
+/// Returns the warning of `of_value` for a password, which must remain equal to that of the data
+/// nodes.
 pub fn of_password(password: &[u8], place: &Place) -> Option<String> {
     let warning = of_value(std::str::from_utf8(password).ok()?, place)?;
     Some(warning + ". All members need the same password")
@@ -59,7 +61,8 @@ pub fn twice(place: &Place) -> String {
     format!("{place}: given twice, and only the last value applies; keep one of them")
 }
 
-/// Parses Patroni's YAML, and warns of what that drops of the keys that the witness reads.
+/// Parses Patroni's YAML, and warns if parsing discards all or part of a value that pg-witness
+/// reads.
 pub fn parse_yaml(
     text: &str,
     place: &Place,
@@ -70,7 +73,7 @@ pub fn parse_yaml(
     let raft_keys = keys::of_raft();
     let root = yaml::parse_with_keys(text, place, &mut |path, rest| {
         match path {
-            // What stood in an earlier section is gone with it.
+            // A repeated section discards the keys of the earlier one.
             ["raft"] => counts.retain(|key, _| !key.starts_with("raft.")),
             ["raft", "password"] => password = Some(rest),
             ["raft", key] if raft_keys.contains(key) => {}
@@ -92,7 +95,7 @@ pub fn parse_yaml(
     Ok(root)
 }
 
-/// Whether a value without quotes is followed by a comment that does not look like one.
+/// Returns `true` if an unquoted value is followed by a comment that has no space after its `#`.
 fn is_cut(behind_key: &str) -> bool {
     let Some((value, comment)) = behind_key.split_once(" #") else {
         return false;

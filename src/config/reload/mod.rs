@@ -1,48 +1,48 @@
-//! SIGHUP: what a new configuration changes in a running witness. A cluster whose
-//! settings are as before is not touched; one that changed is restarted alone. This file
-//! decides, `daemon` carries it out.
+//! Decides what a reload (SIGHUP) changes in a running process; `daemon` applies the result. A
+//! cluster with unchanged settings is not touched, and a changed one is restarted without affecting
+//! the others.
 
 use super::{ClusterConfig, Config, Etcd3Config, LogConfig, NotifyConfig, ProbeConfig, Source};
 use crate::util::secret::Secret;
 
 pub(super) mod port;
 
-/// What to change in a running witness.
+/// The changes that a reload applies to a running process.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ReloadPlan {
-    /// How to log from now on, when that changed.
+    /// The new log settings, if they changed.
     pub log: Option<LogConfig>,
-    /// How to probe from now on, when that changed.
+    /// The new probe settings, if they changed.
     pub probe: Option<ProbeConfig>,
-    /// Who is notified from now on, when that changed.
+    /// The new notification settings, if they changed.
     pub notify: Option<NotifyConfig>,
-    /// Whether the page and the API are served otherwise.
+    /// Whether the settings of the status page and the API changed.
     pub http_changed: bool,
     /// The clusters that change, in the order of the old configuration, new ones last.
     pub clusters: Vec<ClusterChange>,
 }
 
-/// What becomes of one cluster.
+/// The effect of a reload on one cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ClusterChange {
-    /// It is configured no longer.
+    /// The cluster is no longer configured.
     Remove {
-        /// Its name.
+        /// The cluster's name.
         name: String,
     },
-    /// It is new.
+    /// The cluster is new.
     Add(ClusterConfig),
-    /// Its settings changed, and it must start again for them.
+    /// The cluster must restart to apply its changed settings.
     Restart {
-        /// As it is configured now.
+        /// The new configuration.
         cluster: ClusterConfig,
         /// The settings that changed.
         changed: Vec<&'static str>,
     },
-    /// Its password alone changed: connections stay, and the old password is accepted
-    /// for a while.
+    /// Only the password changed. Connections stay open, and the old password is accepted for a
+    /// while.
     Password {
-        /// As it is configured now.
+        /// The new configuration.
         cluster: ClusterConfig,
         /// The new password.
         password: Secret,
@@ -52,7 +52,7 @@ pub enum ClusterChange {
 /// Compares the configuration in force with one just read.
 ///
 /// # Errors
-/// The new one is none: the file is gone, and with it every cluster would go.
+/// No configuration was found. Applying that would remove every cluster.
 pub fn reload(old: &Config, new: &Config) -> Result<ReloadPlan, &'static str> {
     if new.source == Source::Demo && old.source != Source::Demo {
         return Err("no configuration was found; check whether the file was removed");
@@ -80,7 +80,7 @@ pub fn reload(old: &Config, new: &Config) -> Result<ReloadPlan, &'static str> {
 }
 
 impl ReloadPlan {
-    /// What follows "configuration reloaded" in the log.
+    /// Returns the text that follows "configuration reloaded" in the log.
     pub fn summary(&self) -> String {
         let count = |what: fn(&ClusterChange) -> bool, word: &str| {
             let count = self.clusters.iter().filter(|change| what(change)).count();
@@ -99,7 +99,7 @@ impl ReloadPlan {
     }
 }
 
-/// What becomes of a cluster that is in both configurations; nothing if it is as before.
+/// Returns the change of a cluster that is in both configurations, or `None` if it is unchanged.
 fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
     let [old_store, new_store] =
         [old, new].map(|it| it.etcd3.as_ref().map(Etcd3Config::fixed_settings));
@@ -145,7 +145,7 @@ mod tests {
         let clusters: Vec<String> = clusters
             .iter()
             .map(|(name, more)| {
-                // Each on a port of its own, made of its name.
+                // Each cluster gets its own port, derived from its name.
                 let port = 1000 + u32::from(name.as_bytes()[0]);
                 format!(
                     "{{\"name\": \"{name}\", \"self_addr\": \"w:{port}\", \"partner_addrs\": \
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_changed_is_touched() {
+    fn reload_affects_only_changed_clusters() {
         const PASSWORD: &str = ", \"password\": \"hunter2\"";
         const OTHER: &str = ", \"password\": \"hunter3\"";
         let both = [("a", PASSWORD), ("b", "")];
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_process_changes_without_its_clusters() {
+    fn process_settings_change_without_restarting_clusters() {
         let old = config("", &[("a", "")]);
         let top = "\"log\": {\"level\": \"debug\"}, \"http\": {\"listen\": \"127.0.0.1:1\"}, \
                    \"probe\": {\"interval\": 3}, ";
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configuration_that_is_gone_is_no_order_to_remove_all() {
+    fn reload_rejects_a_missing_configuration() {
         let old = config("", &[("a", "")]);
         let gone = Config {
             source: Source::Demo,

@@ -1,5 +1,6 @@
-//! The command in a remedy, as data: what it is, when it helps, and what it costs. Ours are made by
-//! [`Commands`](crate::config::Commands), and Patroni's by `failover::Patronictl`.
+//! The command of a remedy as structured data: its name, when it helps, and what it costs.
+//! [`Commands`](crate::config::Commands) creates those of pg-witness, and `failover::Patronictl`
+//! those of Patroni.
 
 use serde::Serialize;
 
@@ -7,18 +8,18 @@ use serde::Serialize;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct RemedyAction {
-    /// Which: `adopt`, `reset`, `recover`, `raft add`, `raft remove`, `patronictl resume`,
-    /// `patronictl edit-config`, `patronictl failover`, `patronictl flush`, `patronictl reinit`,
-    /// `patronictl reload` or `patronictl remove`.
+    /// The command's name: `adopt`, `reset`, `recover`, `raft add`, `raft remove`,
+    /// `patronictl resume`, `patronictl edit-config`, `patronictl failover`, `patronictl flush`,
+    /// `patronictl reinit`, `patronictl reload` or `patronictl remove`.
     pub name: &'static str,
-    /// What it is about: a cluster, and a setting if it changes one; or the member that is asked, and
-    /// the one that is added or removed.
+    /// The command's targets: a cluster, and a setting if it changes one; or the member that
+    /// receives the request, and the member that is added or removed.
     pub arguments: Vec<String>,
-    /// What is pasted.
+    /// The text that the operator pastes.
     pub command: String,
-    /// When it helps: a sentence.
+    /// A sentence that describes when the command helps.
     pub helps: &'static str,
-    /// What it costs: a sentence.
+    /// A sentence that describes the command's cost or risk.
     pub costs: &'static str,
 }
 

@@ -1,7 +1,7 @@
-//! Commands for an operator, which work when they are pasted. How this witness was
-//! configured decides what a command needs: a file that is no default is named,
-//! variables are set again, a service is stopped by its unit, a container by its engine,
-//! and a board has no shell at all. Nobody else writes such a command.
+//! Generates commands that an operator can paste unchanged. Their form depends on how this process
+//! was configured: a command names a file other than the default, repeats the environment
+//! variables, and stops a service through its unit or a container through its engine. An appliance
+//! has no shell at all. No other module may generate such a command.
 
 use std::path::Path;
 
@@ -22,8 +22,7 @@ pub(super) mod action;
 mod process;
 mod recover;
 
-/// The variables that decide which cluster and which folder a command means. None
-/// of them is a secret.
+/// The environment variables that select a command's cluster and data directory. None is a secret.
 const DECISIVE: [&str; 4] = [
     "PATRONI_SCOPE",
     "PATRONI_RAFT_SELF_ADDR",
@@ -44,10 +43,10 @@ fn assignments(names: &[&str], env: &Env, process: &Process) -> String {
     names.iter().filter_map(assignment).collect()
 }
 
-/// What to do: in words that end where the command begins, if there is one.
+/// One step of a remedy: an instruction, followed by a command if there is one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RemedyStep {
-    /// Such as `stop this witness and run`.
+    /// The instruction, such as `stop this witness and run`.
     pub how: String,
     /// The command.
     pub action: Option<RemedyAction>,
@@ -59,11 +58,11 @@ pub struct Commands {
     cluster: String,
     self_addr: String,
     has_password: bool,
-    /// How a board is erased; none on any other machine.
+    /// The instructions for a factory reset, or `None` if this host is not an appliance.
     factory_reset: Option<String>,
     /// Whether this is an appliance that accepts `pg-witness appliance`.
     is_remote: bool,
-    /// The code of the state, by which the configuration can order a repair.
+    /// The repair code of the state, with which the configuration can request a repair.
     code: Option<String>,
     /// The environment variable with a secret that the operator must supply, because its value is
     /// never printed.
@@ -83,7 +82,7 @@ pub struct Commands {
 }
 
 impl Commands {
-    /// Shows the status on a machine with the package's program and file.
+    /// Returns the status command for a host that has the package's binary and configuration file.
     pub fn status_of_the_package() -> String {
         format!("{NAME} status")
     }
@@ -93,7 +92,7 @@ impl Commands {
         format!("{ON_A_BOARD}=1 {NAME} check-config {file}")
     }
 
-    /// Those for `cluster`, which `source` configured together with `env`.
+    /// Returns the commands for `cluster`, which was configured by `source` and `env`.
     pub fn new(cluster: &ClusterConfig, source: &Source, env: &Env, process: &Process) -> Self {
         let on_a_board = env.path(ON_A_BOARD).is_some();
         let (mut set, file) = match source {
@@ -177,7 +176,7 @@ impl Commands {
             .unwrap_or(DEFAULT_PATRONI_FILE)
     }
 
-    /// Those of a program in the path with the package's file.
+    /// Returns the commands for a binary in `PATH` that uses the package's configuration file.
     #[cfg(any(test, feature = "test-hooks"))]
     pub fn of_a_test(cluster: &str, self_addr: &str) -> Self {
         Self {
@@ -188,7 +187,7 @@ impl Commands {
         }
     }
 
-    /// The same for a board.
+    /// Returns these commands for an appliance.
     #[cfg(test)]
     pub fn on_a_board(self) -> Self {
         Self {
@@ -221,30 +220,31 @@ impl Commands {
         }
     }
 
-    /// Whether they are for a board, which has no shell.
+    /// Returns `true` if the commands are for an appliance, which has no shell.
     pub fn are_for_a_board(&self) -> bool {
         self.factory_reset.is_some()
     }
 
-    /// What the owner of a board does about a state that cannot be used. Elsewhere the error says it.
+    /// Returns the remedy for unusable state on an appliance. On other hosts, the error contains
+    /// it.
     pub fn repair_card(&self) -> Option<String> {
         let reset = self.factory_reset.as_ref()?;
         Some(format!("{reset}. If that fails, replace the card"))
     }
 
-    /// The code of the cluster's state, which is known once the witness runs.
+    /// Sets the repair code of the cluster's state, which is known once the witness runs.
     pub fn name_code(&mut self, code: Option<String>) {
         self.code = code;
     }
 
-    /// Lets this witness vote although its state was lost.
+    /// Returns the step that lets this witness vote although its state was lost.
     pub fn adopt(&self) -> RemedyStep {
         let uncoded = "power this appliance off and on: its status page then shows a line for pg-witness.json";
         let on_card = self.on_card(ActionKind::ADOPT, " --accept-loss", uncoded);
         on_card.unwrap_or_else(|| self.while_stopped(ActionKind::ADOPT, " --accept-loss"))
     }
 
-    /// Has this witness begin anew; its state is kept aside.
+    /// Returns the step that archives this witness's state and restarts it with an empty log.
     pub fn reset(&self) -> RemedyStep {
         let uncoded =
             "write the image to this appliance's card again, with the same pg-witness.json";
@@ -252,8 +252,9 @@ impl Commands {
         on_card.unwrap_or_else(|| self.while_stopped(ActionKind::RESET, ""))
     }
 
-    /// An appliance has no shell: it is told remotely, or by its configuration. `uncoded`: what to
-    /// do if the code of its state could not be stored.
+    /// Returns the step for an appliance, which has no shell and is repaired remotely or through
+    /// its configuration. `uncoded` is the instruction to use if the repair code could not be
+    /// stored.
     fn on_card(&self, kind: ActionKind, option: &str, uncoded: &'static str) -> Option<RemedyStep> {
         if self.is_remote {
             let (name, cluster) = (kind.name(), shell_word(&self.cluster));
@@ -275,17 +276,17 @@ impl Commands {
         })
     }
 
-    /// Has the Raft group of `member` take this witness in.
+    /// Returns the step that adds this witness to the Raft group of `member`.
     pub fn add_to(&self, member: &str) -> RemedyStep {
         self.raft(ActionKind::ADD, member, &self.self_addr)
     }
 
-    /// Has the Raft group of `member` give up another member for good.
+    /// Returns the step that permanently removes `other` from the Raft group of `member`.
     pub fn remove_from(&self, member: &str, other: &str) -> RemedyStep {
         self.raft(ActionKind::REMOVE, member, other)
     }
 
-    /// Has the Raft group of `member` give up this witness.
+    /// Returns the step that removes this witness from the Raft group of `member`.
     pub fn remove_this_from(&self, member: &str) -> RemedyStep {
         self.raft(ActionKind::REMOVE, member, &self.self_addr)
     }

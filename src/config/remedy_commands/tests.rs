@@ -33,7 +33,7 @@ fn line(step: RemedyStep) -> String {
 }
 
 #[test]
-fn a_command_names_what_a_shell_elsewhere_lacks() {
+fn command_includes_the_config_file_and_variables() {
     let folder = Folder::new();
     let text = format!("scope: orders\nraft: {{{RAFT}, data_dir: /d}}");
     let file = folder.write("w 2.yml", 0o600, &text);
@@ -82,7 +82,7 @@ fn container_is_reset_by_a_temporary_one_with_its_variables() {
 }
 
 #[test]
-fn the_packages_file_is_not_named_and_a_relative_folder_is_entered() {
+fn command_omits_the_default_file_and_enters_the_working_directory() {
     let folder = Folder::new();
     let text = format!("scope: it's\nraft: {{{RAFT}, data_dir: raft}}");
     let file = folder.write("patroni.yml", 0o600, &text);
@@ -138,7 +138,7 @@ fn patroni_file_that_cannot_be_pasted_is_rejected() {
 }
 
 #[test]
-fn a_board_has_no_shell() {
+fn appliance_remedies_need_no_local_shell() {
     let folder = Folder::new();
     let json = "{\"clusters\": [{\"name\": \"main\", \"self_addr\": \"10.0.0.9:2222\", \
                 \"partner_addrs\": [\"10.0.0.1:2222\"], \"password\": \"hunter2\"}]}";
@@ -159,7 +159,7 @@ fn a_board_has_no_shell() {
     );
 }
 
-/// Nobody else writes a command: it would lack what this configuration needs.
+/// A command that is generated elsewhere would lack the options that this configuration needs.
 #[test]
 fn no_other_file_names_a_command_to_run() {
     let mut folders = vec![std::path::PathBuf::from("src")];
@@ -171,8 +171,7 @@ fn no_other_file_names_a_command_to_run() {
                 folders.push(path);
                 continue;
             }
-            // The help names all commands, and what is said of a command line
-            // that was typed repeats it.
+            // The help names all commands, and a message about a typed command line repeats it.
             let exempt = [
                 "config/commands.rs",
                 "cli/arguments.rs",

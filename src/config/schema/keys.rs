@@ -1,12 +1,12 @@
-//! Every key of the configuration, with the kind of its value and its variable. The readers of
-//! JSON, of Patroni's `raft:` and of the environment know no other keys, and take their suggestions
-//! and examples from here. What a value means, and its default, is in the file of its section.
+//! Every key of the configuration, with its type and its environment variable. The readers of JSON,
+//! of Patroni's `raft:` and of the environment accept no other keys, and take their suggestions and
+//! examples from here. The meaning and default of a value are in the file for its section.
 
 use super::setting::RaftKind::{Address, Addresses, Folder, Password, Time, TimeOrDigits};
 use super::setting::ValueKind::{CommandLines, Object, Objects, Seconds, Texts, Whole, Zones};
 use super::setting::{Setting, flag, key, text};
 
-/// The top of our own file.
+/// The top level of pg-witness's JSON file.
 #[rustfmt::skip]
 pub const FILE: &[Setting] = &[
     key("appliance", Object(APPLIANCE), r#"{"address": "10.0.3.9/24"}, or {} for DHCP"#),
@@ -72,7 +72,7 @@ pub const PASSWORD: &str = "PATRONI_RAFT_PASSWORD";
 /// Names a file with the password. Patroni has no such variable.
 pub const PASSWORD_FILE: &str = "PATRONI_RAFT_PASSWORD_FILE";
 
-/// What is said of a time in `raft:` or in its variable that is no number.
+/// The error for a duration in `raft:`, or in its environment variable, that is not a number.
 pub const GIVE_SECONDS: &str = "write a number of seconds, such as 1.5";
 
 const fn raft_time(name: &'static str) -> Setting {
@@ -103,7 +103,7 @@ pub const HTTP: &[Setting] = &[
     text("client_ca_file").or("PG_WITNESS_HTTP_CLIENT_CA_FILE"),
 ];
 
-/// What the variables of `probe` begin with.
+/// The prefix of the environment variables for `probe`.
 pub const PROBE_PREFIX: &str = "PG_WITNESS_PROBE_";
 
 /// `probe`
@@ -139,7 +139,7 @@ const fn probe_time(name: &'static str) -> Setting {
     key(name, Seconds("must be a number"), example)
 }
 
-/// What the variables of `notify` begin with.
+/// The prefix of the environment variables for `notify`.
 pub const NOTIFY_PREFIX: &str = "PG_WITNESS_NOTIFY_";
 
 /// `notify`
@@ -166,7 +166,7 @@ pub const NOTIFY: &[Setting] = &[
 
 const URLS: &str = r#"a list: [{"url": "http://10.0.0.5:9093/api/v2/alerts"}]"#;
 
-/// One of `notify.http`. Its variables make one that replaces the whole list.
+/// An element of `notify.http`. The environment variables define one that replaces the whole list.
 pub const NOTIFY_HTTP: &[Setting] = &[
     text("url").or("PG_WITNESS_NOTIFY_HTTP_URL"),
     text("format").or("PG_WITNESS_NOTIFY_HTTP_FORMAT"),
@@ -176,7 +176,7 @@ pub const NOTIFY_HTTP: &[Setting] = &[
 
 const RELAYS: &str = r#"a list: [{"relay": "10.0.0.5:25", "from": "witness@example.org", "to": ["dba@example.org"]}]"#;
 
-/// One of `notify.smtp`, likewise.
+/// An element of `notify.smtp`. The environment variables define one that replaces the whole list.
 pub const NOTIFY_SMTP: &[Setting] = &[
     text("relay").or("PG_WITNESS_NOTIFY_SMTP_RELAY"),
     text("from").or("PG_WITNESS_NOTIFY_SMTP_FROM"),
@@ -187,7 +187,7 @@ pub const NOTIFY_SMTP: &[Setting] = &[
     text("password_file").or("PG_WITNESS_NOTIFY_SMTP_PASSWORD_FILE"),
 ];
 
-/// `appliance`. On a card, variables are words of the kernel's command line.
+/// `appliance`. On an appliance, the environment variables come from the kernel command line.
 #[rustfmt::skip]
 pub const APPLIANCE: &[Setting] = &[
     text("hostname").or("PG_WITNESS_HOSTNAME"),
@@ -217,7 +217,7 @@ pub const WIREGUARD: &[Setting] = &[
 const WHOLE: &str = "a whole number without quotes";
 const PEERS: &str = r#"a list of peers: [{"public_key": "...", ...}]"#;
 
-/// One of its `peers`.
+/// An element of `appliance.wireguard.peers`.
 const PEER: &[Setting] = &[
     text("public_key"),
     text("endpoint"),

@@ -1,6 +1,7 @@
 //! The configuration as it was written: a tree of values, each with its place. `json`, `patroni`
-//! and `variables` fill it with the kinds that `keys` names; the file of each section makes sense
-//! of it. It holds secrets, so it has no `Debug`, and overwrites its texts when it is dropped (S11).
+//! and `variables` fill it with the types that `keys` declares, and the file for each section
+//! interprets it. The tree contains secrets, so it has no `Debug` and zeroizes its strings on drop
+//! (S11).
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -13,9 +14,9 @@ use crate::config::error::{ConfigError, Located, Place};
 
 /// An object of the configuration.
 pub struct Section {
-    /// Where it stands, or would stand.
+    /// The location of the section, even if it is absent.
     pub place: Place,
-    /// The keys that it may have.
+    /// The allowed keys.
     pub keys: &'static [Setting],
     values: Vec<(&'static str, Written)>,
 }
@@ -47,7 +48,7 @@ impl Drop for Written {
 }
 
 impl Section {
-    /// One in which nothing is written.
+    /// Returns an empty section.
     pub fn new(place: Place, keys: &'static [Setting]) -> Self {
         let values = Vec::new();
         Self {
@@ -57,18 +58,18 @@ impl Section {
         }
     }
 
-    /// Gives a key this value in place of the one that it has, or takes that away.
+    /// Replaces the value of a key. `None` removes the value.
     pub fn set(&mut self, key: &'static str, value: Option<Written>) {
         self.values.retain(|(name, _)| *name != key);
         self.values.extend(value.map(|value| (key, value)));
     }
 
-    /// Whether no key has a value.
+    /// Returns `true` if no key has a value.
     pub fn is_empty(&self) -> bool {
         self.values.is_empty()
     }
 
-    /// Whether the key has a value.
+    /// Returns `true` if the key has a value.
     pub fn has(&self, key: &str) -> bool {
         self.get(key).is_some()
     }
@@ -100,7 +101,7 @@ impl Section {
         self.text(key).ok_or_else(|| self.missing(key, remedy))
     }
 
-    /// That a key lacks its value.
+    /// Returns the error for a missing key.
     pub fn missing(&self, key: &str, remedy: &str) -> ConfigError {
         self.place.key(key).missing(remedy)
     }
@@ -111,12 +112,12 @@ impl Section {
         Some(said.place.with(PathBuf::from(&said.value)))
     }
 
-    /// What the text of a key means, which is one of a few words.
+    /// Returns the meaning of a key whose value must be one of `words`.
     pub fn word<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Result<Option<T>, ConfigError> {
         self.text(key).map(|said| choice(said, words)).transpose()
     }
 
-    /// Whether a key is true.
+    /// Returns the boolean value of a key.
     pub fn flag(&self, key: &str) -> Option<bool> {
         match self.get(key)? {
             Written::Flag(flag) => Some(*flag),
@@ -148,7 +149,7 @@ impl Section {
         }
     }
 
-    /// The same, each text with its place. One text alone counts as a list.
+    /// Returns the strings of a list, each with its place. A single string is treated as a list.
     pub fn elements(&self, key: &str) -> Vec<Located<String>> {
         let Some(list) = self.texts(key) else {
             return self.text(key).cloned().into_iter().collect();
@@ -182,7 +183,7 @@ impl Section {
             })
     }
 
-    /// Takes out the objects of a key: none, its one, or its list.
+    /// Removes and returns the objects of a key, which may have none, one or a list.
     pub fn take_all(&mut self, key: &str) -> Vec<Self> {
         debug_assert!(self.keys.iter().any(|it| it.name == key), "{key}");
         match self.values.iter_mut().find(|(name, _)| *name == key) {
@@ -191,7 +192,8 @@ impl Section {
         }
     }
 
-    /// Takes out the object of a key; an empty one if there is none, for variables to go over.
+    /// Removes and returns the object of a key. Returns an empty section if there is none, so that
+    /// environment variables can still be applied.
     pub fn take(&mut self, key: &str) -> Self {
         self.take_all(key).pop().unwrap_or_else(|| {
             let setting = self.keys.iter().find(|setting| setting.name == key);

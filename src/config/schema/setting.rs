@@ -5,32 +5,32 @@
 pub struct Setting {
     /// The key.
     pub name: &'static str,
-    /// What its value is.
+    /// The type of the value.
     pub kind: ValueKind,
-    /// How that is written in JSON, for whoever wrote something else.
+    /// An example of the value in JSON, for the error about a wrong type.
     pub example: &'static str,
     /// The variable that overrides the file.
     pub variable: Option<&'static str>,
-    /// Whether that variable is refused beside several clusters, because it cannot mean all.
+    /// Whether the variable applies to a single cluster, and is rejected if several are configured.
     pub is_of_one: bool,
-    /// What the value is in Patroni's `raft:`, if the key may stand there.
+    /// The type of the value in Patroni's `raft:`, if the key is allowed there.
     pub in_raft: Option<RaftKind>,
 }
 
-/// What a value is, in JSON and in a variable.
+/// The type of a value in JSON and in an environment variable.
 #[derive(Clone, Copy)]
 pub enum ValueKind {
     /// A text.
     Text,
     /// True or false.
     Flag,
-    /// A time; with what is said of a variable that is no number.
+    /// A duration, with the error for an environment variable that is not a number.
     Seconds(&'static str),
     /// A whole number from 0 up to this one.
     Whole(u32),
     /// A list of texts; a variable has commas between them.
     Texts,
-    /// A list of command lines; a variable is one, whatever commas it has.
+    /// A list of command lines. An environment variable contains one, and is not split at commas.
     CommandLines,
     /// Zones by the names of members; in a variable `name=zone,name=zone`.
     Zones,
@@ -40,12 +40,12 @@ pub enum ValueKind {
     Objects(&'static [Setting], &'static str),
 }
 
-/// What a value is to Patroni, whose YAML has rules of its own.
+/// The type of a value in Patroni's YAML, which has its own rules.
 #[derive(Clone, Copy)]
 pub enum RaftKind {
     /// `host:port`
     Address,
-    /// A list of them; in a variable, too, that is YAML.
+    /// A list of addresses. Its environment variable is parsed as YAML too.
     Addresses,
     /// A path, which may be empty but not null.
     Folder,
@@ -53,11 +53,11 @@ pub enum RaftKind {
     Password,
     /// A number of seconds.
     Time,
-    /// The same, or a text of digits: Patroni converts it with `int()`.
+    /// A number of seconds or a string of digits, which Patroni converts with `int()`.
     TimeOrDigits,
 }
 
-/// A key with a value of this kind.
+/// Returns a key with the given value type.
 pub const fn key(name: &'static str, kind: ValueKind, example: &'static str) -> Setting {
     Setting {
         name,
@@ -69,7 +69,7 @@ pub const fn key(name: &'static str, kind: ValueKind, example: &'static str) -> 
     }
 }
 
-/// How a text is written.
+/// The description of a string in the error about a wrong type.
 pub const TEXT: &str = "a string in quotes";
 
 /// A key with a text.
@@ -83,19 +83,19 @@ pub const fn flag(name: &'static str) -> Setting {
 }
 
 impl Setting {
-    /// With a variable that overrides the file.
+    /// Adds an environment variable that overrides the file.
     pub const fn or(mut self, variable: &'static str) -> Self {
         self.variable = Some(variable);
         self
     }
 
-    /// With a variable that overrides the file if that has only one cluster.
+    /// Adds an environment variable that overrides the file, provided that it has only one cluster.
     pub const fn or_alone(mut self, variable: &'static str) -> Self {
         self.is_of_one = true;
         self.or(variable)
     }
 
-    /// As a key of Patroni's `raft:` too.
+    /// Allows the key in Patroni's `raft:` too.
     pub const fn raft(mut self, kind: RaftKind) -> Self {
         self.in_raft = Some(kind);
         self

@@ -2,7 +2,7 @@
 
 use crate::config::error::{ConfigError, Located, Place};
 
-/// One of a few words.
+/// Returns the meaning of a value that must be one of `words`. The error suggests a correction.
 pub fn choice<T: Copy>(said: &Located<String>, words: &[(&str, T)]) -> Result<T, ConfigError> {
     if let Some((_, meaning)) = words.iter().find(|(word, _)| *word == said.value) {
         return Ok(*meaning);
@@ -15,7 +15,7 @@ pub fn choice<T: Copy>(said: &Located<String>, words: &[(&str, T)]) -> Result<T,
     Err(said.refuse(why))
 }
 
-/// That the key at `place` is none of those that are `known`.
+/// Returns the error for the key at `place`, which is not among the `known` ones.
 pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
     let remedy = match nearest(key, known) {
         Some(nearest) => format!("did you mean {nearest}?"),
@@ -24,8 +24,8 @@ pub fn unknown(place: Place, key: &str, known: &[&str]) -> ConfigError {
     place.refuse(format!("unknown key; {remedy}"))
 }
 
-/// The word of `known` that is nearest to `word`, whatever the case of both; none
-/// when all are too far to have been meant.
+/// Returns the word of `known` that is closest to `word`, ignoring case. Returns `None` if all
+/// differ too much for a typo.
 pub fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word: Vec<char> = word.chars().take(64).flat_map(char::to_lowercase).collect();
     let steps_to = |candidate: &str| {
@@ -65,7 +65,7 @@ mod tests {
     use super::nearest;
 
     #[test]
-    fn finds_what_was_meant_and_stays_silent_otherwise() {
+    fn suggests_only_close_matches() {
         let known = ["self_addr", "bind_addr", "partner_addrs", "password", "ttl"];
         for (typed, meant) in [
             ("selfaddr", Some("self_addr")),

@@ -1,4 +1,4 @@
-//! The configuration without any: a cluster to try the program with.
+//! The demo cluster, which runs if nothing is configured.
 
 use std::path::Path;
 
@@ -13,8 +13,8 @@ use crate::config::{
 /// The name of the demonstration cluster.
 pub const DEMO_CLUSTER: &str = "demo";
 
-/// One cluster to try the program with: alone, on the loopback, state in the
-/// user's own folder.
+/// Returns the demo cluster: a single member on the loopback, with its state in the user's
+/// directory.
 pub(in crate::config) fn cluster(env: &Env) -> Result<ClusterConfig, ConfigError> {
     let place = Place::top("demo");
     let absolute = |path: &&Path| path.is_absolute();

@@ -1,5 +1,5 @@
-//! The environment, taken once and handed on, so that nothing else reads it and
-//! tests can bring their own.
+//! A snapshot of the environment. It is passed as an argument, so that no other code reads the
+//! process's environment and tests can supply their own.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::error::{ConfigError, Located, Place};
 
-/// Variables by name. It holds passwords: it has no `Debug`.
+/// Environment variables by name. The type has no `Debug`, because values may be passwords.
 #[derive(Clone, Default)]
 pub struct Env {
     variables: BTreeMap<String, OsString>,
@@ -16,21 +16,22 @@ pub struct Env {
 }
 
 impl Env {
-    /// What this process was started with.
+    /// Returns the environment of this process.
     pub fn of_process() -> Self {
         std::env::vars_os()
             .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
             .collect()
     }
 
-    /// With one variable more.
+    /// Sets one variable.
     #[must_use]
     pub fn with(mut self, name: &str, value: &str) -> Self {
         self.variables.insert(name.into(), value.into());
         self
     }
 
-    /// With these variables more, where none of that name is set, not even to nothing.
+    /// Adds these variables as defaults. A variable that is already set is kept, even if it is
+    /// empty.
     #[must_use]
     pub fn over(mut self, variables: impl IntoIterator<Item = (String, String)>) -> Self {
         let mut all: BTreeMap<String, OsString> = variables
@@ -53,8 +54,8 @@ impl Env {
         self.card.as_deref()
     }
 
-    /// The value of a variable; none when unset or empty, which is the same to
-    /// Patroni. Fails on what is not UTF-8.
+    /// Returns the value of a variable, or `None` if it is unset or empty, which Patroni treats
+    /// alike. Fails if the value is not UTF-8.
     pub fn text(&self, name: &str) -> Result<Option<&str>, ConfigError> {
         let Some(value) = self.variables.get(name).filter(|value| !value.is_empty()) else {
             return Ok(None);
@@ -65,7 +66,8 @@ impl Env {
             .ok_or_else(|| Place::variable(name).refuse("is not UTF-8"))
     }
 
-    /// [`Env::text`] with its place. The text is copied: whoever keeps a secret overwrites it.
+    /// Returns [`Env::text`] with its place. The text is a copy, which its owner must zeroize if it
+    /// is a secret.
     pub(in crate::config) fn located(
         &self,
         name: &str,

@@ -1,5 +1,5 @@
-//! Reading the operator's files: never more than a cap, and with a look at who
-//! else may read a secret.
+//! Reads the operator's files, with a size limit and a permission check for those that contain
+//! secrets.
 
 use std::fs::{self, File};
 use std::io::{self, Read as _};
@@ -17,28 +17,29 @@ use crate::util::limits::{CLUSTERS_MAX, CONFIG_BYTES_MAX, CONFIG_FILES_MAX, PASS
 use crate::util::secret::Secret;
 use crate::util::text::shell_word;
 
-/// Permission bits by which the group reads.
+/// The permission bit that lets the group read.
 const READ_BY_GROUP: u32 = 0o040;
 
-/// Permission bits by which the group or others read or write.
+/// The permission bits that let the group or other users read or write.
 const USED_BY_OTHERS: u32 = 0o066;
 
-/// Permission bits by which everybody reads or writes.
+/// The permission bits that let all users read or write.
 pub(in crate::config) const USED_BY_ALL: u32 = 0o006;
 
-/// A file's text and who may read it.
+/// The content and permissions of a file.
 pub struct Text {
-    /// Where it came from, for messages.
+    /// The file's location, for messages.
     pub place: Place,
-    /// All of it. It may hold a password, so it is overwritten when it is dropped.
+    /// The content. It may contain a password, so it is zeroized on drop.
     pub text: Zeroizing<String>,
-    /// Its permission bits.
+    /// The permission bits.
     pub mode: u32,
 }
 
 impl Text {
-    /// The warning for a file that holds a password, if others may use it. It is never
-    /// refused: that would end the vote. A card's FAT has no permissions.
+    /// Returns a warning if other users have access to this file, which contains a password. The
+    /// file is never rejected, because the cluster would lose this vote. An appliance is exempt,
+    /// because FAT has no permissions.
     pub fn exposure(&self, path: &Path, env: &Env) -> Option<String> {
         let who = match self.mode {
             _ if env.path(ON_A_BOARD).is_some() => return None,
@@ -55,7 +56,7 @@ impl Text {
     }
 }
 
-/// The commands that hide a file from others, and not from who reads it.
+/// Returns the commands that restrict a file to the account that needs to read it.
 pub(in crate::config) fn commands_to_hide(path: &Path) -> String {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
@@ -63,8 +64,9 @@ pub(in crate::config) fn commands_to_hide(path: &Path) -> String {
     container::on_host(path, |file| hide(file, owner, us, &accounts))
 }
 
-/// The commands with which the user `us` hides a file from others. Root may write it for a
-/// service, which must still read it. `accounts`: the text of `/etc/passwd`.
+/// Returns the commands with which the user `us` restricts access to a file. Root may have written
+/// it for a service, which must still be able to read it. `accounts` is the content of
+/// `/etc/passwd`.
 fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
     let word = shell_word(file);
     let readers = [
@@ -83,7 +85,7 @@ fn hide(file: &str, owner: u32, us: u32, accounts: &str) -> String {
             format!("chown {name} {word} && chmod 600 {word}")
         }
         _ if us == 0 || us == owner => format!("chmod 600 {word}"),
-        // Its owner, such as Patroni, may need it.
+        // The file's owner, such as Patroni, may need it.
         _ if owner != 0 => {
             format!("chmod 600 {word} as its owner, and give pg-witness a copy of its own")
         }
@@ -114,13 +116,13 @@ pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, ConfigError> {
     read_capped(path, CONFIG_BYTES_MAX, &place).map(|(bytes, _)| bytes)
 }
 
-/// The text without the mark of its encoding that some editors put before it.
+/// Removes the byte order mark that some editors write.
 fn without_mark(text: &str) -> &str {
     text.strip_prefix('\u{feff}').unwrap_or(text)
 }
 
-/// The YAML files of a folder in the order of their names, as Patroni reads
-/// them (4.1.5, `_load_config_path`).
+/// Returns the YAML files of a directory sorted by name, as Patroni reads them (4.1.5,
+/// `_load_config_path`).
 pub fn yaml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     // Unlike `is_yaml`, this also matches a file that is named only `.yml`.
     let is_read = |path: &Path| {
@@ -135,7 +137,7 @@ pub fn yaml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     Ok(files)
 }
 
-/// The folder beside a JSON configuration whose files hold one cluster each.
+/// The directory next to a JSON configuration whose files contain one cluster each.
 const CLUSTERS_FOLDER: &str = "conf.d";
 
 /// The files with one cluster each that belong to the configuration at `path`, in the
@@ -153,13 +155,13 @@ pub fn cluster_files(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     }
 }
 
-/// Whether there is a configuration at `path`: the file, or clusters beside it.
+/// Returns `true` if the file at `path` exists, or `conf.d` next to it contains clusters.
 pub fn is_given(path: &Path) -> bool {
     std::fs::symlink_metadata(path).is_ok()
         || cluster_files(path).is_ok_and(|files| !files.is_empty())
 }
 
-/// The files of a folder whose names `fit`, in the order of their names.
+/// Returns the files of a directory that satisfy `fits`, sorted by name.
 fn files(
     folder: &Path,
     fits: impl Fn(&Path) -> bool,
@@ -181,22 +183,22 @@ fn files(
     Ok(files)
 }
 
-/// Whether a word of a command line means a configuration: a file that exists, a folder of
-/// YAML files, or what only a file would be called.
+/// Returns `true` if a command-line argument names a configuration: an existing file, a directory
+/// of YAML files, an absolute path, or a name with a YAML or JSON extension.
 pub fn is_configuration(path: &Path) -> bool {
     match path.is_dir() {
-        // The state of a cluster is in a folder of its name.
+        // A relative name may be a cluster's, whose state directory has the same name.
         true => path.is_absolute() || yaml_files(path).is_ok(),
         false => path.exists() || path.is_absolute() || is_yaml(path) || is_json(path),
     }
 }
 
-/// Whether the name says JSON.
+/// Returns `true` if the file name ends in `.json`.
 pub fn is_json(path: &Path) -> bool {
     path.extension().is_some_and(|end| end == "json")
 }
 
-/// Whether the name says YAML.
+/// Returns `true` if the file name ends in `.yml` or `.yaml`.
 pub fn is_yaml(path: &Path) -> bool {
     path.extension()
         .is_some_and(|end| end == "yml" || end == "yaml")
@@ -205,8 +207,8 @@ pub fn is_yaml(path: &Path) -> bool {
 /// Where systemd keeps the credentials of a service (`LoadCredential=`).
 pub const CREDENTIALS: &str = "CREDENTIALS_DIRECTORY";
 
-/// Gives a cluster without a password that of systemd's credential `NAME.password`, if
-/// the service has one.
+/// Sets the password from the systemd credential `NAME.password`, if the service has that
+/// credential and the cluster has no password.
 pub fn take_credential(cluster: &mut ClusterConfig, env: &Env) -> Result<(), ConfigError> {
     let name = format!("{}.password", cluster.name);
     let Some(folder) = env.path(CREDENTIALS) else {
@@ -229,10 +231,9 @@ pub fn read_password(path: &Path, named_by: &str, env: &Env) -> Result<Secret, C
     password_of(&Place::top(named_by).with(path.into()), env)
 }
 
-/// Reads a password: the file's first line, which blank lines may follow. A file that
-/// others can use is refused, except where systemd keeps credentials, a folder
-/// private to the service whose files carry an access list that looks like group
-/// access.
+/// Reads a password from the first line of a file; only blank lines may follow. The file is
+/// rejected if other users have access, unless it is a systemd credential. The credentials
+/// directory is private to the service, and its files have an ACL that looks like group access.
 pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigError> {
     let name = path.value.display().to_string();
     let invalid = |why: &str| path.place.refuse_value(&name, why);
@@ -264,8 +265,8 @@ pub fn password_of(path: &Located<PathBuf>, env: &Env) -> Result<Secret, ConfigE
     Secret::new(text).ok_or_else(|| invalid("the file is empty; write the password or token in it"))
 }
 
-/// Opens a file for reading. A pipe with a writer is read to its end, as that of
-/// `<(...)`; one without is empty, where a plain `open` would wait for a writer.
+/// Opens a file for reading. A pipe with a writer, such as `<(...)`, is read to its end. A pipe
+/// without a writer reads as empty, whereas a plain `open` would block.
 fn open(path: &Path) -> io::Result<File> {
     use rustix::fs::{OFlags, fcntl_setfl};
     let file = File::options()
@@ -285,7 +286,7 @@ fn read_capped(
     let file = open(path).map_err(failed)?;
     let metadata = file.metadata().map_err(failed)?;
     let mode = metadata.permissions().mode() & 0o777;
-    // A vector that grows leaves copies behind. A pipe has no size.
+    // Allocate in advance, because reallocation leaves copies of secrets. A pipe has no size.
     let size = usize::try_from(metadata.len()).unwrap_or(usize::MAX);
     let room = size.max(PASSWORD_BYTES_MAX).min(bytes_max);
     let mut bytes = Zeroizing::new(Vec::<u8>::with_capacity(room.saturating_add(1)));
@@ -319,7 +320,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_hidden_from_others_and_not_from_its_service() {
+    fn permission_remedy_keeps_the_file_readable_by_its_service() {
         let accounts =
             "root:x:0:0::/root:/bin/bash\npg-witness:x:101:103::/var/lib/pg-witness:/bin/false\n";
         let (ours, patroni) = ("/etc/pg-witness/a.password", "/etc/patroni/config.yml");

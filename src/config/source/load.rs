@@ -1,4 +1,4 @@
-//! Which files and variables are read, and which of them goes over which.
+//! Selects the files and environment variables to read, and defines their precedence.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,15 +29,15 @@ use crate::reactor;
 use crate::util::logging::LogFormat;
 use crate::util::{container, limits};
 
-/// `off`: whatever is not configured is missing, and no demo runs in its stead. The
+/// The variable that disables the demo with `off`, so that a missing configuration is an error. The
 /// container image sets it.
 pub const DEMO: &str = "PG_WITNESS_DEMO";
 
-/// Reads the configuration: the file named, else `PATRONI_CONFIGURATION`, else
-/// the variables alone, else the default file, else the demo. The variables
-/// `PATRONI_RAFT_*` go over a file but not over `PATRONI_CONFIGURATION`, as in
-/// Patroni 4.1.5. With the default file go the variables of its service, and with a
-/// JSON file the clusters in `conf.d` beside it.
+/// Reads the configuration from the first available source: the specified file,
+/// `PATRONI_CONFIGURATION`, the environment variables alone, the default file, or the demo. As in
+/// Patroni 4.1.5, `PATRONI_RAFT_*` overrides a file but not `PATRONI_CONFIGURATION`. The default
+/// file is read together with the service's environment file, and a JSON file together with the
+/// clusters in `conf.d` next to it.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     let env = &card::of_received(source, service::with_credentials(source, env)?);
     let service = service::of_command(source, env)?;
@@ -60,7 +60,7 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         config.warnings.extend(service.warnings);
         config.environment_file = Some(service.file);
     }
-    // A command reads the service's variables by itself.
+    // Generated commands omit the service's variables, because they read that file automatically.
     let process = Process::this(env);
     for cluster in &mut config.clusters {
         cluster.commands = Commands::new(cluster, &config.source, env, &process);
@@ -130,8 +130,8 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
             "specify Patroni's configuration file, or set PATRONI_CONFIGURATION or PATRONI_RAFT_SELF_ADDR",
         ));
     }
-    // A service or a container is started to vote, and nobody reads there that it is
-    // a demonstration.
+    // A service or a container is meant to vote, and its operator would not notice that it runs the
+    // demo.
     if env.text(DEMO)?.and_then(variables::flag) == Some(false)
         || env.text(NOTIFY_SOCKET)?.is_some()
     {
@@ -153,8 +153,8 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     whole(no_file(), clusters, log, None, Source::Demo, env, warnings)
 }
 
-/// How the machine is to be set up as far as a file says so that may be wrong
-/// elsewhere: what is shown of the mistake is shown at the address it names.
+/// Reads only the appliance's host settings from a file that may be invalid otherwise, so that the
+/// error can be shown at the configured address.
 pub fn appliance_alone(path: &Path, env: &Env) -> ApplianceConfig {
     let text = file::read(path).ok();
     let top = text.and_then(|file| json::read(&file.text, &file.place, keys::FILE).ok());
@@ -164,12 +164,12 @@ pub fn appliance_alone(path: &Path, env: &Env) -> ApplianceConfig {
     found.flatten().unwrap_or_default()
 }
 
-/// The top of our own file where there is none, for the variables to go over.
+/// Returns an empty top-level section, to which environment variables can be applied.
 fn no_file() -> Section {
     Section::new(Place::top("environment"), keys::FILE)
 }
 
-/// What stands for a JSON file that is not there while `conf.d` beside it has clusters.
+/// The content that is assumed for a missing JSON file if `conf.d` next to it contains clusters.
 const WITHOUT_FILE: &str = "{\"data_dir\": \"/var/lib/pg-witness\"}";
 
 fn unwritten(path: &Path, text: &str) -> file::Text {
@@ -220,7 +220,7 @@ fn load_directory(
     load_patroni(read, Source::Patroni(path.into()), env, warnings)
 }
 
-/// Reads a file in either dialect. `more`: the files of `conf.d` beside it.
+/// Reads a file in either dialect. `more` lists the files of `conf.d` next to it.
 fn load_file(
     file: &file::Text,
     more: &[PathBuf],
@@ -264,7 +264,7 @@ fn load_yaml(
     load_patroni(read, Source::Patroni(path.into()), env, warnings)
 }
 
-/// Patroni's file with its variables over it.
+/// Applies Patroni's environment variables to its settings, and builds the configuration.
 fn load_patroni(
     mut read: Patroni,
     source: Source,
@@ -278,8 +278,8 @@ fn load_patroni(
     one(read, source, env, warnings)
 }
 
-/// Whether a host is this machine. None if that cannot be told: a board reads its file before it has
-/// an address.
+/// Returns whether `host` is the local host, or `None` if that is unknown. For example, an
+/// appliance reads its file before it has an address.
 fn is_this_machine(host: &str, env: &Env) -> Option<bool> {
     if env.path(variables::ON_A_BOARD).is_some() {
         return None;
@@ -361,7 +361,7 @@ fn whole(
     })
 }
 
-/// An empty password is no secret, and in our file a slip.
+/// Rejects an empty password, which protects nothing and is a mistake in the JSON format.
 fn refuse_empty_password(cluster: &Section) -> Result<(), ConfigError> {
     let why = "the password is empty; remove this key if the cluster has no Raft password";
     match cluster.text("password").filter(|it| it.value.is_empty()) {
@@ -370,7 +370,7 @@ fn refuse_empty_password(cluster: &Section) -> Result<(), ConfigError> {
     }
 }
 
-/// The cluster in a file of its own, which is named like that unless it says otherwise.
+/// Reads a cluster from a file in `conf.d`. The cluster's name defaults to the file's stem.
 fn cluster_file(
     path: &Path,
     env: &Env,

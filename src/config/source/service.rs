@@ -1,10 +1,9 @@
-//! The configuration of the package's service for a command that is run by hand: the
-//! variables that its unit reads with `EnvironmentFile=`, from the file beside the
-//! package's configuration.
+//! Gives a manually run command the configuration of the packaged service, including the variables
+//! that its unit reads with `EnvironmentFile=` from the file next to the package's configuration.
 //!
-//! A command that reads that configuration must mean the cluster, the folder and the
-//! password that the service does. The service itself is given the variables by
-//! systemd, and often may not read their file.
+//! Such a command must use the same cluster, data directory and password as the service. The
+//! service itself receives the variables from systemd, and often has no permission to read their
+//! file.
 
 use std::collections::BTreeMap;
 use std::iter::Peekable;
@@ -22,30 +21,30 @@ use crate::config::patroni::value_lints;
 use crate::config::schema::keys;
 use crate::config::{ConfigSource, patroni};
 
-/// The file's name, beside the package's configuration.
+/// The name of the environment file, which is next to the package's configuration.
 const NAME: &str = "environment";
 
 /// Where systemd keeps the service's credentials while it runs.
 const CREDENTIALS: &str = "run/credentials/pg-witness.service";
 
-/// What the variables begin with that are ours to read. No other may change what a
-/// command does, such as where it finds a program.
+/// The prefixes of the variables that are taken from the file. No other variable may affect a
+/// command, for example by changing where it finds executables.
 const PREFIXES: [&str; 2] = ["PATRONI_", variables::PREFIX];
 
-/// What the service is started with.
+/// The configuration source and environment with which the service starts.
 pub struct Service {
-    /// Its configuration, by name: variables go over it and never in its place.
+    /// The configuration file, named explicitly so that variables override it but never replace it.
     pub source: ConfigSource,
-    /// Its variables, and over them those of this process.
+    /// The service's variables, overridden by those of this process.
     pub env: Env,
-    /// The file that they are in.
+    /// The path of the environment file.
     pub file: PathBuf,
-    /// What is odd in there.
+    /// The warnings about the environment file.
     pub warnings: Vec<String>,
 }
 
-/// The service's configuration, if this is a command that means it: neither the command line nor the
-/// environment names another.
+/// Returns the service's configuration file if this process is a command that refers to it, which
+/// means that neither the command line nor the environment names another configuration.
 fn meant<'a>(source: &'a ConfigSource, env: &Env) -> Result<Option<&'a Path>, ConfigError> {
     let Some(config) = source.default_file.as_deref() else {
         return Ok(None);
@@ -58,7 +57,7 @@ fn meant<'a>(source: &'a ConfigSource, env: &Env) -> Result<Option<&'a Path>, Co
     Ok((is_meant && is_command && file::is_given(config)).then_some(config))
 }
 
-/// The environment of a command that means the service, with the folder of the service's credentials.
+/// Returns `env`, with the service's credentials directory if the command refers to the service.
 pub fn with_credentials(source: &ConfigSource, env: &Env) -> Result<Env, ConfigError> {
     // Above `etc/pg-witness/config`.
     let root = meant(source, env)?.and_then(|config| config.ancestors().nth(3));
@@ -67,8 +66,8 @@ pub fn with_credentials(source: &ConfigSource, env: &Env) -> Result<Env, ConfigE
     Ok(env.clone().over(variable))
 }
 
-/// What the service is started with, where a command means it and there is a file of
-/// variables. Fails if that cannot be read.
+/// Returns the service's settings if the command refers to the service and its environment file
+/// exists. Fails if that file cannot be read.
 pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, ConfigError> {
     let Some(config) = meant(source, env)? else {
         return Ok(None);
@@ -76,7 +75,7 @@ pub fn of_command(source: &ConfigSource, env: &Env) -> Result<Option<Service>, C
     beside(config, source, env)
 }
 
-/// Reads the file of variables beside the service's configuration `config`, if there is one.
+/// Reads the environment file next to the service's configuration `config`, if there is one.
 pub fn beside(
     config: &Path,
     source: &ConfigSource,
@@ -122,8 +121,7 @@ pub fn beside(
     }))
 }
 
-/// The assignments of such a file, as systemd reads it (systemd.exec(5)): nothing is
-/// expanded.
+/// Parses an environment file as systemd does (systemd.exec(5)). Nothing is expanded.
 fn assignments(text: &str) -> Vec<(String, String)> {
     let mut chars = text.chars().peekable();
     let mut found = Vec::new();
@@ -152,15 +150,16 @@ fn is_line_end(c: char) -> bool {
     matches!(c, '\n' | '\r')
 }
 
-/// What comes before the end of the line, or a character of this kind.
+/// Reads up to the end of the line, or to the first character that satisfies `ends`.
 fn until_line_end(chars: &mut Peekable<Chars<'_>>, ends: impl Fn(char) -> bool) -> String {
     std::iter::from_fn(|| chars.next_if(|c| !is_line_end(*c) && !ends(*c))).collect()
 }
 
-/// A value, to the end of its line: quotes count where it begins and behind others.
+/// Reads a value up to the end of its line. A quote is special only at the start of the value or
+/// after another quoted part.
 fn value(chars: &mut Peekable<Chars<'_>>) -> String {
     let mut value = String::new();
-    // Its length without the white space at its end, unless that is quoted.
+    // The length of the value without unquoted trailing white space.
     let mut length = 0;
     let mut is_bare = false;
     while let Some(c) = chars.next() {
@@ -189,7 +188,7 @@ fn value(chars: &mut Peekable<Chars<'_>>) -> String {
     value
 }
 
-/// What stands in double quotes, the first of which was read.
+/// Reads a double-quoted string whose opening quote has been consumed.
 fn double_quoted(chars: &mut Peekable<Chars<'_>>, value: &mut String) {
     while let Some(c) = chars.next() {
         match c {

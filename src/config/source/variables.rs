@@ -1,5 +1,5 @@
-//! Our own variables: they go over what a file says, as `keys` names them. One that is none of them
-//! is a slip, of which nothing else would tell.
+//! The `PG_WITNESS_*` environment variables, which override the file as `keys` declares. An unknown
+//! one is reported, because it is probably a typo that would otherwise go unnoticed.
 
 use std::collections::BTreeMap;
 
@@ -13,17 +13,17 @@ use crate::config::schema::suggest::{nearest, unknown};
 /// The variable that may hold Patroni's whole YAML.
 pub const PATRONI_CONFIGURATION: &str = "PATRONI_CONFIGURATION";
 
-/// Set by a service manager that waits for news of its service (`sd_notify(3)`).
+/// Set by a service manager that expects notifications from its service (`sd_notify(3)`).
 pub const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 
-/// Set by PID 1 for itself and for the witness that it starts: defaults are those
-/// of the card then, whether the file has the section or not.
+/// Set by PID 1 for itself and for the witness that it starts. It selects the appliance's defaults,
+/// even if the file has no section `appliance`.
 pub const ON_A_BOARD: &str = "PG_WITNESS_APPLIANCE";
 
-/// What each of our own begins with.
+/// The prefix of pg-witness's own environment variables.
 pub const PREFIX: &str = "PG_WITNESS_";
 
-/// Those that this program reads and that set no key.
+/// The variables that pg-witness reads but that set no key.
 const WITHOUT_KEY: [&str; 10] = [
     ON_A_BOARD,
     "PG_WITNESS_BUG",
@@ -37,11 +37,11 @@ const WITHOUT_KEY: [&str; 10] = [
     "PG_WITNESS_WATCHDOG",
 ];
 
-/// Those that begin like this are read by [`overlay_checked`].
+/// The prefixes of the variables that [`overlay_checked`] reads.
 const CHECKED: [&str; 2] = [NOTIFY_PREFIX, PROBE_PREFIX];
 
-/// Names under which the tests' own tools are told something, and those that
-/// Kubernetes and Docker set for a service that is called pg-witness.
+/// The prefixes of variables that belong to the test tools, or that Kubernetes and Docker set for a
+/// service named pg-witness.
 const OF_OTHERS: [&str; 10] = [
     "PG_WITNESS_DEFAULT_NTP",
     "PG_WITNESS_MAINTAINER",
@@ -55,7 +55,7 @@ const OF_OTHERS: [&str; 10] = [
     "PG_WITNESS_TCP_",
 ];
 
-/// Sets each key of a section whose variable is set, if that is one of our own.
+/// Overrides each key of a section whose `PG_WITNESS_*` variable is set.
 pub fn overlay(section: &mut Section, env: &Env) -> Result<(), ConfigError> {
     for setting in section.keys {
         if let Some(variable) = setting.variable.filter(|name| name.starts_with(PREFIX))
@@ -67,7 +67,8 @@ pub fn overlay(section: &mut Section, env: &Env) -> Result<(), ConfigError> {
     Ok(())
 }
 
-/// Refuses a variable of our own that means one cluster, for whoever has several.
+/// Rejects the `PG_WITNESS_*` variables that apply to a single cluster. Called if several clusters
+/// are configured.
 pub fn refuse_those_of_one(env: &Env) -> Result<(), ConfigError> {
     let of_one = keys::CLUSTER.iter().filter(|setting| setting.is_of_one);
     for name in of_one.filter_map(|setting| setting.variable) {
@@ -89,11 +90,11 @@ pub fn flag(text: &str) -> Option<bool> {
     }
 }
 
-/// What a variable says, as a value of this kind.
+/// Parses the value of an environment variable as this type.
 pub fn value(said: Located<String>, kind: ValueKind) -> Result<Written, ConfigError> {
     let Located { value: text, place } = &said;
     Ok(match kind {
-        // An error does not show it: somebody may have written a hash where `md5` is to be true.
+        // The error omits the value, because an operator may have set `md5` to a password hash.
         ValueKind::Flag => {
             Written::Flag(flag(text).ok_or_else(|| place.refuse("must be true or false"))?)
         }
@@ -122,8 +123,8 @@ pub fn value(said: Located<String>, kind: ValueKind) -> Result<Written, ConfigEr
     })
 }
 
-/// Sets the key of each variable that begins with `prefix`, whatever the case of the rest, and
-/// refuses one that has none. `inner`: an empty element for each list of objects in `section`.
+/// Applies each variable that begins with `prefix`, ignoring the case of the rest of its name, and
+/// rejects unknown ones. `inner` has an empty element for each list of objects in `section`.
 pub fn overlay_checked(
     section: &mut Section,
     inner: &mut [Section],
@@ -154,7 +155,8 @@ fn is_checked(name: &str) -> bool {
     CHECKED.iter().any(|prefix| name.starts_with(prefix))
 }
 
-/// All of our own, in the order of the alphabet; of the [`CHECKED`] ones only the prefixes.
+/// Returns the names of all `PG_WITNESS_*` variables in alphabetical order. The [`CHECKED`] ones
+/// are represented by their prefixes.
 pub fn known() -> Vec<&'static str> {
     let mut known = setting::variables(keys::FILE);
     known.retain(|name| name.starts_with(PREFIX) && !is_checked(name));
@@ -163,7 +165,7 @@ pub fn known() -> Vec<&'static str> {
     known
 }
 
-/// One line for each variable that means nothing.
+/// Returns a warning for each unknown `PG_WITNESS_*` variable.
 pub fn strays(env: &Env) -> Vec<String> {
     let all = known();
     let known: Vec<&str> = all
@@ -201,7 +203,7 @@ mod tests {
         }
     }
 
-    /// The names in quotes, whole ones only.
+    /// Returns the string literals that consist of a variable's name.
     fn quoted(text: &str) -> Vec<&str> {
         let parts = text.split('"').filter(|part| part.starts_with(PREFIX));
         let name = |part: &&str| {

@@ -1,5 +1,5 @@
-//! A configuration as a tree, after scalars were resolved as PyYAML does and
-//! before anything is understood. It may hold secrets: it has no `Debug`.
+//! The tree of a YAML document, with scalars resolved as in PyYAML but not yet interpreted as
+//! settings. It has no `Debug`, because it may contain secrets.
 
 use std::collections::BTreeMap;
 
@@ -43,7 +43,7 @@ impl YamlKey {
         Self::Text(text.into())
     }
 
-    /// The key as a person reads it.
+    /// Returns the key as text, for messages.
     pub fn as_str(&self) -> &str {
         match self {
             Self::Text(text) | Self::Other(text) => text,
@@ -73,7 +73,7 @@ impl YamlNode {
         }
     }
 
-    /// What this is, for a message, without its value.
+    /// Describes the node's type for a message, without its value.
     pub fn kind(&self) -> &'static str {
         match self {
             Self::Null => "empty",
@@ -87,7 +87,7 @@ impl YamlNode {
         }
     }
 
-    /// What this was read as, with its value: for what is no secret.
+    /// Describes the node's type and value for a message. Must not be used for a secret.
     pub fn reading(&self) -> String {
         match self {
             Self::Bool(value) => format!("YAML reads this as {value}, not as a string"),
@@ -103,9 +103,9 @@ impl YamlNode {
 mod tests {
     use super::*;
 
-    /// A text without that would not compile here.
+    /// This test compiles only if the string type implements `ZeroizeOnDrop`.
     #[test]
-    fn a_text_that_may_be_a_password_overwrites_itself() {
+    fn string_node_is_zeroized_on_drop() {
         fn overwrites_itself<T: zeroize::ZeroizeOnDrop>(_: &T) {}
         if let YamlNode::Text(text) = YamlNode::text("secret") {
             overwrites_itself(&text);

@@ -1,8 +1,8 @@
-//! Plain scalars as PyYAML's SafeLoader resolves them, which is YAML 1.1 with
-//! its own expressions: `0123` is 83, `yes` is true, `1:30` is 90 and `1e3` is a
-//! text. A witness that read them otherwise than the data nodes would derive
-//! another key from the same file. `tests/integration/python/yaml_scalars.py` writes the
-//! table that holds this to the real PyYAML.
+//! Resolves plain scalars as PyYAML's SafeLoader does, which implements YAML 1.1 with its own
+//! patterns: `0123` is 83, `yes` is true, `1:30` is 90 and `1e3` is a string. A witness that read a
+//! password differently from the data nodes would derive a different key from the same file.
+//! `tests/integration/python/yaml_scalars.py` writes the table that compares this module with
+//! PyYAML.
 
 use super::node::YamlNode;
 
@@ -61,7 +61,7 @@ impl Tag {
         }
     }
 
-    /// The value of `text` under this tag; none where Python raises.
+    /// Returns the value of `text` under this tag, or `None` if Python raises an exception.
     pub fn construct(self, text: &str) -> Option<YamlNode> {
         Some(match self {
             Self::Null => YamlNode::Null,
@@ -77,7 +77,7 @@ impl Tag {
     }
 }
 
-/// Whether one of the three spellings of a boolean word stands here.
+/// Returns `true` for a boolean word in lower case, in upper case or capitalized.
 fn boolean_words(text: &str) -> bool {
     let capital = text.chars().next().is_some_and(char::is_uppercase);
     let rest = text.get(1..).unwrap_or("");
@@ -225,8 +225,8 @@ fn digits(text: &str, count: std::ops::RangeInclusive<usize>) -> bool {
     count.contains(&text.len()) && text.bytes().all(|b| b.is_ascii_digit())
 }
 
-/// `construct_yaml_int`: the outer none is Python's ValueError, the inner one a
-/// number beyond 128 bits.
+/// Implements `construct_yaml_int`. The outer `None` is Python's ValueError, and the inner one a
+/// number that exceeds 128 bits.
 fn int(text: &str) -> Option<Option<i128>> {
     let text = text.trim().replace('_', "");
     let (minus, body) = unsigned(&text);

@@ -11,7 +11,7 @@ use crate::config::{ConfigSource, Env, Place, load, read_password};
 use crate::util::limits;
 
 #[test]
-fn a_file_beyond_the_cap_is_not_read() {
+fn oversized_file_is_rejected() {
     // S10
     let folder = Folder::new();
     let text = "#".repeat(limits::CONFIG_BYTES_MAX + 1);
@@ -27,7 +27,7 @@ fn a_file_beyond_the_cap_is_not_read() {
     );
 }
 
-/// 192.0.2.0/24 is nobody's (RFC 5737).
+/// 192.0.2.0/24 is reserved for documentation (RFC 5737), so it is not a local address.
 #[test]
 fn the_file_of_a_data_node_is_refused_until_its_address_is_changed() {
     let folder = Folder::new();
@@ -56,8 +56,8 @@ fn the_file_of_a_data_node_is_refused_until_its_address_is_changed() {
     }
 }
 
-/// The configuration may be a pipe, as `<(...)` names one; nothing waits for a writer
-/// that never comes, for a reload is read by the thread that votes.
+/// The configuration may be a pipe, such as `<(...)`. Reading must not block on a pipe without a
+/// writer, because the thread that votes also reads the file at a reload.
 #[test]
 fn a_pipe_is_read_and_one_without_a_writer_is_empty() {
     use rustix::fs::{CWD, FileType, Mode, mknodat};
@@ -71,7 +71,7 @@ fn a_pipe_is_read_and_one_without_a_writer_is_empty() {
     };
     let limit = std::time::Duration::from_secs(10);
     assert_eq!(*reading().recv_timeout(limit).unwrap(), "");
-    // Both ends, so that opening it to write waits for nobody.
+    // Open both ends, so that the open does not block waiting for a reader.
     let mut both = std::fs::File::options();
     let mut writer = both.read(true).write(true).open(&path).unwrap();
     std::io::Write::write_all(&mut writer, b"raft:\n").unwrap();
@@ -84,7 +84,7 @@ fn a_pipe_is_read_and_one_without_a_writer_is_empty() {
 }
 
 #[test]
-fn the_mark_of_an_encoding_is_no_part_of_a_text() {
+fn utf8_byte_order_mark_is_ignored_and_utf16_is_rejected() {
     let folder = Folder::new();
     let file = folder.write("main.password", 0o600, "\u{feff}hunter2\r\n");
     assert_eq!(
@@ -181,7 +181,7 @@ fn blank_lines_may_follow_a_password() {
 }
 
 #[test]
-fn one_file_has_room_for_the_most_clusters() {
+fn one_file_fits_the_maximum_number_of_clusters() {
     let cluster = |index: usize| {
         let port = 10_000 + index;
         serde_json::json!({

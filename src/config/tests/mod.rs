@@ -1,5 +1,5 @@
-//! The tables under `tests/data/config/`: what is written on the left, what
-//! must come of it on the right. A person can read and extend them.
+//! Runs the tables in `tests/data/config/`. Each case has an input and its expected result, in a
+//! form that a person can read and extend.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -20,7 +20,7 @@ mod manual;
 mod table;
 mod yaml_syntax;
 
-/// A folder of this test's own, removed at its end.
+/// A temporary directory for one test. It is removed on drop.
 pub struct Folder(PathBuf);
 
 impl Folder {
@@ -48,7 +48,7 @@ impl Drop for Folder {
     }
 }
 
-/// One case of a table; the tables say at their head how it is written.
+/// One case of a table. The header of each table describes the format.
 #[derive(Default)]
 struct Case {
     title: String,
@@ -102,7 +102,7 @@ fn cases(table: &str) -> Vec<Case> {
     cases
 }
 
-/// Loads what a case says; the folder's name is cut out of what is told.
+/// Loads a case. Returns the result and its report, without the path of the temporary directory.
 fn outcome(case: &Case) -> (Result<Config, ConfigError>, String) {
     let folder = Folder::new();
     let within = format!("{}/", folder.0.display());
@@ -159,7 +159,7 @@ fn check(table: &str) {
         if !fits {
             writeln!(wrong, "=== {}\n{told}\n", case.title).unwrap();
         }
-        // S11: the secrets of the tables all hold this word.
+        // S11: every secret in the tables contains this word.
         let debug = format!("{:?}", result);
         assert!(!told.contains("hunter2"), "{}: {told}", case.title);
         assert!(!debug.contains("hunter2"), "{}: {debug}", case.title);
@@ -187,7 +187,7 @@ fn environment() {
     check(include_str!("../../../tests/data/config/environment.txt"));
 }
 
-/// As `tests/integration/python/yaml_scalars.py` writes values.
+/// Formats a value as `tests/integration/python/yaml_scalars.py` does.
 fn canonical(node: &YamlNode) -> String {
     match node {
         YamlNode::Null => "none".into(),
@@ -264,10 +264,9 @@ fn yaml_is_read_as_pyyaml_reads_it() {
     assert!(wrong.is_empty(), "{wrong}");
 }
 
-/// Any beginning and any one changed byte of good files: S9, no panic, and the
-/// secret never told.
+/// S9: no truncation or single-byte change of a valid file causes a panic or reveals the secret.
 #[test]
-fn no_text_can_stop_it() {
+fn malformed_files_cause_no_panic_and_reveal_no_secret() {
     let yaml = "scope: main\nraft: &r\n  self_addr: 10.0.0.9:1\n  partner_addrs:\n  - 10.0.0.1:1\n  \
                 - \"10.0.0.2:1\"\n  password: hunter2hunter2\n  min_timeout: 0.5 # x\nb:\n  <<: *r\n  \
                 c: |\n    d\n  e: {f: [g, !!int 1]}\n";
@@ -315,7 +314,7 @@ fn no_text_can_stop_it() {
 }
 
 #[test]
-fn the_probe_logs_in_to_the_data_nodes_and_to_whom_it_may() {
+fn probe_logs_in_only_to_data_nodes_and_allowed_hosts() {
     let folder = Folder::new();
     let json = "{\"data_dir\": \"/d\", \"probe\": {\"allow\": [\"10.9.0.0/16\", \"PG3.example\"]}, \
                 \"clusters\": [{\"name\": \"a\", \"self_addr\": \"10.0.0.9:1\", \"partner_addrs\": \

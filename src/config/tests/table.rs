@@ -1,4 +1,4 @@
-//! What holds for every row of `keys`, and the reader of JSON beside another one.
+//! Properties of every row of `keys`, and a comparison of the JSON reader with `serde_json`.
 
 use std::net::IpAddr;
 
@@ -22,7 +22,7 @@ fn read(text: &str, keys: &'static [Setting]) -> Result<Section, ConfigError> {
 }
 
 #[test]
-fn a_key_takes_its_kind_or_null_and_stands_once() {
+fn each_key_accepts_its_type_or_null_and_rejects_duplicates() {
     for (row, keys) in rows(keys::FILE) {
         let name = row.name;
         let with = |value: &str| read(&format!("{{\"{name}\": {value}}}"), keys);
@@ -70,7 +70,7 @@ fn a_variable_sets_its_key_and_no_other() {
 }
 
 #[test]
-fn what_check_config_does_not_show_reaches_its_field() {
+fn settings_that_check_config_omits_reach_their_fields() {
     let key = "YNqHbfBQKaGvzefSSbeVs0UZnSDh8eU4gJTJmZzVZ1A=";
     let signer = "RWQf6LRCGA9i53mlYecO4IzT51TGPpvWucNSCh1CBM0QTaLn73Y7GFO3";
     let text = r#"{

@@ -1,6 +1,6 @@
-//! Addresses as an operator writes them. On the wire a member may be called anything
-//! ([`Address`]); here a text is refused that no host can have, so that the
-//! mistake is found at the start and not when the vote is needed.
+//! Parses the addresses in the configuration. The wire protocol allows any name for a member
+//! ([`Address`]). This module rejects those that no host can have, so that a mistake is found at
+//! startup and not when the vote is needed.
 
 use std::net::IpAddr;
 
@@ -9,16 +9,16 @@ use pysyncobj::address::Address;
 use crate::config::Bind;
 use crate::config::error::{ConfigError, Located, Place};
 
-/// Longest DNS name, and longest part of one, in bytes.
+/// The maximum lengths of a DNS name and of one label, in bytes.
 const NAME_BYTES_MAX: usize = 253;
 const LABEL_BYTES_MAX: usize = 63;
 
-/// What an address is for.
+/// The use of an address.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Purpose {
-    /// To be known by and to be dialled.
+    /// The address identifies a member, and peers connect to it.
     Member,
-    /// To listen on.
+    /// A listener binds to the address.
     Listen,
 }
 
@@ -55,26 +55,25 @@ fn parse(text: &str, place: &Place, purpose: Purpose) -> Result<Address, ConfigE
     }
 }
 
-/// The IP address that a host is written as, an IPv6 one perhaps with its zone
-/// (`fe80::1%eth0`).
+/// Parses `host` as an IP address. An IPv6 address may have a zone (`fe80::1%eth0`).
 pub fn ip(host: &str) -> Option<IpAddr> {
     let bare = host.split_once('%').map_or(host, |(bare, _)| bare);
     let ip = bare.parse().ok()?;
     (bare == host || matches!(ip, IpAddr::V6(_))).then_some(ip)
 }
 
-/// Whether a host is this machine to whoever uses it.
+/// Returns `true` for `localhost` and for a loopback address.
 pub fn is_loopback(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost")
         || ip(host).is_some_and(|ip| ip.to_canonical().is_loopback())
 }
 
-/// Why a text is no host, if it is none.
+/// Returns the reason why `text` is not a valid host, or `None` if it is valid.
 pub fn not_a_host(text: &str) -> Option<&'static str> {
     fault(text, Purpose::Listen)
 }
 
-/// Why a host can be none, and what to write in its place.
+/// Returns the reason and the remedy if `host` is invalid for this purpose.
 fn fault(host: &str, purpose: Purpose) -> Option<&'static str> {
     if let Some(ip) = ip(host) {
         let broadcast = matches!(ip, IpAddr::V4(v4) if v4.is_broadcast());
@@ -122,7 +121,7 @@ fn fault(host: &str, purpose: Purpose) -> Option<&'static str> {
             "not a valid IPv4 address; write four numbers from 0 to 255, without leading zeros",
         );
     }
-    // An underscore is no part of a host's name, but container networks give such.
+    // An underscore is invalid in a host name, but container networks generate such names.
     let inner = |b: u8| b.is_ascii_alphanumeric() || b == b'-' || b == b'_';
     let label = |label: &str| {
         (1..=LABEL_BYTES_MAX).contains(&label.len())
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_host_can_have_is_refused() {
+    fn invalid_hosts_are_rejected() {
         for host in [
             ":10.41.0.3",
             "http://10.41.0.3",
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_host_can_have_is_taken() {
+    fn valid_hosts_are_accepted() {
         for host in [
             "10.0.3.9",
             "127.0.0.1",

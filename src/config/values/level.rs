@@ -1,5 +1,5 @@
-//! How to log: levels by Python's names, which Patroni's file uses, and by ours; and
-//! the format.
+//! Parses the log format and the log level. A level may have our name or Python's, which Patroni's
+//! file uses.
 
 use log::LevelFilter;
 
@@ -22,7 +22,7 @@ pub fn format_variable(env: &Env) -> Result<Option<LogFormat>, ConfigError> {
     format(&log)
 }
 
-/// The level of a name in any case.
+/// Parses the name of a level, ignoring case.
 pub fn level(said: &Located<String>) -> Result<LevelFilter, ConfigError> {
     Ok(match said.value.to_ascii_lowercase().as_str() {
         "critical" | "fatal" | "error" => LevelFilter::Error,

@@ -2,7 +2,8 @@
 
 use crate::config::error::{ConfigError, Located};
 
-/// Reads each item of a list that may be missing, of which there may be `count_max`; an error names it.
+/// Parses each element of an optional list of at most `count_max` elements. An error names the
+/// invalid element.
 pub(in crate::config) fn each<T, E: Into<String>>(
     said: Option<&Located<Vec<String>>>,
     count_max: usize,

@@ -1,4 +1,5 @@
-//! A network by its prefix, such as `10.0.0.0/8`: who may reach the Raft port.
+//! Parses networks in CIDR notation, such as `10.0.0.0/8`, for example to restrict access to the
+//! Raft port.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -8,14 +9,14 @@ use super::list::each;
 use crate::config::error::{ConfigError, Located};
 use crate::util::limits::NETWORKS_MAX;
 
-/// Addresses that begin alike.
+/// An IP network: an address with a prefix length.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subnet {
     address: IpAddr,
     bits: u8,
 }
 
-/// The address as a number, its bits at the top, and how many there are.
+/// Returns the address in the most significant bits of a number, and its width in bits.
 fn number(address: IpAddr) -> (u128, u8) {
     match address {
         IpAddr::V4(v4) => (u128::from(v4.to_bits()) << 96, 32),
@@ -29,13 +30,13 @@ impl Subnet {
         self.address
     }
 
-    /// How many bits all addresses have in common.
+    /// Returns the prefix length.
     pub fn bits(&self) -> u8 {
         self.bits
     }
 
-    /// Whether the address is one of them. An IPv4 address that came over an
-    /// IPv6 socket is an IPv4 address.
+    /// Returns `true` if the network contains `address`. An IPv4-mapped IPv6 address is treated as
+    /// IPv4.
     pub fn contains(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let (ours, theirs) = (number(self.address), number(address));
@@ -43,7 +44,7 @@ impl Subnet {
         ours.1 == theirs.1 && differ.leading_zeros() >= u32::from(self.bits)
     }
 
-    /// Whether all of them are loopback addresses.
+    /// Returns `true` if the network contains only loopback addresses.
     pub fn is_loopback(&self) -> bool {
         let whole = match self.address {
             IpAddr::V4(_) => 8,
@@ -70,7 +71,7 @@ impl FromStr for Subnet {
         if bits > width {
             return Err("has a prefix length that is too large");
         }
-        // 10.1.2.3/8 is a slip more often than 10.0.0.0/8 written oddly.
+        // 10.1.2.3/8 is more likely a mistake than another spelling of 10.0.0.0/8.
         let rest = number.checked_shl(u32::from(bits)).unwrap_or(0);
         if rest != 0 {
             return Err("has host bits set after the prefix");
@@ -85,7 +86,7 @@ impl fmt::Display for Subnet {
     }
 }
 
-/// The networks of a list; none means all.
+/// Parses a list of networks. A missing list yields an empty one, which allows all addresses.
 pub fn networks(said: Option<&Located<Vec<String>>>) -> Result<Vec<Subnet>, ConfigError> {
     let Some(said) = said else {
         return Ok(Vec::new());
@@ -106,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_network_holds_what_begins_like_it() {
+    fn network_contains_the_addresses_with_its_prefix() {
         for (network, address, inside) in [
             ("10.0.0.0/8", "10.255.1.2", true),
             ("10.0.0.0/8", "11.0.0.1", false),

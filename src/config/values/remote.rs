@@ -1,4 +1,4 @@
-//! Other servers, as an operator writes them: `host:port` and URLs.
+//! Parses the addresses of other servers: `host:port` and URLs.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use crate::util::secret::Secret;
 pub struct HttpUrl {
     /// The server.
     pub server: Endpoint,
-    /// Path and query, beginning with a slash. The path of a webhook is as good as a token.
+    /// Path and query, beginning with a slash. The path of a webhook is as sensitive as a token.
     pub path: Secret,
     /// The proxy through which the server is reached.
     pub proxy: Option<HttpProxy>,
@@ -33,7 +33,7 @@ impl fmt::Display for HttpUrl {
 }
 
 impl HttpUrl {
-    /// A file in the folder that this URL names.
+    /// Returns the URL of a file in the directory that this URL names.
     pub fn join(&self, file: &str) -> Self {
         let folder = String::from_utf8_lossy(self.path.expose()).into_owned();
         let path = format!("{}/{file}", folder.trim_end_matches('/'));

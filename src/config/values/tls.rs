@@ -91,8 +91,8 @@ impl RestApiFiles {
         Self { ca, identity }
     }
 
-    /// Adds to `client` what it lacks. The file was probably copied from a database server, so a path
-    /// that is unusable on this host is only a warning.
+    /// Fills in the settings that `client` lacks. The file was probably copied from a database
+    /// server, so a path that is unusable on this host causes only a warning.
     pub(in crate::config) fn complete(self, client: &mut TlsClient, warnings: &mut Vec<String>) {
         let mut usable = |found: Option<(Place, TlsClient)>, effect: &str| {
             let (place, found) = found?;

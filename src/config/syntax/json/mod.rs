@@ -1,5 +1,6 @@
-//! Our own file: JSON, read as `keys` says. A value is refused where it begins if it is of another
-//! kind, so no text nests deeper than that table does (S9). `syntax` knows JSON itself.
+//! Parses pg-witness's JSON file according to the schema in `keys`. A value of the wrong type is
+//! rejected at its first token, so no input nests deeper than the schema (S9). `syntax` is the
+//! tokenizer.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,7 @@ fn read_exactly(
     Ok(section)
 }
 
-/// An object, behind its brace. `null` is as if the key were not there.
+/// Reads an object after its opening brace. A key with the value `null` is treated as absent.
 fn object(
     json: &mut JsonText<'_>,
     place: &Place,
@@ -119,7 +120,7 @@ fn text(json: &mut JsonText<'_>, place: &Place) -> Result<String, ConfigError> {
     text.ok_or_else(|| wrong_kind(place, setting::TEXT))
 }
 
-/// It never shows the value, which may be a secret (S11).
+/// Returns the error for a wrong type. It never shows the value, which may be a secret (S11).
 fn wrong_kind(place: &Place, example: &str) -> ConfigError {
     place.wrong_type("the value has the wrong type", &format!("write {example}"))
 }

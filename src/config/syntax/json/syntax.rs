@@ -1,5 +1,5 @@
-//! The tokens of a JSON text, for a reader that knows what it expects. An error has the line and
-//! the column, and never a part of the text, which may be a password (S11).
+//! A JSON tokenizer for a caller that knows which token to expect. An error has the line and the
+//! column, but never a part of the text, which may be a password (S11).
 
 use zeroize::Zeroizing;
 
@@ -26,13 +26,13 @@ const COMMA_TOO_MANY: &str = "not JSON: an extra comma; remove it";
 /// A text that is being read.
 pub struct JsonText<'a> {
     whole: &'a str,
-    /// What is not read yet: an end of `whole`.
+    /// The unread suffix of `whole`.
     rest: &'a str,
     file: &'a Place,
 }
 
 impl<'a> JsonText<'a> {
-    /// At the beginning of a file's text.
+    /// Returns a tokenizer at the start of a file's text.
     pub fn new(whole: &'a str, file: &'a Place) -> Self {
         let rest = whole;
         Self { whole, rest, file }
@@ -44,7 +44,7 @@ impl<'a> JsonText<'a> {
         Ok(self.eat(bracket))
     }
 
-    /// The next key of an object; none at its end.
+    /// Reads the next key of an object. Returns `None` at the end of the object.
     pub fn key(&mut self, is_first: bool) -> Result<Option<String>, ConfigError> {
         self.skip_blanks(OPEN_OBJECT)?;
         if self.eat("}") {
@@ -60,7 +60,7 @@ impl<'a> JsonText<'a> {
         }
     }
 
-    /// Reads what stands between a key and its value.
+    /// Reads the colon between a key and its value.
     pub fn colon(&mut self) -> Result<(), ConfigError> {
         self.skip_blanks(OPEN_OBJECT)?;
         match self.eat(":") {
@@ -89,7 +89,8 @@ impl<'a> JsonText<'a> {
         }
     }
 
-    /// Reads `true`, `false` or `null`, if the value behind a colon begins like that word.
+    /// Reads `word` (`true`, `false` or `null`) if the value after a colon has the same first
+    /// letter.
     pub fn word(&mut self, word: &str) -> Result<bool, ConfigError> {
         let begins = self.rest.bytes().next() == word.bytes().next();
         if begins && !self.eat(word) {
@@ -98,7 +99,7 @@ impl<'a> JsonText<'a> {
         Ok(begins)
     }
 
-    /// Reads the characters behind a colon of which a number may be made.
+    /// Reads the characters after a colon that can be part of a number.
     pub fn number(&mut self) -> &'a str {
         let is_part = |byte: &u8| b"0123456789+-.eE".contains(byte);
         let (number, rest) = self
@@ -148,7 +149,7 @@ impl<'a> JsonText<'a> {
         }
     }
 
-    /// An error at the next character; at the last visible one if the text has ended.
+    /// Returns an error at the next character, or at the last visible one if the text has ended.
     pub fn refuse(&self, what: &str) -> ConfigError {
         let before = match self.rest.is_empty() {
             true => self.whole.trim_end_matches(BLANKS).strip_suffix(|_| true),
@@ -202,9 +203,9 @@ impl<'a> JsonText<'a> {
     }
 }
 
-/// What stands between quotes, with its escapes resolved; none if one means nothing.
+/// Resolves the escape sequences in the content of a string. Returns `None` if one is invalid.
 fn unescaped(mut rest: &str) -> Option<Zeroizing<String>> {
-    // A text that grows leaves copies behind.
+    // Allocate in advance, because reallocation leaves copies of secrets.
     let mut text = Zeroizing::new(String::with_capacity(rest.len()));
     while let Some((plain, escape)) = rest.split_once('\\') {
         text.push_str(plain);

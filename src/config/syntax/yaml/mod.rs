@@ -104,7 +104,7 @@ enum Content {
     },
 }
 
-/// What the next value of a map is.
+/// The role of the next value in a map.
 enum NextValue {
     Key,
     Value(YamlKey),
@@ -168,7 +168,7 @@ impl<'a> Tree<'a> {
                 };
                 let node = match frame.content {
                     Content::List(list) => YamlNode::List(list),
-                    // What stands in the map itself wins over what is merged.
+                    // The map's own keys override merged ones.
                     Content::Map {
                         own, mut merged, ..
                     } => {
@@ -188,8 +188,8 @@ impl<'a> Tree<'a> {
         Ok(())
     }
 
-    /// Resolves one scalar. A lone `!` asks for the implicit tag, even of a
-    /// quoted text, as PyYAML's parser has it.
+    /// Resolves one scalar. As in PyYAML, a lone `!` selects the implicit tag, even for a quoted
+    /// string.
     fn scalar(&self, text: &str, is_plain: bool, tag: Option<&str>) -> Result<Built, &'static str> {
         let tag = match tag {
             None if !is_plain => Tag::Text,
@@ -217,7 +217,7 @@ impl<'a> Tree<'a> {
         )
     }
 
-    /// The keys that lead to the next value; none in a list or behind `<<`.
+    /// Returns the keys that lead to the next value, or `None` in a list or after `<<`.
     fn path(&self) -> Option<Vec<&str>> {
         let keys = self.frames.iter().map(|frame| match &frame.content {
             Content::Map {
