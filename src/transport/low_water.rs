@@ -1,69 +1,72 @@
-//! What may lie unread in the kernel below a mark (`SO_RCVLOWAT`), so that the thread wakes less
-//! often (S21). Pure.
+//! Decides when a receive low-water mark (`SO_RCVLOWAT`) defers reads, so that the thread wakes
+//! less often (S21). Pure.
 //!
-//! A steady leader's heartbeats lie unread until there are three: one wake-up in place of three. An
-//! answer would say no more than that we are there, so one is sent about once a second. Everything
-//! else that this leader sends waits as well, so nothing of it may be urgent. It waits until
-//! `min_timeout` after the message before it at the longest. So if three heartbeats take longer, as
-//! PySyncObj's do on a busy machine, two are read together.
+//! A steady leader's heartbeats stay in the kernel until there are three, which takes one wake-up
+//! instead of three. A reply would only show that we are alive, so one is sent about once a second.
+//! All other messages of this leader are deferred as well, so none of them may be urgent. A message
+//! is deferred at most until `min_timeout` after the previous one. If three heartbeats take longer,
+//! as PySyncObj's do on a busy host, two are read together.
 //!
-//! A request for a vote does not wait, because the mark is lifted by any message of another member,
-//! and once nothing has come from the leader for `min_timeout`:
+//! A vote request is not deferred, because the mark is lifted by any message of another member, and
+//! after `min_timeout` without a message from the leader:
 //!
-//! * a node that does not hear the leader asks after `min_timeout` at the earliest (spec 5.2), and
-//!   over a link that has no mark;
-//! * the leader itself asks only once it leads no more: another's request, which comes here too,
-//!   has taken it into a later term (spec 3.1), or no majority has answered it for 30 s (spec 5.5).
+//! * a node that has lost contact with the leader campaigns after `min_timeout` at the earliest
+//!   (spec 5.2), and over a connection that has no mark;
+//! * the leader itself campaigns only after it has stepped down: either another node's request,
+//!   which we receive too, has raised its term (spec 3.1), or no quorum has replied to it for 30 s
+//!   (spec 5.5).
 //!
-//! If it hands its leadership over to us (spec 5.7), that waits for its next two heartbeats.
+//! A leadership transfer to us (spec 5.7) is deferred until the leader's next two heartbeats.
 
 use std::time::Duration;
 
 /// How many heartbeats are read together, unless they come too slowly.
 pub const TOGETHER: u8 = 3;
 
-/// A leader is steady once its heartbeat has come again so often.
+/// The number of repeated heartbeats after which a leader is steady.
 const STEADY_REPEATS: u32 = 5;
 
-/// While there is a mark, it is decided anew every so many heartbeats.
+/// The number of heartbeats after which the mark is evaluated again.
 const HEARTBEATS_PER_DECISION: u32 = 15;
 
-/// Whether the mark is decided now that a heartbeat has come again so often.
+/// Returns `true` if the mark must be evaluated after `repeats` repeated heartbeats.
 pub fn is_decided_after(repeats: u32) -> bool {
     repeats % HEARTBEATS_PER_DECISION == STEADY_REPEATS
 }
 
-/// A mark for one connection: less than that lies unread.
+/// The receive low-water mark of one connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LowWater {
-    /// So many bytes are read together. Only short messages are seen to repeat, so any receive
-    /// buffer holds them.
+    /// The number of bytes that are read together. Only repetitions of short messages are detected,
+    /// so any receive buffer is large enough.
     pub bytes: usize,
-    /// So long after the last message, less is read as well.
+    /// The time after the last message at which fewer bytes are read too.
     pub patience: Duration,
 }
 
-/// A leader that only repeats its heartbeat, and what would wait for our answer.
+/// A leader that only repeats its heartbeat, and the conditions that make its messages urgent.
 #[derive(Debug, Clone, Copy)]
 pub struct SteadyLeader {
     /// The size of the heartbeat, less its length prefix.
     pub heartbeat_bytes: usize,
-    /// It may be a pg-witness, which expects an answer to each heartbeat (S4), and doubts its
-    /// majority after `min_timeout` without any (S13).
+    /// The leader may be a pg-witness, which expects a reply to each heartbeat (S4), and checks its
+    /// quorum after `min_timeout` without any (S13).
     pub may_be_pg_witness: bool,
-    /// It has not answered a command that was forwarded to it.
+    /// The leader has not replied to a command that was forwarded to it.
     pub owes_answer: bool,
-    /// All other members are there, and are a majority: they commit without us. One that has lost
-    /// its power counts as there for ten seconds; a write may take two heartbeats longer then.
+    /// All other members are reachable and form a quorum, so they commit without us. A member that
+    /// has lost power appears reachable for ten seconds; a write may then take two heartbeats
+    /// longer.
     pub has_majority_without_us: bool,
     /// A PostgreSQL cluster has no primary, or a new one.
     pub is_failing_over: bool,
-    /// After how long without a leader we start an election at the earliest.
+    /// The shortest time without a leader after which we start an election.
     pub election_timeout: Duration,
 }
 
 impl SteadyLeader {
-    /// The mark; none if each heartbeat is to be read when it comes. `patience`: `min_timeout`.
+    /// Returns the mark, or `None` if each heartbeat must be read when it arrives. `patience` is
+    /// `min_timeout`.
     pub fn low_water(&self, patience: Duration) -> Option<LowWater> {
         let is_soon_enough = patience < self.election_timeout;
         let is_urgent = self.may_be_pg_witness

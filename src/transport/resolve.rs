@@ -25,9 +25,9 @@ async fn resolve(address: &Address, deadline: Instant) -> io::Result<Vec<SocketA
     Ok(first)
 }
 
-/// Connects to a member, within [`limits::CONNECT_TIME_MAX`]: a black-holed
-/// SYN must not hold the next attempt for two minutes (H22). A machine that has no route
-/// yet, as a board at its start, connects as soon as it has one.
+/// Connects to a member within [`limits::CONNECT_TIME_MAX`]: a black-holed SYN must not delay
+/// the next attempt for two minutes (H22). A host that has no route yet, such as an appliance
+/// during boot, connects as soon as it has one.
 pub async fn connect(address: &Address) -> io::Result<TcpStream> {
     let begun = Instant::now();
     let deadline = begun + limits::CONNECT_TIME_MAX;
@@ -57,7 +57,7 @@ pub async fn connect(address: &Address) -> io::Result<TcpStream> {
     connected.unwrap_or_else(|| Err(TimedOut.into()))
 }
 
-/// Of several addresses each must refuse for it to be a refusal (S7 b).
+/// Combines the errors of several addresses. The result is a refusal only if all refused (S7 b).
 fn least_certain(mut failures: Vec<io::Error>) -> io::Error {
     let other = failures.iter().position(|e| e.kind() != ConnectionRefused);
     match failures.is_empty() {
@@ -80,7 +80,8 @@ mod tests {
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1));
     const THERE: IpAddr = IpAddr::V4(Ipv4Addr::new(10, 0, 0, 2));
 
-    /// What came of connecting from a host that has a route after so long, and when.
+    /// Connects from a host that gets a route after `routed_after`. Returns the duration and the
+    /// error.
     fn connects(routed_after: Duration) -> (Duration, Option<io::ErrorKind>) {
         let mut nodes = Processes::begin(1);
         network::set_line(HERE, THERE, |line| line.has_no_route = true);
@@ -98,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_route_yet_is_answered_soon_after_it_has_one() {
+    fn connect_proceeds_soon_after_a_route_appears() {
         let half = Duration::from_millis(500);
         let (at, error) = connects(half);
         // Nobody listens there.
@@ -107,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_route_learns_it_in_time() {
+    fn connect_without_a_route_fails_in_time() {
         let (at, error) = connects(Duration::from_secs(5));
         assert_eq!(error, Some(NetworkUnreachable));
         assert!(
@@ -117,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_that_does_not_refuse_is_no_refusal() {
+    fn refusal_requires_all_addresses_to_refuse() {
         for (kinds, wanted) in [
             (vec![], io::ErrorKind::NotFound),
             (vec![ConnectionRefused; 2], ConnectionRefused),

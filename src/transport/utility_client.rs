@@ -1,5 +1,4 @@
-//! Asks another node, Python or ours, one question of the utility protocol
-//! (spec 3.8).
+//! Sends single requests of the utility protocol to a PySyncObj node or a pg-witness (spec 3.8).
 
 use std::cell::{Cell, RefCell};
 use std::fmt;
@@ -25,14 +24,14 @@ use crate::util::limits;
 pub enum NoReply {
     /// There is no connection to the node.
     Unreachable(std::io::Error),
-    /// The connection ended first. A PySyncObj node hangs up, without an answer, on
-    /// what was encrypted with another password, and when it dies of a request.
+    /// The connection closed first. A PySyncObj node closes it without a reply if the request was
+    /// encrypted with another password, or if the request crashes the node.
     Ended(Closed),
-    /// None came in time.
+    /// No reply arrived in time.
     Late,
-    /// What came is no reply to this request.
+    /// The reply does not match the request.
     Malformed,
-    /// Another node answers at this address, or one that does not say who it is.
+    /// A different node replied at this address, or a node that does not report its own address.
     AnotherNode(Option<Address>),
 }
 
@@ -75,8 +74,8 @@ pub async fn ask(
     ask_or_why(node, keys, request, limit).await.ok()
 }
 
-/// Asks a member for its `status`. Only its own answer counts: at the address of one member another
-/// may answer, because names and translated addresses can lead anywhere, even to the asker itself.
+/// Requests a member's `status`. The reply must come from that member: a host name or a translated
+/// address can lead to any other node, even to this one.
 ///
 /// # Errors
 /// There was no reply, or not by `node`.
@@ -105,8 +104,7 @@ pub async fn ask_extended_status(
     }
 }
 
-/// Asks a member who the members are. Only its own answer counts, see
-/// [`ask_status`].
+/// Requests the list of members from a member. The reply must come from it; see [`ask_status`].
 ///
 /// # Errors
 /// There was no reply, or not by `node`.
@@ -123,9 +121,8 @@ pub async fn ask_members(
     }
 }
 
-/// Where the log of the node that leads ends, and its term: what a new read-only
-/// client is sent first shows it (spec 3.9). `status` does not, where the log was
-/// compacted.
+/// Returns the leader's term and last log index, from the first append that it sends to a new
+/// read-only client (spec 3.9). `status` does not report them if the log was compacted.
 ///
 /// # Errors
 /// The node cannot be reached, or does not lead.
@@ -139,8 +136,8 @@ pub async fn ask_log_end(
     read_log(node, keys, limit, end).await
 }
 
-/// Reads the log of the node that leads, as a read-only client. `on_append` gives the result, or the
-/// answer to an append if it gets one.
+/// Reads the leader's log as a read-only client. For each append, `on_append` returns either the
+/// result or an optional reply.
 ///
 /// # Errors
 /// The node cannot be reached, or does not lead.
@@ -185,7 +182,7 @@ pub async fn as_read_only_client<T>(
     limited(attempts, limit).await
 }
 
-/// The end of the log that an append of its leader shows, and the leader's term.
+/// Returns the leader's term and the last log index that an append shows.
 fn end_of(append: &Append) -> Option<(Term, LogIndex)> {
     let AppendBody::Entries { prev, entries } = &append.body else {
         return None;
@@ -252,7 +249,7 @@ pub async fn ask_in_turn(
     limited(attempts, limit).await
 }
 
-/// Has a node add or remove a member. Returns when it has replied, or after `limit`.
+/// Requests that a node add or remove a member. Returns when it has replied, or after `limit`.
 ///
 /// The connection stays open until the node has replied (H32).
 pub async fn ask_for_change(
@@ -273,7 +270,7 @@ pub async fn ask_for_change(
     within(limit, asked).await;
 }
 
-/// While a password is being changed the node may have the old one.
+/// Tries each key in turn, because the node may have the old password during a password change.
 async fn each_key<T>(
     keys: &[Arc<Key>],
     attempt: impl AsyncFn(Option<Arc<Key>>) -> Result<T, NoReply>,
@@ -297,7 +294,7 @@ async fn limited<T>(
     within(limit, attempts).await.unwrap_or(Err(NoReply::Late))
 }
 
-/// The first value on the connection that `wanted` takes; then it is closed.
+/// Returns the first value that `wanted` accepts, and closes the connection.
 async fn first<T>(
     stream: TcpStream,
     session: Session,

@@ -1,16 +1,17 @@
-//! How much of the one thread a connection may use: charges and instants in,
-//! pauses out. Pure.
+//! Limits a connection's share of the single thread: computes pauses from the
+//! CPU time charged. Pure.
 
 use std::time::Duration;
 
 use crate::reactor::Instant;
 use crate::util::limits::CpuShare;
 
-/// What was used of a [`CpuShare`] and is not paid back yet. Time pays it back.
+/// The CPU time that was charged against a [`CpuShare`]. The debt decreases as
+/// time passes.
 #[derive(Debug)]
 pub struct Account {
     share: CpuShare,
-    /// The debt after which the pause is the share's longest.
+    /// The maximum debt, which corresponds to the share's longest pause.
     most: Duration,
     debt: Duration,
     /// The time for which `debt` was computed.
@@ -28,20 +29,22 @@ impl Account {
         }
     }
 
-    /// Books `cost`. A debt that would mean a longer pause than the share's is
-    /// forgiven, so that nobody is forgotten for one expensive message.
+    /// Adds `cost` to the debt. The debt is capped at the share's longest
+    /// pause, so that one expensive message cannot suspend a connection
+    /// indefinitely.
     pub fn charge(&mut self, now: Instant, cost: Duration) {
         self.debt = self.debt(now).saturating_add(cost).min(self.most);
         self.settled = self.settled.max(now);
     }
 
-    /// What is owed.
+    /// Returns the debt at `now`.
     pub fn debt(&self, now: Instant) -> Duration {
         let passed = now.saturating_duration_since(self.settled);
         self.debt.saturating_sub(repaid_in(passed, self.share))
     }
 
-    /// Whether there is no reason to pause, whatever time it is.
+    /// Returns `true` if no pause is needed. This check does not read the
+    /// clock.
     pub fn is_within_burst(&self) -> bool {
         self.debt <= self.share.burst
     }
@@ -72,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_flood_gets_its_share_and_no_more() {
-        // S16: what each message costs does not matter.
+        // S16: the share does not depend on the cost of each message.
         for cost in [MS / 10, MS, MS * 70] {
             let start = Instant::now();
             let mut account = Account::new(TENTH, start);
@@ -90,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_burst_is_free_and_idleness_pays_it_back() {
+    fn burst_causes_no_pause_and_idle_time_repays_it() {
         let start = Instant::now();
         let mut account = Account::new(TENTH, start);
         account.charge(start, MS * 50);

@@ -1,5 +1,5 @@
-//! How many bytes all connections of one kind may hold together for what is half
-//! received or not yet sent. Pure.
+//! Limits the memory that all connections of one class use for partly received
+//! and unsent messages. Pure.
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -24,21 +24,21 @@ impl Pool {
     }
 }
 
-/// What one holder has of a pool; given back when it is dropped.
+/// One holder's part of a pool. Dropping the reservation releases it.
 #[derive(Debug)]
 pub struct Reservation {
     pool: Rc<Pool>,
     /// Bytes that are this holder's own and not the pool's.
     reserve: usize,
-    /// The most that it may have of the pool.
+    /// The maximum number of bytes that this holder may take from the pool.
     most: usize,
     /// Bytes taken from the pool.
     taken: usize,
 }
 
 impl Reservation {
-    /// A holder of nothing yet. It has `reserve` bytes of its own, and at most
-    /// `most` bytes of the pool.
+    /// Creates an empty reservation with `reserve` bytes of its own, which may
+    /// take at most `most` bytes from the pool.
     pub fn new(pool: Rc<Pool>, reserve: usize, most: usize) -> Self {
         Self {
             pool,
@@ -48,8 +48,9 @@ impl Reservation {
         }
     }
 
-    /// Holds `bytes` in all from now on, or refuses; then nothing changes, and
-    /// the holder must let go of what it holds.
+    /// Resizes the reservation to `bytes`. Returns `false` if that exceeds a
+    /// limit: the reservation is then unchanged, and the holder must release its
+    /// buffers.
     #[must_use]
     pub fn resize(&mut self, bytes: usize) -> bool {
         let wanted = bytes.saturating_sub(self.reserve);
@@ -77,7 +78,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn all_together_stay_within_the_pool() {
+    fn reservations_together_stay_within_the_pool() {
         // S16
         let pool = Pool::new(100);
         let mut one = Reservation::new(pool.clone(), 0, 100);
@@ -93,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn one_alone_cannot_have_it_all() {
+    fn single_reservation_is_capped() {
         let pool = Pool::new(100);
         let mut greedy = Reservation::new(pool.clone(), 0, 25);
         assert!(greedy.resize(25) && !greedy.resize(26));
@@ -101,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reserve_is_there_when_the_pool_is_empty() {
+    fn reserve_is_available_when_the_pool_is_exhausted() {
         let pool = Pool::new(100);
         let mut crowd = Reservation::new(pool.clone(), 0, 100);
         let mut known = Reservation::new(pool.clone(), 10, 100);

@@ -1,12 +1,11 @@
-//! What a connection may cost, by the peer at its other end (S16): CPU time of the one
-//! thread, and memory of the one process.
+//! CPU and memory budgets of connections, by the kind of peer (S16).
 //!
-//! [`cpu`] and [`memory`] decide and are pure. Here is what they are applied to: the three
-//! [`Class`]es of connections, the accounts that the connections of a class share, and the clock
-//! that measures what one costs. A connection in debt is not read from until it is out of debt,
-//! which costs it nothing but time. One that needs more memory than there is gets closed.
+//! [`cpu`] and [`memory`] decide and are pure. This module applies them: it defines the three
+//! [`Class`]es of connections and the accounts that a class shares, and measures the CPU time of
+//! each connection. A connection in debt is only delayed: it is not read from until the debt is
+//! repaid. A connection that exceeds its memory limit is closed.
 //!
-//! Pending connections and read-only clients never draw on what the members have.
+//! Pending connections and read-only clients never use the members' budgets.
 
 pub mod cpu;
 pub mod memory;
@@ -24,20 +23,20 @@ use self::memory::{Pool, Reservation};
 use crate::reactor::Instant;
 use crate::util::limits::{self, CpuShare};
 
-/// Who is at the other end of a connection.
+/// The kind of peer at the other end of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Class {
-    /// It has not said who it is, or asks utility questions.
+    /// A peer that has not identified itself, or that sends utility requests.
     Pending,
     /// A read-only client of a group without a password: anybody may be one.
     ReadOnly,
-    /// A member of the group, a read-only client that knows its password, or whom
-    /// we dialled.
+    /// A member of the group, a read-only client that knows its password, or a peer that we
+    /// dialled.
     Member,
 }
 
 impl Class {
-    /// That of a read-only client. One with the group's password may do whatever
+    /// Returns the class of a read-only client. A client with the group's password may do whatever
     /// a member may, and write as fast.
     pub fn of_read_only_client(has_password: bool) -> Self {
         if has_password {
@@ -47,7 +46,7 @@ impl Class {
         }
     }
 
-    /// What one connection may use.
+    /// Returns the CPU share of one connection.
     fn share(self) -> CpuShare {
         match self {
             Self::Pending => limits::PENDING_CPU,
@@ -56,18 +55,18 @@ impl Class {
         }
     }
 
-    /// A new account of one connection or, for a member, of all connections that
-    /// it makes one after the other.
+    /// Creates the account of one connection or, for a member, of all its successive connections.
     pub fn account(self) -> Rc<RefCell<Account>> {
         Rc::new(RefCell::new(Account::new(self.share(), Instant::now())))
     }
 
-    /// The right to hold memory, as yet of nothing.
+    /// Creates an empty memory reservation for one connection.
     pub fn hold(self) -> Reservation {
         POOLS.with(|pools| match self {
             Self::Pending | Self::ReadOnly => {
                 let reserve = match self {
-                    // It may be a member, whose hello must not wait for what others hold.
+                    // The peer may be a member, whose hello must not depend on other peers' memory
+                    // use.
                     Self::Pending => limits::PENDING_MEMORY_BYTES_RESERVED,
                     _ => 0,
                 };
@@ -119,7 +118,7 @@ thread_local! {
     };
 }
 
-/// The pace of accepting, with a time for each instead of what it costs.
+/// The rate limit for accepting connections. Each is charged a fixed time instead of its CPU time.
 const ACCEPTING: CpuShare = CpuShare {
     per_mille: 1_000,
     burst: limits::ACCEPT_PERIOD.saturating_mul(limits::ACCEPT_BURST),
@@ -136,8 +135,8 @@ impl Default for AcceptRate {
 }
 
 impl AcceptRate {
-    /// How long to wait before the next. A cluster that was left alone lately does not wait for
-    /// what the other clusters have accepted.
+    /// Returns the time to wait before the next `accept`. A cluster without recent connections is
+    /// not delayed by those that other clusters have accepted.
     pub fn pause(&self) -> Option<Duration> {
         let now = Instant::now();
         let all = CLASSES.with(|classes| classes.accepting.borrow().pause(now));
@@ -145,7 +144,7 @@ impl AcceptRate {
         self.0.pause(now).max(all.filter(|_| waits_for_all))
     }
 
-    /// Counts one.
+    /// Records an accepted connection.
     pub fn accepted(&mut self) {
         let now = Instant::now();
         self.0.charge(now, limits::ACCEPT_PERIOD);
@@ -156,7 +155,7 @@ impl AcceptRate {
     }
 }
 
-/// Measures the CPU time of one connection and says when it must pause.
+/// Measures the CPU time of one connection and computes its pauses.
 pub struct Meter {
     class: Cell<Class>,
     own: RefCell<Rc<RefCell<Account>>>,
@@ -173,19 +172,19 @@ impl Meter {
         }
     }
 
-    /// The peer has said who it is: `account` is charged from now on.
+    /// Charges `account` from now on. Called once the peer has identified itself.
     pub fn admit(&self, class: Class, account: Rc<RefCell<Account>>) {
         self.class.set(class);
         *self.own.borrow_mut() = account;
     }
 
-    /// Whom it measures.
+    /// Returns the class of the measured connection.
     pub fn class(&self) -> Class {
         self.class.get()
     }
 
-    /// When the present turn of what it measures began. That serves as the present time without
-    /// another look at the clock, which is a system call on an old ARM.
+    /// Returns the start of the current poll of the measured future. Callers use it as the current
+    /// time, because reading the clock is a system call on an old ARM.
     pub fn turn(&self) -> Instant {
         self.turn.get()
     }
@@ -199,7 +198,7 @@ impl Meter {
         });
     }
 
-    /// How long nothing may be read now.
+    /// Returns the time for which the connection must not be read.
     pub fn pause(&self) -> Option<Duration> {
         let own = self.own.borrow();
         let own = own.borrow();
@@ -209,8 +208,9 @@ impl Meter {
             return None;
         }
         let now = Instant::now();
-        // A pending connection that has cost next to nothing may be a member's that is about to
-        // say so: it does not wait for what the others cost. A read-only client does.
+        // A pending connection that has used almost no CPU time may belong to a member that is
+        // about to identify itself, so it is exempt from the class's shared limit. A read-only
+        // client is not.
         let waits_for_all = || class == Class::ReadOnly || own.debt(now) > limits::PENDING_CPU_FREE;
         let all = CLASSES.with(|classes| {
             let all = classes.of(class).filter(|_| waits_for_all());
@@ -249,12 +249,12 @@ impl Meter {
 const SHORT_TURN: Duration = Duration::from_micros(200);
 
 thread_local! {
-    /// The CPU time of this thread when it was asked for last.
+    /// The last reading of this thread's CPU time.
     static LAST_THREAD_TIME: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
-/// CPU time of this thread since the last call: unlike the time that passes, it does not
-/// grow while others run or while the process is stopped.
+/// Returns the CPU time of this thread since the last call. Unlike elapsed time, it does not grow
+/// while other threads run or while the process is stopped.
 fn thread_time_since_last() -> Duration {
     let now = thread_time();
     now.saturating_sub(LAST_THREAD_TIME.replace(now))

@@ -1,4 +1,4 @@
-//! Why a connection has ended, and how the log says it.
+//! The reasons for which a connection closes, and their text in the log.
 
 use std::fmt;
 
@@ -9,13 +9,14 @@ use pysyncobj::SessionError;
 pub enum Closed {
     /// The peer closed it, or the network failed.
     Lost(std::io::Error),
-    /// What came in was not PySyncObj's protocol, or was encrypted with another password.
+    /// The received data was not PySyncObj's protocol, or was encrypted with another
+    /// password.
     Unreadable(SessionError),
     /// The peer reads too slowly.
     Backlog,
-    /// One of its messages did not arrive whole in time.
+    /// A message of the peer did not arrive completely in time.
     Incomplete,
-    /// It needs more memory than there is for connections of its class.
+    /// The connection exceeded the memory limit of its class.
     OverBudget,
     /// We closed it.
     Ours,

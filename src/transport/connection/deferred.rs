@@ -1,5 +1,5 @@
-//! What lies unread on a connection while it has a low-water mark (S21): when it is read after all,
-//! and when it came. [`low_water`](crate::transport::low_water) says which connection has a mark.
+//! Deferred reads on a connection with a receive low-water mark (S21): when the data is read, and
+//! when it arrived. [`low_water`](crate::transport::low_water) decides which connection has a mark.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -11,26 +11,26 @@ use super::{Closed, Connection};
 use crate::reactor::{Instant, before};
 use crate::transport::low_water::LowWater;
 
-/// A connection's mark, and the delay that it causes.
+/// A connection's low-water mark, and the delay that it causes.
 #[derive(Default)]
 pub(super) struct Unread {
     mark: Cell<Option<LowWater>>,
-    /// How long what was read last had lain unread below the mark.
+    /// The time for which the mark deferred the last read.
     delay: Cell<Duration>,
-    /// The last message, when everything was to be read at once.
+    /// The last received message at the time when the mark was lifted.
     lifted_at: Cell<Repetition>,
 }
 
 impl Unread {
-    /// What is read next has not lain unread, unless it is [dated](Connection::date_read).
+    /// Treats the next read as not deferred, unless it is [dated](Connection::date_read).
     pub(super) fn reset_delay(&self) {
         self.delay.set(Duration::ZERO);
     }
 }
 
 impl Connection {
-    /// Lets what comes lie unread below a mark, from the next read on, if the kernel knows when it
-    /// came. To be called while a message of this connection is handled.
+    /// Sets a low-water mark from the next read on, provided that the kernel reports when data
+    /// arrives. Must be called while a message of this connection is handled.
     pub fn set_low_water(&self, mark: LowWater) {
         if self.unread.mark.get() != Some(mark) && self.stream.silence().is_some() {
             self.unread.mark.set(Some(mark));
@@ -38,13 +38,13 @@ impl Connection {
         }
     }
 
-    /// Whether there is a mark.
+    /// Returns `true` if a low-water mark is set.
     pub fn has_low_water(&self) -> bool {
         self.unread.mark.get().is_some()
     }
 
-    /// Has everything read at once again, also what lies unread. Returns when something came last,
-    /// if there was a mark.
+    /// Removes the low-water mark, so that deferred and new data is read at once. Returns the
+    /// arrival time of the last data, or `None` if no mark was set.
     pub fn lift_low_water(&self) -> Option<Instant> {
         self.unread.lifted_at.set(self.repetition());
         let mark = self.unread.mark.take()?;
@@ -53,7 +53,7 @@ impl Connection {
         Instant::now().checked_sub(self.unread.delay.get())
     }
 
-    /// How often the last message has come again since everything was to be read at once.
+    /// Returns how often the last message has been repeated since the mark was lifted.
     pub fn steady_repeats(&self) -> u32 {
         let (last, lifted) = (self.repetition(), self.unread.lifted_at.get());
         match last.message == lifted.message {
@@ -62,14 +62,14 @@ impl Connection {
         }
     }
 
-    /// Notes how long something has lain unread below the mark.
+    /// Records how long the mark has deferred the last data.
     fn date_unread(&self, mark: LowWater) {
-        // What is older lies there for another reason: this process was stopped.
+        // A longer delay is not caused by the mark: this process was stopped.
         let silence = self.stream.silence().unwrap_or(mark.patience);
         self.unread.delay.set(silence.min(mark.patience));
     }
 
-    /// Notes the same of so many bytes, which were just read.
+    /// Records the delay of the `count` bytes that were just read, if they are below the mark.
     pub(super) fn date_read(&self, count: usize) {
         let mark = self.unread.mark.get();
         if let Some(mark) = mark.filter(|mark| count < mark.bytes) {
@@ -77,22 +77,22 @@ impl Connection {
         }
     }
 
-    /// When the message that is being handled came: when this turn of the task began, unless it had
-    /// lain unread below a mark.
+    /// Returns the arrival time of the current message: the start of this poll of the task, less
+    /// the time for which a mark deferred it.
     pub fn came_at(&self) -> Instant {
         let now = self.meter.turn();
         now.checked_sub(self.unread.delay.get()).unwrap_or(now)
     }
 
-    /// Receives what comes while there is a mark. None: there is none, or not any more, because
-    /// nothing has come for too long.
+    /// Receives data while a mark is set. Returns `None` if there is no mark, or if it was lifted
+    /// because nothing arrived in time.
     pub(super) async fn receive_with_mark(&self) -> Option<Result<(), Closed>> {
         let mark = self.unread.mark.get()?;
         let patience_ends = self.last_received.get() + mark.patience;
         if let Some(received) = before(patience_ends, self.read_some()).await {
             return Some(received);
         }
-        // It may only be slower than usual: then the mark stays.
+        // The peer may only be slower than usual. In that case the mark stays.
         self.stream.look_below_mark();
         let received = future::poll_once(self.read_some()).await;
         if received.is_none() {

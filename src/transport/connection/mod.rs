@@ -1,7 +1,7 @@
 //! One TCP connection: bytes in and out, with a bounded buffer each way.
 //!
-//! Whoever holds a [`Connection`] may send on it at any time. What is sent is encoded at once, in
-//! order, and written by the connection's own task. What comes in is decoded here and handled by
+//! Any holder of a [`Connection`] may send on it at any time. Messages are encoded at once, in
+//! order, and written by the connection's own task. Received data is decoded here and handled by
 //! the caller, one value at a time; other tasks run in between. A connection over its
 //! [budget](super::budget) is not read from (S16).
 
@@ -35,38 +35,38 @@ pub use repeat::Heartbeat;
 
 use self::deferred::Unread;
 
-/// An open connection: who it is, what is to be sent, why it must end, and when it was last used.
-/// The fields are together, in cells, because the tasks that read, write and own it all hold it.
+/// An open connection. The fields are in cells, because the tasks that read, write and own the
+/// connection all share it.
 pub struct Connection {
-    /// Its number.
+    /// The identifier of the connection within this process.
     pub id: ConnId,
     opened: Instant,
     session: RefCell<Session>,
     out: RefCell<Vec<u8>>,
     /// Bytes that were taken from `out` and that the socket has not taken yet.
     in_flight: Cell<usize>,
-    /// Wakes the task that serves it, when others send. None while that runs: the writer looks at
-    /// `out` before it rests.
+    /// Wakes the connection's task when another task sends. `None` while the task runs, because the
+    /// writer checks `out` before it sleeps.
     resting: Cell<Option<Waker>>,
     /// The reader waits for the writer.
     awaits_room: Cell<bool>,
     /// No message is handled until [`Connection::resume`].
     paused: Cell<bool>,
     closing: Cell<bool>,
-    /// Why it must end, found by whoever sends on it.
+    /// The limit that a send has exceeded, which closes the connection.
     overrun: Cell<Option<Overrun>>,
     meter: Meter,
     hold: RefCell<Reservation>,
     last_sent: Cell<Instant>,
-    /// With its number by [`Connection::last_sent`].
+    /// The last heartbeat that was sent, with its number from [`Connection::last_sent`].
     last_heartbeat: Cell<Option<(Heartbeat, u64)>>,
-    /// When bytes came last; at first, when it was opened.
+    /// The arrival time of the last data; initially, the time when the connection was opened.
     last_received: Cell<Instant>,
     unread: Unread,
     stream: TcpStream,
 }
 
-/// What a sender on a connection may run into.
+/// A limit that a send can exceed.
 #[derive(Clone, Copy)]
 enum Overrun {
     Backlog,
@@ -75,19 +75,20 @@ enum Overrun {
 
 thread_local! {
     static CODEC: RefCell<Codec> = RefCell::default();
-    /// What was read last, of whatever connection; its session has taken it.
+    /// The read buffer of all connections. Each read is passed to its session at once.
     static RECEIVED: RefCell<Vec<u8>> = RefCell::new(vec![0; limits::READ_BYTES]);
     static NEXT_ID: Cell<u64> = const { Cell::new(1) };
     static STARTED: Instant = Instant::now();
 }
 
-/// Seconds of this process: the timestamp of what we encrypt, which PySyncObj
-/// wants never to decrease on a connection (spec 2.3).
+/// Returns the seconds since the start of this process, as the timestamp of encrypted messages.
+/// PySyncObj requires that it never decreases on a connection (spec 2.3).
 fn token_time(now: Instant) -> u64 {
     STARTED.with(|started| now - *started).as_secs()
 }
 
-/// Resolves once `holds` is true. That changes only within the same task, or by who wakes it.
+/// Resolves once `holds` returns `true`. Registers no waker: the condition must be changed by the
+/// same task, or by code that wakes it.
 async fn rest_until(holds: impl Fn() -> bool) {
     poll_fn(|_| match holds() {
         true => Poll::Ready(()),
@@ -97,8 +98,8 @@ async fn rest_until(holds: impl Fn() -> bool) {
 }
 
 impl Connection {
-    /// Takes over a connected socket. One that we dialled is budgeted as a member; one that dialled
-    /// us is pending until it is [admitted](Self::admit).
+    /// Wraps a connected socket. An outgoing connection is budgeted as a member; an incoming one is
+    /// pending until it is [admitted](Self::admit).
     pub fn new(stream: TcpStream, mut session: Session) -> Rc<Self> {
         let id = NEXT_ID.with(|next| {
             let id = next.get();
@@ -139,7 +140,7 @@ impl Connection {
         })
     }
 
-    /// The peer has said who it is: `account` is charged from now on.
+    /// Applies the budget of `class` and charges `account`, once the peer has identified itself.
     pub fn admit(&self, class: Class, account: Rc<RefCell<Account>>) {
         self.meter.admit(class, account);
         *self.hold.borrow_mut() = class.hold();
@@ -211,14 +212,14 @@ impl Connection {
         self.out.borrow().len().saturating_add(self.in_flight.get())
     }
 
-    /// Books what it holds; whether that was granted.
+    /// Resizes the memory reservation to the buffered bytes. Returns `false` if that is refused.
     fn fits_budget(&self) -> bool {
         let received = self.session.borrow().buffered();
         let held = received.saturating_add(self.queued());
         self.hold.borrow_mut().resize(held)
     }
 
-    /// How long nothing was sent.
+    /// Returns the time since the last message was sent.
     pub fn silent_for(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.last_sent.get())
     }
@@ -228,17 +229,17 @@ impl Connection {
         self.stream.silence()
     }
 
-    /// Since when it is open.
+    /// Returns the time since the connection was opened.
     pub fn age(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.opened)
     }
 
-    /// How long nothing was received.
+    /// Returns the time since the last data was received.
     pub fn received_nothing_for(&self, now: Instant) -> Duration {
         now.saturating_duration_since(self.last_received.get())
     }
 
-    /// The last message received, beside those before it.
+    /// Returns the number of the last received message, and how often it has been repeated.
     pub fn repetition(&self) -> Repetition {
         self.session.borrow().repetition()
     }
@@ -253,40 +254,39 @@ impl Connection {
         self.session.borrow().has_sent(message)
     }
 
-    /// Has no further message handled, until [`Self::resume`]. What is sent goes out meanwhile.
+    /// Stops handling received messages until [`Self::resume`]. Sending continues.
     pub fn pause(&self) {
         self.paused.set(true);
     }
 
-    /// Whether that is so.
+    /// Returns `true` if the handling of messages is paused.
     pub fn is_paused(&self) -> bool {
         self.paused.get()
     }
 
-    /// Ends a pause.
+    /// Resumes the handling of messages.
     pub fn resume(&self) {
         if self.paused.replace(false) && self.session.borrow().is_amid_message() {
             self.wake();
         }
     }
 
-    /// Ends the connection; what is queued is dropped.
+    /// Closes the connection, and discards the queued messages.
     pub fn close(&self) {
         self.closing.set(true);
         self.stream.shutdown(Shutdown::Both);
         self.wake();
     }
 
-    /// Ends the connection without delivering what is still on its way: data of
-    /// a lost connection must not reach the peer after that of the next one
-    /// (H8).
+    /// Closes the connection and discards the kernel's unsent data too: data of a lost connection
+    /// must not reach the peer after that of the next one (H8).
     pub fn abort(&self) {
         self.stream.reset_on_close();
         self.close();
     }
 
-    /// Serves the connection until it ends. `handle` is given each value; while
-    /// it works nothing more is read, so it bounds itself.
+    /// Serves the connection until it closes, and passes each value to `handle`. Nothing more is
+    /// read until `handle` completes, which provides backpressure.
     pub async fn serve<F>(self: &Rc<Self>, handle: impl FnMut(Value) -> F) -> Closed
     where
         F: Future<Output = ()>,
@@ -328,9 +328,9 @@ impl Connection {
     where
         F: Future<Output = ()>,
     {
-        // Since when a message is on its way that is not whole yet.
+        // The time since which the current message has been incomplete.
         let mut partial_since: Option<Instant> = None;
-        // How many messages were handled since others ran last.
+        // The number of messages handled since this task last yielded.
         let mut handled = 0;
         let mut handshake_reads = match self.class() {
             Class::Pending => limits::HANDSHAKE_READS,
@@ -357,7 +357,7 @@ impl Connection {
             }
             while self.session.borrow().is_amid_message() {
                 if self.ends_turn(handled) {
-                    // What has run so far is charged by then.
+                    // Yielding also charges the CPU time used so far.
                     future::yield_now().await;
                     handled = 0;
                 }
@@ -394,8 +394,8 @@ impl Connection {
         }
     }
 
-    /// Reads what has come into the session, and waits for at least a byte. One that is no member
-    /// must finish in time the message that it has begun at `partial_since`.
+    /// Waits for at least one byte, and passes the data to the session. A peer that is not a member
+    /// has a time limit, from `partial_since`, to complete its message.
     async fn receive(&self, partial_since: Option<Instant>) -> Result<(), Closed> {
         if let Some(received) = self.receive_with_mark().await {
             return received;
@@ -431,8 +431,8 @@ impl Connection {
         })
     }
 
-    /// Whether other tasks run before the next message is handled, after so many that were
-    /// `handled`. Heartbeats that are read together cost next to nothing.
+    /// Returns `true` if the task must yield after `handled` messages. Heartbeats that are read
+    /// together are cheap, so they are handled in one turn.
     fn ends_turn(&self, handled: u8) -> bool {
         let together = match self.has_low_water() {
             true => TOGETHER,
@@ -441,8 +441,8 @@ impl Connection {
         handled >= together
     }
 
-    /// Before a message is handled: rests if the connection is in debt or paused, and until a peer that
-    /// is no member has read its answers.
+    /// Waits until the next message may be handled: the connection must be neither in debt nor
+    /// paused, and a peer that is not a member must have read its replies.
     async fn await_turn(&self) {
         while let Some(pause) = self.meter.pause() {
             Timer::after(pause).await;
@@ -456,8 +456,8 @@ impl Connection {
         .await;
     }
 
-    /// Lets the reader handle what has already come, one message in each turn, so that the answers
-    /// are sent together. Not for long, because the reader may be waiting for something.
+    /// Yields to the reader, which handles one buffered message in each turn, so that the replies
+    /// are sent together. The turns are limited, because the reader may be blocked.
     async fn gather_answers(&self) {
         for _ in 0..limits::ANSWERS_TOGETHER_MAX {
             if !self.session.borrow().is_amid_message() {
@@ -485,10 +485,10 @@ impl Connection {
                 None => return Closed::Backlog,
             }
             self.in_flight.set(0);
-            // Holding less is always granted.
+            // Shrinking a reservation always succeeds.
             let _ = self.fits_budget();
             if self.awaits_room.get() {
-                // So that the reader looks again.
+                // Lets the reader check the queue again.
                 future::yield_now().await;
             }
             if batch.capacity() > limits::BUFFER_BYTES_KEPT {

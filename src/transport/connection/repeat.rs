@@ -1,4 +1,4 @@
-//! Sends what was sent before, without encoding it again.
+//! Resends the last message without encoding it again.
 
 use pysyncobj::ids::{EntryId, LogIndex, Term};
 use pysyncobj::message::AppendEntries;
