@@ -1,6 +1,6 @@
-//! The clusters of this process. Each is one task: it starts the member, tries again where
-//! that fails, and runs it. Clusters come and go while the others run; which ones do is
-//! decided in `config/reload/mod.rs`.
+//! The clusters of this process. Each has one task, which starts the member, retries if that fails,
+//! and runs it. A reload adds and removes clusters while the others keep running;
+//! `config/reload/mod.rs` decides which.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -23,20 +23,19 @@ use crate::probe::Prober;
 use crate::reactor::{self, Timer};
 use crate::util::secret::Secret;
 
-/// How long the old password is accepted beside the new one after a reload: the
-/// wire has no negotiation, so the nodes are changed one after the other.
+/// How long the old password is still accepted after a reload. The protocol has no negotiation, so
+/// the nodes are changed one after the other.
 const PASSWORD_WINDOW: Duration = Duration::from_secs(3600);
 
 /// Pause before a cluster that could not start is tried again.
 const RESTART_PAUSE: Duration = Duration::from_secs(10);
 
-/// The clusters that run or try to, and what they share. A handle: clones are of the same
-/// clusters.
+/// The running and starting clusters, and their shared services. Clones refer to the same clusters.
 #[derive(Clone)]
 pub struct RunningClusters {
     running: Rc<RefCell<Vec<Running>>>,
     worker: Worker,
-    /// Asks the PostgreSQL servers of all clusters.
+    /// Probes the PostgreSQL servers of all clusters.
     pub prober: Prober,
     /// The certificates of all ports.
     pub certificates: Rc<Certificates>,
@@ -46,13 +45,13 @@ pub struct RunningClusters {
 
 struct Running {
     name: String,
-    /// None until it has started.
+    /// `None` until the member has started.
     member: Rc<RefCell<Option<Rc<Driver>>>>,
     life: smol::Task<()>,
 }
 
 impl Running {
-    /// Ends it in good order; one that has not started yet is given up.
+    /// Stops the cluster cleanly, or cancels its start.
     async fn stop(self) {
         let member = self.member.borrow().clone();
         match member {
@@ -84,7 +83,7 @@ impl RunningClusters {
         members.flatten().collect()
     }
 
-    /// What the witness does, of the cluster in which that is worst.
+    /// Returns the worst vote state among all clusters.
     pub fn vote_state(&self) -> VoteState {
         let running = self.running.borrow();
         let states = running.iter().map(|one| match &*one.member.borrow() {
@@ -123,9 +122,9 @@ impl RunningClusters {
         }
     }
 
-    /// Carries out what a reload changes; all others run on. Returns when what had to stop
-    /// has stopped, and before what is new has started. `names` are those of all clusters
-    /// in their new order.
+    /// Applies the changes of a reload; the other clusters keep running. Returns after the old
+    /// members have stopped, and before the new ones have started. `names` lists all clusters in
+    /// their new order.
     pub async fn change(&self, changes: Vec<ClusterChange>, names: &[String]) {
         let (mut new, mut ended, mut removed) = (Vec::new(), Vec::new(), Vec::new());
         for change in changes {
@@ -154,14 +153,15 @@ impl RunningClusters {
                     if let Some(member) = self.member(&cluster.name) {
                         change_password(member, password).await;
                     } else {
-                        // It tries to start, with the old password.
+                        // The cluster is still trying to start, with the old password.
                         ended.extend(self.take(&cluster.name));
                         new.push(cluster);
                     }
                 }
             }
         }
-        // All before the first start: an address or a folder may pass from one to another.
+        // Stop all before starting any: an address or a directory may pass from one cluster to
+        // another.
         for cluster in &ended {
             if let Some(member) = &*cluster.member.borrow() {
                 member.stop();
@@ -170,7 +170,7 @@ impl RunningClusters {
         for cluster in ended {
             cluster.stop().await;
         }
-        // Until it has stopped, a cluster may name its servers again.
+        // Until it has stopped, a cluster may register its probe targets again.
         for name in removed {
             self.prober.set_targets(&name, Vec::new());
         }
@@ -181,7 +181,7 @@ impl RunningClusters {
         self.running.borrow_mut().sort_by_cached_key(position);
     }
 
-    /// Ends all in good order.
+    /// Stops all clusters cleanly.
     pub async fn stop(&self) {
         let running = self.running.take();
         for member in running.iter().filter_map(|one| one.member.borrow().clone()) {
@@ -204,7 +204,7 @@ impl RunningClusters {
         Some(running.remove(at))
     }
 
-    /// Has a cluster run. The receiver learns how its first start went.
+    /// Spawns a cluster's task. The receiver gets the result of the first start attempt.
     fn add(&self, cluster: ClusterConfig) -> oneshot::Receiver<Result<(), String>> {
         let (started, first_start) = oneshot::channel();
         let member = Rc::default();
@@ -219,7 +219,7 @@ impl RunningClusters {
         first_start
     }
 
-    /// The life of one cluster.
+    /// Starts one cluster, and runs it until it is stopped.
     async fn live(
         self,
         cluster: Box<ClusterConfig>,
@@ -228,7 +228,8 @@ impl RunningClusters {
         started: oneshot::Sender<Result<(), String>>,
     ) {
         let etcd3 = cluster.etcd3.clone();
-        // Boxed, as the configuration is: this task has room for whatever it holds, and lasts.
+        // Boxed, like the configuration: otherwise this long-lived task would keep the memory of
+        // the start.
         let member = Box::pin(self.start_member(*cluster, started)).await;
         *slot.borrow_mut() = Some(member.clone());
         let interventions = Interventions::new(member.clone());
@@ -237,17 +238,17 @@ impl RunningClusters {
         let _serving = serving.map(reactor::spawn);
         self.progress.watch(member.cluster_progress());
         member.clone().run().await;
-        // Others may hold the member a little longer, and it makes no progress any more.
+        // Other tasks may briefly keep a reference to the member, which must not appear stalled.
         self.progress.forget(member.cluster_progress());
     }
 
-    /// Tries until the cluster has started, and tells how the first attempt went.
+    /// Retries until the cluster has started. Sends the result of the first attempt to `started`.
     async fn start_member(
         &self,
         cluster: ClusterConfig,
         started: oneshot::Sender<Result<(), String>>,
     ) -> Rc<Driver> {
-        // Nobody waits for the result of a reload: then sending fails, and may.
+        // After a reload there is no receiver, so a failed send is expected.
         match start(cluster.clone(), self.worker.clone()).await {
             Ok(member) => {
                 let _ = started.send(Ok(()));
@@ -258,7 +259,7 @@ impl RunningClusters {
                 let _ = started.send(Err(error));
             }
         }
-        // An attempt that ends is progress; one that never ends is none.
+        // A failed attempt counts as progress; an attempt that hangs does not.
         let progress = Rc::new(ClusterProgress::new(cluster.name.as_str().into()));
         self.progress.watch(&progress);
         loop {
@@ -271,7 +272,7 @@ impl RunningClusters {
     }
 }
 
-/// The error is in words, with its remedy.
+/// Starts a cluster's member. An error is returned as text, with its remedy.
 async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, String> {
     // Derived while the disk is opened.
     let keys = derive_keys(cluster.password.clone());
@@ -293,7 +294,7 @@ mod tests {
     use super::*;
     use crate::probe::Target;
 
-    /// Names a server when it ends.
+    /// Registers a probe target when it is dropped.
     struct LastWord(Prober);
 
     impl Drop for LastWord {
@@ -310,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_removed_cluster_names_at_its_end_is_not_probed() {
+    fn late_targets_of_a_removed_cluster_are_not_probed() {
         let clusters =
             RunningClusters::new(Worker::start().unwrap(), Prober::default(), Rc::default());
         let last_word = LastWord(clusters.prober.clone());

@@ -1,17 +1,17 @@
-//! How many files and sockets the process may have open: asked of the kernel by what the
-//! clusters need, because a service starts with 1,024 and many clusters need more.
+//! Raises the limit of open files to what the clusters need. A service starts with a limit of
+//! 1,024, which is too low for many clusters.
 
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use crate::config::{ClusterConfig, Config};
 
-/// What the process needs besides its clusters: the page, the probes, the log.
+/// Descriptors for the process itself: the status page, the probes and the log.
 const OF_PROCESS: u64 = 512;
 
-/// What a cluster needs: its files, its port, and some clients.
+/// Descriptors for each cluster: its files, its port, and some clients.
 const OF_CLUSTER: u64 = 16;
 
-/// What a partner needs: a connection each way while two replace one another.
+/// Descriptors for each partner: one connection in each direction, and their replacements.
 const OF_PARTNER: u64 = 4;
 
 /// How many descriptors these clusters need.
@@ -30,8 +30,7 @@ fn wanted(needed: u64, soft: Option<u64>, hard: Option<u64>) -> (Option<u64>, bo
     (rise.then_some(allowed), allowed < needed)
 }
 
-/// Raises the soft limit as far as the clusters need it. Says what to do if the hard limit
-/// is too low.
+/// Raises the soft limit as far as the clusters need. Logs the remedy if the hard limit is too low.
 pub fn raise(config: &Config) {
     let needed = needed(&config.clusters);
     let mut limit = getrlimit(Resource::Nofile);

@@ -1,5 +1,5 @@
-//! How much memory the process may take, held against what its clusters need: the kernel ends a
-//! service or a container that takes more than its limit.
+//! Compares the memory limit of the process with what its clusters need. The kernel kills a service
+//! or a container that exceeds its limit.
 
 use std::fs;
 use std::path::Path;
@@ -7,14 +7,14 @@ use std::path::Path;
 use crate::appliance::host;
 use crate::config::Config;
 
-/// What the process needs besides its clusters, in MiB: it may receive a message of the largest size.
+/// Memory for the process itself, in MiB. It may receive a message of the largest size.
 const OF_PROCESS: usize = 80;
 
 /// The memory that one cluster may need, in MiB.
 const OF_CLUSTER: usize = 2;
 
-/// The lowest limit of a control group and those above it, in bytes, and which of them has it. None:
-/// there is none.
+/// Returns the lowest limit of a cgroup and its ancestors, in bytes, and the cgroup that sets it.
+/// Returns `None` if there is no limit.
 fn limit(root: &Path, group: &str) -> Option<(usize, String)> {
     let group = root.join(group.strip_prefix('/')?);
     let groups = group
@@ -29,7 +29,7 @@ fn limit(root: &Path, group: &str) -> Option<(usize, String)> {
     limits.min_by_key(|(limit, _)| *limit)
 }
 
-/// Says what to do if the process may take less memory than its clusters need.
+/// Logs the remedy if the memory limit is lower than the clusters need.
 pub fn check(config: &Config) {
     let count = config.clusters.len();
     let needed = count.saturating_mul(OF_CLUSTER).saturating_add(OF_PROCESS);
@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_lowest_limit_on_the_way_up_counts() {
+    fn lowest_limit_among_ancestor_cgroups_applies() {
         let root = tempfile::tempdir().unwrap();
         let slice = root.path().join("system.slice");
         let service = slice.join("pg-witness.service");

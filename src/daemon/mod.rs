@@ -41,10 +41,10 @@ mod updates;
 /// Describes a configuration and this host for a support case, without secrets. May block.
 pub type Describe = fn(&Config) -> String;
 
-/// Shortest pause between two signs of life to the service manager.
+/// The shortest interval between two watchdog notifications to the service manager.
 const WATCH_PAUSE_MIN: Duration = Duration::from_millis(100);
 
-/// Serves `config`, which came from `source`, until told to end.
+/// Serves `config`, which came from `source`, until a signal stops the process.
 ///
 /// # Errors
 /// Returns why the process could not start or continue, with the remedy.
@@ -62,11 +62,11 @@ pub fn run(config: Config, source: &ConfigSource, describe: Describe) -> Result<
             "http: the status page listens on loopback, which a published port does not reach; to let the network read it, create the container with -e PG_WITNESS_HTTP_LISTEN=0.0.0.0:8272 -e PG_WITNESS_HTTP_READ_ONLY=true"
         );
     }
-    // A task of its own: what `block_on` is given is looked at after every event.
+    // A separate task, because `block_on` polls its own future after every event.
     reactor::block_on(reactor::spawn(serve(config, source.clone(), describe)))
 }
 
-/// Tells whoever has started the program without a configuration what it does.
+/// Explains the demonstration cluster that runs if there is no configuration.
 fn introduce(config: &Config) {
     let Some(cluster) = config.clusters.first() else {
         return;
@@ -86,7 +86,7 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
     descriptors::raise(&config);
     // If the kernel gives huge pages to every process (`always`), each touched region takes 2 MB.
     let _ = disable_transparent_huge_pages(true);
-    // Before there is another thread.
+    // This must happen while the process has a single thread.
     let sandbox = Sandbox::enter(&config);
     let worker = Worker::start()
         .map_err(|error| format!("cannot start the thread for disk writes: {error}"))?;
@@ -95,8 +95,8 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
     certificates.load(&config, &config).await?;
     let mut witness = Witness::new(config, worker, sandbox, certificates, describe);
     witness.serve_http();
-    // Before the start, which takes seconds where a key is derived: a signal that
-    // nobody listens for ends the process.
+    // Before the start, which takes seconds if a key is derived: an unhandled signal would
+    // terminate the process.
     let mut signals = Signals::listen()
         .map_err(|error| format!("cannot install the signal handlers: {error}"))?;
     let mut reload_wanted = false;
@@ -123,7 +123,7 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
         Ok(())
     };
     let stopped = async { Err(watched.await) };
-    // What stands still cannot be ended in good order either.
+    // A stalled cluster cannot be stopped cleanly either.
     if let Err(clusters) = smol::future::or(told, stopped).await {
         return Err(given_up(&clusters));
     }
@@ -132,8 +132,8 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
     Ok(())
 }
 
-/// Resolves when a signal ends the program before it has started; a reload that is
-/// asked for meanwhile is noted.
+/// Resolves when a termination signal arrives during the start. Sets `reload_wanted` if a reload is
+/// requested meanwhile.
 async fn ended_early(signals: &mut Signals, reload_wanted: &mut bool) {
     loop {
         match signals.next().await {
@@ -146,9 +146,9 @@ async fn ended_early(signals: &mut Signals, reload_wanted: &mut bool) {
     }
 }
 
-/// Tells the service manager that every cluster makes progress (`WatchdogSec=`) and what it does,
-/// and says nothing while one makes none. Returns which, when nobody has ended us
-/// for it: then we do.
+/// Sends watchdog notifications (`WatchdogSec=`) and the vote state to the service manager while
+/// every cluster makes progress. If a stall lasts and no service manager kills the process, returns
+/// the stalled clusters, so that the caller exits.
 async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> Vec<Rc<str>> {
     let asked = notify
         .watchdog_period()
@@ -180,7 +180,8 @@ async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> V
                 return stalled;
             }
         }
-        // Up to 0.45 s late, which matters only to a `WATCHDOG_USEC` below 0.9 s; a board's is 4 s.
+        // Up to 0.45 s late, which matters only to a `WATCHDOG_USEC` below 0.9 s; an appliance uses
+        // 4 s.
         Timer::some_time_after(pause).await;
         clusters.progress.pass(pause);
     }
@@ -199,8 +200,7 @@ fn given_up(clusters: &[Rc<str>]) -> String {
     format!("{why}; exiting so that the service manager restarts pg-witness")
 }
 
-/// Only in the tests' program: its engines stand still this many milliseconds
-/// after the start.
+/// Test hook: stops the engines after the number of milliseconds in an environment variable.
 #[cfg(feature = "test-hooks")]
 async fn stop_engines_when_told(clusters: RunningClusters) {
     let after = std::env::var("PG_WITNESS_STOP_ENGINES_AFTER_MS");
@@ -234,14 +234,14 @@ fn notifier(config: &Rc<RefCell<Config>>, clusters: &RunningClusters) -> Cluster
 
 struct Witness {
     sandbox: Sandbox,
-    /// Shared with the page.
+    /// Shared with the status page.
     config: Rc<RefCell<Config>>,
     clusters: RunningClusters,
     notifier: Rc<ClusterNotifier>,
-    /// Serves the page and the API, unless that is switched off.
+    /// Serves the status page and the API, unless they are disabled.
     http: Option<smol::Task<()>>,
     started: Instant,
-    /// What `status` shows of the last reload, if it was refused.
+    /// The error of the last reload, if it was rejected, for `status`.
     notes: Rc<RefCell<Vec<String>>>,
     describe: Describe,
 }
@@ -268,9 +268,9 @@ impl Witness {
         }
     }
 
-    /// Serves the page and the API as configured now, in place of how it was before.
+    /// Starts or restarts the status page and the API with the current configuration.
     fn serve_http(&mut self) {
-        // First, so that its port is free.
+        // Drop the old server first, to free its port.
         self.http = None;
         let config = self.config.borrow().http.clone();
         self.http = config.map(|config| {
@@ -279,7 +279,7 @@ impl Witness {
         });
     }
 
-    /// What is served of this witness.
+    /// Builds the site that the HTTP server serves.
     fn site(&self, http: &HttpConfig) -> Site {
         let clusters = self.clusters.clone();
         let (shared, describe) = (self.config.clone(), self.describe);
@@ -314,7 +314,7 @@ impl Witness {
         site
     }
 
-    /// On a board, what it does for its own updates.
+    /// On an appliance, starts the tasks that download and permit updates.
     fn updates(&self, notify: &Rc<ServiceNotifier>) -> Option<[smol::Task<()>; 2]> {
         let config = self.config.borrow();
         let settings = config.appliance.as_ref().filter(|_| host::is_board())?;
@@ -323,7 +323,7 @@ impl Witness {
         Some([reactor::spawn(permit), reactor::spawn(fetch)])
     }
 
-    /// Serves signals until one ends the program.
+    /// Handles signals until one terminates the process.
     async fn until_told(
         &mut self,
         signals: &mut Signals,
@@ -347,7 +347,7 @@ impl Witness {
 
     /// Reads the configuration, and installs its certificates if it is accepted.
     async fn accept_reload(&self, source: &ConfigSource) -> Result<(Config, ReloadPlan), String> {
-        // It may wait for a disk or a name server, and this thread votes.
+        // Reading may block on a disk or a name server, which must not delay Raft on this thread.
         let source = source.clone();
         let read = smol::unblock(move || config::load(&source, &Env::of_process())).await;
         let new = read.map_err(|error| error.to_string())?;
@@ -358,7 +358,7 @@ impl Witness {
         Ok((new, plan))
     }
 
-    /// SIGHUP: takes over a new configuration. One that is refused changes nothing.
+    /// Handles SIGHUP: applies a new configuration. A rejected configuration changes nothing.
     async fn reload(&mut self, source: &ConfigSource) {
         let (new, plan) = match self.accept_reload(source).await {
             Ok(planned) => planned,

@@ -1,13 +1,12 @@
-//! What the witness gives up once it runs, so that whoever takes it over by a message from the
-//! network gains little: it starts no programs, writes only to the folders of its state, and
-//! makes no system call that only an administrator needs. A service manager or a container may
-//! restrict it further.
+//! Restricts the running witness, so that an attacker who compromises it over the network gains
+//! little. It cannot execute binaries, writes only to its state directories, and makes no system
+//! call that only an administrator needs. A service manager or a container may restrict it further.
 //!
-//! * no privileges by `execve`, no memory for others to read (`prctl(2)`);
-//! * Landlock: files can be written below the folders of the state alone, and the memory of other
+//! * `prctl(2)`: `execve` grants no privileges, and other processes cannot read our memory;
+//! * Landlock: files can be written only below the state directories, and the memory of other
 //!   processes cannot be read;
-//! * seccomp: the calls in [`REFUSED`] end with "Operation not permitted". What is refused is
-//!   listed, and not what is allowed: a C library that uses a new call must not cost a vote.
+//! * seccomp: the calls in [`REFUSED`] fail with "Operation not permitted". This is a deny list,
+//!   because a C library that uses a new call must not make the witness lose its vote.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -25,7 +24,7 @@ use crate::appliance::host;
 use crate::config::{Channel, Config, Source, appliance};
 use crate::disk::create_folder;
 
-/// Calls that start a program; with `on_change` the witness makes them.
+/// System calls that execute a binary. The witness needs them only for `on_change`.
 const PROGRAMS: [c_long; 2] = [libc::SYS_execve, libc::SYS_execveat];
 
 /// Calls that the witness never makes.
@@ -46,7 +45,7 @@ const REFUSED: [c_long; 32] = [
     libc::SYS_quotactl,
     libc::SYS_open_by_handle_at,
     libc::SYS_fanotify_init,
-    // The kernel, and what is often wrong in it.
+    // The kernel itself, and its interfaces that often have vulnerabilities.
     libc::SYS_init_module,
     libc::SYS_finit_module,
     libc::SYS_delete_module,
@@ -59,7 +58,7 @@ const REFUSED: [c_long; 32] = [
     libc::SYS_add_key,
     libc::SYS_request_key,
     libc::SYS_keyctl,
-    // The machine.
+    // Settings of the host.
     libc::SYS_clock_settime,
     libc::SYS_settimeofday,
     libc::SYS_sethostname,
@@ -68,7 +67,7 @@ const REFUSED: [c_long; 32] = [
     libc::SYS_personality,
 ];
 
-/// What the process can still do.
+/// The permissions that the process retains.
 #[derive(Debug)]
 pub struct Sandbox {
     writable: Vec<PathBuf>,
@@ -76,8 +75,8 @@ pub struct Sandbox {
 }
 
 impl Sandbox {
-    /// Restricts this process for its whole life. It must still have one thread. What the kernel
-    /// does not know is logged, and no error.
+    /// Restricts this process permanently. It must still have a single thread. A restriction that
+    /// the kernel does not support is logged, and is not an error.
     pub fn enter(config: &Config) -> Self {
         let mut writable = state_folders(config);
         // An appliance stores received updates on its data partition, wherever `data_dir` is.
@@ -110,7 +109,7 @@ impl Sandbox {
     /// Whether a new configuration can be served without a restart.
     ///
     /// # Errors
-    /// It needs what was given up.
+    /// The configuration needs a permission that the process has dropped.
     pub fn allows(&self, config: &Config) -> Result<(), String> {
         if runs_programs(config) && !self.runs_programs {
             return Err(
@@ -130,7 +129,7 @@ impl Sandbox {
         }
     }
 
-    /// Landlock. What a command of `on_change` may write is not for us to say.
+    /// Applies Landlock, unless `on_change` runs commands, which may need to write any file.
     fn restrict_files(&self) -> Result<(), String> {
         if self.runs_programs {
             return Err(
@@ -149,8 +148,8 @@ impl Sandbox {
     }
 }
 
-/// The clusters' folders. With our own configuration, those in which they are: one more may
-/// come by a reload.
+/// Returns the clusters' data directories. With pg-witness's own configuration format, returns
+/// their parents, because a reload may add a cluster there.
 fn state_folders(config: &Config) -> Vec<PathBuf> {
     let is_own = matches!(config.source, Source::Own(_));
     let folders = config.clusters.iter().map(|cluster| {
@@ -175,7 +174,8 @@ fn restrict_files(writable: &[PathBuf]) -> Result<RulesetStatus, RulesetError> {
     let abi = ABI::V3;
     let written = AccessFs::from_write(abi);
     for folder in writable {
-        // A rule needs the folder. If it cannot be made, the cluster says why.
+        // A rule needs an existing directory. If it cannot be created, the cluster reports the
+        // error.
         let _ = create_folder(folder);
     }
     let status = Ruleset::default()
@@ -196,7 +196,7 @@ fn refuse_calls(runs_programs: bool) -> io::Result<()> {
     })
 }
 
-/// How the kernel names the instruction set of this program (`linux/audit.h`).
+/// The kernel's identifier for the instruction set of this binary (`linux/audit.h`).
 const ARCHITECTURE: Option<u32> = match std::env::consts::ARCH.as_bytes() {
     b"x86_64" => Some(0xc000_003e),
     b"aarch64" => Some(0xc000_00b7),
@@ -205,9 +205,9 @@ const ARCHITECTURE: Option<u32> = match std::env::consts::ARCH.as_bytes() {
     _ => None,
 };
 
-/// The filter as a program of the kernel's (`seccomp(2)`).
+/// Builds the filter as a BPF program (`seccomp(2)`).
 fn filter<'a>(refused: impl Iterator<Item = &'a c_long>) -> Vec<sock_filter> {
-    // Load a word of the call's description; compare; end.
+    // BPF opcodes: load a word of `seccomp_data`, compare, and return.
     const LOAD: u16 = 0x20;
     const IS: u16 = 0x15;
     const IS_AT_LEAST: u16 = 0x35;
@@ -225,13 +225,13 @@ fn filter<'a>(refused: impl Iterator<Item = &'a c_long>) -> Vec<sock_filter> {
     let refuse = step(END, NOT_PERMITTED, 0, 0);
     let mut program = Vec::new();
     if let Some(ours) = ARCHITECTURE {
-        // Another one has other numbers.
+        // Other architectures number their system calls differently.
         program.push(step(LOAD, CALLERS_ARCHITECTURE, 0, 0));
         program.extend([step(IS, ours, 1, 0), refuse.clone()]);
     }
     program.push(step(LOAD, CALL, 0, 0));
     if cfg!(target_arch = "x86_64") {
-        // The numbers of x32, beside ours.
+        // Refuse the system calls of the x32 ABI too.
         program.extend([step(IS_AT_LEAST, 0x4000_0000, 0, 1), refuse.clone()]);
     }
     for call in refused.filter_map(|call| u32::try_from(*call).ok()) {
@@ -265,8 +265,8 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_call_ends_in_the_refusal() {
-        // The filter is for a thread alone here, and for what it starts.
+    fn filtered_system_call_fails_with_eperm() {
+        // Here the filter applies only to this thread and its children.
         let thread = std::thread::spawn(|| {
             let run = || Command::new("true").status().map(|status| status.success());
             assert!(run().unwrap());
@@ -276,7 +276,7 @@ mod tests {
             }
             let refused = run().unwrap_err();
             assert_eq!(refused.kind(), io::ErrorKind::PermissionDenied, "{refused}");
-            // All else goes on.
+            // Other system calls still work.
             assert!(
                 fs::read_to_string("/proc/thread-self/status")
                     .unwrap()
@@ -287,7 +287,8 @@ mod tests {
         thread.join().unwrap();
     }
 
-    /// The other process of the next test: it is in the sandbox until its end, as the witness is.
+    /// The child process of the next test. Like the witness, it stays in the sandbox until it
+    /// exits.
     #[test]
     fn other_process() {
         let Ok(folder) = std::env::var("PG_WITNESS_TEST_SANDBOX") else {
@@ -296,8 +297,8 @@ mod tests {
         let state = format!("{folder}/state");
         fs::create_dir(&state).unwrap();
         let [log, new, theirs] = ["state/log", "new", "theirs"].map(|it| format!("{folder}/{it}"));
-        // Root may read the environment of any process by another right (CAP_PERFMON), and others may
-        // not open the memory of one that they have not started.
+        // Root may read the environment of any process through another capability (CAP_PERFMON),
+        // and other users may not open the memory of a process that they have not started.
         let file = match rustix::process::geteuid().is_root() {
             true => "mem",
             false => "environ",
@@ -334,7 +335,7 @@ mod tests {
         if thread.join().unwrap() == RulesetStatus::NotEnforced {
             let is_ci = std::env::var("CI").is_ok_and(|it| it == "true");
             assert!(!is_ci, "with CI=true, the kernel must have Landlock");
-            // Past libtest, which shows what a test prints only if it fails.
+            // Bypasses libtest, which shows a test's output only if it fails.
             let _ = writeln!(io::stderr(), "skipped: this kernel has no Landlock");
             return;
         }
@@ -350,7 +351,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reload_gets_nothing_back() {
+    fn reload_cannot_widen_the_sandbox() {
         let sandbox = Sandbox {
             writable: vec!["/var/lib/pg-witness".into()],
             runs_programs: false,

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use crate::config::Env;
 
-/// A way to the service manager, or to nobody.
+/// A socket to the service manager, if there is one.
 #[derive(Debug, Default)]
 pub struct ServiceNotifier {
     manager: Option<(UnixDatagram, SocketAddr)>,
@@ -19,7 +19,7 @@ pub struct ServiceNotifier {
 }
 
 impl ServiceNotifier {
-    /// As `NOTIFY_SOCKET` and `WATCHDOG_USEC` say.
+    /// Creates a notifier from `NOTIFY_SOCKET` and `WATCHDOG_USEC`.
     pub fn new(env: &Env) -> Self {
         let manager = env.path("NOTIFY_SOCKET").and_then(|path| {
             let address = address(path)?;
@@ -31,30 +31,32 @@ impl ServiceNotifier {
         Self { manager, watchdog }
     }
 
-    /// How often to call [`ServiceNotifier::watchdog`]: half of what the manager
-    /// waits. None when it does not watch.
+    /// Returns how often to call [`ServiceNotifier::watchdog`]: half of the watchdog timeout.
+    /// Returns `None` if the watchdog is disabled.
     pub fn watchdog_period(&self) -> Option<Duration> {
         self.watchdog.map(|limit| limit / 2)
     }
 
-    /// The start is complete, or the reload is.
+    /// Reports that the start or the reload is complete.
     pub fn ready(&self) {
         self.send("READY=1");
     }
 
-    /// SIGHUP was heard; [`ServiceNotifier::ready`] must follow (`Type=notify-reload`).
+    /// Reports that a reload has begun; [`ServiceNotifier::ready`] must follow
+    /// (`Type=notify-reload`).
     pub fn reloading(&self) {
         let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
         let usec = i128::from(now.tv_sec) * 1_000_000 + i128::from(now.tv_nsec) / 1_000;
         self.send(&format!("RELOADING=1\nMONOTONIC_USEC={usec}"));
     }
 
-    /// The stop has begun.
+    /// Reports that the shutdown has begun.
     pub fn stopping(&self) {
         self.send("STOPPING=1");
     }
 
-    /// Still alive, and in a state that is looked for only if somebody listens.
+    /// Sends a watchdog notification with the state. Calls `state` only if there is a service
+    /// manager.
     pub fn watchdog<T: fmt::Display>(&self, state: impl FnOnce() -> T) {
         if self.manager.is_some() {
             self.send(&format!("WATCHDOG=1\nSTATUS={}", state()));
@@ -64,13 +66,13 @@ impl ServiceNotifier {
     /// Sends a line of `NAME=VALUE`.
     pub fn send(&self, state: &str) {
         if let Some((socket, address)) = &self.manager {
-            // A manager that does not read loses news, not us.
+            // If the manager does not read, the notification is dropped, so that we never block.
             let _ = socket.send_to_addr(state.as_bytes(), address);
         }
     }
 }
 
-/// A path, or with `@` in front a name in Linux's abstract space.
+/// Parses a socket path, or a name in Linux's abstract namespace if it begins with `@`.
 fn address(path: &Path) -> Option<SocketAddr> {
     match path.as_os_str().as_bytes().split_first()? {
         (b'@', name) => SocketAddr::from_abstract_name(name).ok(),
@@ -79,7 +81,7 @@ fn address(path: &Path) -> Option<SocketAddr> {
     }
 }
 
-/// The manager's patience, if it is with this process.
+/// Returns the watchdog timeout, if it applies to this process.
 fn watchdog(env: &Env) -> Option<Duration> {
     let number = |name| env.text(name).ok()??.parse::<u64>().ok();
     let ours = match number("WATCHDOG_PID") {
@@ -101,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn speaks_to_a_socket_of_either_kind_and_to_none() {
+    fn notifies_path_and_abstract_sockets_and_ignores_others() {
         let folder = std::env::temp_dir().join(format!("pg-witness-notify-{}", std::process::id()));
         let abstract_name = format!("pg-witness-test-{}", std::process::id());
         let here = UnixDatagram::bind(&folder).unwrap();
@@ -127,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn the_watchdog_is_fed_twice_as_often_as_it_asks() {
+    fn watchdog_period_is_half_the_timeout() {
         let env = |pid: u32| -> Env {
             [
                 ("NOTIFY_SOCKET", "/run/systemd/notify".to_owned()),

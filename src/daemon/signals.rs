@@ -1,5 +1,5 @@
-//! Signals, as the reactor's events: signal-hook's handler notes which came and
-//! writes to a socket that our one thread waits for among its others.
+//! Delivers signals as events of the reactor. signal-hook's handler records each signal
+//! and writes to a socket that the reactor polls.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -10,16 +10,16 @@ use signal_hook::iterator::exfiltrator::SignalOnly;
 
 use crate::reactor::Readable;
 
-/// What the program is told by a signal.
+/// The request that a signal makes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Signal {
-    /// SIGTERM and SIGINT: end in good order.
+    /// SIGTERM and SIGINT: shut down cleanly.
     End(&'static str),
     /// SIGHUP: read the configuration again.
     Reload,
 }
 
-/// The signals that came and were not taken yet; several of one kind are one.
+/// The pending signals. Several of the same kind are merged into one.
 pub(super) struct Signals {
     delivery: SignalDelivery<UnixStream, SignalOnly>,
     readable: Readable<UnixStream>,
@@ -29,7 +29,7 @@ impl Signals {
     /// Listens from now on, until dropped.
     ///
     /// # Errors
-    /// The kernel gives no descriptors.
+    /// The socket pair cannot be created or registered.
     pub(super) fn listen() -> io::Result<Self> {
         let (read, write) = UnixStream::pair()?;
         write.set_nonblocking(true)?;
@@ -39,7 +39,7 @@ impl Signals {
         Ok(Self { delivery, readable })
     }
 
-    /// The next signal. What ends the program comes before a reload.
+    /// Waits for the next signal. Termination takes precedence over a reload.
     pub(super) async fn next(&mut self) -> Signal {
         loop {
             match self.delivery.pending().min_by_key(|n| *n == SIGHUP) {
@@ -58,13 +58,13 @@ mod tests {
     use crate::reactor::block_on;
 
     #[test]
-    fn signals_are_taken_when_they_come() {
+    fn signals_wake_the_reactor_and_termination_comes_first() {
         let mut signals = Signals::listen().unwrap();
         let raise = |signal| signal_hook::low_level::raise(signal).unwrap();
         block_on(async {
             raise(SIGHUP);
             assert_eq!(signals.next().await, Signal::Reload);
-            // One that comes while nothing else would wake us.
+            // This signal arrives while no other event would wake the thread.
             std::thread::spawn(move || raise(SIGTERM));
             assert_eq!(signals.next().await, Signal::End("SIGTERM"));
             raise(SIGHUP);

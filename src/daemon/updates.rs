@@ -1,6 +1,6 @@
-//! What the witness of a board does for its own update: it tells PID 1 when its clusters can do
-//! without it, and looks for new versions on the server that the configuration names. All steps of
-//! an update: [`crate::appliance::update`].
+//! The witness's part in updating an appliance. It reports to PID 1 when its clusters can tolerate
+//! a restart, and polls the configured server for new versions. [`crate::appliance::update`]
+//! describes all steps of an update.
 
 use std::fs;
 use std::path::Path;
@@ -19,17 +19,17 @@ use crate::failover::safe_to_restart::why_not_now;
 use crate::reactor::{self, Timer};
 use crate::util::limits::{PROGRAM_BYTES_MAX, STATUS_TIME_MAX};
 
-/// How often to see whether PID 1 waits.
+/// The interval between checks for an update that PID 1 is waiting to install.
 const LOOK_PAUSE: Duration = Duration::from_secs(10);
 
 /// For how long a cluster must have had the same leader.
 const QUIET_TIME: Duration = Duration::from_secs(300);
 
-/// How long no other witness of a cluster may begin: longer than a trial takes, also that of a
-/// system.
+/// The duration of the update lock, during which no other witness of a cluster may begin an update.
+/// Longer than a trial, including that of an OS image.
 const TURN_TIME: Duration = Duration::from_secs(1200);
 
-/// Tells PID 1, whenever it waits, whether this is the moment.
+/// While PID 1 has a pending update, reports whether it may be installed now.
 pub async fn permit(clusters: RunningClusters, pid1: Rc<ServiceNotifier>) {
     loop {
         Timer::after(patience(LOOK_PAUSE)).await;
@@ -46,7 +46,7 @@ pub async fn permit(clusters: RunningClusters, pid1: Rc<ServiceNotifier>) {
 async fn why_wait(clusters: &RunningClusters) -> Option<String> {
     let members = clusters.members();
     for member in &members {
-        // However many clusters there are: every member must be there.
+        // Refresh regardless of the number of clusters, because every member must be reachable.
         member.refresh_peers(1).await;
         let reports = clusters.prober.reports(&member.name);
         let overview = member.assess(&reports, clusters.prober.fresh());
@@ -54,7 +54,7 @@ async fn why_wait(clusters: &RunningClusters) -> Option<String> {
             return Some(why);
         }
     }
-    // Only now, because each turn holds up the others.
+    // Acquired last, because each lock blocks the other witnesses.
     let taken = Driver::acquire_update_locks(&members, patience(TURN_TIME), STATUS_TIME_MAX).await;
     let cluster = taken.err()?;
     Some(format!(
@@ -62,7 +62,7 @@ async fn why_wait(clusters: &RunningClusters) -> Option<String> {
     ))
 }
 
-/// Looks for a new version once a day, and leaves it for PID 1.
+/// Checks for a new version once a day, and stores it for PID 1.
 pub async fn fetch(config: UpdateConfig) {
     let Some(folder) = config.from else { return };
     let mut last_day = None;
@@ -80,7 +80,7 @@ pub async fn fetch(config: UpdateConfig) {
                 }
             };
             let found = found.await;
-            // After an error it looks again in some minutes.
+            // After an error, the check is repeated in a few minutes.
             last_day = found.is_ok().then_some(day);
             match found {
                 Ok(None) => log::info!("update: {folder} has no new version"),
@@ -94,14 +94,14 @@ pub async fn fetch(config: UpdateConfig) {
     }
 }
 
-/// The day, since the epoch, whose look is due: there is one a day, from this hour on. `now`: since the
-/// epoch too.
+/// Returns the current day if its check is due: once a day, from `from_hour` on. Days and `now`
+/// count from the epoch.
 fn due_day(now: Duration, from_hour: u8, last_day: Option<u64>) -> Option<u64> {
     let (day, hour) = (now.as_secs() / 86_400, now.as_secs() / 3600 % 24);
     (hour >= u64::from(from_hour) && last_day != Some(day)).then_some(day)
 }
 
-/// Whether the signature is of what this board may want.
+/// Returns `true` if the signature describes a release that this appliance should download.
 fn is_wanted(signature: &str) -> bool {
     let signed = SignedBinary {
         signature,
@@ -115,10 +115,12 @@ fn is_wanted(signature: &str) -> bool {
     release.is_some_and(|release| is_new(&release, update::system(), &refused, is_unjudged))
 }
 
-/// Whether a release is newer than what runs here and was not refused before, or is a system that
-/// only PID 1 can tell from a namesake. `system`: the version of this board's system, whose program
-/// may be older than this one; none if the board takes no other. `is_unjudged`: PID 1 tells namesakes
-/// apart, and has not judged this signature.
+/// Returns `true` if a release is newer than the running one and was not refused before, or is an
+/// OS image that only PID 1 can distinguish from another with the same version (a namesake).
+///
+/// `system` is the version of the installed OS image, whose binary may be older than this one, or
+/// `None` if the appliance accepts no OS images. `is_unjudged` is `true` if PID 1 distinguishes
+/// namesakes and has not evaluated this signature.
 fn is_new(
     release: &Release,
     system: Option<Version>,
@@ -152,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_looks_once_a_day_from_the_configured_hour_on() {
+    fn check_is_due_daily_from_the_configured_hour() {
         for (day, hour, from_hour, last_day, expected) in [
             (20, 2, 3, None, None),
             (20, 3, 3, None, Some(20)),
@@ -161,7 +163,7 @@ mod tests {
             (21, 0, 3, Some(20), None),
             (21, 3, 3, Some(20), Some(21)),
             (21, 0, 0, Some(20), Some(21)),
-            // The last look failed.
+            // The last check failed.
             (20, 23, 23, None, Some(20)),
         ] {
             let now = Duration::from_secs((day * 24 + hour) * 3600);
@@ -171,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_is_news_by_its_kernel_too() {
+    fn os_image_with_a_newer_kernel_is_new() {
         let version = |text: &str| {
             let text = text.replace("OWN", &Version::own().to_string());
             text.parse::<Version>().unwrap()
@@ -183,15 +185,16 @@ mod tests {
             (false, "99.0.0", None, true),
             (false, "98.0.0", None, false),
             (false, "OWN", Some("0.0.1+6.12.4"), false),
-            // The program that runs, with another kernel.
+            // The running binary, with another kernel.
             (true, "OWN+6.12.5", Some("OWN+6.12.4"), true),
             (true, "OWN+6.12.4", Some("OWN+6.12.4"), false),
             (true, "OWN+6.12.3", Some("OWN+6.12.4"), false),
-            // The program that runs was sent alone: that of the system is older.
+            // The running binary was installed separately; the one in the OS image is older.
             (true, "OWN+6.12.4", Some("0.0.1+6.12.4"), true),
             (true, "97.0.0+6.12.5", Some("OWN+6.12.4"), false),
             (true, "97.0.0+6.12.6", Some("OWN+6.12.4"), true),
-            // A Raspberry Pi takes none.
+            // An appliance without boot slots, such as a Raspberry Pi without U-Boot, accepts no OS
+            // images.
             (true, "99.0.0+7.3.4", None, false),
         ] {
             let release = Release {
@@ -205,17 +208,17 @@ mod tests {
     }
 
     #[test]
-    fn a_namesake_is_news_until_pid_1_has_judged_it() {
+    fn same_version_is_new_until_pid_1_has_evaluated_it() {
         let refused = "97.0.0+6.1.2 #0123456789abcdef it ended\n98.0.0+6.1.2 it ended\n";
         let refused = RefusedVersions::parse(refused);
         let system = "96.0.0+6.1.2".parse().ok();
         for (is_system, offered, expected) in [
             (true, "96.0.0+6.1.2", [true, false]),
             (true, "97.0.0+6.1.2", [true, false]),
-            // Nobody knows which content has failed.
+            // The refusal does not record which content failed.
             (true, "98.0.0+6.1.2", [false, false]),
             (true, "96.0.0+6.1.1", [false, false]),
-            // Also once more, if it was kept and cannot be started any more.
+            // Downloaded again too, in case it was confirmed and no longer boots.
             (true, "96.0.0+6.1.3", [true, true]),
             (false, env!("CARGO_PKG_VERSION"), [false, false]),
         ] {
