@@ -1,10 +1,10 @@
-//! What time it is: the machine's clocks, or those of a simulation.
+//! The monotonic clock and the wall clock, of the host or of a simulation.
 
 use std::ops::{Add, AddAssign, Sub, SubAssign};
 use std::time::{Duration, SystemTime};
 
-/// An instant of the monotonic clock, as [`std::time::Instant`] but for where
-/// [`Instant::now`] comes from.
+/// An instant of the monotonic clock. Like [`std::time::Instant`], except that [`Instant::now`] can
+/// be simulated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Instant(std::time::Instant);
 
@@ -24,31 +24,31 @@ impl Instant {
         Self(std::time::Instant::now())
     }
 
-    /// How long ago it was; nothing if it is to come.
+    /// Returns the time since this instant, or zero if it is in the future.
     #[must_use]
     pub fn elapsed(&self) -> Duration {
         Self::now().saturating_duration_since(*self)
     }
 
-    /// The time from `earlier` to here; nothing if it is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn duration_since(&self, earlier: Self) -> Duration {
         self.saturating_duration_since(earlier)
     }
 
-    /// The time from `earlier` to here; nothing if it is later.
+    /// Returns the time since `earlier`, or zero if `earlier` is later.
     #[must_use]
     pub fn saturating_duration_since(&self, earlier: Self) -> Duration {
         self.0.saturating_duration_since(earlier.0)
     }
 
-    /// This long after it, if the clock reaches so far.
+    /// Adds `time`. Returns `None` on overflow.
     #[must_use]
     pub fn checked_add(&self, time: Duration) -> Option<Self> {
         self.0.checked_add(time).map(Self)
     }
 
-    /// This long before it, if the clock reaches so far.
+    /// Subtracts `time`. Returns `None` on overflow.
     #[must_use]
     pub fn checked_sub(&self, time: Duration) -> Option<Self> {
         self.0.checked_sub(time).map(Self)
@@ -96,8 +96,8 @@ impl Sub for Instant {
     }
 }
 
-/// The time of day. For the eye only, and for what Patroni wrote with its own:
-/// nothing that a member decides hangs on it (S8).
+/// Returns the wall-clock time. Use it only for display and for Patroni's own timestamps: no
+/// decision of a member may depend on it (S8).
 #[must_use]
 #[allow(
     clippy::disallowed_methods,

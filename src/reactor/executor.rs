@@ -12,7 +12,7 @@ use super::epoll;
 #[cfg(feature = "test-hooks")]
 use super::simulated::nodes;
 
-/// How many turns of tasks there may be before the thread looks for events.
+/// The maximum number of task polls between two checks for events.
 const TASKS_BETWEEN_EVENTS: u32 = 200;
 
 thread_local! {

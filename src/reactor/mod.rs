@@ -1,18 +1,17 @@
-//! The one thread's tasks, sockets and timers, its clock and its source of chance:
-//! all that a member may know of the outside world besides its disk.
+//! The tasks, sockets, timers, clock and random numbers of the single thread. Apart from its disk,
+//! a member has no other access to the outside world.
 //!
 //! * `executor`: [`spawn`] and [`block_on`];
-//! * `epoll`: the machine's sockets;
-//! * `clock`: what time it is, [`Instant`] and [`wall_clock`];
+//! * `epoll`: the host's sockets;
+//! * `clock`: [`Instant`] and [`wall_clock`];
 //! * `random`: [`rng`] and [`draw`];
 //! * `resolver`: host names, for [`resolve`];
 //! * `timer`: [`Timer`], [`within`] and [`before`];
-//! * `simulated`, only with the feature `test-hooks`: time that passes when nothing
-//!   can run, chance from a seed, a network in memory and an executor a process.
+//! * `simulated`, only with the feature `test-hooks`: virtual time, seeded random numbers, an
+//!   in-memory network, and one executor for each simulated process.
 //!
-//! Whatever runs in a member asks here and nowhere else, or a simulation of it
-//! could not be repeated; `.clippy.toml` names what must not be called instead.
-//! Single-threaded: nothing here is `Send` but the waker.
+//! Code that runs in a member must use this module, or a simulation would not be reproducible;
+//! `.clippy.toml` lists the functions that it must not call. Only the waker is `Send`.
 
 mod clock;
 mod epoll;
@@ -54,13 +53,13 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     smol::unblock(move || resolve_blocking(&host, port)).await
 }
 
-/// Drops what a peer sends until it closes the connection. Others run in between, however
-/// fast it sends.
+/// Discards received data until the peer closes the connection. Yields after each read, so that a
+/// fast sender cannot starve other tasks.
 ///
 /// # Errors
 /// The connection is broken.
 pub async fn drain(stream: &TcpStream) -> io::Result<()> {
-    // Small: a client that follows the store is waited for in here.
+    // The buffer is small, because each client that watches the store keeps one.
     let mut part = [0; 512];
     while stream.read(&mut part).await? > 0 {
         smol::future::yield_now().await;
@@ -68,15 +67,14 @@ pub async fn drain(stream: &TcpStream) -> io::Result<()> {
     Ok(())
 }
 
-/// Whether an address is one of this machine's; None if that could not be found
-/// out.
+/// Returns whether an address belongs to this host, or `None` if that cannot be determined.
 pub fn is_ours(ip: IpAddr) -> Option<bool> {
     #[cfg(feature = "test-hooks")]
     if let Some(host) = simulated::host() {
         return Some(host == ip || ip.is_loopback());
     }
-    // What can be bound is ours; asked for so, it needs no privilege and no
-    // knowledge of interfaces. No datagram is ever sent.
+    // An address that can be bound is local. This test needs neither privileges nor a list of
+    // interfaces. No datagram is ever sent.
     match UdpSocket::bind((ip, 0)) {
         Ok(_) => Some(true),
         Err(error) if error.kind() == ErrorKind::AddrNotAvailable => Some(false),
@@ -84,9 +82,9 @@ pub fn is_ours(ip: IpAddr) -> Option<bool> {
     }
 }
 
-/// Whether what this machine sends to an address has that address for its source: then no other
-/// machine has it. Where the kernel lets addresses of others be bound, [`is_ours`] does not know. No
-/// for the second address of an interface.
+/// Returns `true` if packets from this host to `ip` have `ip` as their source, which proves that it
+/// is local. Unlike [`is_ours`], this is reliable if the kernel permits non-local binds. Returns
+/// `false` for a secondary address of an interface.
 pub fn is_surely_ours(ip: IpAddr) -> bool {
     #[cfg(feature = "test-hooks")]
     if let Some(host) = simulated::host() {
@@ -103,14 +101,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_sent_to_an_address_of_ours_comes_from_it() {
+    fn source_address_identifies_a_local_address() {
         assert!(is_surely_ours([127, 0, 0, 1].into()));
-        // RFC 5737: nobody's.
+        // RFC 5737 reserves this address for documentation.
         assert!(!is_surely_ours([192, 0, 2, 1].into()));
     }
 
     #[test]
-    fn who_sends_without_end_stops_no_timer() {
+    fn busy_socket_does_not_starve_timers() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
         let sender = std::thread::spawn(move || {

@@ -1,5 +1,5 @@
-//! The one source of chance: the thread's generator, seeded by the kernel, or that
-//! of a simulation, seeded by who began it.
+//! The only source of random numbers: the thread's generator, seeded by the
+//! kernel, or the generator of a simulation, seeded by its test.
 
 use rand::RngExt as _;
 use rand::distr::{Distribution, StandardUniform};

@@ -1,4 +1,4 @@
-//! Who waits for an instant, in the order of their instants.
+//! Timers, and time limits for futures.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use pin_project_lite::pin_project;
 
 use super::Instant;
 
-/// Longer than any board runs.
+/// Longer than any uptime.
 const FAR_AWAY: Duration = Duration::from_secs(100 * 365 * 86_400);
 
-/// How long a patient timer waits for something else to wake the thread: longer than a follower sleeps
-/// while heartbeats lie unread (S21), which is 0.4 s with PySyncObj's own times.
+/// How long a patient timer waits for another event to wake the thread. Longer than a follower
+/// sleeps while heartbeats are deferred (S21), which is 0.4 s with PySyncObj's default timeouts.
 const PATIENCE: Duration = Duration::from_millis(450);
 
-/// Who waits, by instant and key.
+/// The wakers of the pending timers, by deadline and key.
 type Timers = BTreeMap<(Instant, u64), Waker>;
 
 #[derive(Default)]
@@ -50,7 +50,7 @@ pub(super) fn next() -> Option<Instant> {
     })
 }
 
-/// Wakes those whose time has come.
+/// Wakes the tasks whose timers have expired.
 pub(super) fn fire() {
     let now = Instant::now();
     for is_patient in [false, true] {
@@ -72,13 +72,13 @@ pub struct Timer {
 }
 
 impl Timer {
-    /// After a while.
+    /// Creates a timer that resolves after `duration`.
     pub fn after(duration: Duration) -> Self {
         let now = Instant::now();
         Self::at(now.checked_add(duration).unwrap_or(now + FAR_AWAY))
     }
 
-    /// At an instant, or at once if it has passed.
+    /// Creates a timer that resolves at `at`, or at once if that has passed.
     pub const fn at(at: Instant) -> Self {
         Self {
             at,
@@ -87,8 +87,8 @@ impl Timer {
         }
     }
 
-    /// After a while, or somewhat later, when the thread is awake anyway: it costs no wake-up of
-    /// its own where messages come.
+    /// Creates a timer that resolves after `duration`, or somewhat later when the thread wakes
+    /// anyway. While messages arrive, it causes no wake-up of its own.
     pub fn some_time_after(duration: Duration) -> Self {
         Self {
             is_patient: true,
@@ -96,8 +96,8 @@ impl Timer {
         }
     }
 
-    /// At an instant, or somewhat sooner, when the thread is awake anyway: it costs no wake-up of
-    /// its own where messages come, and is never late.
+    /// Creates a timer that resolves at `at`, or somewhat sooner when the thread wakes anyway.
+    /// While messages arrive, it causes no wake-up of its own. It is never late.
     pub fn at_latest(at: Instant) -> Self {
         let sooner = at.checked_sub(PATIENCE);
         match sooner.filter(|sooner| *sooner > Instant::now()) {
@@ -126,7 +126,7 @@ impl Future for Timer {
             });
             waiting.of(self.is_patient).insert((at, key), waker)
         });
-        // Outside of the borrow, because what a waker holds may hold timers.
+        // Dropped outside the borrow, because a waker may own a task with timers.
         drop(replaced);
         Poll::Pending
     }
@@ -135,7 +135,7 @@ impl Future for Timer {
 impl Drop for Timer {
     fn drop(&mut self) {
         if let Some(key) = self.key {
-            // At the end of the thread there may be no timers any more.
+            // The thread-local may already be destroyed when the thread exits.
             let removed = WAITING.try_with(|waiting| {
                 let mut waiting = waiting.borrow_mut();
                 waiting.of(self.is_patient).remove(&(self.at, key))
@@ -155,9 +155,9 @@ pin_project! {
     }
 }
 
-/// When a future is late.
+/// The deadline of a future.
 enum Late {
-    /// So long after it was first pending: most are never, and need no clock.
+    /// A limit that starts when the future is first pending. Most never are, and need no clock.
     After(Duration),
     At(Timer),
 }
@@ -180,13 +180,13 @@ impl<F: Future> Future for Limited<F> {
     }
 }
 
-/// The future's result, unless it takes longer.
+/// Returns the future's result, or `None` if it takes longer than `limit`.
 pub fn within<F: Future>(limit: Duration, future: F) -> Limited<F> {
     let late = Late::After(limit);
     Limited { future, late }
 }
 
-/// The future's result, unless it takes until then.
+/// Returns the future's result, or `None` if it is not ready by `deadline`.
 pub fn before<F: Future>(deadline: Instant, future: F) -> Limited<F> {
     let late = Late::At(Timer::at(deadline));
     Limited { future, late }

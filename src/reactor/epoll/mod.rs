@@ -1,10 +1,10 @@
-//! The machine's sockets, on epoll, and the loop that waits for them.
+//! The host's sockets, and the epoll loop that waits for them.
 //!
-//! smol's own reactor lives on a thread of its own as soon as a program is
-//! idle, and every event then crosses two threads: four fifths of what an idle
-//! witness cost. Here the thread that runs the tasks waits for the events too,
-//! edge-triggered, so that a message is one `epoll_wait` and one `read`. What
-//! is not on the path of a heartbeat (name resolution) stays smol's.
+//! smol's own reactor moves to a separate thread as soon as a process is idle, and every event then
+//! crosses two threads, which took four fifths of an idle witness's CPU time. Here the thread that
+//! runs the tasks also waits for the events, edge-triggered, so that a message takes one
+//! `epoll_wait` and one `read`. Work that no heartbeat depends on (name resolution) still uses
+//! smol.
 
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
@@ -37,11 +37,11 @@ struct Reactor {
     notifier: Arc<Notifier>,
     sources: RefCell<HashMap<u64, Rc<Readiness>, BuildHasherDefault<KeyHasher>>>,
     next_key: Cell<u64>,
-    /// Kept for its memory.
+    /// Reused to avoid an allocation for each wait.
     events: RefCell<Vec<epoll::Event>>,
 }
 
-/// Keys are counted here, so nobody can choose them and no secret is needed to hash them.
+/// A hasher without a secret. The keys come from a counter, so an attacker cannot choose them.
 #[derive(Default)]
 struct KeyHasher(u64);
 
@@ -60,7 +60,7 @@ impl Hasher for KeyHasher {
     }
 }
 
-/// How another thread, or a task, says that there is something to run.
+/// Lets another thread, or a task, signal that a task is ready to run.
 struct Notifier {
     eventfd: OwnedFd,
     notified: AtomicBool,
@@ -117,8 +117,7 @@ impl Reactor {
         key
     }
 
-    /// Waits for events, at most until the next timer, and wakes what they
-    /// concern.
+    /// Waits for events, at most until the next timer, and wakes the affected tasks.
     fn wait(&self) {
         let notifier = &self.notifier;
         notifier.waiting.store(true, Ordering::SeqCst);
@@ -209,7 +208,7 @@ struct Readiness {
     ended: Cell<bool>,
 }
 
-/// Something that epoll watches.
+/// A descriptor that is registered with epoll.
 struct Watched<T: AsFd> {
     io: T,
     key: u64,
@@ -223,7 +222,7 @@ impl<T: AsFd> Watched<T> {
         let reactor = REACTOR.with(Rc::clone);
         let key = reactor.key();
         let readiness = Rc::new(Readiness::default());
-        // Until the first edge says otherwise there may be something already.
+        // The descriptor may be ready before the first edge.
         readiness.read.ready.set(true);
         readiness.write.ready.set(true);
         let flags = epoll::EventFlags::IN
@@ -264,20 +263,19 @@ impl<T: AsFd> Drop for Watched<T> {
     }
 }
 
-/// A descriptor that others read, once there is something in it.
+/// Waits until a descriptor is readable. The caller does the reading.
 pub struct Readable<T: AsFd>(Watched<T>);
 
 impl<T: AsFd> Readable<T> {
     /// Watches a descriptor.
     ///
     /// # Errors
-    /// The kernel watches no more of them.
+    /// The descriptor cannot be added to epoll.
     pub fn new(io: T) -> io::Result<Self> {
         Watched::new(io).map(Self)
     }
 
-    /// Waits until something has come since the last call; what had come before
-    /// counts for the first.
+    /// Waits until data has arrived since the last call. The first call returns at once.
     pub async fn ready(&self) {
         let read = &self.0.readiness.read;
         std::future::poll_fn(|cx| {
@@ -327,7 +325,7 @@ impl TcpStream {
         Ok(stream)
     }
 
-    /// Reads what has come, at least a byte; 0 at the end.
+    /// Reads at least one byte. Returns 0 at the end of the stream.
     ///
     /// # Errors
     /// The connection is broken.
@@ -344,7 +342,7 @@ impl TcpStream {
         Ok(count)
     }
 
-    /// Writes all.
+    /// Writes all of `bytes`.
     ///
     /// # Errors
     /// The connection is broken.
@@ -363,7 +361,7 @@ impl TcpStream {
         Ok(())
     }
 
-    /// Ends it in one direction or both; who waits on it is woken.
+    /// Shuts down one direction or both, and wakes the waiting tasks.
     pub fn shutdown(&self, how: Shutdown) {
         let _ = self.0.io.shutdown(how);
     }
@@ -381,39 +379,38 @@ impl TcpStream {
         let _ = self.0.io.set_nodelay(true);
     }
 
-    /// Gives the connection up once what was sent has not been taken for so long.
+    /// Sets the time after which unacknowledged data closes the connection (`TCP_USER_TIMEOUT`).
     pub fn set_user_timeout(&self, limit: Duration) {
         let ms = u32::try_from(limit.as_millis()).unwrap_or(u32::MAX);
         let _ = sockopt::set_tcp_user_timeout(self, ms);
     }
 
-    /// Lets what comes lie unread until it is so many bytes, or the connection has ended.
+    /// Defers reads until `bytes` have arrived or the connection has closed (`SO_RCVLOWAT`).
     pub fn set_low_water(&self, bytes: usize) {
         tcp_options::set_low_water(self, bytes);
-        // For what it holds already no further edge may come.
+        // Data that is already buffered may cause no further edge.
         self.look_below_mark();
     }
 
-    /// Has the next read take what has come, however little.
+    /// Lets the next read return the buffered data, even below the low-water mark.
     pub fn look_below_mark(&self) {
         self.0.readiness.read.set();
     }
 
-    /// How long nothing has come, read or not. None: the kernel does not know.
+    /// Returns the time since the last data arrived, read or not, if the kernel reports it.
     pub fn silence(&self) -> Option<Duration> {
         tcp_options::silence(self)
     }
 
-    /// When it is closed, what is still on its way is not delivered any more: the
-    /// peer sees a reset.
+    /// Makes closing the socket discard unsent data and send a reset to the peer.
     pub fn reset_on_close(&self) {
         let _ = sockopt::set_socket_linger(self, Some(Duration::ZERO));
     }
 
-    /// Gives a silent connection up: after `idle` the kernel asks every `interval`,
-    /// and `count` questions without an answer are the end.
+    /// Enables TCP keepalive: after `idle` the kernel sends a probe every `interval`, and closes
+    /// the connection after `count` unanswered probes.
     pub fn keep_alive(&self, idle: Duration, interval: Duration, count: u32) {
-        // A kernel that knows none of it is no reason not to ask.
+        // The connection is still usable if the kernel lacks these options.
         let _ = sockopt::set_socket_keepalive(self, true);
         let _ = sockopt::set_tcp_keepidle(self, idle);
         let _ = sockopt::set_tcp_keepintvl(self, interval);
@@ -441,7 +438,7 @@ impl TcpListener {
         Watched::new(listener).map(Self)
     }
 
-    /// Where it listens.
+    /// Returns the address on which the socket listens.
     ///
     /// # Errors
     /// The socket is broken.
@@ -449,7 +446,7 @@ impl TcpListener {
         self.0.io.local_addr()
     }
 
-    /// The next connection.
+    /// Accepts the next connection.
     ///
     /// # Errors
     /// There are too many open files, most likely.

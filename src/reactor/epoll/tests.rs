@@ -29,13 +29,13 @@ fn bytes_pass_both_ways_and_the_end_is_seen() {
 }
 
 #[test]
-fn below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end() {
+fn low_water_mark_defers_reads_until_lifted_or_closed() {
     let (one, other) = pair();
     let pause = Duration::from_millis(100);
     block_on(async {
         let mut buffer = [0; 16];
         other.set_low_water(6);
-        // It looks once.
+        // Setting the mark lets one read bypass it.
         assert!(within(pause, other.read(&mut buffer)).await.is_none());
         one.write_all(b"abc").await.unwrap();
         assert!(within(pause, other.read(&mut buffer)).await.is_none());
@@ -64,7 +64,7 @@ fn below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end() {
 }
 
 #[test]
-fn more_than_the_socket_holds_is_written_while_it_is_read() {
+fn write_larger_than_the_socket_buffer_completes() {
     let (one, other) = pair();
     let sent: Vec<u8> = (0..4_000_000u32).map(|i| i.to_le_bytes()[0]).collect();
     let received = block_on(async {
@@ -107,7 +107,7 @@ fn timers_fire_in_order_and_another_thread_can_wake() {
             order.borrow_mut().push("long");
             std::thread::spawn(move || sender.send(()));
         };
-        // While nothing else would end the sleep for a minute.
+        // No other event would wake the thread for a minute.
         let late = async {
             Timer::after(Duration::from_secs(60)).await;
             order.borrow_mut().push("late");

@@ -1,4 +1,5 @@
-//! The simulated clocks of this thread: they go on only when they are told to.
+//! The simulated clocks of this thread. They move only when the simulation advances
+//! them.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant, SystemTime};
@@ -10,7 +11,7 @@ const BEGINNING_S: u64 = 1_767_225_600;
 thread_local! {
     /// When the simulation began, and how much of its time has passed.
     static CLOCK: Cell<Option<(Instant, Duration)>> = const { Cell::new(None) };
-    /// By how many seconds the time of day is ahead where it is asked for.
+    /// The wall-clock skew of the running host, in seconds.
     static AHEAD_S: Cell<i32> = const { Cell::new(0) };
 }
 
@@ -23,7 +24,7 @@ pub fn begin() {
     CLOCK.set(Some((Instant::now(), Duration::ZERO)));
 }
 
-/// How much simulated time has passed; nothing where there is none.
+/// Returns the elapsed simulated time, or zero outside a simulation.
 #[must_use]
 pub fn passed() -> Duration {
     CLOCK.get().map_or(Duration::ZERO, |(_, passed)| passed)
@@ -47,13 +48,14 @@ pub fn wall_clock() -> Option<SystemTime> {
     })
 }
 
-/// Sets the time of day of whatever runs from now on so many seconds ahead, or behind;
-/// what it was before.
+/// Sets the wall-clock skew, in seconds, for the code that runs next. Returns the
+/// previous skew.
 pub fn set_ahead(ahead_s: i32) -> i32 {
     AHEAD_S.replace(ahead_s)
 }
 
-/// Lets time pass until `end`; never back. False where it is not simulated.
+/// Advances the time to `end`, but never backwards. Returns `false` outside a
+/// simulation.
 pub fn advance(end: Instant) -> bool {
     let Some((began, passed)) = CLOCK.get() else {
         return false;

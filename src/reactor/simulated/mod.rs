@@ -1,16 +1,15 @@
-//! A simulated outside for everything on this thread: time that passes only when
-//! nothing can run, chance from one seed, a network in memory, and processes on it.
+//! A simulated environment for this thread: time that advances only when no task can run, random
+//! numbers from one seed, an in-memory network, and processes on that network.
 //!
-//! * [`random`]: what is drawn, for each host apart;
-//! * `clock`: how much time has passed;
-//! * [`network`]: hosts, lines and what travels on them, and how to break them;
-//! * [`socket`]: what a member holds of it;
-//! * [`nodes`]: one executor a host, and how to kill and freeze it.
+//! * [`random`]: a separate random stream for each host;
+//! * `clock`: the simulated time;
+//! * [`network`]: hosts, network links and their faults;
+//! * [`socket`]: the sockets that a member uses;
+//! * [`nodes`]: one executor for each host, which can be killed or frozen.
 //!
-//! A thread is simulated from [`begin`] to its end: whoever wants another
-//! simulation takes another thread. Only built with the feature `test-hooks`;
-//! without it nothing of this is compiled, and the machine's sockets and clocks
-//! stand where these choose between the two.
+//! A thread is simulated from [`begin`] until it exits, so each simulation needs its own thread.
+//! This module is built only with the feature `test-hooks`; without it, the host's sockets and
+//! clocks are used directly.
 
 pub(super) mod clock;
 pub mod network;
@@ -30,7 +29,7 @@ pub use self::clock::passed;
 use super::{Instant, timer};
 
 thread_local! {
-    /// Hosts whose time of day is wrong, by how many seconds it is ahead.
+    /// The wall-clock skew of each host that has one, in seconds.
     static SKEWS: RefCell<BTreeMap<IpAddr, i32>> = const { RefCell::new(BTreeMap::new()) };
     /// The host whose process is running.
     static HOST: Cell<Option<IpAddr>> = const { Cell::new(None) };
@@ -59,8 +58,7 @@ pub fn on<T>(host: IpAddr, run: impl FnOnce() -> T) -> T {
     done
 }
 
-/// Sets the time of day of a host so many seconds ahead of the others', or behind; its
-/// monotonic clock goes on as it does.
+/// Sets the wall-clock skew of a host, in seconds. Its monotonic clock is not affected.
 pub fn set_skew(host: IpAddr, ahead_s: i32) {
     SKEWS.with_borrow_mut(|skews| skews.insert(host, ahead_s));
 }
@@ -71,8 +69,8 @@ pub fn skew(host: IpAddr) -> i32 {
     SKEWS.with_borrow(|skews| skews.get(&host).copied().unwrap_or(0))
 }
 
-/// Nothing can run: lets time pass until somebody's timer or something on the
-/// network is due, but no longer than until `end`. False if nothing is due by then.
+/// Advances the time to the next timer or network event, but not beyond `end`. Called when no
+/// task can run. Returns `false` if nothing is due by `end`.
 pub fn advance(end: Instant) -> bool {
     let next = timer::next().into_iter().chain(network::next()).min();
     let until = next.map_or(end, |next| next.min(end));
@@ -84,8 +82,7 @@ pub fn advance(end: Instant) -> bool {
     next.is_some_and(|next| next <= end)
 }
 
-/// What a name leads to in a simulation: addresses lead to themselves, and there
-/// are no others.
+/// Resolves a name in a simulation, where only IP addresses resolve. Returns `None` outside one.
 pub(super) fn resolve(name: &str, port: u16) -> Option<io::Result<Vec<SocketAddr>>> {
     HOST.get()?;
     let found = name.parse::<IpAddr>();

@@ -1,5 +1,5 @@
-//! One connection: its two ends, and what travels between them. It knows no lines;
-//! the [network](super::network) says what passes, and when.
+//! One simulated connection: its two ends, and the segments in flight. The
+//! [network](super::network) decides which segments pass, and when.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use super::super::Instant;
 
-/// Bytes that a writer may have on the way before it has to wait.
+/// Bytes that a writer may have in flight before it has to wait.
 const SEND_BUFFER_BYTES: usize = 128 << 10;
 
-/// Bytes that arrive and are not read before nothing more is taken.
+/// Unread bytes at which the receiver accepts no more data.
 const RECEIVE_BUFFER_BYTES: usize = 128 << 10;
 
-/// The kernel's patience with a peer that acknowledges nothing, where no user
-/// timeout is set: Linux retransmits 15 times, for about so long.
+/// The timeout for unacknowledged data if no user timeout is set. Linux retransmits 15 times, which
+/// takes about this long.
 const PATIENCE: Duration = Duration::from_secs(924);
 
 /// The name of a connection.
@@ -40,7 +40,7 @@ impl PipeSide {
     }
 }
 
-/// What a segment carries.
+/// The payload of a segment.
 pub(super) enum PipeContent {
     Data(Vec<u8>),
     End,
@@ -56,7 +56,7 @@ impl PipeContent {
     }
 }
 
-/// What is on the way.
+/// A segment in flight.
 pub(super) struct PipeSegment {
     part: PipeContent,
     sent: Instant,
@@ -73,37 +73,37 @@ impl PipeSegment {
     }
 }
 
-/// What one end holds, and what it has sent. The fields are together because a reset or a timeout
-/// changes the state, the bytes on the way and who waits for them at once.
+/// The state and the buffers of one end. The fields are together because a reset or a timeout
+/// changes the state, the segments in flight and the wakers at once.
 struct PipeEnd {
     host: IpAddr,
-    /// A process holds it.
+    /// A process has this end open.
     open: bool,
-    /// Its kernel knows of it.
+    /// The kernel still has the connection's state.
     known: bool,
-    /// It writes no more.
+    /// This end is shut down for writing.
     ended: bool,
     broken: Option<io::ErrorKind>,
     user_timeout: Duration,
-    /// What it has sent and the other has not received.
+    /// Sent segments that the peer has not received.
     on_the_way: VecDeque<PipeSegment>,
-    /// When each was sent that the other has not acknowledged, and its bytes.
+    /// The send time and the size of each unacknowledged segment.
     unacknowledged: VecDeque<(Instant, usize)>,
     unacknowledged_bytes: usize,
-    /// How many of them the other has received.
+    /// The number of unacknowledged segments that the peer has received.
     received: usize,
-    /// Since when nothing of it passes.
+    /// The time since which this end's segments have been blocked.
     stalled: Option<Instant>,
     watched: bool,
-    /// What has come for it.
+    /// Received bytes that have not been read.
     arrived: VecDeque<u8>,
-    /// When something came last.
+    /// The arrival time of the last data.
     arrived_at: Option<Instant>,
-    /// How much must have come until it is read.
+    /// The receive low-water mark, in bytes.
     low_water: usize,
-    /// The next read takes less, too.
+    /// The next read ignores the low-water mark.
     looks_below_mark: bool,
-    /// The other writes no more.
+    /// The peer's FIN has arrived.
     end_arrived: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
@@ -139,13 +139,13 @@ impl PipeEnd {
         wakers.extend(self.writer.take());
     }
 
-    /// Whether enough has come, or nothing more will.
+    /// Returns `true` if the low-water mark is reached, or if no more data can arrive.
     fn is_readable(&self) -> bool {
         let ended = self.end_arrived || self.broken.is_some() || !self.open;
         ended || self.arrived.len() >= self.low_water
     }
 
-    /// Forgets what it has sent.
+    /// Discards the segments in flight and the unacknowledged segments.
     fn forget(&mut self) {
         self.on_the_way.clear();
         self.unacknowledged.clear();
@@ -161,7 +161,7 @@ pub(super) struct Pipe {
     listener: PipeEnd,
 }
 
-/// Who dialled whom, and whether a process holds each end.
+/// Shows the dialler and the listener. An end that no process has open is in parentheses.
 impl fmt::Display for Pipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let end = |end: &PipeEnd| match end.open {
@@ -227,34 +227,34 @@ impl Pipe {
         over(&self.dialler) && over(&self.listener)
     }
 
-    /// Since when what this end has sent is stalled.
+    /// Returns the time since which this end's segments have been blocked or unacknowledged.
     pub(super) fn stalled_since(&self, side: PipeSide) -> Option<Instant> {
         let end = self.end(side);
-        // Received, and the answer did not pass.
+        // The segment arrived, but its acknowledgement was blocked.
         let unanswered = end.unacknowledged.front().filter(|_| end.received > 0);
         end.stalled.or(unanswered.map(|(sent, _)| *sent))
     }
 
-    /// Lets an end be read only once so much has come.
+    /// Sets the receive low-water mark of an end.
     pub(super) fn set_low_water(&mut self, side: PipeSide, bytes: usize) {
         let (end, _) = self.both(side);
         end.low_water = bytes.max(1);
     }
 
-    /// Lets the next read of an end take what has come, however little; who waits looks again.
+    /// Lets the next read of an end ignore the low-water mark, and wakes the reader.
     pub(super) fn look_below_mark(&mut self, side: PipeSide, wakers: &mut Vec<Waker>) {
         let (end, _) = self.both(side);
         end.looks_below_mark = true;
         wakers.extend(end.reader.take());
     }
 
-    /// When something came last for an end, read or not.
+    /// Returns the arrival time of an end's last data, read or not.
     pub(super) const fn arrived_at(&self, side: PipeSide) -> Option<Instant> {
         self.end(side).arrived_at
     }
 
-    /// Reads what has arrived. None: not enough has, and `waker` is told when it does.
-    /// Whether room was made for what waits.
+    /// Reads the received data. Returns the result, and whether the receive buffer was full.
+    /// Returns `None` if too little has arrived; `waker` is then woken when there is enough.
     pub(super) fn read(
         &mut self,
         side: PipeSide,
@@ -279,8 +279,8 @@ impl Pipe {
         Some((last, false))
     }
 
-    /// How many of `len` bytes can be written. None: none now, and `waker` is told
-    /// when some can.
+    /// Returns how many of `len` bytes can be written. Returns `None` if the send buffer is full;
+    /// `waker` is then woken when it has space.
     pub(super) fn room(
         &mut self,
         side: PipeSide,
@@ -302,7 +302,7 @@ impl Pipe {
         Some(Ok(room.min(len)))
     }
 
-    /// Puts a segment on its way; when it arrives, not before those ahead of it.
+    /// Queues a segment. Returns its arrival time, which is not before that of earlier segments.
     pub(super) fn push(
         &mut self,
         side: PipeSide,
@@ -322,7 +322,7 @@ impl Pipe {
         at
     }
 
-    /// When to look whether the user timeout is over, if nobody does yet.
+    /// Returns the time at which to check the user timeout, unless a check is already scheduled.
     pub(super) fn watch(&mut self, side: PipeSide) -> Option<Instant> {
         let (end, _) = self.both(side);
         let (sent, _) = end.unacknowledged.front()?;
@@ -330,8 +330,8 @@ impl Pipe {
         (!std::mem::replace(&mut end.watched, true)).then_some(due)
     }
 
-    /// The segments of an end arrive, as far as they are due, the line `passes` them
-    /// and the other end takes them. Whether the other does not know the connection.
+    /// Delivers the due segments of an end, if the link `passes` them and the peer has space.
+    /// Returns `true` if the peer does not know the connection.
     pub(super) fn arrive(
         &mut self,
         side: PipeSide,
@@ -343,7 +343,7 @@ impl Pipe {
         while let Some(segment) = from.on_the_way.front().filter(|first| first.at <= now) {
             let full = to.arrived.len() >= RECEIVE_BUFFER_BYTES;
             if !passes && matches!(segment.part, PipeContent::Reset) {
-                // Nobody sends it again.
+                // A reset is not retransmitted.
                 from.on_the_way.pop_front();
                 continue;
             }
@@ -384,7 +384,7 @@ impl Pipe {
         false
     }
 
-    /// What an end has sent and the other received is acknowledged.
+    /// Acknowledges the segments of an end that the peer has received.
     pub(super) fn acknowledge(&mut self, side: PipeSide, wakers: &mut Vec<Waker>) {
         let (end, _) = self.both(side);
         let received = end.received.min(end.unacknowledged.len());
@@ -397,8 +397,8 @@ impl Pipe {
         }
     }
 
-    /// Ends the connection at this end if nothing was acknowledged for too long;
-    /// else when to look again.
+    /// Fails this end if its user timeout has expired. Otherwise returns the time of the next
+    /// check.
     pub(super) fn overdue(
         &mut self,
         side: PipeSide,
@@ -419,7 +419,7 @@ impl Pipe {
         Some(due)
     }
 
-    /// An end is broken from now on.
+    /// Marks an end as broken, and wakes its reader and writer.
     pub(super) fn fail(&mut self, side: PipeSide, kind: io::ErrorKind, wakers: &mut Vec<Waker>) {
         let (end, _) = self.both(side);
         end.broken = end.broken.or(Some(kind));
@@ -428,7 +428,7 @@ impl Pipe {
         end.wake(wakers);
     }
 
-    /// The host of an end lost its power.
+    /// Discards the ends on a host that has lost power.
     pub(super) fn vanish(&mut self, host: IpAddr) {
         for side in [PipeSide::Dialler, PipeSide::Listener] {
             let (end, _) = self.both(side);
@@ -441,14 +441,14 @@ impl Pipe {
         }
     }
 
-    /// No more is written by an end; whether that is to be told.
+    /// Shuts down an end for writing. Returns `true` if a FIN must be sent.
     pub(super) fn end_writing(&mut self, side: PipeSide) -> bool {
         let (end, _) = self.both(side);
         end.open && end.broken.is_none() && !std::mem::replace(&mut end.ended, true)
     }
 
-    /// An end is shut, or gone with its process: what is to be sent as the last of
-    /// it. `abort`: what is on its way is not delivered any more.
+    /// Closes an end, and returns the last segment to send, if any. With `abort`, the segments in
+    /// flight are discarded.
     pub(super) fn close(&mut self, side: PipeSide, abort: bool) -> Option<PipeContent> {
         let (end, _) = self.both(side);
         let was_open = std::mem::replace(&mut end.open, false);
@@ -456,7 +456,7 @@ impl Pipe {
         if !was_open || end.broken.is_some() {
             return None;
         }
-        // Who leaves without having read all makes Linux send a reset.
+        // Linux sends a reset if a socket is closed with unread data.
         if abort || !end.arrived.is_empty() {
             end.forget();
             end.broken = Some(io::ErrorKind::ConnectionAborted);
@@ -465,7 +465,7 @@ impl Pipe {
         (!ended).then_some(PipeContent::End)
     }
 
-    /// Who waits on an end is told that it is shut.
+    /// Wakes the reader and the writer of an end after a shutdown.
     pub(super) fn wake(&mut self, side: PipeSide, wakers: &mut Vec<Waker>) {
         let (end, _) = self.both(side);
         end.wake(wakers);

@@ -1,8 +1,8 @@
-//! The chance of a simulated thread, from one seed; elsewhere the thread's own generator.
+//! The random numbers of a simulated thread, from one seed. Other threads use their own generator.
 //!
-//! Each host has a stream of its own, and the network and the scheduler draw by the instant alone.
-//! So a program that draws once more than another changes nothing but itself, and one seed can be
-//! compared between the two.
+//! Each host has its own stream, and the numbers of the network and the scheduler depend only on
+//! the instant. An additional draw in one version of the code therefore affects only its own host,
+//! and one seed can be compared between two versions.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use rand::{SeedableRng as _, TryRng};
 
 struct Streams {
     seed: u64,
-    /// By host; none: what runs outside of all processes.
+    /// The stream of each host. `None` is the key for code outside all processes.
     of_hosts: BTreeMap<Option<IpAddr>, SmallRng>,
 }
 
@@ -22,18 +22,18 @@ thread_local! {
     static STREAMS: RefCell<Option<Streams>> = const { RefCell::new(None) };
 }
 
-/// From now on this thread draws what this seed gives.
+/// Seeds the random numbers of this thread.
 pub(super) fn seed(seed: u64) {
     let of_hosts = BTreeMap::new();
     STREAMS.set(Some(Streams { seed, of_hosts }));
 }
 
-/// The chance of a line at this instant.
+/// Returns the generator of a network link at this instant.
 pub(super) fn of_line(from: IpAddr, to: IpAddr) -> SmallRng {
     of_instant([number(from), number(to)])
 }
 
-/// The chance of the order in which processes run, in one round of this instant.
+/// Returns the generator for the order of the processes in one round of this instant.
 pub(super) fn of_round(round: u64) -> SmallRng {
     of_instant([0, round])
 }

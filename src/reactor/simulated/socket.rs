@@ -1,5 +1,5 @@
-//! The sockets that a member holds: the machine's, or on a simulated thread those of
-//! its [network], with one interface.
+//! The sockets of a member, with one interface for the host's sockets and for those of the
+//! simulated [network].
 
 use std::future::poll_fn;
 use std::io;
@@ -11,14 +11,14 @@ use super::super::{Timer, epoll};
 use super::network::{self, Dialled};
 use super::pipe::{PipeContent, PipeId, PipeSide};
 
-/// The first pause of the kernel before it tries again to open a connection.
+/// The kernel's initial timeout before it retransmits a SYN.
 const OPENING_AGAIN: Duration = Duration::from_secs(1);
 
 /// A connected socket.
 pub enum TcpStream {
-    /// One of the machine.
+    /// A socket of the host.
     Machine(epoll::TcpStream),
-    /// One of the simulation.
+    /// A simulated socket.
     Simulated(Socket),
 }
 
@@ -34,7 +34,7 @@ impl TcpStream {
         }
     }
 
-    /// Reads what has come, at least a byte; 0 at the end.
+    /// Reads at least one byte. Returns 0 at the end of the stream.
     ///
     /// # Errors
     /// The connection is broken.
@@ -45,7 +45,7 @@ impl TcpStream {
         }
     }
 
-    /// Writes all.
+    /// Writes all of `bytes`.
     ///
     /// # Errors
     /// The connection is broken.
@@ -56,7 +56,7 @@ impl TcpStream {
         }
     }
 
-    /// Ends it in one direction or both; who waits on it is woken.
+    /// Shuts down one direction or both, and wakes the waiting tasks.
     pub fn shutdown(&self, how: Shutdown) {
         match self {
             Self::Machine(stream) => stream.shutdown(how),
@@ -82,7 +82,7 @@ impl TcpStream {
         }
     }
 
-    /// Gives the connection up once what was sent has not been taken for so long.
+    /// Sets the time after which unacknowledged data closes the connection (`TCP_USER_TIMEOUT`).
     pub fn set_user_timeout(&self, limit: Duration) {
         match self {
             Self::Machine(stream) => stream.set_user_timeout(limit),
@@ -90,7 +90,7 @@ impl TcpStream {
         }
     }
 
-    /// Lets what comes lie unread until it is so many bytes, or the connection has ended.
+    /// Defers reads until `bytes` have arrived or the connection has closed (`SO_RCVLOWAT`).
     pub fn set_low_water(&self, bytes: usize) {
         match self {
             Self::Machine(stream) => stream.set_low_water(bytes),
@@ -98,7 +98,7 @@ impl TcpStream {
         }
     }
 
-    /// Has the next read take what has come, however little.
+    /// Lets the next read return the buffered data, even below the low-water mark.
     pub fn look_below_mark(&self) {
         match self {
             Self::Machine(stream) => stream.look_below_mark(),
@@ -106,7 +106,7 @@ impl TcpStream {
         }
     }
 
-    /// How long nothing has come, read or not. None: the kernel does not know.
+    /// Returns the time since the last data arrived, read or not, if the kernel reports it.
     pub fn silence(&self) -> Option<Duration> {
         match self {
             Self::Machine(stream) => stream.silence(),
@@ -114,8 +114,7 @@ impl TcpStream {
         }
     }
 
-    /// When it is closed, what is still on its way is not delivered any more: the
-    /// peer sees a reset.
+    /// Makes closing the socket discard unsent data and send a reset to the peer.
     pub fn reset_on_close(&self) {
         match self {
             Self::Machine(stream) => stream.reset_on_close(),
@@ -123,17 +122,16 @@ impl TcpStream {
         }
     }
 
-    /// Gives a silent connection up. Simulated, no connection is ever silent for
-    /// want of a kernel's questions: only PostgreSQL is asked so, of which there is
-    /// none.
+    /// Enables TCP keepalive. Does nothing in a simulation: only connections to PostgreSQL use
+    /// keepalive, and PostgreSQL is not simulated.
     pub fn keep_alive(&self, idle: Duration, interval: Duration, count: u32) {
         if let Self::Machine(stream) = self {
             stream.keep_alive(idle, interval, count);
         }
     }
 
-    /// Whether a process still holds the other end. What is read may have been sent by one
-    /// that has ended. Only a simulation can know.
+    /// Returns `true` if a process still has the other end open; buffered data may come from one
+    /// that has exited. Always `true` outside a simulation.
     #[must_use]
     pub fn is_held_by_peer(&self) -> bool {
         match self {
@@ -148,9 +146,9 @@ impl TcpStream {
 
 /// A listening socket.
 pub enum TcpListener {
-    /// One of the machine.
+    /// A socket of the host.
     Machine(epoll::TcpListener),
-    /// One of the simulation.
+    /// A simulated socket.
     Simulated(Port),
 }
 
@@ -166,7 +164,7 @@ impl TcpListener {
         }
     }
 
-    /// Where it listens.
+    /// Returns the address on which the socket listens.
     ///
     /// # Errors
     /// The socket is broken.
@@ -177,7 +175,7 @@ impl TcpListener {
         }
     }
 
-    /// The next connection.
+    /// Accepts the next connection.
     ///
     /// # Errors
     /// There are too many open files, most likely.
@@ -211,7 +209,7 @@ impl Socket {
         }
     }
 
-    /// Tries until there is an answer, as a kernel does.
+    /// Retries with backoff until there is a response, as a kernel does.
     async fn connect(host: IpAddr, address: SocketAddr) -> io::Result<Self> {
         let mut pause = OPENING_AGAIN;
         loop {
@@ -270,7 +268,7 @@ impl Socket {
 
     fn shutdown(&self, how: Shutdown) {
         network::with(|network| match how {
-            // What still comes is read by nobody.
+            // Later data is simply never read.
             Shutdown::Read => {}
             Shutdown::Write => {
                 let connection = network.connection(self.key);

@@ -1,5 +1,5 @@
-//! Two hosts, a connection between them, and what happens to it. A simulation wants
-//! a thread of its own, which each test has.
+//! Faults on a connection between two simulated hosts. A simulation needs its own thread, which
+//! each test has.
 
 use std::cell::RefCell;
 use std::io::ErrorKind;
@@ -15,7 +15,7 @@ const ONE: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 1));
 const OTHER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(10, 0, 0, 2));
 const USER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// What happened, and in which second.
+/// The recorded events, each with the second in which it happened.
 #[derive(Clone, Default)]
 struct Notes(Rc<RefCell<Vec<String>>>);
 
@@ -71,14 +71,14 @@ fn cut(from: IpAddr, to: IpAddr) {
 }
 
 #[test]
-fn what_a_cut_holds_up_arrives_whole_once_it_is_healed() {
+fn blocked_data_arrives_after_the_partition_heals() {
     let notes = Notes::default();
     let mut nodes = begin(&notes);
     cut(ONE, OTHER);
     nodes.run_for(Duration::from_secs(3));
     assert_eq!(notes.all().len(), 1);
     network::heal();
-    // The longest pause of a retransmission.
+    // The longest retransmission timeout.
     nodes.run_for(Duration::from_secs(2));
     let counts = |note: &String| {
         note.split(' ')
@@ -92,7 +92,7 @@ fn what_a_cut_holds_up_arrives_whole_once_it_is_healed() {
 }
 
 #[test]
-fn the_writer_gives_up_after_its_user_timeout_also_where_only_the_answers_are_lost() {
+fn user_timeout_expires_if_either_direction_is_cut() {
     for (from, to) in [(ONE, OTHER), (OTHER, ONE)] {
         let test = move || {
             let notes = Notes::default();
@@ -110,7 +110,7 @@ fn the_writer_gives_up_after_its_user_timeout_also_where_only_the_answers_are_lo
 }
 
 #[test]
-fn a_kill_is_the_end_of_its_connections() {
+fn killed_process_closes_its_connections() {
     let notes = Notes::default();
     let mut nodes = begin(&notes);
     nodes.kill(ONE);
@@ -119,7 +119,7 @@ fn a_kill_is_the_end_of_its_connections() {
 }
 
 #[test]
-fn a_host_that_is_back_does_not_know_its_connections() {
+fn restarted_host_resets_old_connections() {
     let notes = Notes::default();
     let mut nodes = begin(&notes);
     nodes.power_off(OTHER);
@@ -147,7 +147,7 @@ fn a_frozen_process_misses_nothing() {
 }
 
 #[test]
-fn below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end() {
+fn low_water_mark_defers_reads_until_lifted_or_closed() {
     let notes = Notes::default();
     let mut nodes = Processes::begin(1);
     let read = notes.clone();
@@ -165,7 +165,7 @@ fn below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end() {
         read.add(format!("read {:?}", stream.read(&mut buffer).await));
         Timer::after(Duration::from_secs(1)).await;
         stream.set_low_water(100);
-        // It looks once.
+        // Setting the mark lets one read bypass it.
         read.add(format!("read {:?}", stream.read(&mut buffer).await));
         read.add(format!("read {:?}", stream.read(&mut buffer).await));
         read.add(format!("read {:?}", stream.read(&mut buffer).await));
@@ -192,7 +192,8 @@ fn below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end() {
     assert_eq!(notes.all(), expected);
 }
 
-/// When a timer resolves that begins now, in ms, if something else wakes the thread at `others`.
+/// Returns when the timer from `begin` resolves, in ms, if other timers wake the thread at
+/// `others`.
 fn resolves(begin: fn() -> Timer, others: &[u64]) -> Option<u128> {
     let ms = Duration::from_millis;
     let mut nodes = Processes::begin(1);
@@ -228,7 +229,7 @@ fn a_patient_timer_does_not_wake_the_thread_before_it_must() {
 }
 
 #[test]
-fn a_patient_timer_with_a_last_instant_is_never_late() {
+fn patient_timer_with_a_deadline_is_never_late() {
     let half_a_second: fn() -> Timer =
         || Timer::at_latest(Instant::now() + Duration::from_millis(500));
     let soon: fn() -> Timer = || Timer::at_latest(Instant::now() + Duration::from_millis(100));
@@ -236,7 +237,8 @@ fn a_patient_timer_with_a_last_instant_is_never_late() {
         (half_a_second, vec![], 500),
         (half_a_second, vec![49], 500),
         (half_a_second, vec![60, 490], 60),
-        // Who looks again does not do so in a circle.
+        // A near deadline does not fire early, so a caller that sets the timer again cannot
+        // spin.
         (soon, vec![50], 100),
     ] {
         assert_eq!(resolves(begin, &others), Some(at), "{others:?}");

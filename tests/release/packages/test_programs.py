@@ -123,7 +123,7 @@ def lead_lose_and_return(cluster):
 #: Unit tests that need what QEMU's user mode lacks: seccomp (the first), and a complete TCP_INFO.
 NOT_EMULATED = (
     "filtered_system_call_fails_with_eperm",
-    "below_its_mark_a_socket_is_read_once_that_is_lifted_or_at_the_end",
+    "low_water_mark_defers_reads_until_lifted_or_closed",
     "a_connection_tells_when_data_came_and_another_socket_nothing",
 )
 
