@@ -53,7 +53,7 @@ bugs! {
     ReadWithoutBarrier = "read-without-barrier",
     /// Each vote waits for a sync of its own (S23).
     VotesBehindASync = "votes-behind-a-sync",
-    /// Leadership goes to a data node whether or not that hears the others (S22).
+    /// Leadership is transferred to a data node even if that cannot reach the others (S22).
     HandsOverBlindly = "hands-over-blindly",
     /// A witness never transfers the Raft leadership by itself (S22).
     WitnessKeepsLeadership = "witness-keeps-leadership",
@@ -123,9 +123,9 @@ bugs! {
     SyncWithoutProof = "sync-without-proof",
     /// A member whose disk refuses writes acknowledges the entries in its memory (S31).
     MemoryAcknowledges = "memory-acknowledges",
-    /// However long a witness follows its leader, its vote does not count.
+    /// A witness never becomes a voter, however long it follows its leader.
     NeverAVoter = "never-a-voter",
-    /// A witness answers its leader, and takes nothing from it.
+    /// A witness replies to its leader, but accepts no entries from it.
     NeverCatchesUp = "never-catches-up",
 }
 

@@ -1,6 +1,7 @@
-//! Reads the texts that `src/build.rs` has deflated into the program: the manual and the page.
+//! Reads the texts that `src/build.rs` has deflated into the binary: the manual and the status
+//! page.
 
-/// The text of these bytes; empty if they are not of `src/build.rs`.
+/// Inflates a text from `src/build.rs`. Returns an empty string if the data is invalid.
 pub fn text(deflated: &[u8]) -> String {
     let text = miniz_oxide::inflate::decompress_to_vec(deflated);
     String::from_utf8(text.unwrap_or_default()).unwrap_or_default()

@@ -6,7 +6,7 @@ use crate::util::limits::STATUS_TEXT_MAX;
 pub use crate::util::text::capital;
 use crate::util::text::is_harmful;
 
-/// Whole milliseconds, as the model has them.
+/// Returns whole milliseconds, the unit of the status model.
 pub fn ms(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
@@ -16,7 +16,7 @@ pub fn us(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }
 
-/// Whole seconds, as a person says them.
+/// Formats milliseconds as whole seconds, minutes, hours or days.
 pub fn seconds(ms: u64) -> String {
     let s = ms / 1_000;
     match s {
@@ -27,7 +27,7 @@ pub fn seconds(ms: u64) -> String {
     }
 }
 
-/// A size, as a person says it.
+/// Formats a size in decimal units.
 pub fn bytes(count: u64) -> String {
     match count {
         0..=9_999 => format!("{count} B"),
@@ -61,8 +61,8 @@ pub fn lsn(position: u64) -> String {
     format!("{:X}/{:X}", position >> 32, position & 0xFFFF_FFFF)
 }
 
-/// Somebody else's text, bounded and without control characters: what is shown
-/// must not move a terminal's cursor or fill a page.
+/// Truncates untrusted text and replaces its control characters, so that it cannot move a
+/// terminal's cursor or fill a page.
 pub fn shown(text: &str) -> String {
     let mut short = harmless(text.chars().take(STATUS_TEXT_MAX));
     if text.chars().nth(STATUS_TEXT_MAX).is_some() {
@@ -71,7 +71,7 @@ pub fn shown(text: &str) -> String {
     short
 }
 
-/// Without control characters: one line, whatever somebody else wrote into it.
+/// Replaces control characters, so that untrusted text stays on one line.
 pub fn harmless(text: impl Iterator<Item = char>) -> String {
     let harmless = |c: char| {
         if is_harmful(c) { '\u{fffd}' } else { c }

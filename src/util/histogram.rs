@@ -68,7 +68,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_is_in_its_bucket_and_all_above() {
+    fn buckets_are_cumulative() {
         let mut times = DurationHistogram::default();
         for us in [0, 500, 501, 3_000_000] {
             times.add(Duration::from_micros(us));

@@ -1,7 +1,6 @@
-//! The fields of a JSON object that somebody else wrote: Patroni's values in the
-//! replicated store, and its answers. The text is gone through once; each field is then read by
-//! itself, so that one which is not as expected costs only itself. What is too
-//! long or too deep is not looked at.
+//! Reads the fields of an untrusted JSON object: Patroni's values in the replicated store, and its
+//! responses. The text is scanned once. Each field is then parsed separately, so that an unexpected
+//! value does not affect the other fields. Text that is too long or too deeply nested is rejected.
 
 use std::borrow::Cow;
 
@@ -34,10 +33,10 @@ pub fn encode<T: Serialize>(value: &T) -> Option<String> {
     None
 }
 
-/// An object, its fields found and not read yet.
+/// An object whose fields are located but not parsed yet.
 #[derive(Debug, Default)]
 pub struct Object<'a> {
-    /// Key, between its quotes as it stands there, and value.
+    /// The raw text of each key, without its quotes, and of its value.
     fields: Vec<(&'a str, &'a str)>,
 }
 
@@ -122,7 +121,7 @@ impl<'a> Object<'a> {
         names.take(max).collect()
     }
 
-    /// Of equal keys the last counts, as in Python.
+    /// Returns the raw value of a field. The last of duplicate keys wins, as in Python.
     fn value(&self, name: &str) -> Option<&'a str> {
         let is_it = |key: &str| match key.contains('\\') {
             true => text(key).is_some_and(|key| key == name),
@@ -161,7 +160,7 @@ pub fn count(json: &str) -> Option<u64> {
     read::<Count>(json).map(|Count(count)| count)
 }
 
-/// Where in a JSON text one is.
+/// The state of a scan through a JSON text.
 #[derive(Default)]
 struct Nesting {
     depth: usize,
@@ -170,9 +169,9 @@ struct Nesting {
 }
 
 impl Nesting {
-    /// Goes on by one byte: what it is to the structure, 0 if nothing. None
-    /// beyond the depth that may be read: the reader skips what it does not look
-    /// for by recursion (S9).
+    /// Consumes one byte. Returns it if it is a separator or a closing bracket, and 0 otherwise.
+    /// Returns `None` beyond the maximum depth, because the parser skips unwanted values
+    /// recursively (S9).
     fn step(&mut self, byte: u8) -> Option<u8> {
         match byte {
             _ if self.escaped => self.escaped = false,
@@ -195,7 +194,7 @@ fn unquoted(key: &str) -> Option<&str> {
     key.trim().strip_prefix('"')?.strip_suffix('"')
 }
 
-/// The text of a key that stands between quotes.
+/// Unescapes the raw text of a key.
 fn text(key: &str) -> Option<String> {
     read(&format!("\"{key}\""))
 }
@@ -205,7 +204,7 @@ pub fn string(json: &str) -> Option<String> {
     read(json)
 }
 
-/// A value, whose depth was asked before.
+/// Parses a value. The caller must have checked its depth.
 fn read<T: DeserializeOwned>(json: &str) -> Option<T> {
     let json = without_surrogate_pairs(json);
     let mut unescaped = vec![0; json.len()];
@@ -280,7 +279,7 @@ mod tests {
         "pause": 1, "nothing": null}"#;
 
     #[test]
-    fn a_field_that_is_not_as_expected_costs_only_itself() {
+    fn unexpected_field_does_not_affect_the_others() {
         let member = Object::parse(MEMBER).unwrap();
         assert_eq!(member.get::<String>(&["state"]).as_deref(), Some("running"));
         assert_eq!(member.get::<u64>(&["xlog_location"]), Some(67_108_960));
@@ -314,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_hostile_is_nothing() {
+    fn malformed_or_oversized_json_is_rejected() {
         // S9: an unbounded recursion would end the process.
         let deep = format!("{{\"a\": {}", "[".repeat(60_000));
         let deep_objects = "{\"a\":".repeat(10_000);
@@ -345,7 +344,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_text_stops_it(text in "[\\[\\]{}\",:a\\\\0-9 nulltrue]{0,200}") {
+        fn arbitrary_text_causes_no_panic(text in "[\\[\\]{}\",:a\\\\0-9 nulltrue]{0,200}") {
             let _ = count(&text);
             if let Some(object) = Object::parse(&text) {
                 let _ = object.get::<u64>(&["a"]);
@@ -355,8 +354,8 @@ mod tests {
         }
 
         #[test]
-        fn what_was_written_is_read(keys in proptest::collection::vec("[a-c\"\\\\:,{}\\[\\] é]{0,6}", 0..6)) {
-            // Of equal keys the last counts.
+        fn keys_and_values_round_trip(keys in proptest::collection::vec("[a-c\"\\\\:,{}\\[\\] é]{0,6}", 0..6)) {
+            // The last of duplicate keys wins.
             let escaped = |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"");
             let field = |(n, key): (usize, &String)| {
                 format!("\"{}\" : {{\"text\":\"{}\", \"n\":{n}}}", escaped(key), escaped(key))

@@ -33,7 +33,7 @@ pub fn shell_word(text: &str) -> String {
     }
 }
 
-/// `host:port` as in a URL: an IPv6 address stands in brackets.
+/// Formats `host:port` as in a URL, with an IPv6 address in brackets.
 pub fn authority(host: &str, port: u16) -> String {
     match host.contains(':') {
         true => format!("[{host}]:{port}"),

@@ -1,4 +1,4 @@
-//! What connections may hold, cost and take.
+//! Limits on the memory, CPU time and duration of connections.
 
 use std::time::Duration;
 
@@ -20,30 +20,30 @@ pub const BUFFER_BYTES_KEPT: usize = 64 << 10;
 /// Longest that connecting to a peer may take (H22).
 pub const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// How long a machine without a route to a peer waits for one before it says so.
+/// How long a host without a route to a peer waits for one before it reports the error.
 pub const ROUTE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How often it tries meanwhile.
+/// The interval between connection attempts while there is no route.
 pub const ROUTE_PERIOD: Duration = Duration::from_millis(200);
 
-/// How many messages of a peer may be handled before what answers the first is sent.
+/// How many messages of a peer may be handled before the reply to the first is sent.
 pub const ANSWERS_TOGETHER_MAX: u32 = 32;
 
-/// How often to look whether `self_addr` still leads to this machine.
+/// The interval between checks that `self_addr` still resolves to this host.
 pub const SELF_ADDR_PERIOD: Duration = Duration::from_secs(60);
 
-/// Longest that an accepted connection may take to say who it is.
+/// Time limit for the peer of an accepted connection to identify itself.
 pub const HELLO_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Connections that have not said yet who they are; one more evicts the oldest.
+/// Connections whose peers have not identified themselves yet; one more evicts the oldest.
 pub const PENDING_CONNECTIONS_MAX: usize = 64;
 
 /// Read-only clients (patronictl) served at once; one more evicts the oldest.
 pub const READ_ONLY_MAX: usize = 32;
 
-/// Shortest mean time between two connections that are accepted, by one cluster and by all
-/// together, in the long run. The others wait in the kernel's queue: to accept one costs a
-/// small board most of a millisecond, whatever it says.
+/// Shortest mean interval between two accepted connections, for one cluster and for all together.
+/// Further connections wait in the kernel's queue: accepting one takes most of a millisecond on a
+/// small board, whatever the peer sends.
 pub const ACCEPT_PERIOD: Duration = Duration::from_millis(10);
 
 /// Connections that are accepted at once.
@@ -60,25 +60,24 @@ pub struct CpuShare {
     pub pause_max: Duration,
 }
 
-/// CPU time of all connections together that have not said who they are. With
-/// what read-only clients may use it leaves a core that is held to a quarter, as
-/// containers are, the greater part for the group itself.
+/// CPU time of all unidentified connections together. Even with the read-only clients' share added,
+/// the Raft group keeps most of a container that is limited to a quarter of a core.
 pub const ALL_PENDING_CPU: CpuShare = CpuShare {
     per_mille: 50,
     burst: Duration::from_millis(100),
     pause_max: Duration::from_secs(10),
 };
 
-/// CPU time of one of them. A hello or a question costs a small board about a
-/// millisecond.
+/// CPU time of one unidentified connection. A hello or a request takes about a millisecond on a
+/// small board.
 pub const PENDING_CPU: CpuShare = CpuShare {
     per_mille: 10,
     burst: Duration::from_millis(20),
     pause_max: Duration::from_secs(10),
 };
 
-/// CPU time that one of them may owe and still be heard when the others have used
-/// up [`ALL_PENDING_CPU`]: it may be a member that is about to say so.
+/// The debt up to which an unidentified connection is still read when the others have used up
+/// [`ALL_PENDING_CPU`]. Its peer may be a member that is about to identify itself.
 pub const PENDING_CPU_FREE: Duration = Duration::from_millis(1);
 
 /// Reads of a new connection that are decoded without a pause, until its hello is complete. On a slow
@@ -93,7 +92,7 @@ pub const ALL_READ_ONLY_CPU: CpuShare = CpuShare {
     pause_max: Duration::from_secs(10),
 };
 
-/// CPU time of one of them.
+/// CPU time of one read-only client.
 pub const READ_ONLY_CPU: CpuShare = CpuShare {
     per_mille: 25,
     burst: Duration::from_millis(100),
@@ -108,23 +107,23 @@ pub const MEMBER_CPU: CpuShare = CpuShare {
     pause_max: Duration::from_secs(1),
 };
 
-/// Memory that all connections together may hold, in bytes, which are no
-/// members': for what is half received or not yet sent. One may have a quarter.
+/// Memory for the partly received and unsent messages of all non-member connections together, in
+/// bytes. One connection may use a quarter.
 pub const OTHERS_MEMORY_BYTES: usize = 16 << 20;
 
-/// What a connection may hold beyond that until it has said who it is: the hello of a member
-/// takes some hundred.
+/// Additional bytes reserved for each unidentified connection. A member's hello takes a few
+/// hundred.
 pub const PENDING_MEMORY_BYTES_RESERVED: usize = 1 << 10;
 
-/// The same of all members: two snapshots of the greatest size at once.
+/// Memory for all member connections together, in bytes: two snapshots of the largest size at once.
 pub const MEMBERS_MEMORY_BYTES: usize = 32 << 20;
 
-/// What each member may hold when [`MEMBERS_MEMORY_BYTES`] are used up: the usual
+/// Bytes reserved for each member, even when [`MEMBERS_MEMORY_BYTES`] are used up. The usual
 /// appends, heartbeats and votes take less.
 pub const MEMBER_MEMORY_BYTES_RESERVED: usize = 1 << 20;
 
-/// Bytes that wait for a peer that does not read, at which nothing more is read
-/// from it. Members are read on: their answers are what makes room.
+/// Unsent bytes at which nothing more is read from a peer. Members are exempt, because their
+/// replies let the queue drain.
 pub const UNSENT_BYTES_MAX: usize = 64 << 10;
 
 /// Longest that a message may take to arrive whole on a connection that is no member's.
@@ -133,9 +132,9 @@ pub const MESSAGE_TIME_MAX: Duration = Duration::from_secs(10);
 /// Replies to appends that may wait for the disk on one connection.
 pub const REPLIES_WAITING_MAX: usize = 256;
 
-/// How long a peer's machine may leave what we send unacknowledged. One that lost
-/// its power is then known to be gone, and dialled again; the kernel alone would retry
-/// for a quarter of an hour, at the end every two minutes.
+/// How long a peer's host may leave our data unacknowledged. A host that has lost power is then
+/// considered down, and dialled again. By default the kernel would retry for a quarter of an hour,
+/// finally every two minutes.
 pub const LINK_LOSS_TIME: Duration = Duration::from_secs(10);
 
 /// Longest that a utility connection may stay open.
@@ -158,15 +157,15 @@ pub const MEMBERSHIP_TIME_MAX: Duration = Duration::from_secs(12);
 /// its connection after 3.5 s of silence.
 pub const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// Longest that the connection stays open over which such a change was asked for.
+/// How long the connection of a membership change request stays open at most.
 pub const CHANGE_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// How long a vote request waits for the status of a peer that has just
 /// connected.
 pub const VERIFICATION_TIME: Duration = Duration::from_millis(300);
 
-/// How long a link that nobody has proven must last to count as one: a peer with
-/// another password ends it at once.
+/// How long an unverified connection must last to count as established. A peer with another
+/// password closes it at once.
 pub const LINK_PROOF_TIME: Duration = Duration::from_secs(1);
 
 /// Networks in one list of those that may reach the Raft port.

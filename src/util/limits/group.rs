@@ -1,4 +1,4 @@
-//! The Raft group: its log, its elections, and how long to wait for whom.
+//! Limits and timeouts of the Raft group: its log and its elections.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub const LOG_BYTES_MAX: usize = 8 << 20;
 /// leader or as follower. Each costs some hundred bytes, however short it is.
 pub const UNAPPLIED_ENTRIES_MAX: usize = 16_384;
 
-/// The same for changes of the members, each of which holds all members.
+/// The limit on unapplied membership changes, each of which contains the list of all members.
 pub const UNAPPLIED_CHANGES_MAX: usize = 1024;
 
 /// Commands that may wait while we lead, for the first commit or until a follower can be sent more,
@@ -35,48 +35,46 @@ pub const DECODED_COMMANDS_MAX: usize = 256;
 /// See [`DECODED_COMMANDS_MAX`].
 pub const DECODED_COMMAND_BYTES_MAX: usize = 4 << 10;
 
-/// Bytes of commands that a leader holds twice, to judge proposals by, before it
-/// takes its copy of the store anew; a copy costs time by the number of keys.
+/// Bytes of commands that a leader stores a second time to evaluate proposals, before it copies the
+/// store again. The time for a copy grows with the number of keys.
 pub const TAIL_BYTES_MAX: usize = 1 << 20;
 
 /// Requests that may wait in the engine's queue.
 pub const ENGINE_REQUESTS_MAX: u64 = 256;
 
-/// Appends, snapshots and votes of peers that the engine may have without having answered, also of
-/// connections that are gone.
+/// Appends, snapshots and votes of peers that may await the engine's reply, including those of
+/// closed connections.
 pub const ENGINE_CALLS_MAX: usize = 2 * super::REPLIES_WAITING_MAX;
 
-/// How far a peer's term may be ahead of ours, or of what the other members have
-/// shown. A node that cannot win starts an election every 0.4 to 1.4 seconds:
-/// two years of that, without any leader, come to this. One message must not
-/// bring the terms to their end, after which nobody could be elected any more;
-/// in steps of this size, each written to disk, it takes decades.
+/// How far a peer's term may be ahead of ours, or of the terms that other members have reported. A
+/// node that cannot win starts an election every 0.4 to 1.4 seconds, and needs two years without a
+/// leader to get this far. One message must not exhaust the terms, after which no leader could be
+/// elected; in steps of this size, each written to disk, that takes decades.
 pub const TERM_JUMP_MAX: u64 = 1 << 26;
 
-/// How long a witness may have no vote before it says why and what can be done:
-/// one without state waits, in a healthy cluster, one `loop_wait` of Patroni's.
+/// How long a witness may have no vote before it logs the cause and the remedy. In a healthy
+/// cluster, a witness without state waits for one `loop_wait` of Patroni.
 pub const NO_VOTE_GRACE_PERIOD: Duration = Duration::from_secs(30);
 
-/// How often it says so again.
+/// The interval at which the warning about a missing vote is repeated.
 pub const NO_VOTE_REMINDER: Duration = Duration::from_secs(600);
 
-/// How long the only member that can be reached, if it has forgotten everything,
-/// is not led by us: another may come and have forgotten as well. Longer than two
-/// nodes take that are started together.
+/// How long we wait before leading the only reachable member, if it has lost its state: another
+/// member may appear that has lost its state too. Longer than two nodes need when they are started
+/// together.
 pub const ORPHANED_GRACE_PERIOD: Duration = Duration::from_secs(10);
 
-/// How long a leader must go on without a witness that has diverged until that gives up its log
-/// (S13). One that holds what is committed there has shown it by then, and one without a majority
-/// has stopped leading: PySyncObj's does after 30 s (spec 5.5).
+/// How long a leader must continue without a diverged witness before the witness discards its log
+/// (S13). By then, a leader that has the witness's committed entries has shown that, and a leader
+/// without a quorum has stepped down, as PySyncObj's does after 30 s (spec 5.5).
 pub const DIVERGED_GRACE_PERIOD: Duration = Duration::from_secs(60);
 
-/// How long the hosts of all silent members must refuse connections before the
-/// others found a new cluster (S7 b): longer than a node takes to restart.
+/// How long the hosts of all silent members must refuse connections before the others bootstrap a
+/// new cluster (S7 b): longer than a node takes to restart.
 pub const BOOTSTRAP_REFUSED_FOR: Duration = Duration::from_secs(30);
 
-/// Peers of which it is remembered what they have shown, before those are forgotten that are
-/// neither members nor configured. A node that gets another address at each restart is another peer
-/// each time.
+/// The number of peer records at which those of peers that are neither members nor configured are
+/// dropped. A node that gets another address at each restart is a new peer each time.
 pub const PEER_RECORDS_MAX: usize = 4 * MEMBERS_MAX;
 
 /// Unknown nodes that are asked for their group at once: a hello may name any address.
@@ -85,9 +83,8 @@ pub const PENDING_MEMBER_QUERIES_MAX: usize = 4;
 /// Pause between attempts to open a disk that fails.
 pub const REBUILD_PAUSE: Duration = Duration::from_secs(1);
 
-/// Longest step of the clock between two of our own ticks that counts towards
-/// the age of a key (S8): a process that was stopped, or a board that stalled,
-/// has not heard the refreshes that came meanwhile.
+/// Longest interval between two of our ticks that counts towards the age of a key (S8). A stopped
+/// process or a stalled host has not received the renewals that were sent meanwhile.
 pub const TICK_GAP_MAX: Duration = Duration::from_secs(1);
 
 /// Largest command that we append as leader, in bytes. Patroni's largest, a cluster's
@@ -119,34 +116,35 @@ pub const SNAPSHOT_WINDOW_BYTES: usize = 256 << 10;
 /// The time for which a pre-vote waits for a nearby peer's reply.
 pub const PRE_VOTE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// How long a leader that only others hear is respected at least while it commits nothing.
+/// The minimum grace period of a leader that only other members reach, while it commits nothing.
 pub const UNREACHABLE_LEADER_GRACE_PERIOD: Duration = Duration::from_secs(15);
 
-/// How long nothing may come on a link that we made to a member whose `status` shows that it
-/// leads, and sends heartbeats ten times a second, or that it asks for votes about once a
-/// second: it takes another connection for ours.
+/// How long our outgoing connection may be silent although the member's `status` shows that it
+/// leads (ten heartbeats a second) or campaigns (about one request a second). After that, the
+/// member is assumed to send on a different connection.
 pub const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// How long a voter may hear a leader and accept nothing of it. Longer than a
-/// slow sync and the transfer of a snapshot.
+/// How long a voter may receive a leader's messages without accepting any. Longer than a slow sync
+/// and the transfer of a snapshot.
 pub const STALL_TIME: Duration = Duration::from_secs(15);
 
-/// How long peers that forgot their terms at a restart are left to find a leader
-/// of their own (S13): some rounds of theirs, and what is promised for ours.
+/// How long peers that lost their terms in a restart may try to elect their own leader (S13): a few
+/// of their election rounds, plus the guaranteed time of our election.
 pub const FORGETFUL_PEER_TIME: Duration = Duration::from_secs(5);
 
-/// How often a cluster's engine is asked whether it is there.
+/// The interval between liveness checks of a cluster's engine.
 pub const ENGINE_CHECK_PERIOD: Duration = Duration::from_secs(5);
 
 /// How long an engine, or a supervisor without one, may show no progress until
 /// its cluster counts as stopped. Longer than any pause of a worn SD card.
 pub const ENGINE_SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// How long a process with a stopped cluster waits for whoever watches it; then it ends by itself,
-/// because not every process is watched.
+/// How long a process with a stalled cluster waits for its watchdog. It then exits, because not
+/// every process has a watchdog.
 pub const LAST_RESORT: Duration = Duration::from_secs(30);
 
-/// How long after a start, or without any peer, what comes in may be old.
+/// The time after a start, or after a period without peers, during which received data may be
+/// stale.
 pub const CATCH_UP_TIME: Duration = Duration::from_secs(3);
 
 /// The default of `pg_witness.failure_timeout`.

@@ -1,4 +1,4 @@
-//! Clients over HTTP: people, machines and Patroni's `etcd3:`.
+//! Limits for HTTP clients: browsers, monitoring and Patroni's `etcd3:`.
 
 use std::time::Duration;
 
@@ -6,17 +6,17 @@ use std::time::Duration;
 /// answered.
 pub const HTTP_CONNECTIONS_MAX: usize = 64;
 
-/// Connections without a request, such as those in a TLS handshake, from which on one of them is
+/// The number of connections without a request, such as those in a TLS handshake, at which they are
 /// evicted in preference to a connection that is in use.
 pub const HTTP_NEW_CONNECTIONS_MIN: usize = 16;
 
 /// HTTP requests answered at once; one more is refused.
 pub const HTTP_ANSWERS_MAX: usize = 16;
 
-/// The same for `/readyz`, which has slots of its own.
+/// Concurrent requests for `/readyz`, which has slots of its own.
 pub const HTTP_HEALTH_ANSWERS_MAX: usize = 8;
 
-// Who waits for an answer has a connection.
+// Each request in progress occupies a connection.
 const _: () = assert!(HTTP_CONNECTIONS_MAX > HTTP_ANSWERS_MAX + HTTP_HEALTH_ANSWERS_MAX);
 
 /// Largest head of an HTTP request, in bytes: a browser sends to the loopback
@@ -41,8 +41,8 @@ pub const LEASES_MAX: usize = 64;
 /// Longest body of an etcd client's request, in bytes: a value of 1 MiB in base64.
 pub const ETCD3_BODY_BYTES_MAX: usize = 1_500_000;
 
-/// What an etcd client may hold, in bytes, whatever the others do: a renewal of Patroni's leader key
-/// takes some hundred, and one that is not read costs the cluster its primary.
+/// Bytes reserved for each etcd client, whatever the others use. A renewal of Patroni's leader key
+/// takes a few hundred, and Patroni demotes the primary if the renewal is not read.
 pub const ETCD3_MEMORY_BYTES_RESERVED: usize = 16 << 10;
 
 /// Responses that etcd clients have not read yet, in bytes of all together: one with the largest

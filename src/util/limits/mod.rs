@@ -1,6 +1,6 @@
-//! All caps (S10): what a peer, a disk or an operator can make
-//! this program hold, in bytes, counts or time. A cap that is reached is a
-//! counted, logged refusal, never a panic and never silent growth.
+//! All limits (S10) on the bytes, counts and time that a peer, a disk or an
+//! operator can make this process use. Reaching a limit causes a counted,
+//! logged refusal, never a panic or silent growth.
 
 mod connections;
 mod group;

@@ -1,4 +1,4 @@
-//! Questions to PostgreSQL.
+//! Limits for the probes of PostgreSQL.
 
 use std::time::Duration;
 
@@ -14,11 +14,11 @@ pub const PROBE_SERVERS_MAX: usize = 4096;
 /// Most PostgreSQL servers that one cluster's store may name.
 pub const PROBE_MEMBERS_MAX: usize = 256;
 
-/// Most probes that run at once: they bound the sockets and the memory. So many
-/// that a hundred silent servers are still asked in turn.
+/// Most concurrent probes, which bounds the sockets and the memory. High enough that a hundred
+/// unresponsive servers are still probed in turn.
 pub const PROBES_AT_ONCE: usize = 32;
 
-/// Most of them that ask a REST API again which has said nothing. Behind a firewall each takes
+/// Most concurrent probes that retry an unresponsive REST API. Behind a firewall each takes
 /// [`REST_API_TIME_MAX`], and the other probes must not wait for that.
 pub const REST_API_RETRIES_AT_ONCE: usize = 8;
 
@@ -39,19 +39,19 @@ pub const PG_PROBE_BYTES_MAX: usize = 64 << 10;
 /// Longest response of Patroni's REST API, in bytes; it has some hundred for each standby.
 pub const REST_API_BYTES_MAX: usize = 64 << 10;
 
-/// Longest that it is waited for, as by Patroni itself.
+/// Time limit for a response of the REST API. Patroni uses the same limit.
 pub const REST_API_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Most bytes kept of one text of a PostgreSQL server.
 pub const PG_TEXT_BYTES_MAX: usize = 256;
 
-/// Longest time without a startup packet to a server that refuses it, and logs that each time.
+/// Longest interval between two startup packets to a server that rejects and logs each one.
 pub const PG_REFUSAL_TIME: Duration = Duration::from_secs(300);
 
-/// Longest that it may take in between to close an empty connection. Then it gets the packet.
+/// Time limit for such a server to close an empty connection. Otherwise it gets a startup packet.
 pub const PG_KNOCK_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Most failures in a row that may be asked for before a server is unhealthy.
+/// The largest configurable number of consecutive failures before a server is unhealthy.
 pub const PROBE_TRIES_MAX: u32 = 100;
 
 /// How long a commit or a login of the write check may wait before that is reported.

@@ -1,11 +1,11 @@
-//! What is shown, logged and remembered for people.
+//! Limits for the status, the log and notifications.
 
 use std::time::Duration;
 
-/// Sentences about the machine, on a card.
+/// Most notes about the host that an appliance reports.
 pub const NOTES_MAX: usize = 17;
 
-/// Longest of them, in characters.
+/// Longest note of an appliance, in characters.
 pub const NOTE_CHARS_MAX: usize = 400;
 
 /// Longest value of Patroni's that the status looks into, in bytes. Its largest, the dynamic
@@ -18,15 +18,14 @@ pub const STATUS_JSON_DEPTH_MAX: usize = 32;
 /// Most fields of an object in such a value; Patroni's have some dozen.
 pub const STATUS_JSON_FIELDS_MAX: usize = 1024;
 
-/// How old what a peer told of itself may be before whoever looks has it asked
-/// again.
+/// The age at which a peer's status is requested again when a client reads our status.
 pub const STATUS_FRESH: Duration = Duration::from_secs(5);
 
-/// The same while no leader is heard of.
+/// The age at which a peer's status is requested again while no leader is known.
 pub const STATUS_FRESH_LEADERLESS: Duration = Duration::from_secs(1);
 
-/// Clusters up to which each look at all of them has their peers asked again: a machine that lost
-/// its power closes no connection.
+/// The number of clusters up to which each status request for all of them refreshes their peers. A
+/// refresh is needed because a host that loses power closes no connection.
 pub const REFRESHED_CLUSTERS_MAX: usize = 8;
 
 /// The time for which a refresh waits for a nearby peer before it is shown as unreachable.
@@ -45,24 +44,24 @@ pub const JSON_BYTES_MAX: usize = 2 << 20;
 /// Lines of the log that are kept in memory.
 pub const EVENTS_MAX: usize = 100;
 
-/// Longest of them, in characters: a reason with its remedy fits.
+/// Longest log line in memory, in characters: a reason with its remedy fits.
 pub const EVENT_CHARS_MAX: usize = 800;
 
-/// How long a kind of line must not have been due to be news again.
+/// The time without a message of one kind after which its throttle is reset.
 pub const THROTTLE_QUIET: Duration = Duration::from_secs(600);
 
-/// Lines of one kind that members may cause until only the 32nd, 64th ... is
-/// said: more than a day of failovers has.
+/// Messages of one kind that members may cause before only the 32nd, 64th ... is logged. A day of
+/// failovers causes fewer.
 pub const THROTTLE_MEMBER_LINES: u64 = 20;
 
 /// PostgreSQL clusters judged and shown of one Raft group. Fewer than [`FAILOVERS_MAX`], or their
 /// first primaries would leave no room for a change.
 pub const STATUS_SCOPES_MAX: usize = 32;
 
-/// PostgreSQL members shown of one of them.
+/// PostgreSQL members shown for one PostgreSQL cluster.
 pub const STATUS_MEMBERS_MAX: usize = 32;
 
-/// PostgreSQL members shown of all of them together.
+/// PostgreSQL members shown for all PostgreSQL clusters of one Raft group together.
 pub const STATUS_SERVERS_MAX: usize = 512;
 
 /// How long a PostgreSQL server is still shown whose key is gone.
@@ -113,14 +112,13 @@ pub const FAILED_OVER_TIME: Duration = Duration::from_secs(300);
 /// For this time after a failover, the status names the changes that are not replicated.
 pub const NOT_REPLICATED_TIME: Duration = Duration::from_secs(3600);
 
-/// How long it is shown that somebody sent an unreadable message while a member is
-/// not connected.
+/// How long the status reports an unreadable message while a member is not connected.
 pub const UNREADABLE_NEWS_TIME: Duration = Duration::from_secs(60);
 
 /// Changes of primary that are kept of each Raft group, in memory and on disk.
 pub const FAILOVERS_MAX: usize = 100;
 
-/// Longest text of somebody else's that is shown, in characters.
+/// Longest untrusted text that is shown, in characters.
 pub const STATUS_TEXT_MAX: usize = 128;
 
 /// Most targets of notifications.
@@ -142,8 +140,8 @@ pub const SYSLOG_TLS_CHECKS: usize = 3;
 /// Time limit for all of those connections. A server that is busy or starting replies late.
 pub const SYSLOG_TLS_CHECK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How much longer a mail relay may take to check a mail before it accepts it (RFC 5321,
-/// 4.5.3.2.6): one that is given up then is delivered all the same, and sent again.
+/// Additional time for a mail relay to check a message before it accepts it (RFC 5321, 4.5.3.2.6).
+/// A message that timed out at that point would still be delivered, and then sent again.
 pub const MAIL_CHECK_TIME_MAX: Duration = Duration::from_secs(600);
 
 /// Notifications that wait for one target; one more drops the oldest of its cluster.

@@ -1,4 +1,4 @@
-//! Configuration, notifications and the board.
+//! Limits for the configuration and the appliance.
 
 use super::EVENTS_MAX;
 
@@ -41,7 +41,7 @@ pub const HOST_BYTES_MAX: usize = 255;
 /// Name or time servers in one list, and addresses taken of one DHCP option.
 pub const SERVERS_MAX: usize = 8;
 
-/// Events of PID 1 that are shown among the witness's, of which they are half at most.
+/// Most events of PID 1 that are shown with the witness's events: half of all that are kept.
 pub const BOARD_EVENTS_MAX: usize = EVENTS_MAX / 2;
 
 /// Longest name of a zone, in bytes.
@@ -60,5 +60,6 @@ pub const REMOTE_BYTES_MAX: usize = 2 << 20;
 /// Largest request to an appliance, in bytes: the files, with their names and a signature.
 pub const REMOTE_REQUEST_BYTES_MAX: usize = REMOTE_BYTES_MAX + (64 << 10);
 
-/// Longest part of a program in one request, in bytes: encrypted, it fits [`HELLO_BYTES_MAX`](super::HELLO_BYTES_MAX).
+/// Largest part of an update in one request, in bytes: encrypted, it fits
+/// [`HELLO_BYTES_MAX`](super::HELLO_BYTES_MAX).
 pub const PROGRAM_PART_BYTES: usize = 8 << 10;

@@ -7,9 +7,9 @@ use std::time::Duration;
 /// full, a segment asks for its checkpoint.
 pub const DISK_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// Folders with state that was set aside for one reason: the first one, and the last, which is
-/// replaced. Each has two segments, as each cluster has. The card of a Raspberry Pi has room for
-/// eight such pairs, or for five and an update.
+/// Archive directories of Raft state for one reason: the first, and the latest, which is replaced.
+/// Like a cluster, each has two segments. The SD card of a Raspberry Pi has space for eight such
+/// pairs, or for five and an update.
 pub const SET_ASIDE_MAX: u32 = 2;
 
 /// Largest segment accepted or grown to, in bytes; recovery holds one of them in
@@ -29,18 +29,19 @@ pub const DISK_ROUND_BYTES: usize = 4 << 20;
 /// it operations are refused.
 pub const DISK_QUEUE_BYTES_MAX: usize = 128 << 20;
 
-/// A write that has not ended for so long is shown and logged.
+/// The duration at which a pending write is reported in the status and the log.
 pub const DISK_SLOW_TIME: Duration = Duration::from_secs(2);
 
-/// With writes that take so long a takeover may be late: it waits for up to four of them.
+/// The write latency at which taking over the leadership may be late, because it waits for up to
+/// four writes.
 pub const DISK_LATE_TIME: Duration = Duration::from_millis(3_500);
 
-/// While one has not ended for so long, the witness counts as one without a vote: Patroni gives up on
-/// a write that needs it after its `retry_timeout`, 10 s.
+/// The duration of a pending write at which the witness is considered to have no vote. Patroni
+/// abandons a write that needs the witness after its `retry_timeout`, 10 s.
 pub const DISK_HANG_TIME: Duration = Duration::from_secs(10);
 
-/// For so long an engine that waits for a write counts as alive. A restart would not end the wait,
-/// but that of a board may.
+/// How long an engine that waits for a write is considered alive. Restarting the process would not
+/// end the wait, but rebooting an appliance may.
 pub const DISK_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Key-value state above this many bytes, as [`kv::Store::bytes`] counts them, is
@@ -49,17 +50,16 @@ pub const DISK_TIMEOUT: Duration = Duration::from_secs(120);
 /// [`kv::Store::bytes`]: crate::kv::Store::bytes
 pub const KV_BYTES_WARN: u64 = 2 << 20;
 
-/// The quota of the key-value state, in bytes: as leader we refuse what would make
-/// it grow beyond. So a snapshot of ours is always within what a member takes in.
+/// The quota of the key-value state, in bytes. As leader we reject commands that would exceed it,
+/// so every member can accept our snapshots.
 pub const KV_BYTES_QUOTA: u64 = 5 << 20;
 
-/// The same with what expires by itself: a store that somebody has filled must not
-/// keep a standby from taking the leader key. We vote for nobody while the state is
-/// beyond this, because another leader let it grow.
+/// The higher quota for expiring keys: a full store must not keep a standby from taking the leader
+/// key. We grant no vote while the state exceeds this, which only another leader can cause.
 pub const KV_BYTES_QUOTA_EXPIRING: u64 = KV_BYTES_QUOTA + (64 << 10);
 
-/// What may use the difference: keys that live no longer, and take no more bytes,
-/// than any leader key or member key of Patroni.
+/// The longest TTL and the largest size of a key that may use the higher quota. Both suffice for
+/// any leader key or member key of Patroni.
 pub const KV_EXPIRING_TIME_MAX: Duration = Duration::from_secs(3_600);
 
 /// See [`KV_EXPIRING_TIME_MAX`].
@@ -70,10 +70,10 @@ pub const KV_EXPIRING_BYTES_MAX: u64 = 4 << 10;
 /// stored until a snapshot brings a smaller state. Its checkpoint fits one frame.
 pub const KV_BYTES_MAX: u64 = 32 << 20;
 
-/// How often the leader is asked for a snapshot while the state is beyond that.
+/// The interval between snapshot requests to the leader while the state exceeds its maximum size.
 pub const KV_FULL_PAUSE: Duration = Duration::from_secs(60);
 
-/// Leader keys that were freed and not looked at yet.
+/// Most leader keys that were freed and have not been processed yet.
 pub const LEADERS_FREED_MAX: usize = 64;
 
 /// Leader keys whose last holder is remembered. The one that was written longest ago is forgotten.
@@ -91,5 +91,5 @@ pub const SERVER_EXPIRY_BYTES_MAX: usize = 512;
 /// The latest changes of the key-value store that are kept for clients that follow it.
 pub const RECENT_CHANGES_MAX: usize = 256;
 
-/// The same in bytes of keys and values.
+/// The limit on the keys and values of the latest changes, in bytes.
 pub const RECENT_CHANGES_BYTES_MAX: u64 = 1 << 20;

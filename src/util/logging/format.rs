@@ -1,5 +1,5 @@
-//! One record as one line: text for people, JSON or logfmt for programs. What a peer
-//! wrote into a message can begin neither another line nor another field.
+//! Formats a record as one line of text, JSON or logfmt. Text from a peer cannot start another line
+//! or another field.
 
 use std::fmt::Write as _;
 use std::time::SystemTime;
@@ -29,7 +29,7 @@ impl LogFormat {
         ("logfmt", Self::Logfmt),
     ];
 
-    /// The name of this one.
+    /// Returns the name of this format.
     pub fn name(self) -> &'static str {
         let mut names = Self::NAMES.iter();
         names
@@ -38,7 +38,7 @@ impl LogFormat {
     }
 }
 
-/// What a line is made of.
+/// The fields of a log line.
 pub(super) struct LogLine<'a> {
     pub(super) time: SystemTime,
     pub(super) level: Level,
@@ -51,8 +51,8 @@ pub(super) struct LogLine<'a> {
 }
 
 impl LogLine<'_> {
-    /// The line with its end. The journal takes the priority from the front of it, and
-    /// has a time of its own (`sd-daemon(3)`).
+    /// Returns the line, including its newline. The journal reads the priority from a prefix, and
+    /// adds its own timestamp (`sd-daemon(3)`).
     pub(super) fn line(&self, format: LogFormat, to_journal: bool) -> String {
         let mut line = String::new();
         // Writing to a String cannot fail.
@@ -113,7 +113,7 @@ fn priority(level: Level) -> u8 {
     }
 }
 
-/// A text in double quotes as JSON has it, which logfmt's readers understand too.
+/// Quotes a text as a JSON string, which logfmt parsers accept too.
 fn quoted(text: &str) -> String {
     let mut quoted = String::with_capacity(text.len() + 2);
     quoted.push('"');
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_read_back_as_it_was() {
+    fn json_message_round_trips() {
         for message in ["", "é 数 \u{1f511}", "\u{0}\u{7f}\u{feff}\"\\\r\n\t/"] {
             let line = entry(None, message).line(LogFormat::Json, false);
             let read: serde_json::Value = serde_json::from_str(&line).unwrap();

@@ -65,7 +65,7 @@ pub fn kept(count: usize) -> Vec<KeptEvent> {
     ring.newest(count)
 }
 
-/// Takes PID 1's events in among ours, each once, with their own time.
+/// Merges PID 1's events into ours, each once and with its own time.
 pub fn take_in(board: Vec<KeptEvent>) {
     let mut ring = RING.lock().unwrap_or_else(PoisonError::into_inner);
     ring.take_in(board);
@@ -81,7 +81,8 @@ fn keep(level: Level, message: &str) {
     ring.keep(reactor::wall_clock(), level, message);
 }
 
-/// Keeps what matters, whatever is written; writes what was asked for.
+/// Keeps records up to `INFO` in memory at any configured level, and writes those that it
+/// enables.
 struct Tee(Logger);
 
 impl Log for Tee {
@@ -148,8 +149,8 @@ pub fn set_format(format: LogFormat, clusters: impl IntoIterator<Item = String>)
     *STYLE.write().unwrap_or_else(PoisonError::into_inner) = style;
 }
 
-/// Whether standard error is the journal's: the variable alone is inherited by
-/// whatever a service starts on a terminal (`systemd.exec(5)`).
+/// Returns `true` if standard error is connected to the journal. The environment variable alone
+/// is not proof, because a service's child on a terminal inherits it (`systemd.exec(5)`).
 fn is_journal(stream: Option<&str>) -> bool {
     let Some((device, inode)) = stream.and_then(|stream| stream.split_once(':')) else {
         return false;

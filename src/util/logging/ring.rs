@@ -15,13 +15,13 @@ use crate::util::text::escaped;
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Event {
-    /// Counts from 1 since the start; one that happens again gets a new number.
+    /// The sequence number, from 1 at the start. A repeated event gets a new number.
     pub number: u64,
-    /// When, the last time, by our wall clock, RFC 3339.
+    /// The wall-clock time of the last occurrence, in RFC 3339 format.
     pub time: String,
     /// `INFO`, `WARN` or `ERROR`.
     pub level: &'static str,
-    /// What, bounded, with harmful characters escaped.
+    /// The message, truncated and with harmful characters escaped.
     pub text: String,
     /// How often it was logged, word for word, while it was kept.
     pub times: u64,
@@ -41,17 +41,18 @@ pub(super) struct Ring {
 pub struct KeptEvent {
     /// Counts from 1 since the start of the process that it comes from.
     pub number: u64,
-    /// By the wall clock.
+    /// The wall-clock time of the last occurrence.
     pub time: SystemTime,
     /// At least `INFO`.
     pub level: Level,
-    /// What, bounded and without control characters.
+    /// The message, truncated and without control characters.
     pub text: Box<str>,
-    /// How often.
+    /// The number of occurrences.
     pub times: u64,
 }
 
-/// A line of at most [`EVENT_CHARS_MAX`]. No part of a command is left: pasted, it may do something else.
+/// Truncates a line to [`EVENT_CHARS_MAX`]. A command is dropped entirely, because a truncated
+/// command may do something else when pasted.
 fn bounded(line: &str) -> String {
     if line.chars().nth(EVENT_CHARS_MAX).is_none() {
         return line.into();
@@ -73,7 +74,7 @@ impl Ring {
         }
     }
 
-    /// Keeps one more; if it is kept already, once more.
+    /// Adds an event, or increments its count if it is already kept.
     pub(super) fn keep(&mut self, time: SystemTime, level: Level, message: &str) {
         let text = bounded(&escaped(message));
         let before = self.remove(level, &text);
@@ -86,7 +87,7 @@ impl Ring {
         });
     }
 
-    /// Takes in those of PID 1's events that are new, with their own time and count.
+    /// Adds the new events of PID 1, with their own time and count.
     pub(super) fn take_in(&mut self, board: Vec<KeptEvent>) {
         for event in board {
             if event.number > self.last_of_board {
@@ -103,24 +104,24 @@ impl Ring {
         Some(self.kept.remove(at))
     }
 
-    /// As the newest, with a number of ours.
+    /// Appends an event, and assigns it our next number.
     fn push(&mut self, event: KeptEvent) {
         self.last = self.last.saturating_add(1);
         if self.kept.is_full() {
             self.kept.remove(0);
         }
         let number = self.last;
-        // There is room: the oldest has just made it.
+        // This cannot fail: if the ring was full, the oldest event was just removed.
         let _ = self.kept.push(KeptEvent { number, ..event });
     }
 
-    /// The last `count` as they are kept.
+    /// Returns the last `count` events.
     pub(super) fn newest(&self, count: usize) -> Vec<KeptEvent> {
         let older = self.kept.len().saturating_sub(count);
         self.kept.iter().skip(older).cloned().collect()
     }
 
-    /// Those after number `after` that are still kept.
+    /// Returns the kept events whose number is greater than `after`.
     pub(super) fn after(&self, after: u64) -> Vec<Event> {
         let newer = self.kept.iter().filter(|kept| kept.number > after);
         newer
@@ -199,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn what_repeats_itself_does_not_push_out_the_others() {
+    fn repeated_event_does_not_evict_others() {
         // S16
         let mut ring = Ring::new();
         ring.keep(UNIX_EPOCH, Level::Info, "elected");
@@ -212,7 +213,7 @@ mod tests {
         let [elected, up] = [("elected".into(), 1), ("up".into(), times)];
         let [down, warned] = [("down".into(), times), ("down".into(), 1)];
         assert_eq!(said(&ring), [elected, up, down, warned]);
-        // Whoever looks on sees it again, with its new count.
+        // A client that follows the log sees the event again, with its new count.
         let last = ring.after(0).last().unwrap().number;
         ring.keep(UNIX_EPOCH, Level::Info, "up");
         let news = ring.after(last);

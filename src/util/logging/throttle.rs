@@ -1,5 +1,5 @@
-//! Lines that somebody else can cause, as often as they like: they are counted,
-//! and said the first, second, fourth, eighth ... time (S16). Pure.
+//! Throttles log messages that a peer can cause at will. They are counted, and logged the first,
+//! second, fourth, eighth ... time (S16). Pure.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -19,9 +19,9 @@ pub struct LogThrottle {
 }
 
 impl LogThrottle {
-    /// Counts one more. What to add to the line, or none if it is not to be said:
-    /// the first `free` are, then those at powers of two. After `quiet` without one
-    /// the count begins anew: then it is news again.
+    /// Counts a message. Returns the suffix for its log line, or `None` if it is suppressed. The
+    /// first `free` messages are logged, then those at powers of two. The count is reset after
+    /// `quiet` without a message.
     pub fn count(&mut self, now: Instant, quiet: Duration, free: u64) -> Option<Times> {
         let since = self.last.replace(now);
         if since.is_none_or(|last| now.saturating_duration_since(last) >= quiet) {
@@ -50,8 +50,7 @@ impl fmt::Display for Times {
     }
 }
 
-/// A tally for each kind of line. Kinds are named in the code, so their number is
-/// bounded.
+/// A throttle for each kind of message. Kinds are named in the code, so their number is bounded.
 #[derive(Debug, Default)]
 pub struct LogThrottles(RefCell<BTreeMap<&'static str, LogThrottle>>);
 
@@ -61,8 +60,8 @@ impl LogThrottles {
         self.count_with(kind, 1)
     }
 
-    /// The same of a line that members cause: they do now and then, so the first
-    /// [`THROTTLE_MEMBER_LINES`] are said.
+    /// Counts a message that members cause. That is occasionally normal, so the first
+    /// [`THROTTLE_MEMBER_LINES`] are logged.
     pub fn count_of_member(&self, kind: &'static str) -> Option<Times> {
         self.count_with(kind, THROTTLE_MEMBER_LINES)
     }
@@ -81,7 +80,7 @@ mod tests {
     const QUIET: Duration = Duration::from_secs(60);
 
     #[test]
-    fn a_flood_is_said_at_powers_of_two() {
+    fn flood_is_logged_at_powers_of_two() {
         // S16
         let (start, mut throttle) = (Instant::now(), LogThrottle::default());
         let said: Vec<String> = (0..1_000_000)
@@ -94,13 +93,13 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_again_after_a_quiet_time_is_news() {
+    fn count_is_reset_after_the_quiet_time() {
         let (mut now, mut throttle) = (Instant::now(), LogThrottle::default());
         for _ in 0..2 {
             assert_eq!(throttle.count(now, QUIET, 1), Some(Times(1)));
             assert_eq!(throttle.count(now, QUIET, 1), Some(Times(1)));
             assert_eq!(throttle.count(now, QUIET, 1), None);
-            // Each one is heard of: the time runs from the last.
+            // A suppressed message restarts the quiet time too.
             now += QUIET / 2;
             assert_eq!(throttle.count(now, QUIET, 1), Some(Times(2)));
             now += QUIET;
@@ -108,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_lines_are_free_where_that_is_said() {
+    fn first_free_messages_are_not_throttled() {
         let (now, mut throttle) = (Instant::now(), LogThrottle::default());
         let said: Vec<Times> = (0..1_000)
             .filter_map(|_| throttle.count(now, QUIET, 20))

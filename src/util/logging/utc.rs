@@ -1,4 +1,4 @@
-//! A moment of the wall clock as RFC 3339 has it, in UTC.
+//! Formats a wall-clock time in UTC, as specified by RFC 3339.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tells_the_time_as_date_does() {
+    fn formats_dates_including_leap_days() {
         for (second, expected) in [
             (0, "1970-01-01T00:00:00.000Z"),
             (951_782_399, "2000-02-28T23:59:59.000Z"),
