@@ -1,6 +1,6 @@
-//! The addresses that this machine has by [`network`](super::network): one IPv4 and one IPv6
-//! address at most. Whatever fails, an address is remembered until the kernel has removed it: its
-//! DHCP server may give it to another machine.
+//! The addresses that [`network`](super::network) has assigned to this host: at most one IPv4 and
+//! one IPv6 address. Even after an error, an address is tracked until the kernel has removed it,
+//! because the DHCP server may give it to another host.
 
 use std::io;
 use std::net::IpAddr;
@@ -21,12 +21,12 @@ pub(super) struct InterfaceAddress {
     pub(super) gateway: Option<IpAddr>,
 }
 
-/// What sets addresses and removes them: the kernel, or that of a test.
+/// Sets and removes addresses. Implemented by netlink, and by a fake kernel in tests.
 pub(super) trait AddressKernel {
     /// Sets an address, which may be there already, and then its gateway.
     fn set(&self, new: &InterfaceAddress) -> io::Result<()>;
 
-    /// Removes an address. With the last one of an interface go its routes.
+    /// Removes an address. Removing an interface's last address also removes its routes.
     fn remove(&self, old: &InterfaceAddress) -> io::Result<()>;
 }
 
@@ -42,7 +42,7 @@ impl AddressKernel for Netlink {
     }
 }
 
-/// What the kernel may have.
+/// The addresses that may be configured in the kernel.
 #[derive(Debug, Default)]
 pub(super) struct MachineAddresses {
     ipv4: Option<InterfaceAddress>,
@@ -50,10 +50,10 @@ pub(super) struct MachineAddresses {
 }
 
 impl MachineAddresses {
-    /// Sets an address in the place of the one before.
+    /// Sets an address, which replaces the previous one.
     ///
     /// # Errors
-    /// The kernel refuses a step. The next call goes on from there.
+    /// The kernel refuses a step. The next call resumes at that step.
     pub(super) fn set(
         &mut self,
         kernel: &impl AddressKernel,
@@ -63,11 +63,12 @@ impl MachineAddresses {
             IpAddr::V4(_) => &mut self.ipv4,
             IpAddr::V6(_) => &mut self.ipv6,
         };
-        // First: the kernel removes an address with the one that its network had before.
+        // Remove first: the kernel would remove the new address along with an older one of its
+        // subnet.
         if *held != Some(new) {
             remove(kernel, held)?;
         }
-        // Before it is set: the kernel may take it and refuse its gateway.
+        // Record it first: the kernel may accept the address and refuse its gateway.
         *held = Some(new);
         kernel.set(&new)
     }
@@ -75,7 +76,8 @@ impl MachineAddresses {
     /// Leaves the machine without an IPv4 address.
     ///
     /// # Errors
-    /// The kernel refuses. The next call removes the address, also one that sets another.
+    /// The kernel refuses. The next call, or the next `set` of an IPv4 address, retries the
+    /// removal.
     pub(super) fn remove_ipv4(&mut self, kernel: &impl AddressKernel) -> io::Result<()> {
         remove(kernel, &mut self.ipv4)
     }
@@ -85,7 +87,7 @@ fn remove(kernel: &impl AddressKernel, held: &mut Option<InterfaceAddress>) -> i
     let removed = held.map_or(Ok(()), |old| kernel.remove(&old));
     if let Err(error) = removed {
         match error.raw_os_error().map(Errno::from_raw_os_error) {
-            // It was never set, or has gone with its interface.
+            // The address was never set, or was removed with its interface.
             Some(Errno::ADDRNOTAVAIL | Errno::NODEV) => {}
             _ => return Err(error),
         }
@@ -155,14 +157,14 @@ mod tests {
     }
 
     #[test]
-    fn whatever_fails_only_the_last_address_stays_with_its_gateway() {
+    fn only_the_last_address_remains_after_any_failure() {
         for until_failure in 0..8 {
             let kernel = FakeKernel {
                 addresses: RefCell::default(),
                 until_failure: Cell::new(until_failure),
             };
             let mut addresses = MachineAddresses::default();
-            // What fails is not always repeated: another lease or port may come first.
+            // A failed step is not always repeated: another lease or port may come first.
             for new in [address(2, 9), address(2, 10), address(3, 10)] {
                 let _ = addresses.set(&kernel, new);
             }

@@ -1,12 +1,12 @@
-//! Work on threads of its own, beside PID 1's main loop. A thread that the kernel refuses, for lack
-//! of memory, is tried again until it starts: nobody is at the board to do that.
+//! Runs work on separate threads, alongside PID 1's main loop. A thread that the kernel refuses for
+//! lack of memory is retried until it starts, because an appliance is unattended.
 
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle, sleep};
 use std::time::{Duration, Instant};
 
-/// How often to look whether the work is done that is waited for.
+/// The interval between checks whether the awaited work is done.
 const WAIT_PAUSE: Duration = Duration::from_millis(10);
 
 /// The threads that have not started yet.
@@ -14,7 +14,7 @@ static WAITING: Mutex<Vec<WaitingThread>> = Mutex::new(Vec::new());
 
 type Work = Box<dyn FnOnce() + Send>;
 
-/// A thread takes its work once it runs.
+/// A thread that has not started. It takes its work only once it runs.
 struct WaitingThread {
     name: &'static str,
     work: Arc<Mutex<Option<Work>>>,
@@ -33,13 +33,13 @@ impl WaitingThread {
     }
 }
 
-/// Has a thread of this name do the work.
+/// Runs `work` on a new thread with this name.
 pub(super) fn spawn(name: &'static str, work: impl FnOnce() + Send + 'static) {
     lock(&WAITING).push(WaitingThread::new(name, work));
     start_threads();
 }
 
-/// Starts the threads that could not start before. To be called again and again.
+/// Starts the threads that could not start before. Must be called periodically.
 pub(super) fn start_threads() {
     start(&mut lock(&WAITING), Builder::spawn);
 }
@@ -91,7 +91,7 @@ impl<T: Send + 'static> Background<T> {
 
     /// Whether the work is over.
     pub(super) fn is_finished(&self) -> bool {
-        // Until then the thread has the result too.
+        // The thread keeps a reference to the result until it finishes.
         Arc::strong_count(&self.0) == 1
     }
 
@@ -136,7 +136,7 @@ mod tests {
         let work = Background::begin("test", move || written.recv().is_err());
         work.wait(WAIT_PAUSE, || ());
         assert!(!work.is_finished());
-        // The disk goes on.
+        // The disk completes the write.
         let mut disk = Some(disk);
         work.wait(Duration::from_secs(60), || drop(disk.take()));
         assert_eq!(work.result(), Some(true));

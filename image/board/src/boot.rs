@@ -1,5 +1,5 @@
-//! The way to a running witness: the boot partition with its configuration, then the data partition.
-//! Each step is repeated until it succeeds.
+//! The boot sequence up to a running witness: the boot partition with its configuration, then the
+//! data partition. Each step is repeated until it succeeds.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -15,9 +15,8 @@ use super::update::Updates;
 use super::{CHECK_PERIOD, FILE, Machine, mounts, page, wireguard};
 use crate::setup_lints::{self, CardLints};
 
-/// How long a board may take to detect its card. Then it sets up a network without its
-/// configuration, for the page, and has to restart once the card is there: with a slower disk again
-/// and again.
+/// Time limit for detecting the boot disk. After it, the appliance sets up a default network for
+/// the status page, and must reboot once the disk appears. A slower disk would cause a reboot loop.
 const CARD_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Stage of the boot.

@@ -1,9 +1,9 @@
-//! Which disk the board was started from. It uses the settings and the state of that one alone: those
-//! of another are older, like a backup, or another witness's.
+//! Identifies the disk from which the appliance booted. Only that disk's settings and state are
+//! used: those of another disk are either older, like a backup, or belong to another witness.
 //!
-//! All disks of one image are alike, and the kernel is not told where it came from. So the boot
-//! loader marks a disk at its first start, PID 1 replaces the mark with a name that no other disk
-//! has, and from then on the loader passes that name (`loader`).
+//! All disks written from one image are identical, and the kernel does not know its boot disk. The
+//! boot loader therefore marks a disk at its first boot, PID 1 replaces the mark with a unique
+//! name, and from then on the loader passes that name (`loader`).
 
 use std::ffi::OsString;
 use std::fs;
@@ -16,26 +16,26 @@ use super::loader::Block;
 use super::mounts;
 use super::notes::{self, Notes, Topic};
 
-/// What the boot loader calls a disk that it starts for the first time.
+/// The boot loader's name for a disk at its first boot.
 const NEW: &str = "new";
 
-/// A text that no other start of any machine has.
+/// The file with an identifier that is unique to this boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// What to do with the disks that are there.
+/// The choice among the attached disks.
 #[derive(Debug, PartialEq, Eq)]
 enum Choice {
     /// Use the one with this index.
     Use(usize),
-    /// Wait: the one that the board was started from is not among them.
+    /// Wait, because the boot disk is not among them.
     Wait,
-    /// Use none: it may be any of several.
+    /// Use none, because several could be the boot disk.
     Refuse,
 }
 
-/// Chooses among disks with these names. `started`: the name that the boot loader has passed.
-/// `restarts`: whether the board restarts before it uses what it finds. Then a card that was written
-/// anew meanwhile will do.
+/// Chooses among disks with these names. `started` is the name that the boot loader has passed.
+/// `restarts` is `true` if the appliance reboots before it uses the disk; a card that has been
+/// rewritten meanwhile is then acceptable.
 fn choose(started: Option<&str>, names: &[Option<String>], restarts: bool) -> Choice {
     let may_be = |name: &Option<String>| started.is_none() || name.as_deref() == started;
     let mut candidates = names.iter().enumerate().filter(|(_, name)| may_be(name));
@@ -49,14 +49,14 @@ fn choose(started: Option<&str>, names: &[Option<String>], restarts: bool) -> Ch
 
 /// The disk that the board was started from.
 pub struct BootDisk {
-    /// None if no boot loader tells it: on a card of an older release, and on a Pi without U-Boot.
+    /// `None` if the boot loader passes no name: with an older image, and on a Pi without U-Boot.
     name: Option<String>,
-    /// The partitions of all disks, when the others were last looked for.
+    /// The partitions of all disks at the last check for other disks.
     partitions: Vec<OsString>,
 }
 
 impl BootDisk {
-    /// As the kernel's command line says.
+    /// Reads the disk's name from the kernel's command line.
     pub fn of(env: &Env) -> Self {
         let name = env.text("PG_WITNESS_DISK").ok().flatten();
         Self {
@@ -65,10 +65,10 @@ impl BootDisk {
         }
     }
 
-    /// Finds it. `restarts`: whether the board restarts before it uses what is there.
+    /// Finds the boot disk. `restarts` is `true` if the appliance reboots before it uses the disk.
     ///
     /// # Errors
-    /// A note that says why not.
+    /// Returns a note that explains why no disk can be used.
     pub fn find(&self, restarts: bool) -> Result<ImagedDisk, String> {
         let mut disks = ImagedDisk::all();
         let names: Vec<_> = disks.iter().map(name_of).collect();
@@ -80,10 +80,10 @@ impl BootDisk {
         }
     }
 
-    /// The same, and mounts its boot partition.
+    /// Finds the boot disk, and mounts its boot partition.
     ///
     /// # Errors
-    /// A note that says why not.
+    /// Returns a note that explains why no disk can be used.
     pub fn attach(&mut self, restarts: bool) -> Result<ImagedDisk, String> {
         let disk = self.find(restarts)?;
         mounts::mount_fat(&disk.boot, mounts::BOOT)
@@ -103,7 +103,7 @@ impl BootDisk {
         Ok(())
     }
 
-    /// Names the disks of ours beside the one in use, also one that comes later.
+    /// Reports other disks with a pg-witness image, including those that are attached later.
     pub fn report_others(&mut self, notes: &Notes) {
         let partitions = disks::partition_names();
         if partitions == self.partitions {
@@ -132,18 +132,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_other_disk_is_used_than_the_one_that_was_started() {
+    fn only_the_boot_disk_is_used() {
         let (ours, other) = (Some("ours"), Some("other"));
         let cases: [(_, &[_], _); 9] = [
             (ours, &[other, None, ours], Choice::Use(2)),
             (Some(NEW), &[None, Some(NEW)], Choice::Use(1)),
-            // It is slower than another.
+            // The boot disk appears later than another disk.
             (ours, &[other], Choice::Wait),
             (ours, &[None], Choice::Wait),
             (ours, &[], Choice::Wait),
             // A copy.
             (ours, &[ours, ours], Choice::Refuse),
-            // No boot loader tells it.
+            // The boot loader passes no name.
             (None, &[other], Choice::Use(0)),
             (None, &[None, other], Choice::Refuse),
             (None, &[], Choice::Wait),
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_card_that_was_written_anew_is_worth_a_restart() {
+    fn rewritten_card_is_accepted_before_a_reboot() {
         assert_eq!(choose(Some("ours"), &[None], true), Choice::Use(0));
         let other = Some("other".into());
         assert_eq!(choose(Some("ours"), &[other], true), Choice::Wait);

@@ -26,7 +26,8 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 const AGAIN_MIN: Duration = Duration::from_secs(2);
 const AGAIN_MAX: Duration = Duration::from_secs(64);
 
-/// No server is asked again sooner (RFC 4330). A round that finds no network has asked nobody.
+/// The shortest interval between two requests to one server (RFC 4330). An attempt without a
+/// network sends no request, and does not count.
 const POLL_MIN: Duration = Duration::from_secs(15);
 
 /// Pause after a response; public servers ask for no less.
@@ -70,12 +71,12 @@ pub fn run(config: &Ntp, notes: &Notes, known: &Arc<KnownNetwork>) {
     }
 }
 
-/// Who was asked within the last [`POLL_MIN`].
+/// The servers that were queried within the last [`POLL_MIN`].
 #[derive(Debug, Default)]
 struct RecentPolls(Vec<(SocketAddr, Instant)>);
 
 impl RecentPolls {
-    /// Notes that a server is asked now; false if it must not be.
+    /// Records a request to `server`. Returns `false` if it is too soon for another one.
     fn begin(&mut self, server: SocketAddr, now: Instant) -> bool {
         self.0
             .retain(|(_, at)| now.saturating_duration_since(*at) < POLL_MIN);
@@ -145,7 +146,7 @@ fn ask(server: SocketAddr, polls: &mut RecentPolls) -> io::Result<(Duration, Ins
         .map_err(|why| io::Error::other(format!("{why:?}")))
 }
 
-/// Sets the clock to a time that has passed for certain, if it is behind.
+/// Advances the clock to `time`, which is known to have passed, if the clock is behind it.
 pub fn advance_to(time: Duration) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH);
     if now.is_ok_and(|now| now < time)

@@ -36,22 +36,22 @@ enum Partition {
 /// A disk with a boot partition of ours.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ImagedDisk {
-    /// Its folder in sysfs, which contains one for each partition.
+    /// The disk's directory in sysfs, which has a subdirectory for each partition.
     folder: PathBuf,
     /// The device of the boot partition.
     pub boot: PathBuf,
 }
 
 impl ImagedDisk {
-    /// All of them, in the order of their names. This reads from every disk.
+    /// Returns all such disks, sorted by name. This reads from every disk.
     pub fn all() -> Vec<Self> {
         Self::all_in(Path::new(BLOCK), Path::new(DEVICES))
     }
 
-    /// The one whose boot partition is mounted.
+    /// Returns the disk whose boot partition is mounted.
     ///
     /// # Errors
-    /// None is, or it is away.
+    /// No boot partition is mounted, or its disk is disconnected.
     pub fn in_use() -> io::Result<Self> {
         let device = fs::metadata(mounts::BOOT)?.dev();
         let (major, minor) = (rustix::fs::major(device), rustix::fs::minor(device));
@@ -95,13 +95,13 @@ impl ImagedDisk {
         self.boot.with_file_name(name)
     }
 
-    /// What sysfs says of one of its partitions.
+    /// Reads a numeric sysfs attribute of one of the disk's partitions.
     fn figure(&self, device: &Path, what: &str) -> Option<u64> {
         number(&self.folder.join(device.file_name()?).join(what))
     }
 }
 
-/// So that somebody who stands before the machine can tell which one it is: `sda (USB, 31.9 GB)`.
+/// Describes the disk so that an operator can identify it physically: `sda (USB, 31.9 GB)`.
 impl fmt::Display for ImagedDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.folder.file_name().unwrap_or_default().display();
@@ -137,8 +137,8 @@ fn folder_of_disk(block: &Path, partition: &OsStr) -> Option<PathBuf> {
     Some(folder.parent()?.to_owned())
 }
 
-/// The number by which the kernel tells a partition's disk from all that it has had since its
-/// start, also from the same one that was away. None if the disk is away.
+/// Returns the kernel's sequence number (`diskseq`) of a partition's disk. It is unique within a
+/// boot, and changes if the disk is reconnected. Returns `None` while the disk is disconnected.
 pub fn sequence_number(device: &Path) -> Option<u64> {
     sequence_number_in(Path::new(BLOCK), device.file_name()?)
 }
@@ -219,7 +219,7 @@ mod tests {
             // Its label is damaged.
             ("sdb", 1, 81920, &FAT),
             ("sdb", 2, DATA_SECTORS, &[]),
-            // Somebody else's.
+            // The second partition belongs to other software.
             ("sdc", 1, 81920, &FAT),
             ("sdc", 2, 99999, &[]),
             ("sdd", 1, 81920, &FAT),
@@ -243,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_that_was_away_is_another_one() {
+    fn reconnected_disk_has_a_new_sequence_number() {
         let folder = tempfile::tempdir().unwrap();
         let block = folder.path().join("class");
         fs::create_dir(&block).unwrap();

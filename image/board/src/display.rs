@@ -1,5 +1,5 @@
-//! Shows the state of the board to somebody who stands before it: a line on its screen, and flashes
-//! of a Raspberry Pi's green LED, as appliance.md lists them. The kernel makes them by itself.
+//! Shows the state of the appliance locally: as a line on its screen, and as flashes of a Raspberry
+//! Pi's green LED, which appliance.md lists. The kernel times the flashes.
 
 use std::fmt;
 use std::fs;
@@ -10,30 +10,30 @@ use pg_witness::failover::VoteState;
 
 use super::notes::{Notes, Topic};
 
-/// The LED that every Raspberry Pi's device tree calls so; that of a Pi 5 has none.
+/// The name of the activity LED in a Raspberry Pi's device tree. That of a Pi 5 has none.
 const LED: &str = "/sys/class/leds/ACT";
 
-/// What the board does.
+/// The state of the appliance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum BoardState {
-    /// The witness has said nothing yet.
+    /// The witness has not reported a state yet.
     Starting,
     /// The witness cannot run.
     Failed,
     /// Another machine uses its IP address.
     AddressTaken,
-    /// Its `self_addr` is another machine's address.
+    /// The configured `self_addr` is another host's address.
     ForeignAddress,
-    /// Its settings may be in a file that it does not read.
+    /// The settings may be in a file with a wrong name, which is not read.
     MisnamedFile,
     /// There is no link or no address.
     NoNetwork,
-    /// What the witness says.
+    /// The state that the witness reports.
     Witness(VoteState),
 }
 
 impl BoardState {
-    /// From what the witness has said, if it runs, and the current notes.
+    /// Derives the state from the current notes and, if the witness runs, from its reported state.
     pub fn new(witness: Option<VoteState>, notes: &Notes) -> Self {
         let is_any = |topics: &[Topic]| topics.iter().any(|topic| notes.has(*topic));
         let unable = [
@@ -51,7 +51,7 @@ impl BoardState {
             None if is_any(&unable) => Self::Failed,
             _ if is_any(&[Topic::Link, Topic::Network]) => Self::NoNetwork,
             Some(state @ VoteState::Stuck(_)) => Self::Witness(state),
-            // Each may be why it hears no leader.
+            // Each of these may explain why the witness reaches no leader.
             Some(_) if notes.has(Topic::Rival) => Self::AddressTaken,
             Some(_) if notes.has(Topic::Misnamed) => Self::MisnamedFile,
             Some(_) if notes.has(Topic::SelfAddr) => Self::ForeignAddress,
@@ -91,11 +91,11 @@ impl fmt::Display for BoardState {
     }
 }
 
-/// What is shown.
+/// The states that were last shown in the log and on the LED.
 #[derive(Default)]
 pub struct Display {
     logged: Option<BoardState>,
-    /// Its driver loads late.
+    /// Tracked separately, because the LED's driver loads late.
     lit: Option<BoardState>,
 }
 
@@ -111,7 +111,7 @@ impl Display {
         }
     }
 
-    /// The machine is going off.
+    /// Switches the LED off at shutdown.
     pub fn end(&self) {
         let _ = switch(Path::new(LED), "0");
     }
@@ -133,9 +133,9 @@ fn light(led: &Path, flashes: Option<usize>) -> io::Result<()> {
     }
 }
 
-/// In the words of the kernel's trigger `pattern`: pairs of a brightness and the milliseconds until
-/// the next one is reached. A pair that takes no time makes a step of what would be a ramp. The LED
-/// is on or off: 1 is all of its brightness.
+/// Returns the value for the kernel's LED trigger `pattern`: pairs of a brightness and the
+/// milliseconds until the next one is reached. A pair without duration turns a ramp into a step.
+/// The LED is either on or off, so 1 is its full brightness.
 fn pattern(flashes: usize) -> String {
     let flash = "1 200 1 0 0 300 0 0 ";
     format!("{}0 1500 0 0", flash.repeat(flashes))
@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_somebody_can_mend_is_shown_first() {
+    fn correctable_problem_is_shown_first() {
         let notes = Notes::default();
         let state = |witness| BoardState::new(witness, &notes);
         assert_eq!(state(None), BoardState::Starting);
@@ -156,7 +156,7 @@ mod tests {
         assert_eq!(state(None), BoardState::NoNetwork);
         let searching = Some(VoteState::Searching);
         assert_eq!(state(searching), BoardState::NoNetwork);
-        // What was recreated is still reported while it votes again.
+        // The note about a recreated partition remains after the witness votes again.
         notes.say(Topic::Data, "recreated");
         assert_eq!(state(None), BoardState::Failed);
         for witness in [VoteState::Recovering, VoteState::Voting] {
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_that_is_taken_needs_a_person() {
+    fn address_conflict_is_shown_as_four_flashes() {
         let notes = Notes::default();
         notes.say(Topic::Taken, "taken");
         notes.say(Topic::Network, "no lease");
@@ -186,7 +186,7 @@ mod tests {
     }
 
     #[test]
-    fn four_flashes_ask_for_a_person() {
+    fn each_state_has_its_flashes_and_text() {
         use Topic::{Card, Clock, Configuration, Data, Link, Misnamed, Rival, SelfAddr, Witness};
         use VoteState::{Hindered, Searching, Stuck, Voting};
         let outside = Some(Stuck(Some(pg_witness::failover::Reason::NoMember)));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn the_kernel_is_told_when_to_flash() {
+    fn flash_pattern_is_written_to_the_led_trigger() {
         let led = tempfile::tempdir().unwrap();
         let found = |file: &str| fs::read_to_string(led.path().join(file)).unwrap();
         light(led.path(), Some(2)).unwrap();

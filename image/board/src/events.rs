@@ -6,7 +6,7 @@ use pg_witness::appliance::host;
 use pg_witness::util::limits::BOARD_EVENTS_MAX;
 use pg_witness::util::logging;
 
-/// What was published of the log.
+/// Tracks which events of the log were published.
 #[derive(Debug, Default)]
 pub struct PublishedEvents {
     /// Number of the last event.

@@ -1,5 +1,5 @@
-//! PID 1's own files on the data partition. That belongs to the witness, who may have been taken
-//! over: it must not lead PID 1 elsewhere by a link, nor stop it by a device.
+//! PID 1's own files on the data partition. The partition belongs to the witness, which may be
+//! compromised, so a symbolic link must not redirect PID 1, and a device file must not block it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -12,10 +12,10 @@ use rustix::fs::OFlags;
 
 use super::mounts::WITNESS_ID;
 
-/// How the name of a file ends that is being written.
+/// The extension of a file that is being written.
 const UNFINISHED: &str = "new";
 
-/// A file, if it is a plain one and not too large.
+/// Reads a file, if it is a regular file and not too large.
 pub(super) fn read(file: &Path) -> Option<Vec<u8>> {
     let plain = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let mut options = OpenOptions::new();
@@ -28,7 +28,8 @@ pub(super) fn read(file: &Path) -> Option<Vec<u8>> {
     Some(bytes)
 }
 
-/// Removes what a power cut has left of [`write()`]: it may be as large as a program.
+/// Removes the temporary files of [`write()`] that a power cut has left. Each may be as large as a
+/// binary.
 pub(super) fn remove_unfinished(folder: &Path) -> io::Result<()> {
     let (_folder, here) = open_folder(folder)?;
     for file in fs::read_dir(here)?.flatten() {
@@ -39,8 +40,8 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Replaces a file as a whole. A folder that is missing is made for the witness, which leaves there
-/// what it receives, and reads what was refused.
+/// Replaces a file atomically. A missing directory is created with the witness as its owner,
+/// because the witness stores received updates there and reads the refused versions.
 pub(super) fn write(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     if fs::DirBuilder::new().mode(0o755).create(folder).is_ok() {
         let _ = lchown(folder, Some(WITNESS_ID), Some(WITNESS_ID));
@@ -57,8 +58,8 @@ pub(super) fn write(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
     folder.sync_all()
 }
 
-/// As [`write()`], but where another file has the same bytes it becomes this one: a small partition
-/// need not hold them twice.
+/// Like [`write()`], but renames the file `from` if it has the same contents, so that a small
+/// partition need not store them twice.
 pub(super) fn write_from(folder: &Path, from: &str, name: &str, bytes: &[u8]) -> io::Result<()> {
     if read(&folder.join(from)).is_none_or(|there| there != bytes) {
         return write(folder, name, bytes);
@@ -77,7 +78,8 @@ pub(super) fn remove(folder: &Path, names: &[&str]) -> io::Result<()> {
     folder.sync_all()
 }
 
-/// A real folder, and a path that means it whatever happens to its name.
+/// Opens a directory without following a symbolic link. Also returns a path that refers to it even
+/// after a rename.
 fn open_folder(folder: &Path) -> io::Result<(File, PathBuf)> {
     let no_link = (OFlags::NOFOLLOW | OFlags::DIRECTORY).bits().cast_signed();
     let mut options = OpenOptions::new();
@@ -97,7 +99,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let folder = data.path().join("update");
         write(&folder, "refused", b"x").unwrap();
-        // Only root can give it away.
+        // Only root can change the owner.
         let owner = match rustix::process::geteuid().as_raw() {
             0 => WITNESS_ID,
             other => other,
@@ -106,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_leads_nowhere() {
+    fn symlinks_and_special_files_are_rejected() {
         let folder = tempfile::tempdir().unwrap();
         let target = folder.path().join("target");
         fs::create_dir(&target).unwrap();
@@ -117,7 +119,7 @@ mod tests {
         symlink("/dev/zero", target.join("offered")).unwrap();
         assert_eq!(read(&target.join("offered")), None);
         assert_eq!(read(&target), None);
-        // A pipe that nobody writes to would hold up whoever opens it.
+        // Opening a pipe without a writer would block.
         let pipe = folder.path().join("pipe");
         let made = std::process::Command::new("mkfifo").arg(&pipe).status();
         assert!(made.unwrap().success());

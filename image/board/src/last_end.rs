@@ -1,7 +1,8 @@
-//! Why this machine is starting: how it ended before. A word on the data partition says whether that
-//! was in order. PID 1 writes it also before the watchdog resets the machine, because that of a
-//! Raspberry Pi does not remember it; others do, for when PID 1 hung too. The card may be slow, and
-//! PID 1 must feed the watchdog again if the witness recovers, so a thread writes that.
+//! Determines the cause of this boot. A marker file on the data partition records whether the last
+//! shutdown was clean. PID 1 also writes it before the watchdog resets the host, because a
+//! Raspberry Pi's watchdog does not record a reset; other watchdogs do, which covers a hung PID 1
+//! too. A thread writes the marker, because the card may be slow, and PID 1 must feed the watchdog
+//! again if the witness recovers.
 
 use std::fs;
 use std::panic;
@@ -13,22 +14,22 @@ use pg_witness::appliance::host::start::StartCause;
 use super::background::Background;
 use super::files;
 
-/// The word's file.
+/// The name of the marker file.
 const FILE: &str = "machine";
 
-/// What it says while the machine runs. Else it has the name of a [`StartCause`].
+/// The marker while the host runs. Otherwise the file contains the name of a [`StartCause`].
 const RUNNING: &str = "running";
 
-/// How long the disk may take to write it: less than a watchdog waits.
+/// Time limit for writing the marker, which is shorter than a watchdog's timeout.
 const WRITE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The bit of a watchdog's `bootstatus` for a reset by it (`WDIOF_CARDRESET`).
 const RESET_BY_WATCHDOG: u32 = 0x20;
 
-/// Finds out why the machine has started, and says it once.
+/// Determines the cause of this boot, and reports it once.
 #[derive(Debug, Default)]
 pub struct LastEnd {
-    /// By the word; none until the data partition is there.
+    /// The cause according to the marker; `None` until the data partition is mounted.
     cause: Option<StartCause>,
     is_told: bool,
     expects_reset: bool,
@@ -37,16 +38,17 @@ pub struct LastEnd {
 }
 
 impl LastEnd {
-    /// The data partition is there: reads the word, and notes that the machine runs.
+    /// Reads the marker, and records that the host is running. Called once the data partition is
+    /// mounted.
     pub fn read(&mut self, folder: &Path) {
         let before = files::read(&folder.join(FILE));
         note(folder, RUNNING);
-        // Later the partition is only mounted again.
+        // A later call only means that the partition was mounted again.
         self.cause.get_or_insert_with(|| cause(before.as_deref()));
     }
 
-    /// Says why the machine has started, once that is known. `knows_watchdog`: whether the
-    /// watchdog can be asked, or none is there.
+    /// Reports the cause of this boot, once it is known. `knows_watchdog` is `true` if the watchdog
+    /// can be queried, or is known to be absent.
     pub fn tell(&mut self, knows_watchdog: bool) {
         let Some(cause) = self.cause.filter(|_| !self.is_told) else {
             return;
@@ -63,8 +65,8 @@ impl LastEnd {
         }
     }
 
-    /// Notes that the watchdog will reset the machine, or that it will not after all. Does not wait
-    /// for the card; to be called again and again, for a change during a write is noted after it.
+    /// Records whether a watchdog reset is expected, without waiting for the card. Must be called
+    /// periodically, because a change during a write is recorded only by a later call.
     pub fn expect_reset(&mut self, folder: &Path, expected: bool) {
         let writes = self.writer.as_ref().is_some_and(|it| !it.is_finished());
         if writes || self.expects_reset == expected {
@@ -80,27 +82,28 @@ impl LastEnd {
         self.writer = Some(writer);
     }
 
-    /// Waits until nothing is written any more: the partition can be unmounted then. Not for ever,
-    /// because the disk may be dead.
+    /// Waits for the pending write, so that the partition can be unmounted. The wait is limited,
+    /// because the disk may have failed.
     pub fn finish(&mut self) {
         if let Some(writer) = self.writer.take() {
             writer.wait(WRITE_TIME_MAX, || ());
         }
     }
 
-    /// Notes that the machine ends in order, and for which start.
+    /// Records a clean shutdown, and the cause of the next boot.
     pub fn end(&mut self, folder: &Path, next: StartCause) {
         self.finish();
         note(folder, next.name());
     }
 }
 
-/// Has the next start tell of a panic of PID 1, with which the kernel ends.
+/// Installs a hook that records a panic of PID 1 for the next boot. The kernel panics when PID 1
+/// exits.
 pub fn note_panics(folder: PathBuf) {
     let before = panic::take_hook();
     panic::set_hook(Box::new(move |info| {
         before(info);
-        // Not logged: whoever panicked may hold the lock of the log.
+        // An error is not logged, because the panicking thread may hold the log's lock.
         let _ = files::write(&folder, FILE, StartCause::Crash.name().as_bytes());
     }));
 }
@@ -117,12 +120,12 @@ fn was_reset_by_watchdog() -> bool {
     status.is_ok_and(|status| status & RESET_BY_WATCHDOG != 0)
 }
 
-/// By the word that the end before has left.
+/// Returns the cause that the marker of the previous boot indicates.
 fn cause(before: Option<&[u8]>) -> StartCause {
     match before.map(String::from_utf8_lossy).as_deref() {
         None => StartCause::FirstStart,
         Some(RUNNING) => StartCause::PowerLoss,
-        // Of another version.
+        // An unknown marker comes from another version.
         Some(word) => StartCause::named(word).unwrap_or(StartCause::Shutdown),
     }
 }
@@ -142,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_is_told_at_the_next_start() {
+    fn shutdown_cause_is_reported_at_the_next_boot() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         assert_eq!(next_start(folder), Some(StartCause::FirstStart));
@@ -164,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slow_card_does_not_hold_up_who_feeds_the_watchdog() {
+    fn slow_card_does_not_block_the_main_loop() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
         let (card, written) = mpsc::channel::<()>();
@@ -184,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_panic_is_told_at_the_next_start() {
+    fn panic_is_reported_at_the_next_boot() {
         let folder = tempfile::tempdir().unwrap();
         note_panics(folder.path().into());
         let panicked: Result<(), _> = panic::catch_unwind(|| panic!("on purpose"));

@@ -1,34 +1,34 @@
-//! PID 1 of a dedicated board, whose whole user space is this program. It sets up the
-//! machine, supervises the witness as a child process, and reports problems in plain
-//! sentences.
+//! PID 1 of the appliance, whose whole user space is this binary. It sets up the host, supervises
+//! the witness as a child process, and reports problems in plain sentences.
 //!
-//! * `boot`: the way to a running witness;
-//! * `setup_lints`: what may be wrong with the card's settings;
+//! * `boot`: the boot sequence up to a running witness;
+//! * `setup_lints`: likely mistakes in the card's settings;
 //! * [`mounts`], [`modules`], [`console`], [`power`]: the machine;
-//! * `disks`, `boot_disk`: the disks of ours, and the one that the board was started from;
+//! * `disks`, `boot_disk`: the disks with a pg-witness image, and the boot disk among them;
 //! * [`data`]: the data partition, recreated when it is damaged, and erased on demand;
 //! * [`network`], [`ports`], `addresses`, [`netlink`], [`dhcp`], `arp`: the network address;
-//! * [`wireguard`]: an encrypted line to the data nodes;
+//! * [`wireguard`]: an encrypted tunnel to the data nodes;
 //! * [`clock`], [`sntp`]: the wall clock, for the log and WireGuard;
 //! * [`services`]: the threads of the network, the clock and mDNS;
 //! * `background`: how threads are started and waited for;
 //! * [`witness`]: the process that votes;
-//! * [`update`], [`system`], `loader`: new versions of its program, and of the whole system;
+//! * [`update`], [`system`], `loader`: updates of the binary and of the OS image;
 //! * `remote`, `command`: an operator's requests over the network;
 //! * [`watchdog`]: the hardware watchdog, fed while the witness makes progress;
 //! * `oops`: an error in the kernel restarts the machine;
-//! * [`last_end`]: why the machine is starting;
+//! * [`last_end`]: the cause of this boot;
 //! * [`notes`], [`events`], [`page`], [`display`], `report`: how all this is reported;
-//! * `wear`: what the card has taken in the last day;
+//! * `wear`: the bytes written to the card in the last day;
 //! * [`mdns`]: the machine's name on its own network;
-//! * `limits`: the caps of PID 1 alone.
+//! * `limits`: the limits that apply only to PID 1.
 //!
 //! This crate takes no part in Raft decisions, and it must never exit: if PID 1 exits,
 //! the kernel panics. Failures are reported and retried.
 //!
-//! An update of the program replaces the witness and not PID 1. So the files and messages between
-//! the two ([`pg_witness::appliance::host`], [`pg_witness::appliance::update`]) are defined by the witness, and must
-//! stay as a released PID 1 knows them: `tests/contract/test_old_boards.py`.
+//! An update of the binary replaces the witness and not PID 1. The files and messages between the
+//! two ([`pg_witness::appliance::host`], [`pg_witness::appliance::update`]) are therefore defined
+//! by the witness, and must stay compatible with every released PID 1:
+//! `tests/contract/test_old_boards.py`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -110,7 +110,8 @@ const TICK: Duration = Duration::from_secs(1);
 /// How often PID 1 looks again for missing devices.
 const CHECK_PERIOD: Duration = Duration::from_secs(5);
 
-/// When watchdogs and buttons get their drivers: the witness has found its partners by then.
+/// The delay before the drivers of watchdogs and buttons are loaded. The witness has connected to
+/// its partners by then.
 const LATE: Duration = Duration::from_secs(15);
 
 /// True if this process is PID 1 of a card: the kernel starts it as `init`. In a
@@ -175,7 +176,7 @@ struct Machine {
     config_file: PathBuf,
     remote: Option<Remote>,
     updates: Option<Updates>,
-    /// The system that runs, where there can be two.
+    /// The running OS image, if the appliance has two boot slots.
     system: Option<BootedSystem>,
     next_check: Instant,
     started: Instant,
@@ -294,7 +295,7 @@ impl Machine {
     }
 
     fn advance(&mut self, now: Instant) {
-        // Its trial has no other limit before `Updates` starts.
+        // Until `Updates` starts, this is the only time limit on an OS image's trial.
         if self.updates.is_none()
             && self
                 .system
@@ -309,7 +310,7 @@ impl Machine {
             log::info!("rebooting to change the configuration");
             return self.shut_down(EndRequest::Restart, StartCause::Reboot);
         }
-        // Also of what is plugged in later.
+        // This also covers devices that are plugged in later.
         self.drivers.load_new(self.started.elapsed() > LATE);
         if !self.services.are_started {
             network::bring_up();
@@ -397,8 +398,8 @@ impl Machine {
         }
     }
 
-    /// Restarts the machine as soon as its disk is back: that is simpler than mounting both
-    /// partitions anew.
+    /// Reboots as soon as the boot disk is reconnected, which is simpler than mounting both
+    /// partitions again.
     fn await_disk(&mut self) {
         match self.disk.find(true) {
             Ok(_) => {
@@ -428,12 +429,13 @@ impl Machine {
         self.page.get_or_insert_with(serve);
     }
 
-    /// Has the next tick go on with the boot at once.
+    /// Makes the next tick continue the boot without delay.
     fn go_on(&mut self) {
         self.next_check = self.started;
     }
 
-    /// Powers off or reboots, once all is written. `next`: why the machine will have started then.
+    /// Powers off or reboots once all data is written. `next` is the cause to report at the next
+    /// boot.
     fn shut_down(&mut self, end: EndRequest, next: StartCause) {
         log::info!("shutting down: {end:?}");
         if self.mounted.is_some() {

@@ -1,4 +1,5 @@
-//! The caps of PID 1 alone (S10). Those that it shares with the witness: [`pg_witness::util::limits`].
+//! The limits that apply only to PID 1 (S10). [`pg_witness::util::limits`] has those that it shares
+//! with the witness.
 
 /// ARP packets that a board reads at a time: about what the kernel's queue holds.
 pub const ARP_BATCH_MAX: usize = 256;

@@ -1,11 +1,11 @@
-//! What PID 1 and the boot loader tell each other: GRUB (`image/card/grub.cfg`), or U-Boot on a
-//! Raspberry Pi (`image/card/boot.cmd`). Both keep a block of lines `NAME=VALUE` on the disk, and pass
-//! what they made of it on the kernel's command line:
+//! The interface between PID 1 and the boot loader: GRUB (`image/card/grub.cfg`), or U-Boot on a
+//! Raspberry Pi (`image/card/boot.cmd`). Both keep an environment block of `NAME=VALUE` lines on
+//! the disk, and pass the resulting values on the kernel's command line:
 //!
 //! | in the block | on the command line | meaning |
 //! |---|---|---|
-//! | `system` | `PG_WITNESS_SYSTEM` | the place of the system, `a` or `b` |
-//! | `try` | `PG_WITNESS_TRIAL` | the place to start once; the loader removes it first |
+//! | `system` | `PG_WITNESS_SYSTEM` | the boot slot of the OS image, `a` or `b` |
+//! | `try` | `PG_WITNESS_TRIAL` | the slot to boot once; the loader removes it first |
 //! | `disk` | `PG_WITNESS_DISK` | the name of the disk; the loader writes `new` where there is none |
 
 use std::fs::{File, OpenOptions};
@@ -19,7 +19,7 @@ use super::mounts;
 /// GRUB insists on this line, and U-Boot skips it.
 const HEADING: &str = "# GRUB Environment Block\n";
 
-/// What starts the systems of a disk.
+/// The boot loader of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loader {
     /// On a PC, or another machine with UEFI.
@@ -29,7 +29,7 @@ pub enum Loader {
 }
 
 impl Loader {
-    /// That of the boot partition which is mounted in this folder.
+    /// Detects the loader of the boot partition that is mounted at `folder`.
     pub fn of(folder: &Path) -> Self {
         match folder.join("boot.scr").exists() {
             true => Self::UBoot,
@@ -38,8 +38,8 @@ impl Loader {
     }
 }
 
-/// The block of a disk. It is written over and never replaced: the loader finds it by its place, and a
-/// sector survives a power cut whole.
+/// The environment block of a disk. It is overwritten in place, because the loader finds it by its
+/// position, and because a sector is written atomically even in a power cut.
 pub struct Block {
     file: PathBuf,
     offset: u64,
@@ -47,7 +47,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// That of a disk whose boot partition is mounted in this folder.
+    /// Locates the block of a disk whose boot partition is mounted at `folder`.
     pub fn of(disk: &ImagedDisk, folder: &Path) -> Self {
         let (file, offset, length) = match Loader::of(folder) {
             Loader::Grub => (folder.join("boot/grub/grubenv"), 0, 1024),

@@ -1,4 +1,5 @@
-//! The one program of a card: PID 1 where the kernel starts it, and the witness otherwise.
+//! The appliance's only binary. It runs as PID 1 if the kernel starts it, and as the
+//! witness otherwise.
 
 use std::process::ExitCode;
 
@@ -6,7 +7,8 @@ fn main() -> ExitCode {
     let mut args = std::env::args_os();
     let argv0 = args.next().unwrap_or_default();
     if pg_witness_board::is_called(&argv0) {
-        // The kernel hands over words of its command line that are not for us.
+        // The arguments are ignored: the kernel passes unrelated words of its command
+        // line.
         pg_witness_board::main();
     }
     pg_witness::cli::start(args, &argv0)

@@ -1,5 +1,5 @@
-//! Answers for `HOSTNAME.local` by multicast DNS (RFC 6762), so that the page is found by a name.
-//! It neither announces the name nor looks whether somebody else has it.
+//! Responds to multicast DNS queries for `HOSTNAME.local` (RFC 6762), so that the status page can
+//! be found by name. It neither announces the name nor checks for conflicts.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4, UdpSocket};
@@ -12,19 +12,19 @@ use socket2::{InterfaceIndexOrAddress, SockRef};
 
 use super::ports::interfaces;
 
-/// Where questions and answers go.
+/// The multicast group for queries and responses.
 const GROUP: SocketAddrV4 = SocketAddrV4::new(Ipv4Addr::new(224, 0, 0, 251), 5353);
 
 /// Largest datagram that is read, in bytes.
 const DATAGRAM_BYTES_MAX: usize = 1500;
 
-/// Pause between two datagrams: more of them are dropped by the kernel.
+/// Pause after each datagram. In a flood, the kernel drops the excess.
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// How often to look for new interfaces.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
 
-/// How long an answer holds, in seconds: for resolvers of this protocol, and for others.
+/// The TTL of a response in seconds, for mDNS resolvers and for ordinary resolvers.
 const TTL: u32 = 120;
 const TTL_PLAIN: u32 = 10;
 
@@ -45,7 +45,7 @@ fn serve(name: &str) -> io::Result<()> {
     // Bound to the group, so that only its own network reaches it.
     let socket = UdpSocket::bind(GROUP)?;
     socket.set_read_timeout(Some(CHECK_PERIOD))?;
-    // So says section 11 of the RFC.
+    // As specified in section 11 of the RFC.
     socket.set_multicast_ttl_v4(255)?;
     let mut next_check = Instant::now();
     let mut datagram = [0; DATAGRAM_BYTES_MAX];
@@ -54,7 +54,7 @@ fn serve(name: &str) -> io::Result<()> {
             next_check = Instant::now() + CHECK_PERIOD;
             for interface in interfaces() {
                 let place = InterfaceIndexOrAddress::Index(interface.index);
-                // An error says that it has joined before.
+                // This fails if the socket has already joined the group on this interface.
                 let _ = SockRef::from(&socket).join_multicast_v4_n(GROUP.ip(), &place);
             }
         }
@@ -86,7 +86,7 @@ fn reply(socket: &UdpSocket, question: &[u8], asker: SocketAddr, name: &str) -> 
     socket.send_to(&answer, receiver).map(|_| ())
 }
 
-/// Our address on the way to another.
+/// Returns our source address for packets to `other`.
 fn address_towards(other: SocketAddr) -> io::Result<Option<Ipv4Addr>> {
     let route = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?;
     route.connect(other)?;
@@ -96,8 +96,8 @@ fn address_towards(other: SocketAddr) -> io::Result<Option<Ipv4Addr>> {
     })
 }
 
-/// The answer to a question for `name`, if it is one. `is_plain`: the asker is an ordinary resolver
-/// (section 6.7).
+/// Returns the response, if `question` is a query for `name`. `is_plain` is `true` if the sender is
+/// an ordinary resolver (section 6.7).
 fn answer(question: &[u8], name: &str, address: Ipv4Addr, is_plain: bool) -> Option<Vec<u8>> {
     let asked = Packet::parse(question).ok()?;
     let name = Name::new(name).ok()?;
@@ -119,7 +119,7 @@ fn answer(question: &[u8], name: &str, address: Ipv4Addr, is_plain: bool) -> Opt
     reply.answers.push(record(RData::A(A {
         address: address.to_bits(),
     })));
-    // There is no other address: nobody need wait for one by IPv6.
+    // The NSEC record shows that there is no IPv6 address, so that resolvers do not wait for one.
     reply.answers.push(record(RData::NSEC(NSEC {
         next_name: name.clone(),
         type_bit_maps: vec![NsecTypeBitMap {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn it_answers_for_its_own_name_alone() {
+    fn responds_only_for_its_own_name() {
         for kind in [TYPE::A, TYPE::AAAA] {
             let (id, ttl, questions, data) =
                 answered(&asked("Witness-C.local", kind), false).unwrap();
@@ -188,7 +188,7 @@ mod tests {
     proptest! {
         /// PID 1 reads what anybody on the network sends.
         #[test]
-        fn no_datagram_ends_it(
+        fn arbitrary_datagrams_cause_no_panic(
             noise in proptest::collection::vec(any::<u8>(), 0..200),
             changes in proptest::collection::vec((0_usize..33, any::<u8>()), 0..6),
         ) {

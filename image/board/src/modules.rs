@@ -7,9 +7,10 @@
 //!   describes each device that it finds by such a text, its `modalias`;
 //! * `/lib/modules/alias.late` is the same for what the witness does not need.
 //!
-//! Modules are compressed by xz, as in Debian, but for those that a start may wait for until it has
-//! its disk, and some more that nobody plugs in later (`.ko`): to unpack them would take the kernel
-//! another second. A file is removed when it has been loaded.
+//! Modules are compressed with xz, as in Debian. The exceptions (`.ko`) are those that the boot may
+//! wait for until it has its disk, and some for devices that are never plugged in later:
+//! decompressing them would take the kernel another second. A file is removed when it has been
+//! loaded.
 
 use std::collections::BTreeSet;
 use std::ffi::CString;
@@ -66,14 +67,14 @@ const BUSES: &str = "/sys/bus";
 /// How many devices and drivers have come, gone or changed since the kernel's start.
 const EVENT_COUNT: &str = "/sys/kernel/uevent_seqnum";
 
-/// The drivers of the devices that are there. A driver may find further devices.
+/// Loads the drivers of the attached devices. A driver may find further devices.
 #[derive(Debug, Default)]
 pub struct Drivers {
     /// Whether those of watchdogs and keyboards are loaded too.
     all: bool,
     loaded: BTreeSet<String>,
     known: BTreeSet<String>,
-    /// What [`EVENT_COUNT`] held before the last look.
+    /// The contents of [`EVENT_COUNT`] at the last check.
     event_count: Option<String>,
 }
 
@@ -107,8 +108,8 @@ impl Drivers {
         }
     }
 
-    /// Whether a device may have appeared since the last call. PID 1 asks every second, and to read
-    /// what all devices are called would cost it more than the witness takes.
+    /// Returns `true` if a device may have appeared since the last call. PID 1 checks every second,
+    /// and reading every modalias that often would take more CPU time than the witness uses.
     fn had_event(&mut self, counter: &Path) -> bool {
         let before = mem::replace(&mut self.event_count, fs::read_to_string(counter).ok());
         self.event_count.is_none() || self.event_count != before
@@ -160,7 +161,7 @@ fn matches(pattern: &str, text: &str) -> bool {
     rest.ends_with(last)
 }
 
-/// Loads a driver with what it needs.
+/// Loads a driver and its dependencies.
 pub fn load_for(driver: &str) {
     let order = std::fs::read_to_string(Path::new(FOLDER).join("order")).unwrap_or_default();
     for step in steps(&order, driver) {
@@ -181,7 +182,8 @@ pub fn remove_unused() {
     }
 }
 
-/// Whether the kernel has it: it would unpack the file again before it says so.
+/// Returns `true` if the module is loaded. The kernel would decompress the file before it reported
+/// that.
 fn is_loaded(file: &str) -> bool {
     let name = file.split('.').next().unwrap_or_default();
     Path::new("/sys/module")
@@ -215,8 +217,8 @@ fn insert(step: &ModuleStep) -> io::Result<()> {
     }
 }
 
-/// The module alone. Behind it are its signature, 8 bytes, the signature's length in 4 bytes, and
-/// `SIGNED` (`struct module_signature`, include/linux/module_signature.h).
+/// Returns the module without its trailer: the signature, 8 bytes, the signature's length in 4
+/// bytes, and `SIGNED` (`struct module_signature`, include/linux/module_signature.h).
 fn without_signature(module: &[u8]) -> &[u8] {
     let found = || {
         let (signed, length) = module.strip_suffix(SIGNED)?.split_last_chunk()?;
@@ -295,11 +297,11 @@ mod tests {
     }
 
     #[test]
-    fn devices_are_read_after_an_event_alone() {
+    fn devices_are_read_only_after_an_event() {
         let folder = tempfile::tempdir().unwrap();
         let counter = folder.path().join("uevent_seqnum");
         let mut drivers = Drivers::default();
-        // Nobody counts them.
+        // Without the counter file, every call reports an event.
         assert!(drivers.had_event(&counter) && drivers.had_event(&counter));
         for (count, had_event) in [("7\n", true), ("7\n", false), ("8\n", true)] {
             fs::write(&counter, count).unwrap();
@@ -331,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_board_gets_what_is_for_all_and_what_is_for_it_in_order() {
+    fn common_and_board_modules_are_selected_in_order() {
         let order = "* fat.ko.xz\n* vfat.ko.xz\n\
                      brcm,bcm2837 smsc95xx.ko.xz\n\
                      brcm,bcm2712 macb.ko.xz\n\

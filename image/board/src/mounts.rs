@@ -18,7 +18,7 @@ pub const BOOT: &str = pg_witness::config::BOOT;
 /// Where the partition for a Raspberry Pi's second system is mounted, read-only.
 pub const RESERVE: &str = "/run/reserve";
 
-/// Where the boot partition of any disk is mounted for a look.
+/// Where the boot partition of any disk is mounted temporarily.
 const ASIDE: &str = "/run/aside";
 
 /// Where the data partition is mounted.
@@ -54,12 +54,12 @@ pub fn kernel() {
         let _ = fs::create_dir_all(folder);
     }
     let _ = chmod("/tmp", Mode::from_raw_mode(0o1777));
-    // The card holds what other hosts have in /etc.
+    // The boot partition contains the files that other hosts have in /etc.
     let _ = symlink(BOOT, CONFIG_DIRECTORY);
     link_hosts(Path::new(BOOT));
 }
 
-/// Makes the file `hosts` in this directory the resolver's.
+/// Links `/etc/hosts` to the file `hosts` in this directory.
 pub fn link_hosts(directory: &Path) {
     let _ = fs::remove_file("/etc/hosts");
     let _ = symlink(directory.join("hosts"), "/etc/hosts");
@@ -95,7 +95,7 @@ pub fn read_aside<T>(device: &Path, read: impl FnOnce(&Path) -> io::Result<T>) -
 /// # Errors
 /// The partition is damaged or unreadable.
 pub fn mount_data(device: &Path) -> io::Result<()> {
-    // It is still mounted if it was in use when it was to be unmounted.
+    // The partition is still mounted if it was busy at the last attempt to unmount it.
     let _ = unmount(DATA, UnmountFlags::empty());
     let flags = CARD | MountFlags::NOATIME;
     Ok(mount(device, DATA, "ext4", flags, EXT4_OPTIONS)?)

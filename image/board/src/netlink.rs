@@ -55,7 +55,7 @@ impl NetlinkMessage {
         Self::new(family, 0, &[command, 1, 0, 0])
     }
 
-    /// The same, for all that there is.
+    /// Creates a dump request of generic netlink.
     pub(super) fn of_dump(family: u16, command: u8) -> Self {
         Self::new(family, DUMP, &[command, 1, 0, 0])
     }
@@ -65,7 +65,7 @@ impl NetlinkMessage {
         Self(Vec::new())
     }
 
-    /// What [`Self::nested`] has gathered.
+    /// Returns the attributes of a message that was created with [`Self::nested`].
     pub(super) fn attributes(self) -> Vec<u8> {
         self.0
     }
@@ -91,7 +91,7 @@ impl NetlinkMessage {
 
 /// The attributes in these bytes: their type, without its flags, and their value.
 pub(super) fn attributes(mut bytes: &[u8]) -> impl Iterator<Item = (u16, &[u8])> {
-    /// The two flags of a type.
+    /// The mask that removes the two flags from a type.
     const TYPE: u16 = 0x3fff;
     std::iter::from_fn(move || {
         let length = usize::from(u16::from_ne_bytes(*bytes.first_chunk()?));
@@ -184,8 +184,8 @@ fn route_to(interface: u32, network: IpAddr, bits: u8) -> NetlinkMessage {
         .with(4, &interface.to_ne_bytes())
 }
 
-/// That a network is not reachable (type `RTN_UNREACHABLE`; `RTA_DST`, `RTA_PRIORITY`): any other
-/// route to it comes first.
+/// An unreachable route to a network (type `RTN_UNREACHABLE`; `RTA_DST`, `RTA_PRIORITY`). Any other
+/// route to that network takes precedence.
 fn no_route(network: IpAddr, bits: u8) -> NetlinkMessage {
     const LAST: u32 = i32::MAX.unsigned_abs();
     let (family, octets) = family(network);
@@ -271,7 +271,7 @@ impl Netlink {
         self.ask(route_to(interface, network, bits))
     }
 
-    /// Has nothing sent to a network while there is no other route to it.
+    /// Blocks traffic to a network while it has no route of its own.
     ///
     /// # Errors
     /// There is such a rule already, or the kernel refuses.
@@ -318,7 +318,7 @@ impl LinkEvents {
         if let Err(error) = poll(&mut watched, Some(&timeout))
             && error != Errno::INTR
         {
-            // The kernel lacks memory. The caller must not lose its lease for that.
+            // The kernel is short of memory. That must not make the caller lose its lease.
             log::debug!("network: cannot wait for events: {error}");
             thread::sleep(Duration::from_secs(1));
         }
@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn the_real_kernel_answers() {
+    fn real_kernel_rejects_requests_for_a_missing_interface() {
         // Requests that fail without privileges: the kernel understands and refuses
         // them.
         let netlink = Netlink::open().unwrap();

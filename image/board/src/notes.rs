@@ -207,7 +207,7 @@ impl Notes {
         let mut notes = self.lock();
         if notes.get(&topic) != Some(&sentence) {
             log::warn!("{sentence}");
-            // There is room for it.
+            // This cannot fail, because the map has space for every topic.
             let _ = notes.insert(topic, sentence);
             publish(&notes);
         }
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conflict_is_said_first_and_whole_and_names_both_addresses() {
+    fn conflict_note_is_first_untruncated_and_names_both_addresses() {
         let (address, other) = ([192, 168, 100, 200].into(), [2, 0, 0, 0, 10, 254]);
         let notes = Notes::default();
         notes.say(Topic::Card, NO_CARD);
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn a_slip_is_said_whole_with_its_names() {
+    fn setup_mistake_note_is_untruncated_and_names_the_values() {
         let (self_addr, own) = ([192, 168, 100, 200].into(), [192, 168, 100, 201].into());
         for (sentence, named) in [
             (misnamed("pg-witness.json.txt"), "not pg-witness.json.txt."),
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn the_manual_lists_what_is_said() {
+    fn manual_lists_the_fixed_notes() {
         let manual = include_str!("../../../src/manual/appliance.md").replace("\n", " ");
         for sentence in [
             NO_CARD,

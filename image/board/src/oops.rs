@@ -1,21 +1,22 @@
-//! What the kernel does after an error of its own (`oops`). By default it ends only the thread that
-//! had it: disk or network may stand still then, which the watchdog does not see, so the machine is
-//! to restart. But not after an error during the start: a driver may have it at each start, and the
-//! board votes all the same.
+//! Configures the reaction to a kernel error (`oops`). By default the kernel kills only the
+//! affected thread. The disk or the network may then hang unnoticed by the watchdog, so the host
+//! must reboot. Errors during the boot are exempt: a driver may cause one at every boot, and the
+//! appliance can still vote.
 
 use std::fs;
 use std::time::{Duration, Instant};
 
 use super::watchdog::FeedPolicy;
 
-/// Whether the kernel crashes after such an error. `panic=` on its command line has it restart then.
+/// The setting that turns an oops into a panic. `panic=` on the kernel's command line then reboots
+/// the host.
 const SWITCH: &str = "/proc/sys/kernel/panic_on_oops";
 
-/// How long the start goes on after the first progress of the witness: the last drivers are loaded
-/// 20 s after the first ones.
+/// How long the boot is considered to last after the witness first makes progress. The last drivers
+/// are loaded 20 s after the first ones.
 const START_TIME: Duration = Duration::from_secs(30);
 
-/// Has errors in the kernel restart the machine once its start is over.
+/// Enables the reboot after a kernel error, once the boot is complete.
 #[derive(Debug, Default)]
 pub(super) struct OopsRestart {
     /// When the witness has made progress for the first time.
@@ -24,7 +25,7 @@ pub(super) struct OopsRestart {
 }
 
 impl OopsRestart {
-    /// To be called again and again.
+    /// Enables the reboot when that is due. Must be called periodically.
     pub(super) fn renew(&mut self, policy: FeedPolicy, now: Instant) {
         if !self.is_due(policy, now) {
             return;
@@ -37,7 +38,7 @@ impl OopsRestart {
         }
     }
 
-    /// Whether the start is over; true once.
+    /// Returns `true` once, when the boot is complete.
     fn is_due(&mut self, policy: FeedPolicy, now: Instant) -> bool {
         if let FeedPolicy::Progress(at) = policy {
             self.progress.get_or_insert(at);
@@ -54,7 +55,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_restart_the_machine_only_after_its_start() {
+    fn oops_reboots_only_after_the_boot_is_complete() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let mut restart = OopsRestart::default();
@@ -62,7 +63,7 @@ mod tests {
             (100, FeedPolicy::Starting(start), false),
             (101, FeedPolicy::Progress(after(101)), false),
             (130, FeedPolicy::Progress(after(129)), false),
-            // The witness has ended, and the kernel may be why.
+            // The witness has exited, possibly because of a kernel error.
             (131, FeedPolicy::Unwatched, true),
             (132, FeedPolicy::Progress(after(132)), false),
         ] {

@@ -38,7 +38,7 @@ impl Page {
 impl Drop for Page {
     fn drop(&mut self) {
         drop(self.end.take());
-        // It ends as soon as the channel is closed.
+        // The server stops as soon as the channel is closed.
         self.server.wait(END_TIME_MAX, || ());
     }
 }

@@ -64,7 +64,7 @@ pub(super) fn interfaces() -> Vec<Interface> {
     found
 }
 
-/// Those with a link.
+/// Returns the wired interfaces that have a link.
 pub(super) fn linked_ports() -> Vec<Interface> {
     let mut found = interfaces();
     found.retain(Interface::has_carrier);
@@ -89,8 +89,9 @@ pub(super) struct HomePort {
 }
 
 impl HomePort {
-    /// The port to use, of those that have a link: this one, if it has, else that in use. If the
-    /// cable may be loose, that in use comes first, provided that it `has_address`.
+    /// Chooses among the ports with a link: the home port, or else the port in use. If the home
+    /// port's cable may be loose, the port in use takes precedence, provided that it
+    /// `has_address`.
     pub(super) fn choose<'a>(
         &mut self,
         linked: &'a [Interface],
@@ -113,12 +114,14 @@ impl HomePort {
         wanted.or(linked.first())
     }
 
-    /// A port has an address. The first one that has is returned to after a loss of its link.
+    /// Records that a port has an address. The first such port becomes the home port, to which
+    /// the address returns after a loss of its link.
     pub(super) fn has_address(&mut self, port: &Interface) {
         self.mac.get_or_insert(port.mac);
     }
 
-    /// No DHCP server answers at a port: the next one with a link is tried.
+    /// Records that no DHCP server responds at `port`, so that the next port with a link is
+    /// tried.
     pub(super) fn is_silent(&mut self, port: &Interface, linked: &[Interface]) {
         let mut others = linked.iter().filter(|other| other.mac != port.mac);
         let next = others.clone().find(|other| other.index > port.index);
@@ -152,7 +155,7 @@ mod tests {
             Some(&second)
         );
         home.has_address(&second);
-        // Its link is lost, and the address goes to another port for so long.
+        // While the home port has no link, the address moves to another port.
         let others = [first.clone(), third.clone()];
         assert_eq!(
             home.choose(&others, Some(&second), true, start),
@@ -195,7 +198,7 @@ mod tests {
         let now = Instant::now();
         let mut home = HomePort::default();
         home.has_address(&ports[0]);
-        // Where else?
+        // No other port has a link.
         home.is_silent(&ports[1], &ports[1..2]);
         assert_eq!(
             home.choose(&ports, Some(&ports[1]), false, now),

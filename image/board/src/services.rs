@@ -1,5 +1,6 @@
-//! What runs beside PID 1's main loop, each on a thread of its own: the network, the clock and
-//! mDNS. Started once: a configuration that becomes valid later takes effect by a restart.
+//! The services that run alongside PID 1's main loop, each on its own thread: the network, the
+//! clock and mDNS. They are started once, so a configuration that becomes valid later needs a
+//! reboot.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -26,7 +27,7 @@ pub struct Services {
 }
 
 impl Services {
-    /// Nothing runs yet. Problems go to `notes`.
+    /// Creates the services without starting them. They report problems to `notes`.
     pub fn new(notes: Arc<Notes>) -> Self {
         Self {
             notes,
@@ -36,15 +37,16 @@ impl Services {
         }
     }
 
-    /// Whether the address may be there in a moment. At its start the witness looks for a leader,
-    /// and whether `self_addr` is of this machine.
+    /// Returns `true` while the address is expected shortly. The witness needs it at its start,
+    /// to find a leader and to check that `self_addr` belongs to this host.
     pub fn expects_address(&self) -> bool {
         !self.known.is_settled.load(Ordering::Acquire) && self.started_at.elapsed() < ADDRESS_WAIT
     }
 
-    /// Has the network report an address that does not fit these `self_addr`s.
+    /// Sets the `self_addr`s with which the network thread compares the address, to report a
+    /// mismatch.
     pub fn expect(&self, self_addrs: Vec<Ipv4Addr>) {
-        // The configuration is taken once.
+        // Only the first call has an effect.
         let _ = self.known.self_addrs.set(self_addrs);
     }
 

@@ -66,8 +66,8 @@ fn self_addrs(clusters: &[ClusterConfig]) -> Vec<Ipv4Addr> {
     addresses.collect()
 }
 
-/// Whether `self_addr` is a neighbour's of a board that has `address`. The gateway, and a machine
-/// beyond it, may translate it.
+/// Returns `true` if `self_addr` belongs to another host in the subnet of `address`. The gateway
+/// and addresses outside the subnet are excluded, because they may be translated (NAT).
 pub fn is_of_neighbour(
     self_addr: Ipv4Addr,
     address: Ipv4Addr,
@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_with_an_ending_too_many_is_found() {
+    fn configuration_with_a_wrong_extension_is_found() {
         for (name, is_found) in [
             ("pg-witness.json.txt", true),
             ("pg-witness.txt", true),

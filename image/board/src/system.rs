@@ -1,7 +1,7 @@
-//! The two places for a system, that is kernel and initial file system with PID 1. The boot loader
-//! starts the one that its block names (`loader`); the other, if it cannot read that. Another one is
-//! tried once: the loader forgets the order before it follows it, so that whatever resets the machine
-//! brings the old system back.
+//! The two boot slots for an OS image, which consists of a kernel and an initramfs with PID 1. The
+//! boot loader starts the slot that its environment block names (`loader`), or the other slot if
+//! that is unreadable. A new image is tried once: the loader clears the request before it boots the
+//! image, so that any reset returns to the old one.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -14,32 +14,33 @@ use super::disks::ImagedDisk;
 use super::loader::{Block, Loader};
 use super::mounts;
 
-/// Tells PID 1 in which place it was started.
+/// The environment variable that names the booted slot.
 const PLACE: &str = "PG_WITNESS_SYSTEM";
 
-/// Is there if the system is tried.
+/// The environment variable that is set during a trial boot.
 const ON_TRIAL: &str = "PG_WITNESS_TRIAL";
 
 /// The number of the partition for a Raspberry Pi's second system.
 pub(crate) const RESERVE: u64 = 3;
 
-/// So much of a system is written at a time. The witness, which has its state on the same disk, must
-/// not wait for all of it.
+/// The bytes of an OS image that are written and synced at a time. The witness has its state on the
+/// same disk, and must not wait for the whole image.
 const PART_BYTES: usize = 1 << 20;
 
 /// How long a system on trial may take until it starts the witness.
 const START_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// The system that runs, of the two that a machine may have.
+/// The running OS image, on an appliance with two boot slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct BootedSystem {
     place: &'static str,
-    /// Whether the next start is that of the other one.
+    /// `true` during a trial boot: the next boot returns to the other slot.
     pub is_on_trial: bool,
 }
 
 impl BootedSystem {
-    /// As the boot loader says; none on a Raspberry Pi that starts without U-Boot.
+    /// Reads the boot loader's variables. Returns `None` on a Raspberry Pi that boots without
+    /// U-Boot.
     pub fn of(env: &Env) -> Option<Self> {
         let place = env.text(PLACE).ok()??;
         Some(Self {
@@ -48,15 +49,15 @@ impl BootedSystem {
         })
     }
 
-    /// Whether it is on trial and has failed, if it has not started the witness for so long.
+    /// Returns `true` if the image is on trial, and `waited` exceeds its time to start the witness.
     pub fn has_failed(&self, waited: Duration) -> bool {
         self.is_on_trial && waited >= START_TIME_MAX
     }
 
-    /// Its kernel and its initial file system, as [`Self::install`] has written them.
+    /// Returns the paths of the kernel and the initramfs, as [`Self::install`] has written them.
     pub fn files(&self) -> Vec<PathBuf> {
         let place = BootSlot::named(self.place);
-        // If that fails, so does reading them.
+        // If mounting fails, reading the files reports the error.
         let _ = place.mount();
         place.files.into()
     }
@@ -65,19 +66,19 @@ impl BootedSystem {
         if self.place == "a" { "b" } else { "a" }
     }
 
-    /// Puts a system into the other place: the length of its kernel as a line, the kernel, and
-    /// the initial file system.
+    /// Writes an OS image to the other slot. The image consists of a line with the kernel's length,
+    /// the kernel, and the initramfs.
     ///
     /// # Errors
     /// It is damaged, or the partition cannot be written.
     pub fn install(&self, system: &[u8]) -> io::Result<()> {
         let (kernel, initramfs) = split(system).ok_or(io::ErrorKind::InvalidData)?;
-        // The other place may still be the one that is started, if this one could not be kept.
+        // The other slot may still be the default, if confirming this one has failed.
         self.keep()?;
         BootSlot::named(self.other()).write([kernel, initramfs])
     }
 
-    /// Has the next start try the other place.
+    /// Makes the next boot try the other slot.
     ///
     /// # Errors
     /// The partition cannot be written.
@@ -85,7 +86,7 @@ impl BootedSystem {
         Block::set(&[("system", self.place), ("try", self.other())])
     }
 
-    /// Has all further starts take this place.
+    /// Makes this slot the default for all further boots.
     ///
     /// # Errors
     /// The partition cannot be written.
@@ -94,11 +95,11 @@ impl BootedSystem {
     }
 }
 
-/// Where the boot loader looks for a system.
+/// The location of an OS image for the boot loader.
 struct BootSlot {
     /// Where its partition is mounted.
     partition: &'static str,
-    /// The kernel and the initial file system.
+    /// The kernel and the initramfs.
     files: [PathBuf; 2],
 }
 
@@ -107,7 +108,7 @@ impl BootSlot {
         let loader = Loader::of(Path::new(mounts::BOOT));
         let (partition, folder, kernel) = match (loader, name) {
             (Loader::Grub, _) => (mounts::BOOT, name, "vmlinuz"),
-            // Where the firmware too can start it.
+            // The firmware can boot from this location too.
             (Loader::UBoot, "a") => (mounts::BOOT, "", "kernel8.img"),
             (Loader::UBoot, _) => (mounts::RESERVE, "", "kernel8.img"),
         };
@@ -162,7 +163,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_system_is_known_by_the_words_of_its_loader() {
+    fn boot_slot_is_read_from_the_loader_variables() {
         let of = |words: &[(&str, &str)]| BootedSystem::of(&words.iter().copied().collect());
         assert_eq!(of(&[]), None);
         assert_eq!(of(&[(PLACE, "c")]), None);
@@ -172,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_system_on_trial_fails_by_waiting() {
+    fn start_timeout_applies_only_to_a_trial_boot() {
         for (is_on_trial, seconds, has_failed) in [
             (true, 299, false),
             (true, 300, true),
@@ -190,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_system_is_taken_apart() {
+    fn os_image_is_split_into_kernel_and_initramfs() {
         assert_eq!(split(b"3\nabcde"), Some((&b"abc"[..], &b"de"[..])));
         for damaged in [&b"9\nabc"[..], b"x\nabc", b"abc", b""] {
             assert_eq!(split(damaged), None);

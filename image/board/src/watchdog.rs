@@ -11,16 +11,16 @@ use std::time::{Duration, Instant};
 /// The device.
 const DEVICE: &str = "/dev/watchdog";
 
-/// The shortest time after which a watchdog acts, as `image/kit/system.py` sets them. One that does not
-/// tell its own is taken to have this.
+/// The shortest watchdog timeout that `image/kit/system.py` sets. It is assumed for a watchdog that
+/// does not report its timeout.
 const TIMEOUT_MIN: Duration = Duration::from_secs(10);
 
 /// Maximum interval between two signs of progress from the witness, which gets it as
 /// `WATCHDOG_USEC`.
 pub const HEARTBEAT_TIME_MAX: Duration = Duration::from_secs(4);
 
-/// How long the witness may take to start: it derives keys and reads its logs. That is enough on a
-/// slow card too, because there is room for thirty clusters at most: 2 MB for each, of 64.
+/// How long the witness may take to derive its keys and read its logs. This suffices on a slow card
+/// too, because the data partition has space for thirty clusters at most: 2 MB for each, of 64.
 pub const START_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// State of the witness, which decides whether to feed the watchdog.
@@ -51,12 +51,12 @@ impl FeedPolicy {
 #[derive(Default)]
 pub struct Watchdog(Option<Countdown>);
 
-/// At its end the machine is reset.
+/// The countdown of an active watchdog, which resets the host when it expires.
 struct Countdown {
     device: File,
-    /// How long it takes.
+    /// The watchdog's timeout.
     timeout: Duration,
-    /// When it began.
+    /// When the watchdog was last fed.
     fed: Instant,
 }
 
@@ -79,8 +79,8 @@ impl Watchdog {
         self.0.as_ref().is_some_and(passed)
     }
 
-    /// None also if the kernel's command line disables it (`PG_WITNESS_WATCHDOG=off`, for
-    /// emulators that cannot handle it).
+    /// Opens the watchdog. Returns `None` if there is none, or if the kernel's command line
+    /// disables it (`PG_WITNESS_WATCHDOG=off`, for emulators that cannot handle it).
     fn open() -> Option<Countdown> {
         if std::env::var_os("PG_WITNESS_WATCHDOG").is_some_and(|word| word == "off") {
             return None;
@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_fed_while_the_witness_progresses_or_is_not_running() {
+    fn watchdog_is_fed_while_the_witness_progresses_or_is_not_running() {
         let start = Instant::now();
         let after = |seconds| start + Duration::from_secs(seconds);
         let week = 7 * 86_400;
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn it_acts_soon_once_half_of_its_time_has_passed() {
+    fn reset_is_expected_after_half_of_the_timeout() {
         let fed = Instant::now();
         let watchdog = Watchdog(Some(Countdown {
             device: tempfile::tempfile().unwrap(),

@@ -1,5 +1,6 @@
-//! Remembers how much the card had taken a day ago, for the witness to show
-//! ([`pg_witness::appliance::host::wear`]). In RAM: to write that down would wear the card.
+//! Tracks the bytes that had been written to the card a day ago, for the witness to report
+//! ([`pg_witness::appliance::host::wear`]). The samples stay in RAM, because storing them would
+//! wear the card.
 
 use std::collections::VecDeque;
 
@@ -8,7 +9,7 @@ use pg_witness::appliance::host::wear::{
     DAY_HOURS, full_hours, publish_day_began, written_to_card,
 };
 
-/// What the card had taken at each full hour of the last day.
+/// The bytes written to the card up to each full hour of the last day.
 #[derive(Debug, Default)]
 pub struct HourlyWear {
     /// Bytes, the oldest first.
@@ -18,7 +19,7 @@ pub struct HourlyWear {
 }
 
 impl HourlyWear {
-    /// Looks at the card once an hour; to be called more often.
+    /// Samples the card's counter once an hour. Must be called more often than that.
     pub fn look(&mut self) {
         let hour = full_hours(uptime());
         if hour < self.next {
@@ -33,10 +34,10 @@ impl HourlyWear {
         }
     }
 
-    /// Takes the bytes of one more hour. Returns those with which the last day began.
+    /// Adds an hourly sample. Returns the sample from the start of the last day.
     fn note(&mut self, written: u64) -> u64 {
         self.hours.push_back(written);
-        // A day has one more full hour than it has hours.
+        // A day spans one more sample than it has hours.
         while full_hours_of(&self.hours) > DAY_HOURS {
             self.hours.pop_front();
         }
@@ -44,7 +45,7 @@ impl HourlyWear {
     }
 }
 
-/// Between the first and the last.
+/// Returns the hours between the first and the last sample.
 fn full_hours_of(hours: &VecDeque<u64>) -> u64 {
     u64::try_from(hours.len().saturating_sub(1)).unwrap_or(u64::MAX)
 }
@@ -57,7 +58,7 @@ mod tests {
     fn a_day_is_remembered_and_no_more() {
         let mut wear = HourlyWear::default();
         let began: Vec<u64> = (0..50).map(|hour| wear.note(hour * 10)).collect();
-        // At its 24th hour the board has been there for a day.
+        // After 24 hours, the samples span a whole day.
         assert_eq!(began[..=24], [0; 25]);
         assert_eq!((began[25], began[49]), (10, 250));
         assert_eq!(wear.hours.len(), 25);

@@ -1,13 +1,13 @@
-//! The encrypted line to the data nodes: the kernel's WireGuard, configured over netlink
+//! The encrypted tunnel to the data nodes: the kernel's WireGuard, configured over netlink
 //! (`linux/wireguard.h`). The Raft group then has its addresses inside the tunnel.
 //!
-//! The board makes its key at the first start, unless the configuration has one. It tells the
-//! public part until a peer has answered, because that is what the data nodes need. It is kept
-//! where a damaged file system does not take it away ([`SectorOne`]).
+//! The appliance generates its key at the first boot, unless the configuration has one. It reports
+//! the public key, which the data nodes need, until a peer has responded. The key is stored outside
+//! the file system, so that it survives damage to it ([`SectorOne`]).
 //!
-//! A peer refuses a handshake that is not dated later than the last one. A board without a battery
-//! for its clock would be refused after a power cut until a time server answers, so the clock is
-//! set to the last handshake at least.
+//! A peer rejects a handshake whose timestamp is not later than that of the last one. An appliance
+//! without a clock battery would be rejected after a power cut until a time server responds, so the
+//! clock is advanced at least to the last handshake.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -32,7 +32,7 @@ use super::{clock, modules};
 /// Name of the interface.
 const INTERFACE: &str = "wg0";
 
-/// How often to look at the peers.
+/// The interval between checks of the peers.
 const CHECK_PERIOD: Duration = Duration::from_secs(10);
 
 /// A peer that has not answered for so long is silent; while there is traffic, keys are
@@ -67,7 +67,7 @@ const ALLOWED_BITS: u16 = 3;
 /// Marks an attribute that consists of attributes.
 const NESTED: u16 = 0x8000;
 
-/// What the kernel knows of the interface.
+/// The kernel's state of the interface.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct WireguardState {
     public_key: Vec<u8>,
@@ -75,15 +75,16 @@ struct WireguardState {
     peers: Vec<(Vec<u8>, u64)>,
 }
 
-/// Sets the interface up, and watches over its peers on a thread of its own. What cannot be done
-/// now is tried again there. `partition`: that of the data, which remembers key and time.
+/// Sets up the interface, and monitors its peers on a separate thread, which also retries a failed
+/// setup. `partition` is the data partition, which stores the key and the time of the last
+/// handshake.
 pub fn start(config: &WireguardConfig, partition: &Path, notes: &Arc<Notes>) {
     if let Err(error) = forbid_detours(config) {
         log::warn!(
             "wireguard: cannot prevent traffic for the peers from bypassing the tunnel: {error}"
         );
     }
-    // At once, because the witness starts next and has its address there.
+    // Set up synchronously, because the witness starts next and its address is in the tunnel.
     let mut family = set_up(config, partition);
     let (config, partition, notes) = (config.clone(), partition.to_owned(), notes.clone());
     let work = move || loop {
@@ -100,7 +101,7 @@ pub fn start(config: &WireguardConfig, partition: &Path, notes: &Arc<Notes>) {
     spawn("wireguard", work);
 }
 
-/// What is meant for the tunnel is not sent by another way while there is none.
+/// Prevents traffic for the tunnel from taking another route while the tunnel is down.
 fn forbid_detours(config: &WireguardConfig) -> io::Result<()> {
     let netlink = Netlink::open()?;
     for subnet in config.peers.iter().flat_map(|peer| &peer.allowed_ips) {
@@ -109,7 +110,7 @@ fn forbid_detours(config: &WireguardConfig) -> io::Result<()> {
     Ok(())
 }
 
-/// Sets the interface up; what is there already stays. Fails if the kernel has no WireGuard or
+/// Sets up the interface, and keeps any existing settings. Fails if the kernel has no WireGuard or
 /// refuses the configuration.
 fn set_up(config: &WireguardConfig, partition: &Path) -> io::Result<WireguardFamily> {
     modules::load_for("wireguard");
@@ -125,7 +126,7 @@ fn set_up(config: &WireguardConfig, partition: &Path) -> io::Result<WireguardFam
         None => Some(remembered?.private_key),
     };
     let family = WireguardFamily::open()?;
-    // The key comes last: a message that grows leaves copies that nobody overwrites.
+    // The key comes last: a reallocation would leave copies of it that are not zeroized.
     let device = NetlinkMessage::of_generic(family.id, SET_DEVICE)
         .with(DEVICE_NAME, &name())
         .with(DEVICE_PORT, &config.listen_port.to_ne_bytes())
@@ -147,7 +148,7 @@ fn set_up(config: &WireguardConfig, partition: &Path) -> io::Result<WireguardFam
     Ok(family)
 }
 
-/// An earlier attempt may have come so far.
+/// Ignores "already exists", because an earlier attempt may have completed the step.
 fn unless_there(error: io::Error) -> io::Result<()> {
     match error.kind() {
         io::ErrorKind::AlreadyExists => Ok(()),
@@ -155,7 +156,7 @@ fn unless_there(error: io::Error) -> io::Result<()> {
     }
 }
 
-/// Finds the peers' addresses, and tells while none answers.
+/// Resolves the peers' endpoints periodically, and reports while no peer responds.
 fn watch(config: &WireguardConfig, family: &WireguardFamily, partition: &Path, notes: &Notes) {
     let mut last_handshake_s = 0;
     loop {
@@ -170,7 +171,8 @@ fn watch(config: &WireguardConfig, family: &WireguardFamily, partition: &Path, n
                 {
                     log::warn!("wireguard: cannot store the time of the last handshake: {error}");
                 }
-                // A peer that answers may have moved: the kernel follows it.
+                // Only silent peers are resolved. The kernel follows a responding peer to its new
+                // address.
                 for peer in config.peers.iter().filter(|peer| !state.answers(peer, now)) {
                     direct(family, peer);
                 }
@@ -189,8 +191,8 @@ fn watch(config: &WireguardConfig, family: &WireguardFamily, partition: &Path, n
     }
 }
 
-/// Sends to the address that the peer's name has now. The kernel may have followed the peer to
-/// another one since, from which it has come back.
+/// Sets the peer's endpoint to the current address of its name. The kernel may have followed the
+/// peer to another address, from which it has since returned.
 fn direct(family: &WireguardFamily, peer: &WireguardPeer) {
     let Some(host) = &peer.endpoint else { return };
     let found = resolve_blocking(&host.host, host.port);
@@ -202,13 +204,13 @@ fn direct(family: &WireguardFamily, peer: &WireguardPeer) {
     }
 }
 
-/// What this board remembers of earlier starts; at the first one it makes its key.
+/// Returns the stored key and handshake time. Generates the key at the first boot.
 fn remembered(partition: &Path) -> io::Result<SectorOne> {
     if let Some(sector) = SectorOne::of(partition)? {
         return Ok(sector);
     }
     let mut private_key = Zeroizing::new(rand::random::<[u8; 32]>());
-    // As a key on this curve is.
+    // Clamp the key, as Curve25519 requires.
     let [first, .., last] = &mut *private_key;
     *first &= 248;
     *last = (*last & 127) | 64;
@@ -233,7 +235,7 @@ fn name() -> Vec<u8> {
     [INTERFACE.as_bytes(), b"\0"].concat()
 }
 
-/// WireGuard's part of the kernel.
+/// WireGuard's generic netlink family.
 struct WireguardFamily {
     socket: Socket,
     id: u16,
@@ -269,7 +271,8 @@ impl WireguardFamily {
         self.socket.send(&Zeroizing::new(message.bytes()), 0)?;
         let mut found = Zeroizing::new(Vec::<u8>::new());
         loop {
-            // With all its room from the start: one that grows leaves copies that nobody overwrites.
+            // Allocated at full size: a reallocation would leave copies of the key that are not
+            // zeroized.
             let mut answer = Zeroizing::new(Vec::<u8>::with_capacity(ANSWER_BYTES_MAX));
             self.socket.recv(&mut *answer, 0)?;
             for message in messages(&answer) {
@@ -295,8 +298,8 @@ impl WireguardFamily {
     }
 }
 
-/// Sets one peer, or the endpoint of one that is set: its networks would be taken from a peer that
-/// shares them.
+/// Builds the request that adds a peer, or that only sets its endpoint. The latter omits the
+/// allowed addresses, which would be taken from another peer that shares them.
 fn peer_message(family: u16, peer: &WireguardPeer, endpoint: Option<SocketAddr>) -> NetlinkMessage {
     let mut allowed = NetlinkMessage::nested();
     for subnet in &peer.allowed_ips {

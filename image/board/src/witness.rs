@@ -37,7 +37,7 @@ const STABLE_TIME: Duration = Duration::from_secs(120);
 /// How long the witness may take to stop.
 const END_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How long the witness may take to stop where another program waits to vote in its place.
+/// How long the witness may take to stop when another binary is waiting to replace it.
 const REPLACE_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// How long its last lines may take to be forwarded.
@@ -48,20 +48,20 @@ const LOG_TIME_MAX: Duration = Duration::from_secs(1);
 pub enum UpdateMessage {
     /// This version may be installed now.
     Permitted(Version),
-    /// Not now, for this reason.
+    /// The update must wait, for this reason.
     Waits(String),
 }
 
 /// Supervises the witness process.
 pub struct WitnessProcess {
-    /// What is run in the place of this program.
+    /// The binary to run instead of our own.
     program: Option<PathBuf>,
     update_message: Option<UpdateMessage>,
-    /// What it has said last that it does.
+    /// The vote state that the witness last reported.
     state: Option<VoteState>,
     /// The reason that it last gave for not voting, with the remedy.
     obstacle: Option<String>,
-    /// For its notifications; none before its first start.
+    /// The socket for the witness's notifications; `None` before its first start.
     news: Option<UnixDatagram>,
     running: Option<(Pid, Instant)>,
     /// Forwards its log; ends with the process.
@@ -103,7 +103,7 @@ impl WitnessProcess {
         matches!(self.policy, FeedPolicy::Progress(_)) && self.policy.feeds(now)
     }
 
-    /// What the witness does, if it runs and has said so.
+    /// Returns the witness's vote state, if it runs and has reported one.
     pub fn state(&self) -> Option<VoteState> {
         self.state
     }
@@ -113,18 +113,19 @@ impl WitnessProcess {
         self.state.and(self.obstacle.as_deref())
     }
 
-    /// How often the process has ended soon after its start, one time after the other.
+    /// Returns how often in a row the process has exited soon after its start.
     pub fn failures(&self) -> u32 {
         self.pauses.0
     }
 
-    /// What the witness has said last about an update, once.
+    /// Takes the witness's last message about an update.
     pub fn take_update_message(&mut self) -> Option<UpdateMessage> {
         self.update_message.take()
     }
 
-    /// Has another program run; none: this one. It is due at `now`, the beginning of this tick, so
-    /// that the clusters are without this vote for no tick more.
+    /// Stops the witness and selects another binary, or our own with `None`. Its start is due at
+    /// `now`, the beginning of this tick, so that the clusters do not lack this vote for another
+    /// tick.
     pub fn replace(&mut self, program: Option<PathBuf>, now: Instant) {
         self.stop(REPLACE_TIME_MAX, &mut || ());
         self.program = program;
@@ -342,9 +343,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_a_socket_pid_1_goes_on_and_tries_again() {
+    fn start_is_retried_if_the_notification_socket_is_taken() {
         let name = SocketAddr::from_abstract_name(NOTIFY_SOCKET).unwrap();
-        // Other tests of this machine may have it for a moment, and then give it back.
+        // Other tests on this host may hold the socket name briefly.
         let _taken = std::iter::repeat_with(|| UnixDatagram::bind_addr(&name)).find_map(Result::ok);
         let now = Instant::now();
         let mut witness = WitnessProcess::new(now);
@@ -356,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn the_witness_tells_when_it_can_be_replaced() {
+    fn update_messages_are_parsed() {
         let permitted = UpdateMessage::Permitted("0.3.0".parse().unwrap());
         assert_eq!(update_message(b"X_UPDATE_PERMITTED=0.3.0"), Some(permitted));
         let waits = UpdateMessage::Waits("main: a=b".into());
@@ -376,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn a_heartbeat_tells_what_the_witness_does() {
+    fn heartbeat_carries_the_vote_state() {
         let news = b"WATCHDOG=1\nSTATUS=searching for a leader";
         assert_eq!(state(news), Some(VoteState::Searching));
         assert_eq!(state(b"WATCHDOG=1"), None);

@@ -2,7 +2,7 @@
 //! one address would be one member with two votes.
 //!
 //! * `packet`: the encoding;
-//! * `claim`: when to send what, and whose the address is;
+//! * `claim`: decides which packets to send, and who owns the address;
 //! * `socket`: a claim on a real interface.
 
 mod claim;

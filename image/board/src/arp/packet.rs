@@ -73,7 +73,7 @@ mod tests {
     ];
 
     #[test]
-    fn a_probe_is_written_as_the_standard_has_it() {
+    fn probe_encoding_matches_the_standard() {
         let probe = ArpPacket::probe([2, 0, 0, 0, 0, 9], [10, 0, 3, 9].into());
         assert_eq!(probe.encode(), PROBE);
         let padded = [&PROBE[..], &[0; 18]].concat();
@@ -82,7 +82,7 @@ mod tests {
 
     // S9
     #[test]
-    fn what_is_cut_or_of_another_kind_is_refused() {
+    fn truncated_or_foreign_packet_is_rejected() {
         for at in 0..PACKET_BYTES {
             assert_eq!(ArpPacket::decode(&PROBE[..at]), None);
             let mut changed = PROBE;

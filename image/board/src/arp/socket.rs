@@ -1,6 +1,6 @@
-//! Connects a [`claim`](super::claim) to a packet socket. It decides nothing, and bounds what a
-//! flood of ARP costs: the kernel filters, drops what its queue cannot hold, and is asked only
-//! so often.
+//! Connects a [`claim`](super::claim) to a packet socket. It decides nothing, and bounds the cost
+//! of an ARP flood: the kernel filters packets and drops those that exceed its queue, and reads are
+//! rate-limited.
 
 use std::io::{self, Read as _};
 use std::net::Ipv4Addr;
@@ -18,7 +18,7 @@ use crate::ports::Interface;
 /// `ETH_P_ARP`
 const ARP: u16 = 0x0806;
 
-/// After a packet, further ones wake nobody for so long.
+/// The time after a packet during which further packets do not wake the thread.
 const REST: Duration = Duration::from_millis(100);
 
 /// The check of one address on one interface.
@@ -54,10 +54,11 @@ impl AddressCheck {
         })
     }
 
-    /// Reads what has come and sends what is due. `own`: the hardware addresses of this machine.
+    /// Reads the received packets and sends those that are due. `own` lists this host's hardware
+    /// addresses.
     pub(crate) fn advance(&mut self, now: Instant, has_link: bool, own: &[Mac]) -> Ownership {
         self.rests_until.take_if(|until| *until <= now);
-        // First: an answer that waits here came before the deadline.
+        // Read first: a queued reply arrived before the deadline.
         for _ in 0..ARP_BATCH_MAX {
             let mut bytes = [0; PACKET_BYTES];
             let Ok(count) = (&self.socket).read(&mut bytes) else {
@@ -80,7 +81,7 @@ impl AddressCheck {
         times.into_iter().flatten().min()
     }
 
-    /// What to wait for until then.
+    /// Returns the socket to poll until the deadline, unless reads are being rate-limited.
     pub(crate) fn watched(&self) -> Option<BorrowedFd<'_>> {
         self.rests_until.is_none().then(|| self.socket.as_fd())
     }
@@ -94,8 +95,8 @@ impl AddressCheck {
     }
 }
 
-/// A program for the kernel (classic BPF) that passes what is from or for this address, and answers
-/// to probes. It drops frames for other hosts, as which those of another VLAN count.
+/// Builds a classic BPF filter that passes packets from or for this address, and replies to probes.
+/// It drops frames for other hosts, which includes those of another VLAN.
 fn filter(address: Ipv4Addr) -> [SockFilter; 9] {
     /// `SKF_AD_OFF + SKF_AD_PKTTYPE`, and `PACKET_OTHERHOST`.
     const FRAME_TYPE: u32 = 0xffff_f004;

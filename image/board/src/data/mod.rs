@@ -52,7 +52,7 @@ const ENTRIES_MAX: usize = 100_000;
 /// A mounted partition.
 #[derive(Debug)]
 pub struct Mounted {
-    /// Its device.
+    /// The device of the partition.
     pub device: PathBuf,
     /// The number of its disk.
     disk: Option<u64>,
@@ -72,8 +72,8 @@ impl Mounted {
         }
     }
 
-    /// True if its disk is away, or was for a moment. The kernel does not mount it again, nor does
-    /// it count that as damage.
+    /// Returns `true` if the disk is or was disconnected. The kernel neither mounts it again nor
+    /// counts that as damage.
     pub fn was_unplugged(&self) -> bool {
         disks::sequence_number(&self.device) != self.disk
     }
@@ -115,7 +115,8 @@ impl Data {
         let record = match SectorZero::of(&device) {
             Ok(record) => record,
             Err(error) if !self.is_damage(&error, now) => return Err(error),
-            // Nobody knows which reset was the last. An old one must not erase the key.
+            // The last reset is unknown. Assume the configured one, so that an old reset cannot
+            // erase the key.
             Err(_) => SectorZero {
                 reset: self.factory_reset.clone(),
                 ..SectorZero::default()
@@ -154,7 +155,7 @@ impl Data {
         Ok(mounted)
     }
 
-    /// What to record of a factory reset that this partition has not had.
+    /// Returns the new record if a factory reset is due for this partition.
     fn due_reset(&self, record: &SectorZero) -> Option<SectorZero> {
         let due = self.factory_reset.is_some() && self.factory_reset != record.reset;
         due.then(|| SectorZero {
@@ -382,7 +383,7 @@ mod tests {
     }
 
     #[test]
-    fn a_recreated_partition_keeps_what_the_data_nodes_know_of_the_board() {
+    fn recreated_partition_keeps_the_wireguard_state() {
         let folder = tempfile::tempdir().unwrap();
         let device = device(folder.path());
         assert_eq!(SectorOne::of(&device).unwrap(), None);

@@ -56,7 +56,7 @@ impl SectorZero {
         self.count.saturating_add(self.finished.into())
     }
 
-    /// That of a partition; of one without a record, the default.
+    /// Reads the record of a partition, or returns the default if it has none.
     ///
     /// # Errors
     /// The partition cannot be read.
@@ -91,21 +91,22 @@ impl SectorZero {
     }
 }
 
-/// Sector 1: what WireGuard on the data nodes remembers of this board, so that this board must too.
+/// Sector 1: the WireGuard state that the data nodes remember, and that the appliance must
+/// therefore keep.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SectorOne {
     /// The board's private key.
     pub private_key: Zeroizing<[u8; 32]>,
-    /// When keys were exchanged last, in seconds since the epoch on this board's clock: a data node
-    /// refuses what is dated earlier.
+    /// The time of the last handshake, in seconds since the epoch on the appliance's clock. A data
+    /// node rejects a handshake with an earlier timestamp.
     pub last_handshake_s: u32,
 }
 
 impl SectorOne {
-    /// How it begins.
+    /// The prefix that identifies the sector.
     const NAME: &[u8] = b"pgw-wireguard\n";
 
-    /// None if nothing was written yet, or it was erased.
+    /// Reads the sector. Returns `None` if it was never written, or was erased.
     ///
     /// # Errors
     /// The partition cannot be read.
@@ -123,7 +124,7 @@ impl SectorOne {
         })
     }
 
-    /// Writes it, also while the file system is mounted.
+    /// Writes the sector, which is safe while the file system is mounted.
     ///
     /// # Errors
     /// The partition cannot be written.
@@ -132,7 +133,7 @@ impl SectorOne {
         write_one(partition, &[Self::NAME, self.private_key.as_slice(), &time])
     }
 
-    /// Forgets it.
+    /// Erases the sector.
     ///
     /// # Errors
     /// The partition cannot be written.
@@ -142,7 +143,7 @@ impl SectorOne {
 }
 
 fn write_one(partition: &Path, content: &[&[u8]]) -> io::Result<()> {
-    // With all its room from the start: one that grows leaves copies that nobody overwrites.
+    // Allocated at full size: a reallocation would leave copies of the key that are not zeroized.
     let mut sector = Zeroizing::new(Vec::<u8>::with_capacity(SECTOR_BYTES));
     sector.extend(content.iter().copied().flatten());
     sector.resize(SECTOR_BYTES, 0);

@@ -54,7 +54,7 @@ pub enum DhcpRequest {
 /// A client's message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClientMessage<'a> {
-    /// What it says.
+    /// The message type.
     pub ask: DhcpRequest,
     /// Transaction id; repeated in the reply.
     pub xid: u32,
@@ -145,7 +145,7 @@ pub type Hosts = heapless::Vec<Ipv4Addr, SERVERS_MAX>;
 /// A server's message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ServerMessage {
-    /// What it says.
+    /// The message type.
     pub say: DhcpReply,
     /// Transaction id of the request.
     pub xid: u32,
@@ -355,7 +355,7 @@ pub(super) mod tests {
     proptest! {
         // S9
         #[test]
-        fn no_bytes_stop_the_decoder(
+        fn arbitrary_options_cause_no_panic(
             options in proptest::collection::vec(any::<u8>(), 0..600),
             cut in 0usize..900,
         ) {

@@ -37,7 +37,7 @@ pub struct KnownNetwork {
     pub ntp: Mutex<Hosts>,
     /// Whether an IPv4 address was set or found taken since the start, or none is configured.
     pub is_settled: AtomicBool,
-    /// The addresses at which the data nodes look for this board.
+    /// The addresses at which the data nodes connect to this appliance.
     pub self_addrs: OnceLock<Vec<Ipv4Addr>>,
     /// The IPv4 address that was set last.
     pub ipv4: Mutex<Option<WantedAddress>>,
@@ -163,8 +163,8 @@ impl NetworkTask {
         }
     }
 
-    /// Sets the static IPv6 address of an interface, if there is to be one. Returns whether that is
-    /// done: if the kernel refuses it, that must not cost the IPv4 address.
+    /// Sets the static IPv6 address of an interface, if one is configured. Returns `false` if the
+    /// kernel refuses it, which must not prevent the setup of IPv4.
     fn set_static_ipv6(&mut self, interface: &Interface, notes: &Notes) -> bool {
         let Addressing::Static {
             address,
@@ -248,7 +248,7 @@ impl NetworkTask {
             {
                 notes.say(Topic::Network, notes::no_lease(interface.mac));
             }
-            // By then another port may be the one to use.
+            // Wake up by then, because another port may have to be used.
             let latest = now + if has_static_ipv6 { STEADY_TIME } else { AGAIN };
             let deadline = ipv4.deadline(link).map_or(latest, |due| due.min(latest));
             self.events.wait(ipv4.watched(), deadline);
@@ -271,7 +271,8 @@ impl NetworkTask {
             gateway,
         };
         self.addresses.set(&self.netlink, new)?;
-        // Last: a gateway that the kernel refuses is tried again and again.
+        // Logged only after success, because a gateway that the kernel refuses is retried
+        // indefinitely.
         log::info!("{}: the address is {address}/{prefix}", interface.name);
         Ok(())
     }

@@ -154,7 +154,7 @@ fn power_cut_during_the_confirmation_is_no_rollback() {
 }
 
 #[test]
-fn edit_of_the_card_takes_precedence_for_good() {
+fn edit_of_the_card_takes_precedence_permanently() {
     for (name, expected) in [
         (CONFIGURATION, "card"),
         ("hosts", "card"),

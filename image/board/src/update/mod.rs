@@ -1,24 +1,26 @@
-//! Installs new versions of the witness's program. The program that PID 1 itself is, from the
-//! card, is never replaced, and is what is left when all else fails.
+//! Installs new versions of the witness's binary. PID 1's own binary, from the OS image, is not
+//! replaced by them, and is the last fallback.
 //!
-//! 1. **Offered**: a program lies on the boot partition, or the witness has received one. A copy
-//!    in RAM is verified (`verified`) and is what runs: the partition may change at any time.
-//!    One that arrives while another waits takes its place.
-//! 2. **Permitted**: the witness says when its clusters can do without it for a moment.
-//! 3. **On trial**: it runs in the place of the other. The leader of each cluster must say
-//!    within a minute that this member holds what it held, and has acknowledged what was written
-//!    since (`proof`); then ten quiet minutes must pass (`trial`).
-//! 4. **Kept**, and started at every boot; or **refused** for good, and the program before it is
-//!    back within two seconds. A board that loses power before those minutes are over refuses it too.
+//! 1. **Offered**: a binary is on the boot partition, or the witness has received one. A copy in
+//!    RAM is verified (`verified`) and executed, because the partition may change at any time. A
+//!    binary that arrives while another is waiting replaces it.
+//! 2. **Permitted**: the witness reports when its clusters can tolerate its restart.
+//! 3. **On trial**: the new binary runs instead of the old one. Within a minute, the leader of each
+//!    cluster must confirm that this member still has its log, and has acknowledged new entries
+//!    (`proof`). Then ten minutes must pass without a fault (`trial`).
+//! 4. **Kept**, and started at every boot; or **refused** permanently, and the previous binary is
+//!    back within two seconds. A power loss during those minutes also refuses the new binary.
 //!
 //! [`pg_witness::appliance::update`] lists the files of each step, and who writes them.
 //!
-//! A machine that GRUB starts takes a whole new system in the same way, kernel and PID 1 included
-//! ([`BootedSystem`]): it is tried by a restart, and another restart undoes it. Namesakes, that is
-//! systems of one version, have no order: each content is tried once, and none that was replaced returns.
+//! An appliance with two boot slots installs a whole OS image in the same way, including the kernel
+//! and PID 1 ([`BootedSystem`]): one reboot tries it, and another rolls it back. Namesakes, which
+//! are OS images with the same version, have no order: each content is tried once, and one that was
+//! replaced is never installed again.
 //!
-//! The data partition belongs to the witness, so nothing there is believed without its signature.
-//! State is never restored: a program whose state an older one could not read is refused (S7).
+//! The data partition belongs to the witness, so nothing there is trusted without its signature.
+//! State is never rolled back, so a binary is refused if an older one could not read its state
+//! (S7).
 
 use std::fs;
 use std::io;
@@ -49,58 +51,58 @@ mod start;
 mod trial;
 mod verified;
 
-/// So many bytes of a text file of ours are read at most: if somebody has taken the witness over,
-/// the file can be as long as a program, and PID 1 must not run out of memory.
+/// The most bytes that are read from one of our text files. A compromised witness could make the
+/// file as large as a binary, and PID 1 must not run out of memory.
 const TEXT_BYTES_MAX: usize = 32 << 10;
 
-/// How often a kept program may end soon after its start before the card's own runs.
+/// How often a kept binary may exit soon after its start before the OS image's binary runs instead.
 const FAILURES_MAX: u32 = 3;
 
-/// For how long the witness may be down before an update needs nobody's permission: it has
-/// nothing to lose.
+/// How long the witness may be down before an update needs no permission, since there is no vote to
+/// lose.
 const DOWN_TIME: Duration = Duration::from_secs(300);
 
-/// How long a program waits after its trial could not begin: each attempt writes to the card.
+/// The delay after a trial could not begin. Each attempt writes to the card.
 const AGAIN: Duration = Duration::from_secs(600);
 
-/// How long a new program waits at least: its sender must get the answer from the witness that a trial
-/// replaces.
+/// The minimum delay before a trial. The sender must first get its response from the witness that
+/// the trial replaces.
 const ANSWER_TIME: Duration = Duration::from_secs(3);
 
-/// How far an update has come.
+/// The stage of an update.
 enum UpdateStage {
     /// Nothing is offered.
     Idle,
-    /// A program is offered, and is being verified.
+    /// An offered update is being verified.
     Offered(Verification<Judgement>),
-    /// A program waits for its moment.
+    /// A verified update waits for permission to start its trial.
     Waiting(VerifiedBinary),
-    /// The same, while another one is being verified that may take its place.
+    /// An update waits, while another one that may replace it is being verified.
     Compared(VerifiedBinary, Verification<Judgement>),
-    /// It runs.
+    /// The update is on trial.
     OnTrial(VerifiedBinary, Trial, VoteProof),
-    /// It has passed, and is being stored.
+    /// The update has passed its trial, and is being stored.
     Kept(VerifiedBinary, Verification<()>),
 }
 
-/// Updates of the witness's program. What is found, verified and proven has types of its own. The
-/// other fields are what one step leaves for a later one, hours later perhaps.
+/// The state of updates. Offers, verification and the proof of the vote have their own types. The
+/// other fields pass results from one step to a later one, which may be hours later.
 pub struct Updates {
     keys: Vec<PublicKey>,
     clusters: Vec<ClusterConfig>,
     folder: PathBuf,
-    /// The kept program; none: the one on the card.
+    /// The kept binary, or `None` if the OS image's binary runs.
     kept: Option<VerifiedBinary>,
     stage: UpdateStage,
     offers: Offers,
-    /// The version whose trial was reported: a further trial of it is not.
+    /// The version whose trial was reported. Further trials of it are not reported.
     reported_trial: Option<Version>,
     down_since: Option<Instant>,
-    /// No trial begins before.
+    /// The earliest time for the next trial.
     next_trial: Option<Instant>,
-    /// The system that runs, where there can be two.
+    /// The running OS image, if the appliance has two boot slots.
     system: Option<BootedSystem>,
-    /// Whether the machine is to be restarted, into the other system.
+    /// Whether the appliance must reboot into the other slot.
     is_restart_due: bool,
 }
 
@@ -139,7 +141,7 @@ impl Updates {
             UpdateStage::OnTrial(program, mut trial, proof) => {
                 let version = program.release.version;
                 self.offers.defer(version);
-                // A newer program may have other words for it.
+                // A newer binary may report a state that this PID 1 does not know.
                 let state = witness.state().unwrap_or(VoteState::Voting);
                 match trial.judge(now, progresses.then_some(state), proof.missing()) {
                     None => {}
@@ -162,12 +164,12 @@ impl Updates {
                 }
                 self.stage = UpdateStage::OnTrial(program, trial, proof);
             }
-            // Its thread has not finished.
+            // The thread of this stage has not finished.
             stage => self.stage = stage,
         }
     }
 
-    /// The witness has ended by itself. Returns whether that was a program on trial.
+    /// Handles an unexpected exit of the witness. Returns `true` if its binary was on trial.
     pub fn ended(
         &mut self,
         how: &str,
@@ -202,7 +204,7 @@ impl Updates {
         kept.map_or_else(Version::own, |kept| kept.release.version)
     }
 
-    /// Another program has arrived while one waits.
+    /// Starts to verify an update that has arrived while another one waits.
     fn compare(&mut self, waiting: VerifiedBinary, notes: &Notes) {
         let bundle = self.offers.newest().unwrap_or_default();
         let now = self.offers.known_time(notes);
@@ -213,7 +215,7 @@ impl Updates {
         self.stage = UpdateStage::Compared(waiting, verification);
     }
 
-    /// The other program was verified: it takes the place of the one that waits, unless it is older
+    /// Handles the verification of a second update. It replaces the waiting one, unless it is older
     /// or may not run here.
     fn replace(
         &mut self,
@@ -222,14 +224,14 @@ impl Updates {
         notes: &Notes,
     ) {
         if let Ok(Judgement::New(_)) = result {
-            // The next look takes it, or waits for the clock.
+            // The next check picks up the new offer, or waits for the clock.
             return waiting.forget();
         }
         self.take(result, notes);
         self.stage = UpdateStage::Waiting(waiting);
     }
 
-    /// Looks for an offered program.
+    /// Checks for an offered update, and starts to verify it.
     fn look(&mut self, notes: &Notes) {
         let now = self.offers.known_time(notes);
         let Some(bundle) = self.offers.next(now) else {
@@ -238,13 +240,13 @@ impl Updates {
         let verifier = self.verifier();
         let release = SignedBinary::split(&bundle).and_then(|signed| signed.release());
         if let Some(past) = release.as_ref().filter(|it| verifier.is_past(it)) {
-            // Old versions may stay on the card: to refuse them once is enough.
+            // An old version may stay on the card, and is reported as refused only once.
             if self.offers.was_left_there(past.version.into()) {
                 return;
             }
         } else if now.is_none() && release.is_some_and(|release| release.expires.is_some()) {
-            // Otherwise somebody could bring an old version back by suppressing the time servers'
-            // answers.
+            // Otherwise an attacker could reinstall an old version by suppressing the time servers'
+            // responses.
             self.offers.await_clock();
             let why = "its expiry date cannot be checked until an NTP server answers";
             let sentence = format!("The new version waits: {why}.");
@@ -255,7 +257,7 @@ impl Updates {
         self.stage = UpdateStage::Offered(verification);
     }
 
-    /// An offered program was verified.
+    /// Handles the result of verifying an offered update.
     fn take(&mut self, result: Result<Judgement, String>, notes: &Notes) {
         if let Ok(Judgement::Runs(build) | Judgement::Past(build, _)) = result
             && build.content.is_some()
@@ -288,14 +290,14 @@ impl Updates {
         self.forget_offer();
     }
 
-    /// Has the program wait until it may be tried.
+    /// Makes the update wait until it may be tried, and reports why.
     fn wait_for_moment(&mut self, program: VerifiedBinary, why: &str, notes: &Notes) {
         notes.say(Topic::Update, waits(program.release.version, why));
         self.stage = UpdateStage::Waiting(program);
     }
 
-    /// Asks the witness whether the program may be tried. Begins if it may, or if the witness has
-    /// been down for long.
+    /// Requests the witness's permission for the trial. Begins the trial if that is granted, or if
+    /// the witness has been down for a long time.
     fn ask_for_moment(
         &mut self,
         program: VerifiedBinary,
@@ -325,7 +327,7 @@ impl Updates {
         self.stage = UpdateStage::Waiting(program);
     }
 
-    /// Runs the program in the place of the other.
+    /// Begins the trial: replaces the running binary, or schedules a reboot into the new OS image.
     fn begin(
         &mut self,
         program: VerifiedBinary,
@@ -361,11 +363,12 @@ impl Updates {
         self.stage = UpdateStage::OnTrial(program, Trial::of_program(now), proof);
     }
 
-    /// Writes what the next start must know of a trial.
+    /// Records a trial for the next boot.
     fn note_trial(&self, program: &VerifiedBinary) -> io::Result<()> {
         let build = program.build();
         if program.namesake.is_some() {
-            // Ahead of the result: while it is what runs, nobody asks whether it was replaced.
+            // Recorded before the result is known. The entry has no effect while that image is
+            // running.
             let content = program.namesake;
             self.add_refused(Build { content, ..build }, REPLACED)?;
         }
@@ -379,8 +382,8 @@ impl Updates {
         self.write("trying", build.to_string().as_bytes())
     }
 
-    /// The version is kept once the witness votes. A restart says nothing against it any more: it is
-    /// tried again then.
+    /// Extends the trial until the witness votes. A reboot no longer refuses the version, but
+    /// causes another trial.
     fn prolong(&self, version: Version, why: &str, notes: &Notes) {
         let sentence = format!("Version {version} stays on trial{why}.");
         notes.say(Topic::Update, sentence);
@@ -396,7 +399,7 @@ impl Updates {
         self.stage = UpdateStage::Kept(program, storing);
     }
 
-    /// The program was stored.
+    /// Handles the result of storing an update that has passed its trial.
     fn keep(&mut self, program: VerifiedBinary, result: Result<(), String>, notes: &Notes) {
         let version = program.release.version;
         match result {
@@ -437,7 +440,7 @@ impl Updates {
         self.offers.forget();
     }
 
-    /// The program that runs while none is on trial; none: the one on the card.
+    /// Returns the binary that runs while none is on trial, or `None` for the OS image's binary.
     fn kept_file(&self) -> Option<PathBuf> {
         self.kept.as_ref()?.file.clone()
     }
@@ -450,7 +453,7 @@ impl Updates {
         notes: &Notes,
         now: Instant,
     ) {
-        // First: the clusters are without this vote.
+        // Roll back first, because the clusters are without this vote meanwhile.
         match &program.file {
             Some(file) => {
                 witness.replace(self.kept_file(), now);
@@ -493,7 +496,7 @@ fn read_text(folder: &Path, name: &str) -> String {
     String::from_utf8_lossy(text).into_owned()
 }
 
-/// Says why a version is not tried yet.
+/// Returns the sentence that explains why a version is not tried yet.
 fn waits(version: Version, why: &str) -> String {
     format!("Version {version} waits: {why}.")
 }
@@ -504,7 +507,7 @@ fn refused(sentence: String, notes: &Notes) {
     notes.say(Topic::Update, sentence);
 }
 
-/// Has the witness send its notifications.
+/// Publishes an update event, for which the witness sends notifications.
 fn report(step: UpdateStep, sentence: &str) {
     if let Err(error) = UpdateEvent::publish(step, sentence) {
         log::warn!("update: cannot send a notification about the update: {error}");

@@ -1,6 +1,6 @@
-//! Finds the programs that are offered to a board: one that the witness has received into its
-//! inbox, or one that somebody has copied onto the boot partition. Judges neither, but knows
-//! whether the clock can be trusted, by which an offer expires. Answers whoever has sent one.
+//! Finds offered updates: one that the witness has received into its inbox, or one that was copied
+//! to the boot partition. This module does not verify them. It decides whether the clock can be
+//! trusted for their expiry dates, and writes the receipts for their senders.
 
 use std::fs;
 use std::io;
@@ -17,35 +17,36 @@ use pg_witness::appliance::update::{Inbox, SignedBinary, Version};
 use crate::notes::{Notes, Topic};
 use crate::{files, mounts};
 
-/// Most signatures that are remembered as judged. One that is forgotten costs one more download.
+/// The most signatures that are remembered as evaluated. Forgetting one causes one more download.
 const JUDGED_MAX: usize = 16;
 
-/// Longest sentence of a receipt, in characters: it may quote a comment that nobody has signed.
+/// Longest sentence of a receipt, in characters. It may quote an unsigned comment.
 const SENTENCE_CHARS_MAX: usize = 400;
 
-/// The offered programs, and which of them were looked at.
+/// The offered updates, and which of them were examined.
 pub struct Offers {
     folder: PathBuf,
     /// Where the boot partition is mounted.
     pub(super) boot: PathBuf,
     /// The file of the last receipt.
     pub(super) receipt: PathBuf,
-    /// The program in the inbox that was looked at last, as number and time of its file.
+    /// The inode and the modification time of the last examined file in the inbox.
     looked_at: Option<(u64, SystemTime)>,
-    /// The same of the one that was last told to wait for the end of a trial.
+    /// The inode and the modification time of the last file that was deferred until the end of a
+    /// trial.
     deferred: Option<(u64, SystemTime)>,
-    /// The signature of what was looked at last, here or there.
+    /// The signature of the last examined offer, from the inbox or from the boot partition.
     signature: Option<Fingerprint>,
-    /// Whether the boot partition was looked at; it does not change while the board runs.
+    /// Whether the boot partition was searched. It does not change while the appliance runs.
     knows_boot_partition: bool,
-    /// Whether time servers are configured: then what expires waits for one.
+    /// Whether time servers are configured. If so, an offer with an expiry date waits for one.
     has_time_servers: bool,
-    /// Whether what was looked at last waits for the clock.
+    /// Whether the last examined offer waits for the clock.
     awaits_clock: bool,
 }
 
 impl Offers {
-    /// Those in the inbox of this folder, and on the boot partition.
+    /// Tracks the offers in the inbox of `folder` and on the boot partition.
     pub fn new(folder: &Path, has_time_servers: bool) -> Self {
         Self {
             folder: folder.into(),
@@ -60,20 +61,21 @@ impl Offers {
         }
     }
 
-    /// Whether a program has arrived since the last look.
+    /// Returns `true` if the inbox has an update that has not been examined.
     pub fn has_new(&self) -> bool {
         let found = self.found();
         found.is_some() && found != self.looked_at
     }
 
-    /// The time by which an offer expires; none while a time server has yet to answer.
+    /// Returns the current time for checking expiry dates, or `None` until a time server has
+    /// responded.
     pub fn known_time(&self, notes: &Notes) -> Option<SystemTime> {
         let awaits_server = self.has_time_servers && notes.has(Topic::Clock);
         (!awaits_server).then(SystemTime::now)
     }
 
-    /// The program to judge next, with its signature; none also while it waits for the clock.
-    /// `now`: the [known time](Self::known_time).
+    /// Returns the next update to evaluate, with its signature, or `None` if there is none or it
+    /// waits for the clock. `now` is the [known time](Self::known_time).
     pub fn next(&mut self, now: Option<SystemTime>) -> Option<Vec<u8>> {
         if self.awaits_clock && now.is_none() && !self.has_new() {
             return None;
@@ -82,7 +84,7 @@ impl Offers {
         self.newest().or_else(|| self.on_boot_partition())
     }
 
-    /// The program in the inbox, which counts as looked at from now on.
+    /// Returns the update in the inbox, and marks it as examined.
     pub fn newest(&mut self) -> Option<Vec<u8>> {
         self.looked_at = self.found();
         let bundle = files::read(&self.inbox())?;
@@ -90,12 +92,12 @@ impl Offers {
         Some(bundle)
     }
 
-    /// The signature of what was looked at last.
+    /// Returns the signature of the last examined offer.
     pub fn signature(&self) -> Option<Fingerprint> {
         self.signature
     }
 
-    /// Tells the sender what has become of what was looked at last.
+    /// Reports the outcome of the last examined offer to its sender.
     pub fn answer(&self, step: UpdateStep, sentence: &str) {
         self.write_receipt(self.signature, step, sentence);
     }
@@ -141,8 +143,8 @@ impl Offers {
         Fingerprint::all_in(&super::read_text(&self.folder, "judged"))
     }
 
-    /// Whether this old build, which was looked at last, lies on the boot partition, and did
-    /// so at an earlier start.
+    /// Returns `true` if the last examined offer, this old build, is on the boot partition and was
+    /// already there at an earlier boot.
     pub fn was_left_there(&self, build: Build) -> bool {
         if self.looked_at.is_some() {
             return false;
@@ -157,14 +159,14 @@ impl Offers {
         was_there
     }
 
-    /// What was looked at last is to be looked at again once the clock is set.
+    /// Defers the last examined offer until the clock is set.
     pub fn await_clock(&mut self) {
         self.awaits_clock = true;
         self.knows_boot_partition = false;
     }
 
-    /// The program in the inbox was looked at before the machine was started, if it is this
-    /// build: another may have arrived since, also a namesake.
+    /// Marks the update in the inbox as examined if it is the build that was `tried` before this
+    /// boot. Another update may have arrived since, even one with the same version.
     pub fn skip(&mut self, tried: Build) {
         let bundle = self.newest().unwrap_or_default();
         let release = SignedBinary::split(&bundle).and_then(|signed| signed.release());
@@ -176,7 +178,7 @@ impl Offers {
         }
     }
 
-    /// What was looked at is decided; what has arrived since stays.
+    /// Removes the examined offer from the inbox. A newer offer stays.
     pub fn forget(&self) {
         if !self.has_new() {
             // There may be no folder yet.
@@ -193,7 +195,7 @@ impl Offers {
         Some((found.ino(), found.modified().ok()?))
     }
 
-    /// What somebody has copied onto the boot partition. It is looked at once in each start.
+    /// Returns the update that was copied to the boot partition. This is checked once in each boot.
     fn on_boot_partition(&mut self) -> Option<Vec<u8>> {
         if std::mem::replace(&mut self.knows_boot_partition, true) {
             return None;
@@ -208,9 +210,9 @@ fn signature_of(bundle: &[u8]) -> Option<Fingerprint> {
     SignedBinary::split(bundle).map(|signed| signed.fingerprint())
 }
 
-/// The newest program in a folder, whose signature is in a `.minisig` beside it. One for another
-/// processor is taken only if there is none for this one: then the board says why it refuses it.
-/// Of namesakes, one is taken that is not `judged`.
+/// Returns the newest update in a directory; its signature is in a `.minisig` file next to it. An
+/// update for another architecture is chosen only if there is none for this one, so that the
+/// appliance reports why it refuses it. Among namesakes, one that is not `judged` is preferred.
 pub(super) fn newest_in(
     folder: &Path,
     architecture: &str,

@@ -1,6 +1,6 @@
-//! The proof that a program on trial votes. It comes from outside: the leader of each cluster says
-//! how much of the log this member has acknowledged. That includes what the program before has
-//! acknowledged, so only what was written since is a proof. Patroni writes every `loop_wait`.
+//! Proves that a binary on trial votes. The leader of each cluster reports how much of the log this
+//! member has acknowledged. That includes the previous binary's acknowledgements, so only entries
+//! written since the trial began are proof. Patroni writes every `loop_wait`.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -15,26 +15,26 @@ use pysyncobj::utility::{NodeState, StatusReply};
 
 use crate::background;
 
-/// Pause between two questions.
+/// The interval between two rounds of `status` requests.
 const ASK_PAUSE: Duration = Duration::from_secs(1);
 
-/// What no leader has confirmed yet.
+/// A proof that a leader has not given yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MissingProof {
     /// The reason.
     pub why: String,
-    /// Whose fault that is.
+    /// The kind of cause.
     pub blame: FailureCause,
 }
 
-/// Why a proof is missing, from the least to the most against the program.
+/// Why a proof is missing, from the weakest to the strongest evidence against the new binary.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FailureCause {
-    /// The leader is connected to this member, and nobody writes.
+    /// The leader is connected to this member, but the cluster has had no writes.
     Idleness,
     /// A member that could confirm it has not answered.
     Silence,
-    /// All have answered.
+    /// The leader cannot rely on this member, or all members replied and none is the leader.
     Program,
 }
 
@@ -49,11 +49,11 @@ impl FailureCause {
 
 type SharedMissingProof = Arc<Mutex<Option<MissingProof>>>;
 
-/// Asks the leaders on a thread of its own, until all have confirmed. Dropping it ends that.
+/// Queries the leaders on a separate thread until all have confirmed. Dropping it stops the thread.
 pub struct VoteProof(SharedMissingProof);
 
 impl VoteProof {
-    /// Begins to ask.
+    /// Starts to query the leaders.
     pub fn begin(clusters: Vec<ClusterConfig>) -> Self {
         let missing = FailureCause::Silence.because("no Raft leader has been queried yet");
         let missing = Arc::new(Mutex::new(Some(missing)));
@@ -64,7 +64,7 @@ impl VoteProof {
         Self(missing)
     }
 
-    /// What no leader has confirmed yet.
+    /// Returns the missing proof, or `None` once all leaders have confirmed.
     pub fn missing(&self) -> Option<MissingProof> {
         self.0
             .lock()
@@ -76,7 +76,7 @@ impl VoteProof {
 async fn ask_all(clusters: Vec<ClusterConfig>, missing: &SharedMissingProof) {
     let mut open = clusters.into_iter().map(UnprovenCluster::new).collect();
     loop {
-        // When the first answer comes, all that the program before has acknowledged is committed.
+        // By the first reply, all entries that the previous binary acknowledged are committed.
         Timer::after(ASK_PAUSE).await;
         if Arc::strong_count(missing) < 2 {
             return;
@@ -89,9 +89,9 @@ async fn ask_all(clusters: Vec<ClusterConfig>, missing: &SharedMissingProof) {
     }
 }
 
-/// Asks about all clusters at the same time, because each proof takes as long as Patroni takes
-/// until its next write. Leaves those that have not confirmed. Returns what is missing: what
-/// speaks most against the program.
+/// Queries all clusters concurrently, because each proof must wait for Patroni's next write. Leaves
+/// the unconfirmed clusters in `open`. Returns the missing proof that is the strongest evidence
+/// against the new binary.
 async fn ask_each(open: &mut Vec<UnprovenCluster>) -> Option<MissingProof> {
     let asked: Vec<_> = open
         .drain(..)
@@ -111,7 +111,7 @@ async fn ask_each(open: &mut Vec<UnprovenCluster>) -> Option<MissingProof> {
 struct UnprovenCluster {
     config: ClusterConfig,
     keys: Vec<Arc<Key>>,
-    /// Up to which entry the program before may have acknowledged.
+    /// The last log index that the previous binary may have acknowledged.
     held_before: Option<u64>,
 }
 
@@ -126,7 +126,7 @@ impl UnprovenCluster {
         }
     }
 
-    /// Asks its members. None: the leader has confirmed.
+    /// Queries the cluster's members. Returns `None` if the leader has confirmed.
     async fn ask(mut self) -> Option<(Self, MissingProof)> {
         let answer = confirmed(&self.config, &self.keys, &mut self.held_before).await;
         let mut missing = answer.err()?;
@@ -135,7 +135,7 @@ impl UnprovenCluster {
     }
 }
 
-/// Whether the cluster's leader counts on this member.
+/// Checks whether the cluster's leader confirms this member's vote.
 async fn confirmed(
     cluster: &ClusterConfig,
     keys: &[Arc<Key>],
@@ -172,23 +172,25 @@ async fn confirmed(
     Err(missing.unwrap_or_else(|| FailureCause::Program.because("there is no Raft leader")))
 }
 
-/// What a partner's `status` says of this member's vote.
+/// The evidence about this member's vote in a partner's `status`.
 #[derive(Debug, PartialEq, Eq)]
 enum PartnerAnswer {
-    /// It leads and counts on this member, or follows it.
+    /// The partner leads and confirms this member, or follows this member.
     Confirms,
-    /// It leads and cannot count on this member, for this reason.
+    /// The partner leads and cannot rely on this member, for this reason.
     Denies(String),
-    /// It leads, and nothing was committed that only this program can have acknowledged.
+    /// The partner leads, but has committed no entry that only the new binary can have
+    /// acknowledged.
     LacksWrites,
-    /// Another is to be asked.
+    /// The partner is not the leader, so another one must be queried.
     DoesNotLead,
 }
 
-/// `held_before`: up to which entry the program before may have acknowledged.
+/// Evaluates a partner's `status`. `held_before` is the last log index that the previous binary may
+/// have acknowledged.
 fn judge(status: &StatusReply, me: &Address, held_before: u64) -> PartnerAnswer {
     if status.leader.as_ref() == Some(me) && status.has_quorum {
-        // Elected by others, who follow.
+        // This member is the leader, so the others have elected it.
         return PartnerAnswer::Confirms;
     }
     if status.state != NodeState::Leader {
@@ -199,7 +201,7 @@ fn judge(status: &StatusReply, me: &Address, held_before: u64) -> PartnerAnswer 
         .iter()
         .find(|partner| partner.address == *me);
     match us {
-        // A group that wants no vote of ours (`vote: auto`).
+        // The group does not need our vote (`vote: auto`).
         None => PartnerAnswer::Confirms,
         Some(us) if !us.connected => {
             PartnerAnswer::Denies("is the Raft leader and is not connected to this member".into())
@@ -253,7 +255,7 @@ mod tests {
         format!("{name}:2222").parse().unwrap()
     }
 
-    /// The `status` of `a`, which leads `b` and `c` and says the same of both.
+    /// Returns the `status` of `a`, which leads `b` and `c` and reports the same progress for both.
     fn leads(connected: bool, matched: Option<u64>, commit_idx: u64) -> StatusReply {
         let partner = |name| PartnerStatus {
             address: address(name),
@@ -285,14 +287,14 @@ mod tests {
     }
 
     #[test]
-    fn only_what_was_written_since_is_a_proof() {
+    fn only_new_entries_prove_the_vote() {
         let follows = StatusReply {
             state: NodeState::Follower,
             ..leads(true, Some(9), 9)
         };
         for (status, expected) in [
             (leads(true, Some(8), 9), "Confirms"),
-            // The leader remembers what the program before has acknowledged.
+            // The leader still reports the previous binary's acknowledgements.
             (leads(true, Some(7), 7), "LacksWrites"),
             (leads(true, Some(7), 8), "Denies"),
             (leads(true, None, 8), "Denies"),

@@ -1,5 +1,5 @@
-//! The start of the machine: has the kept program run, and ends or goes on with a trial that the
-//! start has interrupted.
+//! Updates at boot: selects the kept binary, and ends or continues a trial that the reboot has
+//! interrupted.
 
 use std::fs;
 use std::time::Instant;
@@ -24,8 +24,8 @@ use crate::witness::WitnessProcess;
 const RELEASE_KEY: Option<&str> = option_env!("PG_WITNESS_UPDATE_KEY");
 
 impl Updates {
-    /// Looks at what the data partition holds, and has the kept program run. Calls `meanwhile`
-    /// while that is verified.
+    /// Reads the update state from the data partition, and selects the kept binary. Calls
+    /// `meanwhile` while that is verified.
     pub fn start(
         config: Config,
         env: &Env,
@@ -94,12 +94,12 @@ impl Updates {
         updates
     }
 
-    /// What was on trial when the machine was restarted, or is now.
+    /// Returns the build that is on trial, or was on trial before the reboot.
     fn tried(&self) -> Option<Build> {
         Build::split(&self.read("trying")).map(|(build, _)| build)
     }
 
-    /// Has the kept program run, if there is one.
+    /// Verifies the kept binary, if there is one, and selects it for the witness.
     fn run_kept(&mut self, witness: &mut WitnessProcess, meanwhile: impl FnMut()) {
         let file = self.folder.join("kept");
         let Some(bundle) = files::read(&file) else {

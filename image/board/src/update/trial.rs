@@ -1,4 +1,4 @@
-//! When a program on trial is kept, and when it is refused. Pure.
+//! Decides whether an update on trial is kept or refused. Pure.
 
 use std::time::{Duration, Instant};
 
@@ -10,29 +10,29 @@ use super::proof::{FailureCause, MissingProof};
 /// How long the program may take until its vote is proven.
 const PROOF_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The same for a whole system, whose network may be slow to come up.
+/// The time limit of the proof for an OS image, whose network may be slow to come up.
 const SYSTEM_PROOF_TIME_MAX: Duration = Duration::from_secs(300);
 
-/// How long it must then run without a fault.
+/// How long the update must run without a fault after the proof.
 const QUIET_TIME: Duration = Duration::from_secs(600);
 
-/// How long progress must be missed until that counts. After a stall of the whole machine it is missed
-/// until the witness has had its turn. The hardware watchdog waits longer.
+/// How long the witness must make no progress before that is a failure. After a stall of the whole
+/// host, it shows none until it is scheduled again. The hardware watchdog waits longer.
 const SILENCE_TIME: Duration = Duration::from_secs(4);
 
-/// What became of a trial.
+/// The result of a trial.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TrialResult {
-    /// The program is as good as the one before.
+    /// The update has passed its trial.
     Kept,
-    /// It is not, for this reason.
+    /// The update has failed, for this reason.
     Refused(String),
-    /// Nobody can tell, for this reason: it is to be tried again.
+    /// The trial is inconclusive for this reason, and must be repeated.
     PutOff(String),
-    /// It goes on, although its time is over: its vote was proven, but now the witness does this.
+    /// The trial is extended: the vote was proven, but the witness is now in this state.
     Prolonged(VoteState),
-    /// It goes on, although its time is over: the system reaches its leaders, but its vote is not
-    /// proven, for this reason. To put it off would take a restart.
+    /// The trial is extended: the OS image reaches its leaders, but its vote is not proven, for
+    /// this reason. Postponing the trial would need a reboot.
     Unproven(String),
 }
 
@@ -41,7 +41,7 @@ pub enum TrialResult {
 pub struct Trial {
     since: Instant,
     is_of_system: bool,
-    /// Whether every leader has said that it is connected, at one time.
+    /// Whether, at some point, every leader has reported this member as connected.
     was_reached: bool,
     proven_at: Option<Instant>,
     /// Since when it has made no progress.
@@ -49,12 +49,12 @@ pub struct Trial {
 }
 
 impl Trial {
-    /// That of a program begins now.
+    /// Begins the trial of a binary.
     pub fn of_program(now: Instant) -> Self {
         Self::new(now, false)
     }
 
-    /// That of a system begins now.
+    /// Begins the trial of an OS image.
     pub fn of_system(now: Instant) -> Self {
         Self::new(now, true)
     }
@@ -69,8 +69,8 @@ impl Trial {
         }
     }
 
-    /// The result, as soon as there is one. `state`: what the witness does; none: it makes no
-    /// progress. `missing`: what its leaders have not said yet.
+    /// Returns the result, as soon as there is one. `state` is the witness's vote state, or `None`
+    /// if it makes no progress. `missing` is the proof that its leaders have not given yet.
     pub fn judge(
         &mut self,
         now: Instant,
@@ -108,20 +108,21 @@ impl Trial {
             }
             Some(missing) if !self.is_of_system => TrialResult::PutOff(missing.why),
             Some(missing) if self.was_reached => TrialResult::Unproven(missing.why),
-            // A system brings its own network.
+            // An OS image includes the network stack, so it may be the cause of the silence.
             Some(missing) => TrialResult::Refused(missing.why),
         })
     }
 
-    /// The same after the proof. `is_over`: whether the quiet time has passed since.
+    /// Returns the result after the proof. `is_over` is `true` if the quiet time has passed since.
     fn judge_proven(&self, state: Option<VoteState>, is_over: bool) -> Option<TrialResult> {
         Some(match state {
             None => TrialResult::Refused("the witness hung during its trial".into()),
-            // The program may have brought it there.
+            // The update may have caused this state.
             Some(VoteState::Stuck(Some(reason @ (Reason::Diverged | Reason::Orphaned)))) => {
                 TrialResult::Refused(reason.to_string())
             }
-            // Something else has. A system goes on: to put it off would take a restart.
+            // The cause is external. An OS image stays on trial, because postponing would need a
+            // reboot.
             Some(VoteState::Stuck(reason)) if !self.is_of_system => {
                 let why = reason.map(|reason| reason.to_string());
                 TrialResult::PutOff(why.unwrap_or_else(|| "a cluster has not started".into()))
@@ -139,7 +140,7 @@ mod tests {
 
     const VOTES: Option<VoteState> = Some(VoteState::Voting);
 
-    /// Seconds after the start, what it does, and what is not proven yet.
+    /// The seconds since the start, the vote state, and the missing proof.
     type Moment = (u64, Option<VoteState>, Option<&'static str>);
 
     /// The result at the last of these moments. `?`: a member is silent. `idle`: nobody writes.
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_kept_after_a_proof_and_ten_quiet_minutes() {
+    fn update_is_kept_after_a_proof_and_ten_quiet_minutes() {
         let cases: [(&[Moment], Option<TrialResult>); 12] = [
             (&[(1, None, Some("m")), (59, VOTES, Some("m"))], None),
             (
@@ -240,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn after_the_proof_it_answers_only_for_what_it_may_have_done() {
+    fn proven_update_is_refused_only_for_faults_it_may_have_caused() {
         let [diverged, full] =
             [Reason::Diverged, Reason::StoreFull].map(|reason| VoteState::Stuck(Some(reason)));
         let searching = VoteState::Searching;

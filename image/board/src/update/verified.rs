@@ -1,7 +1,7 @@
-//! Whether an offered program may run here: it is signed with a known key, newer than the one that
-//! runs, for this processor, and has not failed before. A system of the same version is new too if its
-//! content is. A slow processor or disk takes longer to find out than the watchdog waits, so that is
-//! done on a thread, and PID 1 goes on.
+//! Decides whether an offered update may run here. It must be signed with a known key, be newer
+//! than the running version, match this architecture, and not have failed before. An OS image with
+//! the same version is new too if its content differs. Verification runs on a separate thread,
+//! because on a slow processor or disk it takes longer than the watchdog's timeout.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
@@ -22,38 +22,38 @@ use crate::background::Background;
 use crate::files;
 use crate::system::BootedSystem;
 
-/// Where programs run from: the initial file system, in RAM.
+/// The directory from which updated binaries run, in the initramfs.
 const RAM: &str = "/programs";
 
 /// How long a disk may take to store a system.
 const STORE_TIME_MAX: Duration = Duration::from_secs(180);
 
-/// A verified program in RAM, or a system in its place on the boot partition.
+/// A verified binary in RAM, or a verified OS image in its boot slot.
 #[derive(Debug, Clone)]
 pub(super) struct VerifiedBinary {
     pub(super) release: Release,
     pub(super) signature: String,
-    /// The program; none of a system.
+    /// The path of the binary; `None` for an OS image.
     pub(super) file: Option<PathBuf>,
-    /// The content of a system.
+    /// The fingerprint of an OS image's content.
     pub(super) content: Option<Fingerprint>,
-    /// That of the system that runs, if it has the same version.
+    /// The fingerprint of the running OS image, if it has the same version.
     pub(super) namesake: Option<Fingerprint>,
 }
 
-/// What an offer is, unless it is refused for a reason that may end, such as an unknown key.
+/// The result for an offer that is not refused for a temporary reason, such as an unknown key.
 #[derive(Debug)]
 pub(super) enum Judgement {
-    /// It may be tried.
+    /// The update may be tried.
     New(VerifiedBinary),
-    /// It is what runs. Of a program only the version was compared.
+    /// The update is already running. For a binary, only the version was compared.
     Runs(Build),
-    /// It is a system that is never tried, for this reason.
+    /// The update is an OS image that is never tried, for this reason.
     Past(Build, String),
 }
 
 impl VerifiedBinary {
-    /// One that is not stored anywhere yet.
+    /// Creates the description of an update that is not stored anywhere yet.
     pub(super) fn new(release: Release, signature: &str) -> Self {
         Self {
             release,
@@ -69,8 +69,8 @@ impl VerifiedBinary {
         Build { version, content }
     }
 
-    /// Stores it for the next starts: a program in this folder, a system by the word of the one that
-    /// runs.
+    /// Makes the update permanent: stores a binary in `folder`, or makes the running OS image the
+    /// boot loader's default.
     pub(super) fn store(&self, folder: PathBuf, system: Option<BootedSystem>) -> Verification<()> {
         let program = self.clone();
         Verification::begin(move || {
@@ -80,7 +80,8 @@ impl VerifiedBinary {
     }
 
     fn write(&self, folder: &Path, system: Option<BootedSystem>) -> io::Result<()> {
-        // It has passed: whoever loses power now has it tried again.
+        // The trial has passed, so a power loss from now on must cause another trial, not a
+        // refusal.
         let _ = files::remove(folder, &["trying"]);
         let Some(file) = &self.file else {
             return system.map_or(Ok(()), |system| system.keep());
@@ -93,7 +94,7 @@ impl VerifiedBinary {
         files::write_from(folder, "offered", "kept", &bundle)
     }
 
-    /// Removes it: another one has arrived before this was tried.
+    /// Discards an update that was superseded before its trial.
     pub(super) fn forget(self) {
         let _ = fs::remove_file(update::WANTED);
         if let Some(file) = self.file {
@@ -133,16 +134,16 @@ impl<T: Send + 'static> Verification<T> {
     }
 }
 
-/// Knows what may run here.
+/// The keys and versions against which an update is verified.
 pub(super) struct Verifier {
     keys: Vec<PublicKey>,
     /// The version of the program that runs.
     program: Version,
-    /// The system that runs, where there can be two.
+    /// The running OS image, if the appliance has two boot slots.
     system: Option<BootedSystem>,
-    /// Its version.
+    /// The version of the running OS image.
     pub(super) system_version: Version,
-    /// Its files.
+    /// The kernel and the initramfs of the running OS image.
     pub(super) system_files: Vec<PathBuf>,
     refused: RefusedVersions,
 }
@@ -159,8 +160,8 @@ impl Updates {
         }
     }
 
-    /// Calls `meanwhile` until no thread writes any more: the machine can end then. Not for ever: the
-    /// watchdog must end a wait for a dead disk.
+    /// Calls `meanwhile` until no thread is writing, so that the host can shut down. The wait is
+    /// limited, so that the watchdog can reset a host whose disk has failed.
     pub fn finish(&self, meanwhile: impl FnMut()) {
         match &self.stage {
             UpdateStage::Offered(verification) => verification.0.wait(STORE_TIME_MAX, meanwhile),
@@ -171,7 +172,7 @@ impl Updates {
 }
 
 impl Verifier {
-    /// The version of what runs.
+    /// Returns the version of the running OS image or binary.
     fn current(&self, is_system: bool) -> Version {
         match is_system {
             true => self.system_version,
@@ -199,7 +200,7 @@ impl Verifier {
         }
     }
 
-    /// Judges a program that is offered while another waits. A new one takes its place.
+    /// Evaluates an update that is offered while another waits. A new one replaces the waiting one.
     ///
     /// # Errors
     /// It may not run here, or is older.
@@ -221,7 +222,7 @@ impl Verifier {
         }
     }
 
-    /// What an offered program is. `now`: none if the time is not known.
+    /// Evaluates an offered update. `now` is `None` if the time is not known.
     pub(super) fn judge(
         &self,
         bundle: &[u8],
@@ -229,7 +230,7 @@ impl Verifier {
         now: Option<SystemTime>,
     ) -> Result<Judgement, String> {
         let signed = SignedBinary::split(bundle).ok_or("it has no signature")?;
-        // A program is told by its version alone.
+        // A binary is identified by its version alone.
         if let Some(release) = signed.release().filter(|it| !it.is_system) {
             if release.version == self.program {
                 return Ok(Judgement::Runs(release.version.into()));
@@ -242,7 +243,7 @@ impl Verifier {
         if !new.release.is_system {
             return Ok(Judgement::New(new));
         }
-        // The first line is in none of its files.
+        // The first line, the kernel's length, is not part of the image's files.
         let files = signed.program.splitn(2, |byte| *byte == b'\n').last();
         new.content = files.map(Fingerprint::of);
         if new.release.version == self.system_version {
@@ -255,7 +256,7 @@ impl Verifier {
         })
     }
 
-    /// Why an offered program is not to be tried. This is not asked of the one that is kept.
+    /// Returns why an offered update must not be tried. The kept binary is exempt from this check.
     fn objection(
         &self,
         release: &Release,
@@ -279,7 +280,7 @@ impl Verifier {
         self.place(VerifiedBinary::new(release, signature), bundle)
     }
 
-    /// Puts a verified program into RAM, or a system into the other place.
+    /// Writes a verified binary to RAM, or an OS image to the other boot slot.
     fn place(&self, program: VerifiedBinary, bundle: &[u8]) -> Result<VerifiedBinary, String> {
         let signed = SignedBinary::split(bundle).ok_or("it is damaged")?;
         let file = match self.system.filter(|_| program.release.is_system) {
@@ -290,7 +291,7 @@ impl Verifier {
         Ok(VerifiedBinary { file, ..program })
     }
 
-    /// What the program is, if it may run here.
+    /// Verifies an update, and returns its release if it may run here.
     pub(super) fn check(&self, bundle: &[u8], architecture: &str) -> Result<Release, String> {
         if self.keys.is_empty() {
             return Err(trust::NO_KEY.into());
@@ -322,7 +323,7 @@ impl Verifier {
             return Err(format!("{version} is not newer than {current}"));
         }
         if release.state_format > STATE_FORMAT {
-            // The program of the card, which no update replaces, must be able to read it too.
+            // The OS image's binary, which is the fallback, must be able to read the state too.
             let remedy = match self.system {
                 Some(_) => "install an OS image of an intermediate version first",
                 None => "write the new image to a card",

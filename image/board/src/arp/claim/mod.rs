@@ -1,10 +1,12 @@
-//! The claim to one IPv4 address (RFC 5227, section 2). Input: time, the link and received packets.
-//! Output: what to broadcast, and whose the address is. It reads no clock and touches no socket.
+//! The claim to one IPv4 address (RFC 5227, section 2). Input: time, the link state and received
+//! packets. Output: packets to broadcast, and the owner of the address. It reads no clock and
+//! touches no socket.
 //!
 //! The standard probes for 4 to 7 s, which a witness would spend without its vote. Here a round of
-//! probes takes 0.6 s. No such time helps at a switch that forwards nothing for half a minute
-//! (spanning tree), so a second round follows when another machine is first heard. The address is
-//! in use meanwhile. After that round the board never gives it up while it has a link (2.4 c).
+//! probes takes 0.6 s. Neither suffices if a switch forwards nothing for half a minute (spanning
+//! tree), so a second round follows the first packet from another host. The address is in use
+//! meanwhile. After that round, the appliance never releases the address while it has a link (2.4
+//! c).
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
@@ -16,8 +18,8 @@ use crate::dhcp::packet::Mac;
 const PROBES: u8 = 3;
 const PROBE_PAUSE: Duration = Duration::from_millis(200);
 
-/// Of two machines that probe at once, the one with the greater hardware address waits so long:
-/// more than a round. But only so often, because some switches probe for addresses of others.
+/// If two hosts probe at once, the one with the greater hardware address waits for longer than a
+/// round. The deferrals are limited, because some switches probe for other hosts' addresses.
 const DEFERRAL: Duration = Duration::from_secs(1);
 const DEFERRALS_MAX: u8 = 3;
 
@@ -27,20 +29,20 @@ const ANNOUNCE_PAUSE: Duration = Duration::from_secs(2);
 /// Shortest time between two defences (`DEFEND_INTERVAL`).
 const DEFEND_PAUSE: Duration = Duration::from_secs(10);
 
-/// Pause until an address that is taken is probed again. While it is taken, that is one probe.
+/// The interval between attempts to claim a taken address. While it is taken, each sends one probe.
 const RETRY_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long a machine is reported after it has last used our address.
 const RIVAL_TIME: Duration = Duration::from_secs(600);
 
-/// Whose the address is.
+/// The owner of the address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Ownership {
     /// Not known yet; it must not be used.
     Unknown,
     /// The machine with this hardware address was there first.
     Taken(Mac),
-    /// It may be used. `rival` came later and has used it too.
+    /// The address may be used. `rival` is a host that has used it too since then.
     Ours { rival: Option<Mac> },
 }
 
@@ -50,7 +52,7 @@ struct ProbeRound {
     is_second: bool,
     sent: u8,
     deferrals: u8,
-    /// Who has answered, while the gateway is asked whether that was itself.
+    /// The host that replied, while the gateway is probed to check whether the reply was its own.
     suspect: Option<Mac>,
     next: Instant,
 }
@@ -59,9 +61,9 @@ struct ProbeRound {
 enum ClaimPhase {
     NoLink,
     Probing(ProbeRound),
-    /// By whom, and when to probe again.
+    /// The owner's hardware address, and the time of the next probe.
     Taken(Mac, Instant),
-    /// In use, but nobody was heard: the probes may have reached nobody.
+    /// In use, but no packet has arrived yet, so the probes may have been dropped.
     Unheard,
     /// In use, and defended.
     Held,
@@ -73,13 +75,13 @@ pub(super) struct AddressClaim {
     mac: Mac,
     address: Ipv4Addr,
     gateway: Option<Ipv4Addr>,
-    /// The gateway's hardware address. A router or a cloud may answer for every address (proxy ARP),
-    /// which must not cost the vote.
+    /// The gateway's hardware address. A router or a cloud may reply for every address (proxy ARP),
+    /// which must not make the witness lose its vote.
     router: Option<Mac>,
     phase: ClaimPhase,
     announce_at: Option<Instant>,
     defended_at: Option<Instant>,
-    /// Who, and until when it is reported.
+    /// The conflicting host, and the time until which it is reported.
     rival: Option<(Mac, Instant)>,
 }
 
@@ -119,8 +121,8 @@ impl AddressClaim {
         [next, self.announce_at, forget].into_iter().flatten().min()
     }
 
-    /// Handles the state of the link. With the link the claim is lost: when it returns, another
-    /// machine may have the address, or this may be another network.
+    /// Handles the state of the link. Losing the link resets the claim: when the link returns,
+    /// another host may have the address, or this may be another network.
     pub(super) fn on_link(&mut self, now: Instant, has_link: bool) {
         if !has_link {
             *self = Self::new(self.mac, self.address, self.gateway);
@@ -208,8 +210,8 @@ impl AddressClaim {
         let is_probe = packet == ArpPacket::probe(packet.mac, self.address);
         let mut question = None;
         if round.suspect.is_some() {
-            // The round starts over: the answer of a third machine was not looked at. That
-            // happens once, for the router is known from now on.
+            // Restart the round, because a reply from a third host would have been ignored. This
+            // happens only once, since the router is now known.
             if round.suspect == self.router {
                 (round.suspect, round.sent, round.next) = (None, 0, now);
             }
@@ -221,7 +223,7 @@ impl AddressClaim {
             (round.suspect, round.next) = (Some(packet.mac), now + PROBE_PAUSE);
             question = Some(ArpPacket::probe(self.mac, gateway));
         } else if is_probe && !round.is_second && packet.mac < self.mac {
-            // Its further probes of the same round do not count.
+            // Further probes of the other host's round are ignored.
             if round.sent > 0 && round.deferrals < DEFERRALS_MAX {
                 round.deferrals += 1;
                 (round.sent, round.next) = (0, now + DEFERRAL);
@@ -237,7 +239,7 @@ impl AddressClaim {
     }
 
     fn defend(&mut self, now: Instant, other: Mac) -> Option<ArpPacket> {
-        // The first one stays: a flood from many hardware addresses must not flood the log.
+        // Keep the first rival: a flood from many hardware addresses must not flood the log.
         let first = self.rival.map_or(other, |(first, _)| first);
         self.rival = Some((first, now + RIVAL_TIME));
         if self.defended_at.is_some_and(|at| now < at + DEFEND_PAUSE) {

@@ -54,7 +54,8 @@ fn is_asked_for() -> Event {
     })
 }
 
-/// What a claim sends and finds, with the milliseconds since its link came, until `end_ms`.
+/// Returns a claim's packets and changes of ownership until `end_ms`, in milliseconds since
+/// link-up.
 fn trace(gateway: Option<Ipv4Addr>, events: &[(u64, Event)], end_ms: u64) -> String {
     let start = Instant::now();
     let at = |ms| start + Duration::from_millis(ms);
@@ -96,11 +97,11 @@ fn trace(gateway: Option<Ipv4Addr>, events: &[(u64, Event)], end_ms: u64) -> Str
 
 const FREE: &str = "0 probe, 200 probe, 400 probe, 600 announce, 600 ours, 2600 announce";
 
-/// What follows [`FREE`] if a machine is heard after 3 s.
+/// The trace after [`FREE`] if another host's packet arrives after 3 s.
 const SECOND_ROUND: &str = "3000 probe, 3200 probe, 3400 probe, 3600 announce, 5600 announce";
 
 #[test]
-fn the_first_round() {
+fn first_probe_round_decides_ownership() {
     let table: [Row<&str>; 9] = [
         ("silence", &[], FREE),
         ("an echo", &[(1, probes(US)), (601, announces(US))], FREE),
@@ -144,7 +145,7 @@ fn an_address_that_is_taken_is_used_once_the_other_is_gone() {
 }
 
 #[test]
-fn the_gateway_may_answer_for_all() {
+fn proxy_arp_of_the_gateway_is_not_a_conflict() {
     let table: [Row<&str>; 4] = [
         (
             "it does",
@@ -178,7 +179,7 @@ fn the_gateway_may_answer_for_all() {
 }
 
 #[test]
-fn an_address_in_use() {
+fn address_in_use_is_probed_again_and_defended() {
     let heard = (3_000, is_asked_for());
     let table: [Row<String>; 6] = [
         (
@@ -240,7 +241,7 @@ fn a_flood_gets_one_answer_in_ten_seconds_and_one_note() {
 }
 
 #[test]
-fn probes_without_end_delay_the_address_by_three_seconds() {
+fn endless_probes_delay_the_claim_by_three_seconds() {
     let events: Vec<_> = (1..5_000).map(|ms| (ms, probes(LOWER))).collect();
     let told = trace(None, &events, 5_000);
     assert!(

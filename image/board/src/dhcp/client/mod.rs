@@ -16,8 +16,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(16);
 /// Attempts to request an offer or to confirm a previous address.
 const REQUESTS_MAX: u32 = 4;
 
-/// Pause after a declined lease (section 3.1, step 5). From the tenth in a row it is longer
-/// (RFC 5227, section 2.1.1): the server sets each of these addresses aside.
+/// Pause after a declined lease (section 3.1, step 5). From the tenth in a row it is longer (RFC
+/// 5227, section 2.1.1), because the server marks each declined address as unavailable.
 const DECLINE_PAUSE: Duration = Duration::from_secs(10);
 const DECLINE_PAUSE_LONG: Duration = Duration::from_secs(60);
 const DECLINES_QUICK: u32 = 10;

@@ -67,7 +67,7 @@ impl Rig {
 }
 
 #[test]
-fn asks_on_until_a_server_is_there() {
+fn discovery_is_retried_until_a_server_replies() {
     let mut rig = Rig::new();
     let start = rig.now;
     for _ in 0..20 {
@@ -89,14 +89,14 @@ fn asks_on_until_a_server_is_there() {
 }
 
 #[test]
-fn renews_at_half_time_rebinds_and_lets_go_at_the_end() {
+fn lease_is_renewed_rebound_and_dropped_at_expiry() {
     let mut rig = Rig::bound(3600);
     let start = rig.now;
     assert!(
         matches!(rig.step()[..], [DhcpAction::Unicast(server, _)] if server.octets() == SERVER)
     );
     assert_eq!(rig.since(start), 1800);
-    // Its server renews the lease for half an hour; nothing changes.
+    // The server renews the lease unchanged, and the next renewal is due half an hour later.
     assert_eq!(rig.hear(ACK, [10, 0, 2, 15], 3600), []);
     rig.step();
     assert_eq!(rig.since(start), 3600);
@@ -118,7 +118,7 @@ fn renews_at_half_time_rebinds_and_lets_go_at_the_end() {
 }
 
 #[test]
-fn a_refusal_takes_the_address_at_once() {
+fn nak_drops_the_lease_at_once() {
     let mut rig = Rig::bound(3600);
     rig.step();
     assert_eq!(rig.hear(NAK, [0; 4], 0), [DhcpAction::DropLease]);
@@ -150,14 +150,14 @@ fn an_address_that_is_taken_is_declined_and_the_search_waits() {
         let done = rig.hear(ACK, [10, 0, 2, 15], 3600);
         assert!(matches!(done[..], [DhcpAction::UseLease(_)]));
     }
-    // A lease that lasts until its renewal ends the row.
+    // A lease that lasts until its renewal resets the count of declines.
     rig.step();
     rig.client.decline(rig.now);
     assert_eq!(rig.client.deadline(), rig.now + DECLINE_PAUSE);
 }
 
 #[test]
-fn the_link_returns_to_the_same_network_or_to_another() {
+fn lease_is_confirmed_when_the_link_returns() {
     let mut rig = Rig::bound(3600);
     rig.now += Duration::from_secs(5);
     let now = rig.now;
@@ -190,7 +190,7 @@ fn the_link_returns_to_the_same_network_or_to_another() {
 }
 
 #[test]
-fn an_answer_to_somebody_elses_question_is_not_heard() {
+fn unsolicited_replies_are_ignored() {
     let mut rig = Rig::new();
     rig.step();
     let forged = answer(OFFER, rig.client.xid ^ 1, [10, 0, 2, 66], &[(54, &SERVER)]);
@@ -200,7 +200,7 @@ fn an_answer_to_somebody_elses_question_is_not_heard() {
 }
 
 #[test]
-fn leases_of_no_time_and_of_all_time_do_no_harm() {
+fn zero_and_infinite_lease_times_are_handled() {
     let mut rig = Rig::bound(0);
     let start = rig.now;
     rig.step();

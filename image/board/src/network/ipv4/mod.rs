@@ -1,5 +1,6 @@
-//! The IPv4 address of the port in use: from the configuration or from [`dhcp`](super::super::dhcp),
-//! and given to the kernel only while [`arp`](super::super::arp) finds that it is ours.
+//! The IPv4 address of the port in use. It comes from the configuration or from
+//! [`dhcp`](super::super::dhcp), and is set in the kernel only while [`arp`](super::super::arp)
+//! finds that it is ours.
 
 use std::io;
 use std::mem;
@@ -32,11 +33,11 @@ const SILENT_TIME: Duration = Duration::from_secs(300);
 pub(super) struct PortIpv4 {
     pub(super) dhcp: Option<Dhcp>,
     wanted: Option<WantedAddress>,
-    /// That of the wanted address, if it can be checked.
+    /// The conflict check of the wanted address, if it can be checked.
     check: Option<AddressCheck>,
     /// Whether the kernel has the wanted address as it is now.
     is_set: bool,
-    /// When to repeat what the kernel has refused: it may have lacked memory.
+    /// When to retry a request that the kernel has refused, possibly for lack of memory.
     retry_at: Option<Instant>,
 }
 
@@ -52,7 +53,7 @@ pub struct WantedAddress {
 }
 
 impl PortIpv4 {
-    /// When something is due again.
+    /// Returns the time of the next scheduled action.
     pub(super) fn deadline(&self, has_link: bool) -> Option<Instant> {
         let dhcp = self.dhcp.as_ref().filter(|_| has_link);
         let dhcp = dhcp.map(|dhcp| dhcp.client.deadline());
@@ -123,7 +124,7 @@ impl NetworkTask {
         ipv4.check = check.ok();
     }
 
-    /// Has the DHCP client, if there is one, handle an event, and does what it asks for.
+    /// Passes an event to the DHCP client, if there is one, and performs the resulting actions.
     pub(super) fn tell_dhcp(
         &mut self,
         port: &Interface,
@@ -176,8 +177,8 @@ impl NetworkTask {
         }
     }
 
-    /// Goes on with the check, and sets or removes the address by its result. `linked`: this
-    /// machine's ports that have a link.
+    /// Advances the conflict check, and sets or removes the address accordingly. `linked` lists
+    /// this host's ports that have a link.
     pub(super) fn settle(
         &mut self,
         port: &Interface,
@@ -293,7 +294,7 @@ pub(super) struct Dhcp {
 }
 
 impl Dhcp {
-    /// Whether no server has answered for long, if there is no lease.
+    /// Returns `true` if no server has responded for a long time. Meaningful only without a lease.
     pub(super) fn is_silent(&self, now: Instant) -> bool {
         now.saturating_duration_since(self.silent_since) >= SILENT_TIME
     }

@@ -127,7 +127,8 @@ impl Rig {
         self.on_other(|| ip(commands))
     }
 
-    /// Has the board's kernel look for the gateway, as it does for the first connection.
+    /// Makes the appliance's kernel send an ARP request for the gateway, as its first connection
+    /// does.
     fn dial(&self) {
         let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
         socket.send_to(b"", "10.0.3.1:9").unwrap();
@@ -184,7 +185,7 @@ impl Rig {
     }
 }
 
-/// That of the machine whose hardware address ends with this byte.
+/// Returns the ARP announcement of the host whose hardware address ends with `last`.
 fn announcement(last: u8) -> Vec<u8> {
     let (head, address) = ([0, 1, 8, 0, 6, 4, 0, 1], WANTED.address.octets());
     [
@@ -199,7 +200,7 @@ fn announcement(last: u8) -> Vec<u8> {
 
 #[test]
 #[ignore = "needs root"]
-fn an_address_that_another_kernel_has_is_used_only_while_that_is_gone() {
+fn conflicting_address_is_used_only_while_its_owner_is_absent() {
     let mut rig = Rig::new();
     rig.other_does("addr add 10.0.3.9/24 dev sw");
     rig.run_until_taken();
@@ -208,7 +209,7 @@ fn an_address_that_another_kernel_has_is_used_only_while_that_is_gone() {
     rig.run_until(Rig::has_address);
     assert!(!rig.notes.has(Topic::Taken));
     assert!(ip("route").contains("default via 10.0.3.1"));
-    // It returns while the board's cable is out.
+    // The other host returns while the appliance's cable is unplugged.
     let linked = mem::take(&mut rig.linked);
     rig.settle();
     rig.other_does("addr add 10.0.3.9/24 dev sw");

@@ -12,7 +12,7 @@ mod namesakes;
 const KEY: &str = "RWRyyf6zMd1uI+86/hSkvqS+FftYESiT6fQK8qvK06nUQnDEWRvazvTa";
 const OTHER_KEY: &str = "RWSJMts+AYmLfYNcdwRd5JKhuO2RW36NrRTyxHJIlS7lYS6hBoR8rrmo";
 
-/// What was signed with [`KEY`], by minisign 0.11.
+/// The data that was signed with [`KEY`], by minisign 0.11.
 const PROGRAM: &[u8] = b"a program";
 
 /// The signed comment, and the two signatures.
@@ -121,7 +121,7 @@ fn only_a_signed_newer_program_for_this_processor_is_taken() {
 }
 
 #[test]
-fn an_old_offer_is_refused_and_a_kept_version_runs_on() {
+fn expired_offer_is_refused_but_a_kept_version_still_runs() {
     let folder = tempfile::tempdir().unwrap();
     let verifier = updates(folder.path(), &[KEY]).verifier();
     let in_2100 = UNIX_EPOCH + Duration::from_secs(4_102_444_800);
@@ -130,12 +130,12 @@ fn an_old_offer_is_refused_and_a_kept_version_runs_on() {
     let on_the_last_day = in_2100 - Duration::from_secs(1);
     let in_time = verifier.judge(&bundle(GOOD), "aarch64", Some(on_the_last_day));
     assert!(matches!(in_time, Ok(Judgement::New(_))));
-    // What is kept was installed in time.
+    // A kept binary was installed in time, so its expiry is not checked.
     assert!(verifier.check(&bundle(GOOD), "aarch64").is_ok());
 }
 
 #[test]
-fn a_clock_that_may_be_wrong_refuses_nothing() {
+fn untrusted_clock_expires_no_offer() {
     let folder = tempfile::tempdir().unwrap();
     let updates = updates(folder.path(), &[KEY]);
     let notes = Notes::default();
@@ -143,7 +143,7 @@ fn a_clock_that_may_be_wrong_refuses_nothing() {
     notes.say(Topic::Clock, "no time server has answered");
     let now = updates.offers.known_time(&notes);
     assert_eq!(now, None);
-    // Where no server is configured nobody waits for one.
+    // Without a configured time server, the local clock is used.
     assert!(
         Offers::new(folder.path(), false)
             .known_time(&notes)
@@ -168,7 +168,7 @@ fn a_clock_that_may_be_wrong_refuses_nothing() {
 }
 
 #[test]
-fn what_expires_waits_for_the_clock() {
+fn offer_with_an_expiry_date_waits_for_the_clock() {
     let folder = tempfile::tempdir().unwrap();
     let mut offers = Offers::new(folder.path(), true);
     files::write(folder.path(), "offered", b"91.0.0").unwrap();
@@ -229,7 +229,7 @@ fn an_old_program_that_stays_on_the_card_is_refused_once() {
 }
 
 #[test]
-fn pid_1_goes_on_while_an_offer_is_verified() {
+fn verifying_an_offer_does_not_block_pid_1() {
     let folder = tempfile::tempdir().unwrap();
     let mut updates = updates(folder.path(), &[]);
     let (notes, now) = (Notes::default(), Instant::now());
@@ -267,7 +267,7 @@ fn take_receipt(updates: &Updates, bundle: &[u8]) -> Option<(UpdateStep, String)
 }
 
 #[test]
-fn the_sender_is_answered_whatever_the_board_is_doing() {
+fn sender_gets_one_receipt_in_each_update_stage() {
     use UpdateStep::{Installed, Offered, OnTrial, Refused};
     let now = Instant::now();
     let program = || VerifiedBinary::new(Release::of_this_system(), "");
@@ -303,7 +303,7 @@ fn the_sender_is_answered_whatever_the_board_is_doing() {
             notes.say(Topic::Clock, "no time server has answered");
         }
         updates.stage = stage;
-        // What waits asks nobody for its moment.
+        // Keeps a waiting update from requesting permission for its trial.
         updates.next_trial = Some(now + AGAIN);
         updates.write("offered", &bundle).unwrap();
         updates.advance(now, &mut witness, &notes);
@@ -336,7 +336,7 @@ fn the_sender_is_told_that_a_new_program_waits() {
 }
 
 #[test]
-fn a_verification_that_does_not_end_is_told_with_a_remedy() {
+fn hung_verification_is_reported_with_a_remedy() {
     let (disk, written) = mpsc::channel::<()>();
     let verification = Verification::begin(move || {
         let _ = written.recv();
@@ -349,7 +349,7 @@ fn a_verification_that_does_not_end_is_told_with_a_remedy() {
 }
 
 #[test]
-fn the_machine_ends_once_a_system_is_stored() {
+fn shutdown_waits_until_an_os_image_is_stored() {
     let folder = tempfile::tempdir().unwrap();
     let mut updates = updates(folder.path(), &[]);
     let (disk, written) = mpsc::channel::<()>();
@@ -357,14 +357,14 @@ fn the_machine_ends_once_a_system_is_stored() {
         let _ = written.recv();
         Ok(Judgement::Runs(Version::own().into()))
     }));
-    // The disk goes on once the watchdog is fed.
+    // The disk completes the write once the watchdog is fed.
     let mut disk = Some(disk);
     updates.finish(|| drop(disk.take()));
     assert!(matches!(&updates.stage, UpdateStage::Offered(it) if it.is_finished()));
 }
 
 #[test]
-fn pid_1_goes_on_while_a_program_is_stored() {
+fn storing_a_binary_does_not_block_pid_1() {
     let folder = tempfile::tempdir().unwrap();
     let mut updates = updates(folder.path(), &[KEY]);
     let (notes, now) = (Notes::default(), Instant::now());
@@ -385,7 +385,7 @@ fn pid_1_goes_on_while_a_program_is_stored() {
 }
 
 #[test]
-fn a_version_that_has_failed_is_refused_for_good() {
+fn failed_version_is_refused_permanently() {
     let folder = tempfile::tempdir().unwrap();
     let updates = updates(&folder.path().join("update"), &[KEY]);
     let notes = Notes::default();
@@ -402,12 +402,12 @@ fn a_version_that_has_failed_is_refused_for_good() {
         updates.refuse(version.into(), "it ended", &notes);
     }
     assert!(why_not().contains("is older than"), "{}", why_not());
-    // The one that is kept runs on, however many fail after it.
+    // The kept version still runs, however many later ones fail.
     assert!(updates.verifier().check(&bundle(GOOD), "aarch64").is_ok());
 }
 
 #[test]
-fn when_a_program_on_trial_ends_the_one_before_starts_in_the_same_tick() {
+fn exit_during_a_trial_rolls_back_in_the_same_tick() {
     let folder = tempfile::tempdir().unwrap();
     let mut updates = updates(folder.path(), &[KEY]);
     let tick = Instant::now();
@@ -423,7 +423,7 @@ fn when_a_program_on_trial_ends_the_one_before_starts_in_the_same_tick() {
 }
 
 #[test]
-fn a_program_whose_trial_cannot_be_noted_waits_for_ten_minutes() {
+fn trial_that_cannot_be_recorded_is_retried_after_ten_minutes() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("file");
     fs::write(&file, "").unwrap();
@@ -435,7 +435,7 @@ fn a_program_whose_trial_cannot_be_noted_waits_for_ten_minutes() {
     updates.down_since = Some(now);
     let notes = Notes::default();
     updates.begin(program, now, &mut witness, &notes);
-    // From now on it could be, and the witness stays down, so that nobody need permit it.
+    // The trial can now be recorded. The witness stays down, so no permission is needed.
     fs::remove_file(&file).unwrap();
     for (seconds, begins) in [(1, false), (599, false), (600, true)] {
         assert!(matches!(updates.stage, UpdateStage::Waiting(_)));
@@ -450,7 +450,7 @@ fn a_program_whose_trial_cannot_be_noted_waits_for_ten_minutes() {
 }
 
 #[test]
-fn a_trial_ends_with_the_machine_unless_it_had_a_result() {
+fn reboot_during_a_trial_refuses_an_unconfirmed_version() {
     let folder = tempfile::tempdir().unwrap();
     let updates = updates(folder.path(), &[KEY]);
     let notes = Notes::default();

@@ -1,4 +1,4 @@
-//! Systems of one version with different contents.
+//! OS images with the same version and different contents.
 
 use pg_witness::appliance::update::build::Fingerprint;
 
@@ -8,7 +8,7 @@ use super::*;
 const KEY: &str = "RWThNU+Uvu61aA49MnIrhZX677ylLRBqtJRRBkk9v4pKF9XFbYnO3zUt";
 const NAME: &str = "99.0.0+6.1.2";
 
-/// Its bytes, and the two signatures that minisign 0.11 has made with [`KEY`].
+/// The bytes of an OS image, and the two signatures that minisign 0.11 has made with [`KEY`].
 type System = (&'static str, &'static str, &'static str);
 
 const FIRST: System = (
@@ -98,10 +98,11 @@ impl Machine {
 }
 
 #[test]
-fn a_system_is_new_by_its_content_and_none_returns() {
+fn os_image_is_new_by_content_and_never_reinstalled() {
     const FAILED: &str = "has failed here: the machine was restarted while it was on trial";
     const OLD: &str = "is not newer than 99.0.0+6.1.3";
-    // What runs, whether the second was tried and which one starts then, and what is said of each.
+    // The running version, the image that boots after a trial of the second (if any), and the
+    // expected result for each image.
     for (version, after_trial, expected) in [
         (NAME, None, ["runs", "new", "new"]),
         (NAME, Some(FIRST), ["runs", FAILED, "new"]),
@@ -156,7 +157,7 @@ fn few_signatures_are_remembered() {
 }
 
 #[test]
-fn the_system_that_runs_does_not_displace_one_that_waits() {
+fn running_os_image_does_not_displace_a_waiting_one() {
     let folder = tempfile::tempdir().unwrap();
     let mut machine = Machine::start(folder.path(), NAME, FIRST);
     for (offered, still_waits) in [(FIRST, true), (THIRD, false)] {
