@@ -1,4 +1,4 @@
-//! The cluster ID in the headers of responses, for S19 (leases and their keys). Pure.
+//! The cluster ID in the headers of responses, for S19 (lease consistency). Pure.
 //!
 //! Patroni rejects a member whose term is lower than one that it has seen under the same ID. All members
 //! must therefore report the same ID, and it must change whenever the group's terms may start again.

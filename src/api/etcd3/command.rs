@@ -1,6 +1,7 @@
-//! Writes of etcd clients as commands of Patroni's `KVStoreTTL` (spec 6). A key under a lease
-//! has the lease's number in its stored dict, beside the fields that `raft:` knows, and once it
-//! is renewed, the entry in which a client wrote it; Python nodes keep both and ignore them.
+//! Translates the writes of etcd clients to commands of Patroni's `KVStoreTTL` (spec 6). The stored
+//! dict of a leased key has the lease ID in addition to the fields that `raft:` knows. After a
+//! renewal it also has the index of the entry in which a client wrote the key. Python nodes
+//! preserve and ignore both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,14 +14,14 @@ use super::leases::LeaseId;
 use super::request::{KeyRange, WriteCondition};
 use crate::kv::{Field, NewRecord, Record, unchanged_since};
 
-/// When a write is made, by the wall clock: seconds since 1970, as Patroni has them.
+/// The wall-clock time of a write, in seconds since 1970, as Patroni stores it.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Stamp(pub f64);
 
 /// The lease of a key, with its time to live.
 pub type KeyLease = Option<(LeaseId, Duration)>;
 
-/// Writes a key. `old` is what is stored there, if anything is.
+/// Returns the command that writes a key. `old` is the key's current record, if any.
 pub fn put(
     (key, value): (&str, &str),
     old: Option<Record<'_>>,
@@ -48,8 +49,9 @@ pub fn create(
     command::set(&key.into(), &stored.build(), &arguments)
 }
 
-/// Writes a key again as it is, so that it lives for the lease's time from now on; only if
-/// nobody has written it since. None if `old` is nothing that a client can have written.
+/// Returns the command that rewrites a key unchanged, so that it expires one TTL from now. The
+/// command has no effect if the key was written after `old` was read. Returns `None` if no client
+/// can have written `old`.
 pub fn renew(
     key: &Str,
     old: Record<'_>,
@@ -69,8 +71,9 @@ pub fn renew(
     Some(command::set(key, &stored.build(), &unchanged))
 }
 
-/// The condition as it is meant for a key that is stored as `old`. In etcd a renewal changes no
-/// revision, and Patroni up to 3.1 gives up its leader key by one that it read before a renewal.
+/// Adjusts a revision condition for the renewals of the key whose record is `old`. In etcd a
+/// renewal does not change the revision, and Patroni up to 3.1 releases its leader key with a
+/// revision that it read before a renewal.
 pub fn past_renewals(condition: &WriteCondition, old: Option<Record<'_>>) -> WriteCondition {
     let entry = |field| LogIndex::new(old?.integer(field)?.try_into().ok()?);
     match (condition, entry(Field::Written), entry(Field::Index)) {
@@ -91,7 +94,7 @@ pub fn delete(keys: &KeyRange, condition: Option<&WriteCondition>) -> Arc<[u8]> 
             command::delete(&prefix.as_str().into(), &recursive)
         }
         KeyRange::One(key) => {
-            // H1: without a condition, a key that does not exist stops Python nodes.
+            // H1: an unconditional delete of a missing key stops Python nodes.
             let arguments = match condition {
                 None => vec![("prevExist", Value::Bool(true))],
                 condition => arguments(condition),
@@ -101,7 +104,8 @@ pub fn delete(keys: &KeyRange, condition: Option<&WriteCondition>) -> Arc<[u8]> 
     }
 }
 
-/// Changes nothing. Once it is applied, so is everything that was acknowledged before.
+/// Returns a command that changes nothing. Once it is applied, so are all writes that were
+/// acknowledged before it.
 pub fn barrier() -> Arc<[u8]> {
     let never = [("prevIndex", Value::Int(-1))];
     command::delete(&"/pg-witness/barrier".into(), &never)
@@ -142,7 +146,7 @@ mod tests {
     const NOW: Stamp = Stamp(1_000.5);
     const LEASE: (LeaseId, Duration) = (LeaseId(7), Duration::from_secs(30));
 
-    /// Applies one after the other; what each did.
+    /// Applies the commands in order, and returns the effect of each.
     fn applied(store: &mut Store, commands: &[Arc<[u8]>]) -> Vec<&'static str> {
         let from = store.len() + 10;
         let one = |(n, command): (usize, &Arc<[u8]>)| {
@@ -229,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_keeps_the_value_and_gives_way_to_another_write() {
+    fn renewal_keeps_the_value_and_fails_after_another_write() {
         let mut store = Store::new(Instant::now());
         let first = put(("k", "a"), None, Some(LEASE), None, NOW);
         applied(&mut store, &[first]);
@@ -244,12 +248,12 @@ mod tests {
         assert_eq!(text("created"), "Float(1000.5)");
         assert_eq!(text("expire"), "Float(1040.5)");
         assert_eq!(text("lease"), "Str(\"7\")");
-        // It was written since.
+        // The key has been written since the renewal was prepared.
         assert_eq!(applied(&mut store, &renewals), ["nothing"]);
     }
 
     #[test]
-    fn a_revision_holds_over_renewals_until_the_next_write() {
+    fn revision_stays_valid_across_renewals_until_the_next_write() {
         let mut store = Store::new(Instant::now());
         let at = |index| LogIndex::new(index).unwrap();
         let write = put(("k", "a"), None, Some(LEASE), None, NOW);

@@ -1,4 +1,4 @@
-//! One client's connection: request after request, each answered before the next is read.
+//! Serves one client connection. Each request is answered before the next one is read.
 
 use std::io;
 use std::net::IpAddr;
@@ -23,7 +23,7 @@ use crate::util::limits::{
     ETCD3_RESPONSE_TIME_MAX, HTTP_HEAD_BYTES_MAX,
 };
 
-/// Serves a client until it leaves, is silent for too long, or sends what is no request.
+/// Serves a client until it disconnects, is idle for too long, or sends an invalid request.
 pub async fn serve(
     service: &Etcd3Service,
     connection: &HttpConnection,
@@ -32,7 +32,7 @@ pub async fn serve(
 ) {
     let note = |protocol, about| service.member.note_wrong_protocol(protocol, about);
     if let Err(error) = connection.secure(tls).await {
-        // A load balancer's check connects and closes. An unusable file is reported by itself.
+        // A load balancer's check connects and closes. An unusable file is reported separately.
         if !matches!(error, TlsError::Closed | TlsError::File(_)) {
             note(WrongProtocol::FailedTls, format!("{client}: {error}"));
         }
@@ -48,7 +48,7 @@ pub async fn serve(
         }
         let head = match received.head().await {
             Ok(Some(head)) => head,
-            // It has left, or was too slow: nothing is owed.
+            // The client has disconnected or timed out, so no response is needed.
             Ok(None) => return,
             Err(refusal) => {
                 match refusal {
@@ -78,14 +78,15 @@ pub async fn serve(
     }
 }
 
-/// A client sends all of its request before it reads, and would see nothing but a broken connection.
+/// Sends an error and drains the request. A client sends its whole request before it reads, and
+/// would otherwise see only a broken connection.
 async fn refuse(stream: &Stream, refusal: HeadRefusal) -> io::Result<()> {
     send(stream, refusal.status(), "", refusal.error().body()).await?;
     stream.finish().await;
     stream.drain().await
 }
 
-/// What becomes of a connection after a response.
+/// Whether a connection stays open after a response.
 enum Persistence {
     KeepAlive,
     Close,
@@ -125,7 +126,7 @@ async fn answer(
         }
         Ok(Some(Etcd3Request::Watch { keys, from })) => {
             service.report(head, None);
-            // It may last for days, and there are few slots for answers.
+            // Release the response slot: a watch may last for days, and there are few slots.
             connection.answered();
             watch::serve(service, stream, &keys, from).await?;
             return Ok(Persistence::Close);
@@ -141,7 +142,7 @@ async fn answer(
     let mut memory = hold_response();
     let response = response.and_then(|body| {
         let fits = memory.resize(body.len());
-        // Patroni asks again.
+        // Patroni retries after this error.
         fits.then_some(body).ok_or(Etcd3Error::TOO_MUCH_UNREAD)
     });
     service.report(head, response.as_ref().err().copied());
@@ -164,7 +165,7 @@ async fn respond(
     }
 }
 
-/// What is asked, if this client may ask it now; none for the version.
+/// Parses and authorizes a request, and takes a response slot. Returns `None` for `GET /version`.
 fn read(
     service: &Etcd3Service,
     connection: &HttpConnection,
@@ -191,12 +192,12 @@ async fn send(stream: &Stream, status: &str, headers: &str, mut body: String) ->
     let head = format!(
         "HTTP/1.1 {status}\r\n{headers}Content-Type: application/json\r\nContent-Length: {length}\r\n\r\n"
     );
-    // In place: a client that reads slowly costs the memory of one copy.
+    // Insert in place, so that a slow client holds only one copy in memory.
     body.insert_str(0, &head);
     stream.write_all(body.as_bytes()).await
 }
 
-/// What has come from a client and was not answered yet.
+/// The bytes that were received from a client and have not been processed yet.
 struct Received<'a> {
     stream: &'a Stream,
     bytes: Vec<u8>,
@@ -208,14 +209,14 @@ impl<'a> Received<'a> {
         Self {
             stream,
             bytes: Vec::new(),
-            // Of what all read-only clients may hold together (S16).
+            // Counts against the memory that all read-only clients share (S16).
             memory: Class::ReadOnly.hold(),
         }
     }
 
-    /// The next request's head; none if the client has left or is too slow.
+    /// Reads the head of the next request. Returns `None` if the client disconnects or times out.
     async fn head(&mut self) -> Result<Option<Head>, HeadRefusal> {
-        // Who is silent now holds nothing of the last request.
+        // Release the memory of the previous request before the connection becomes idle.
         let _ = self.hold();
         if self.bytes.is_empty() && within(ETCD3_IDLE_TIME_MAX, self.more()).await != Some(true) {
             return Ok(None);
@@ -238,7 +239,8 @@ impl<'a> Received<'a> {
             .unwrap_or(Ok(None))
     }
 
-    /// The body behind a head, both taken out; none if it does not come.
+    /// Reads the body of `head`, and removes both from the buffer. Returns `None` if the body does
+    /// not arrive.
     async fn body(&mut self, head: &Head) -> Option<Vec<u8>> {
         let end = head.length.saturating_add(head.body);
         let whole = async {
@@ -259,7 +261,8 @@ impl<'a> Received<'a> {
         Some(request.split_off(head.length))
     }
 
-    /// Reads what has come; false if that is the end, or more than there is memory for.
+    /// Reads more bytes. Returns `false` at the end of the stream, or if they exceed the memory
+    /// limit.
     async fn more(&mut self) -> bool {
         let mut part = [0; 4096];
         let Ok(count @ 1..) = self.stream.read(&mut part).await else {
@@ -270,7 +273,7 @@ impl<'a> Received<'a> {
         self.hold()
     }
 
-    /// Whether there is memory for what is held now.
+    /// Reserves memory for the buffer. Returns `false` if it exceeds the limit.
     fn hold(&mut self) -> bool {
         let held = self.bytes.capacity();
         self.memory

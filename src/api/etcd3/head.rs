@@ -6,7 +6,7 @@ use super::response::Etcd3Error;
 use crate::api::http::request::split_target;
 use crate::util::limits::{ETCD3_BODY_BYTES_MAX, HTTP_HEADERS_MAX};
 
-/// What matters of a head.
+/// The relevant parts of a request head.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Head {
     /// `GET`, `POST` or another.
@@ -15,15 +15,15 @@ pub struct Head {
     pub path: String,
     /// `Host`, if it is a plain `host:port`.
     pub host: Option<String>,
-    /// Bytes of the head itself.
+    /// The length of the head in bytes.
     pub length: usize,
-    /// Bytes of the body behind it.
+    /// The length of the body in bytes.
     pub body: usize,
     /// `Authorization`: the token without a scheme, as etcd has it.
     pub token: Option<Vec<u8>>,
-    /// Whether the client calls itself Patroni, as `patronictl` does too.
+    /// Whether `User-Agent` names Patroni, which is also true for `patronictl`.
     pub is_patroni: bool,
-    /// Whether the client waits to be told to send the body.
+    /// Whether the client waits for `100 Continue` before it sends the body.
     pub expects_continue: bool,
     /// Whether this is the connection's last request.
     pub closes: bool,
@@ -32,11 +32,11 @@ pub struct Head {
 /// Why a head is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadRefusal {
-    /// It is not HTTP, or does not say how long the body is.
+    /// The request is not valid HTTP, or the length of its body is unknown or ambiguous.
     Malformed,
     /// The body is longer than any that Patroni sends.
     TooLong,
-    /// A browser sent it, for the page of some site (CSRF).
+    /// A browser sent the request on behalf of a web page (CSRF).
     Browser,
     /// The client starts a TLS handshake.
     Tls,
@@ -54,7 +54,7 @@ impl HeadRefusal {
         }
     }
 
-    /// What the client is told; etcd's words where it has any.
+    /// Returns the error for the client, with etcd's text if etcd has one.
     pub const fn error(self) -> Etcd3Error {
         Etcd3Error::Invalid(match self {
             Self::Malformed => {
@@ -79,10 +79,10 @@ impl Head {
         self.method == "GET" && self.path.split('?').next() == Some("/health")
     }
 
-    /// Reads the head at the beginning of `bytes`. None: it is not whole yet.
+    /// Parses the head at the start of `bytes`. Returns `None` if it is incomplete.
     ///
     /// # Errors
-    /// It is refused, and the connection with it.
+    /// The head is rejected, and the connection must be closed.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, HeadRefusal> {
         // A TLS record of the type "handshake", with the major version 3.
         if let [0x16] | [0x16, 0x03, ..] = bytes {
@@ -145,7 +145,7 @@ mod tests {
         authorization: abc.7\r\nContent-Type: application/json\r\n\r\n";
 
     #[test]
-    fn a_head_is_read_once_it_is_whole() {
+    fn head_is_parsed_only_when_complete() {
         let (begun, _) = PATRONIS.as_bytes().split_at(PATRONIS.len() - 1);
         assert_eq!(Head::parse(begun), Ok(None));
         let head = Head::parse(format!("{PATRONIS}{{\"a\":1}}GET").as_bytes());
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn what_patroni_does_not_send_is_refused() {
+    fn unsupported_heads_are_rejected() {
         for (headers, refusal) in [
             ("Content-Length: x\r\n", HeadRefusal::Malformed),
             ("Content-Length: 7\r\n", HeadRefusal::Malformed), // A second one.

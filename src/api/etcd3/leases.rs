@@ -1,16 +1,17 @@
-//! The leases that this witness has granted. Pure: instants and keys in, decisions out.
+//! The leases that this member has granted. Pure: instants and keys in, decisions out.
 //!
-//! While its lease is unchanged, Patroni does not look at its leader key again. So a lease
-//! that is alive promises that **every key written under it is still there**, and bears it
-//! (S19). A write of unknown outcome counts as one that was made. A lease ends for good when one
-//! of its keys does not bear it, whatever removed that, or when its time is over. Patroni then
-//! asks for another lease and writes its keys again, which is safe: the leader key is written
-//! only if Patroni still holds it, or nobody does (see [`super::leader_key`]).
+//! While its lease is unchanged, Patroni does not check its leader key again. A live lease
+//! therefore guarantees that **every key written under it still exists** and is attached to it; see
+//! S19 (lease consistency). A write with an unknown outcome is assumed to have succeeded. A
+//! lease ends permanently when it expires, or when one of its keys is no longer attached to it, for
+//! whatever reason. Patroni then requests another lease and writes its keys again. This is safe,
+//! because the leader key is written only if Patroni still holds it or no member does (see
+//! [`super::leader_key`]).
 //!
-//! Leases are in memory only, for the same reason. After a restart of this witness Patroni
-//! asks for new ones. It may have moved to another store between asking for a lease and writing
-//! under it, and would give up its leader key if that write were refused. So a lease's number
-//! tells its time to live, and any other store writes under it.
+//! For the same reason, leases are kept only in memory. After a restart of pg-witness, Patroni
+//! requests new ones. Patroni may switch to another store between requesting a lease and writing
+//! under it, and would release its leader key if that write were rejected. A lease ID therefore
+//! encodes the TTL, and any other store accepts writes under it.
 
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use pysyncobj::value::Str;
 use crate::reactor::Instant;
 use crate::util::limits::LEASES_MAX;
 
-/// The number by which a client knows its lease.
+/// The ID by which a client identifies its lease.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct LeaseId(pub u64);
 
@@ -30,14 +31,15 @@ impl LeaseId {
     /// Mask of the two fields below that byte: the TTL in seconds, and the grantor.
     const FIELD: u64 = 0xfff;
 
-    /// A positive int64. `grantor`: drawn at each start of a store.
+    /// Returns an ID that is a positive int64. `grantor` is chosen at random at each start of a
+    /// store.
     pub fn new(grantor: u64, ttl: Duration, random: u64) -> Self {
         let seconds = Some(ttl.as_secs()).filter(|seconds| *seconds <= Self::FIELD);
         let (grantor, random) = (grantor & Self::FIELD, random >> 32);
         Self(Self::MARK << 56 | seconds.unwrap_or(0) << 44 | grantor << 32 | random)
     }
 
-    /// Its time to live, if another than `grantor` has granted it.
+    /// Returns the lease's TTL if a store other than `grantor` granted it.
     pub fn foreign_ttl(self, grantor: u64) -> Option<Duration> {
         let is_foreign = self.0 >> 56 == Self::MARK && (self.0 >> 32 ^ grantor) & Self::FIELD != 0;
         let seconds = self.0 >> 44 & Self::FIELD;
@@ -54,21 +56,21 @@ impl std::fmt::Display for LeaseId {
 #[derive(Debug)]
 struct GrantedLease {
     ttl: Duration,
-    /// When it ends unless it is renewed.
+    /// The time at which the lease expires unless it is renewed.
     until: Instant,
-    /// The keys that were written under it.
+    /// The keys that were written under the lease.
     keys: Vec<Str>,
 }
 
-/// All leases that live.
+/// The table of granted leases.
 #[derive(Debug, Default)]
 pub struct Leases {
     granted: LinearMap<LeaseId, GrantedLease, LEASES_MAX>,
 }
 
 impl Leases {
-    /// Grants a lease. Where there are too many, the one without keys that ends first makes
-    /// room; false if there is none.
+    /// Grants a lease. If the table is full, evicts the lease without keys that expires first.
+    /// Returns `false` if every lease has keys.
     pub fn grant(&mut self, id: LeaseId, ttl: Duration, now: Instant) -> bool {
         self.granted.retain(|_, lease| lease.until > now);
         if self.granted.is_full() {
@@ -89,12 +91,12 @@ impl Leases {
         self.granted.insert(id, lease).is_ok()
     }
 
-    /// How many there are, some of which may be over.
+    /// Returns the number of leases, which may include expired ones.
     pub fn count(&self) -> usize {
         self.granted.len()
     }
 
-    /// How long the lease lives from each renewal on; none if it lives no longer.
+    /// Returns the TTL of a lease, or `None` if the lease has ended.
     pub fn ttl(&self, id: LeaseId, now: Instant) -> Option<Duration> {
         let lease = self.granted.get(&id)?;
         (lease.until > now).then_some(lease.ttl)
@@ -106,7 +108,7 @@ impl Leases {
         keys.filter_map(Str::as_str)
     }
 
-    /// A key was written under the lease.
+    /// Records that a key was written under the lease.
     pub fn wrote(&mut self, id: LeaseId, key: Str) {
         if let Some(lease) = self.granted.get_mut(&id)
             && !lease.keys.contains(&key)
@@ -115,7 +117,8 @@ impl Leases {
         }
     }
 
-    /// Compares the lease with the keys that bear it now. Whether it still lives.
+    /// Checks the lease against `bearing`, the keys that are now attached to it. Ends the lease if
+    /// one of its keys is missing. Returns `true` if the lease remains valid.
     pub fn still_holds(&mut self, id: LeaseId, bearing: &[Str]) -> bool {
         let Some(lease) = self.granted.get_mut(&id) else {
             return false;
@@ -128,7 +131,7 @@ impl Leases {
         false
     }
 
-    /// All its keys were written again after `since`.
+    /// Extends the lease, all of whose keys were rewritten after `since`.
     pub fn renew(&mut self, id: LeaseId, since: Instant) {
         if let Some(lease) = self.granted.get_mut(&id) {
             lease.until = since + lease.ttl;
@@ -153,11 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn another_store_reads_the_time_from_the_number() {
+    fn another_store_reads_the_ttl_from_the_lease_id() {
         let day = Duration::from_secs(86_400);
         for (id, ttl) in [
             (LeaseId::new(2, TTL, u64::MAX), Some(TTL)),
-            // It knows of its own whether they live.
+            // A store looks up its own leases in its table.
             (LeaseId::new(1, TTL, u64::MAX), None),
             (LeaseId::new(2, day, 0), None),
             (LeaseId(u64::MAX >> 2), None),
@@ -169,14 +172,15 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_lives_while_each_of_its_keys_bears_it() {
-        // S19. Written under it; bearing it when it is looked at; whether it lives.
+    fn lease_ends_when_one_of_its_keys_is_detached() {
+        // S19. The keys written under the lease, the keys attached at the check, and whether it is
+        // valid.
         for (written, bearing, lives) in [
             (&[][..], &[][..], true),
             (&["leader"], &["leader"], true),
-            // A write that was taken for lost, and was not.
+            // A write that was considered lost has succeeded.
             (&["member"], &["member", "leader"], true),
-            // Expired, deleted, or another's now.
+            // A key has expired, was deleted, or now belongs to another lease.
             (&["member", "leader"], &["member"], false),
             (&["leader"], &[], false),
         ] {
@@ -189,11 +193,11 @@ mod tests {
             let found = leases.still_holds(ID, &keys(bearing));
             assert_eq!(found, lives, "{written:?} {bearing:?}");
             assert_eq!(leases.ttl(ID, now).is_some(), lives);
-            // What it bears once, it must bear from then on.
+            // A key that was attached once must stay attached.
             if lives && !bearing.is_empty() {
                 assert!(!leases.still_holds(ID, &[]));
             }
-            // It never comes back.
+            // A lease that has ended never becomes valid again.
             assert_eq!(
                 leases.still_holds(ID, &keys(written)),
                 lives && bearing.is_empty()
@@ -202,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lease_ends_with_its_time() {
+    fn lease_expires_after_its_ttl() {
         let now = Instant::now();
         let mut leases = Leases::default();
         leases.grant(ID, TTL, now);
@@ -216,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_of_leases_takes_none_from_who_uses_his() {
+    fn lease_flood_does_not_evict_a_lease_with_keys() {
         // S16
         let now = Instant::now();
         let mut leases = Leases::default();

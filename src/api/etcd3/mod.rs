@@ -1,19 +1,19 @@
-//! The key-value store for Patroni's `etcd3:`, so that pg-witness beside Patroni takes the
-//! place of an etcd server.
+//! The key-value store for Patroni's `etcd3:`, which lets pg-witness on Patroni's host replace an
+//! etcd server.
 //!
-//! Patroni speaks etcd's JSON gateway: HTTP/1.1 with JSON bodies, keys and values in base64,
-//! 64-bit numbers mostly as text. This module answers the requests that Patroni makes, and refuses
-//! all others with a reason. Behind it is the cluster's replicated store, the same one that
-//! Patroni's `raft:` uses: a write becomes a command in the Raft log, and is answered once it
-//! is applied here.
+//! Patroni uses etcd's JSON gateway: HTTP/1.1 with JSON bodies, keys and values in base64, and
+//! 64-bit numbers mostly as strings. This module serves the requests that Patroni makes, and
+//! rejects all others with a reason. It is backed by the cluster's replicated store, which
+//! Patroni's `raft:` uses too: a write becomes a command in the Raft log, and is acknowledged once
+//! it is applied locally.
 //!
-//! * [`request`]: what is asked; pure;
-//! * [`response`]: what is answered; pure;
+//! * [`request`]: parses requests; pure;
+//! * [`response`]: formats responses; pure;
 //! * [`cluster_id`]: the ID that all members report; pure;
 //! * [`command`]: a write as a command for the log; pure;
 //! * [`leader_key`]: which writes claim Patroni's leader key; pure;
-//! * [`leases`]: which leases live; pure;
-//! * [`service`]: carries out a request on the cluster's member;
+//! * [`leases`]: tracks the granted leases; pure;
+//! * [`service`]: executes a request on the cluster's member;
 //! * [`response_memory`]: the memory of responses that clients have not read yet;
 //! * [`head`]: the head of an HTTP request; pure;
 //! * [`connection`]: HTTP, request by request; [`watch`]: the stream of changes;

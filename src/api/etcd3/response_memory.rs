@@ -9,8 +9,8 @@ thread_local! {
     static RESPONSES: Rc<Pool> = Pool::new(ETCD3_RESPONSES_BYTES_MAX);
 }
 
-/// The right to hold a response until its client has read it, as yet of nothing (S16). A small one
-/// always fits.
+/// Returns an empty memory reservation for a response that its client has not read yet (S16). A
+/// small response always fits.
 pub fn hold_response() -> Reservation {
     let (reserve, most) = (ETCD3_MEMORY_BYTES_RESERVED, ETCD3_RESPONSES_BYTES_MAX);
     RESPONSES.with(|pool| Reservation::new(pool.clone(), reserve, most))

@@ -70,7 +70,7 @@ async fn report_certificate(member: Rc<Driver>, tls: Rc<TlsServer>) {
     }
 }
 
-/// Connections that end with the server: a cluster that has stopped has no store.
+/// Closes all connections when the server is dropped, because a stopped cluster has no store.
 struct Serving(Rc<HttpConnections>);
 
 impl Drop for Serving {

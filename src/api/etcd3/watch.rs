@@ -1,5 +1,5 @@
-//! The stream of changes that Patroni keeps its view of the cluster by: a response without an
-//! end, in chunks, each a message.
+//! The stream of changes with which Patroni updates its view of the cluster: an unending chunked
+//! response, with one message in each chunk.
 
 use std::io;
 
@@ -16,12 +16,12 @@ use crate::util::limits::ETCD3_RESPONSE_TIME_MAX;
 const HEAD: &str = "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\n\
     Transfer-Encoding: chunked\r\n\r\n";
 
-/// Tells every change of `keys` from entry `from` on, once and in order, until the client
-/// leaves. If some are no longer known it says so, and ends: the client then reads all keys
-/// anew.
+/// Sends every change of `keys` from entry `from` on, once and in order, until the client
+/// disconnects. If some changes are no longer available, the watch is canceled, and the client then
+/// reads all keys again.
 ///
 /// # Errors
-/// The client has left, or does not read, or too many others do not.
+/// The client has disconnected or does not read, or unread responses exceed the memory limit.
 pub async fn serve(
     service: &Etcd3Service,
     stream: &Stream,
@@ -46,12 +46,13 @@ pub async fn serve(
             let created = is_new.then(|| response::watch_created(header));
             let mut begin = next.unwrap_or(view.applied.next());
             // The client has read the store at this revision. After a snapshot the change itself is
-            // not here.
+            // unavailable.
             if is_new && begin == view.applied && view.recent.since(begin).is_none() {
                 begin = begin.next();
             }
             next = Some(view.applied.next().max(begin));
-            // A log that was opened again may begin anew: its changes would pass for told ones.
+            // A reopened log may reuse indices, so its changes would be mistaken for ones already
+            // sent.
             let is_same_log = *opened.get_or_insert(view.reopened) == view.reopened;
             let Some(changes) = view.recent.since(begin).filter(|_| is_same_log) else {
                 return (created, Some(response::watch_canceled(header)), true);
@@ -64,7 +65,7 @@ pub async fn serve(
             let events = has_changed.then(|| response::watch_events(header, changes));
             (created, events, false)
         }) else {
-            // It follows its cluster no longer. Patroni asks elsewhere, or again.
+            // The member no longer follows its cluster. Patroni retries here or at another member.
             return send(stream, chunk("")).await;
         };
         is_new = false;
@@ -87,7 +88,7 @@ pub async fn serve(
     }
 }
 
-/// A client that the status counts among those that follow.
+/// Counts a watch in the status until it is dropped.
 struct Counted<'a>(&'a Etcd3Service);
 
 impl<'a> Counted<'a> {
@@ -103,7 +104,7 @@ impl Drop for Counted<'_> {
     }
 }
 
-/// Resolves with an error once the client has left. What it sends means nothing here.
+/// Returns an error once the client has disconnected. Any data that it sends is discarded.
 async fn left(stream: &Stream) -> io::Result<()> {
     stream.drain().await?;
     Err(io::ErrorKind::ConnectionAborted.into())

@@ -1,4 +1,4 @@
-//! How pg-witness's own commands ask a running witness.
+//! The HTTP client with which pg-witness's own commands query a running process.
 
 use std::io;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::util::secret::Secret;
 /// Maximum size of a response, in bytes.
 const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
-/// Time limit of a request: that of the server, and some more to connect.
+/// The timeout of a request: the server's limit, plus time to connect.
 const TIME_MAX: Duration = HTTP_ANSWER_TIME_MAX.saturating_add(Duration::from_secs(5));
 
-/// Where the witness is asked.
+/// The address and credentials of a running witness's status port.
 #[derive(Debug, Clone)]
 pub struct PagePlace {
     /// The status port.
@@ -28,7 +28,7 @@ pub struct PagePlace {
     pub own_files: Option<TlsServerFiles>,
     /// The token to send.
     pub token: Option<Secret>,
-    /// The `self_addr`s of the witness that is meant; none: whoever answers.
+    /// The `self_addr`s of the intended witness. With an empty list, any witness may respond.
     pub intended_for: Vec<String>,
 }
 
@@ -85,7 +85,7 @@ impl PagePlace {
     }
 }
 
-/// Returns the host at which a process on this machine reaches a listener on `host`.
+/// Returns the address at which a local process reaches a listener on `host`.
 pub fn local_host(host: &str) -> &str {
     match host {
         "0.0.0.0" => "127.0.0.1",

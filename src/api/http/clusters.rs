@@ -1,8 +1,8 @@
-//! Answers that show clusters: the status in its forms, topology, members, health check and
-//! metrics. `failover` assesses each cluster, and `status` renders the result.
+//! The responses that describe clusters: the status in each format, topology, members, health check
+//! and metrics. `failover` assesses each cluster, and `status` renders the result.
 //!
-//! An answer is made cluster by cluster with a pause in between: it must never delay the
-//! thread that votes, and there may be hundreds of clusters.
+//! A response is built one cluster at a time and yields in between, because there may be hundreds
+//! of clusters and the thread that votes must never be delayed.
 
 use std::io;
 use std::iter::once;
@@ -22,7 +22,7 @@ use crate::status::table::Detail;
 use crate::status::{Overview, charm, json, metrics, nagios, table};
 use crate::util::format::shown;
 
-/// Answers a request for one of its paths; `?cluster=` asks for one cluster.
+/// Serves a request for one of this module's paths. `?cluster=` selects one cluster.
 pub(super) async fn answer(
     site: &Rc<Site>,
     request: &HttpRequest,
@@ -64,7 +64,7 @@ pub(super) async fn answer(
     send(stream, request, more, details(request, &overview)).await
 }
 
-/// All that is known of each cluster, in the form that is asked for.
+/// Returns the full details of each cluster, in the requested format.
 fn details<'a>(request: &HttpRequest, overview: &'a Overview) -> Body<'a> {
     let style = style(request);
     let format = request.parameter("format").unwrap_or_default();

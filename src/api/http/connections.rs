@@ -90,12 +90,12 @@ impl HttpConnection {
         &self.stream
     }
 
-    /// Whether it may be answered now.
+    /// Takes a response slot. Returns `false` if the request cannot be served now.
     pub fn begin(&self, kind: RequestKind) -> bool {
         self.all.slots.borrow_mut().begin(self.id, kind)
     }
 
-    /// It has its answer.
+    /// Releases the response slot.
     pub fn answered(&self) {
         self.all.slots.borrow_mut().finish(self.id);
     }

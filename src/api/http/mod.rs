@@ -1,26 +1,24 @@
-//! The status, the page and the metrics, served over HTTP/1.1.
+//! Serves the status API, the status page and the metrics over HTTP/1.1.
 //!
-//! It runs on the thread that votes and must never delay it: an answer is made
-//! cluster by cluster with a pause in between, and connections, heads and times are
-//! capped. If the port is in use, the server logs it and retries. Nothing is computed
-//! unless somebody asks, and no answer holds a secret (S11).
+//! The server runs on the thread that votes and must never delay it. A response is built one
+//! cluster at a time and yields in between, and the number of connections, the size of request
+//! heads and the duration of each step are limited. If the port is in use, the server logs that and
+//! retries. Nothing is computed except on request, and no response contains a secret (S11).
 //!
-//! `httparse` reads the heads; one request a connection is all we serve. The
-//! library around it that would fit, `edge-http` 0.8, was looked at and left:
-//! its server reads a head byte by byte (a system call each, on the voting
-//! thread), drains a request's body to whatever end, holds `unreachable!` and
-//! `unwrap!` on that way (with `panic = "abort"` the end of the vote) and
-//! `unsafe`, and brings a WebSocket, `embassy-sync` and `edge-nal`, which we
-//! would have to implement for our reactor's sockets.
+//! `httparse` parses the request heads, and each connection serves one request. The server library
+//! that would fit, `edge-http` 0.8, was evaluated and rejected. It reads a head byte by byte, with
+//! one system call each on the voting thread, and drains a request body of any length. That code
+//! path contains `unreachable!` and `unwrap!`, which with `panic = "abort"` would stop the witness
+//! from voting. The library also uses `unsafe`, and brings a WebSocket, `embassy-sync` and
+//! `edge-nal`, which we would have to implement for our reactor's sockets.
 //!
-//! * [`request`]: what was asked, and whether that is allowed;
-//! * [`site`]: what is served; [`response`]: checks a request and answers; `clusters`: the
-//!   answers that show clusters;
-//! * `writer`: the answer on its way; `usage`: what the process takes, for it;
-//! * [`page`]: the page, and what a browser may do with it; `plain`: the same without
-//!   scripts;
-//! * [`server`]: sockets and times; [`connections`]: open connections;
-//! * [`slots`]: who is served when many ask; [`token`]: what they must show;
+//! * [`request`]: parses and authorizes a request;
+//! * [`site`]: the data that is served; [`response`]: checks and routes a request; `clusters`: the
+//!   responses that describe clusters;
+//! * `writer`: sends a response; `usage`: the resource usage of the process;
+//! * [`page`]: the status page and its security headers; `plain`: the page without scripts;
+//! * [`server`]: sockets and timeouts; [`connections`]: open connections;
+//! * [`slots`]: admission and eviction under load; [`token`]: compares credentials;
 //! * [`client`]: the requests of our own commands.
 
 pub(crate) mod client;

@@ -1,4 +1,4 @@
-//! The page: one document without a request to anywhere else.
+//! The status page: a single document that loads nothing from other hosts.
 
 use std::sync::LazyLock;
 
@@ -13,11 +13,11 @@ pub static PAGE: LazyLock<String> = LazyLock::new(|| {
     deflated::text(page)
 });
 
-/// What it is.
+/// The media type of the page.
 pub const CONTENT_TYPE: &str = "text/html; charset=utf-8";
 
-/// The headers that bound what a browser does with it: its own style and script,
-/// known by their hashes, its own machine to ask, and nothing else.
+/// Returns the page's security headers. They allow only its own style sheet and script, identified
+/// by their hashes, and requests to its own origin.
 pub fn security() -> String {
     format!(
         "Content-Security-Policy: default-src 'none'; style-src '{}'; script-src '{}'; \
@@ -29,19 +29,19 @@ pub fn security() -> String {
     )
 }
 
-/// Its style sheet, for `plain`.
+/// Returns the page's style sheet, for `plain`.
 pub(super) fn style() -> &'static str {
     inner("style")
 }
 
-/// Its drawing of three machines, with blanks such as `{name0}`.
+/// Returns the page's drawing of three hosts, with placeholders such as `{name0}`.
 pub(super) fn drawing() -> &'static str {
     let behind = PAGE.split_once("<template id=\"drawing\">");
     let within = behind.and_then(|(_, rest)| rest.split_once("</template>"));
     within.map_or("", |(within, _)| within)
 }
 
-/// What stands between the tags of that name.
+/// Returns the content of the page's first element with this tag.
 fn inner(tag: &str) -> &'static str {
     let behind = PAGE.split_once(&format!("<{tag}>"));
     let within = behind.and_then(|(_, rest)| rest.split_once(&format!("</{tag}>")));

@@ -1,5 +1,5 @@
-//! The page for a browser without scripts: the answer and the text of `status`, made here,
-//! with links in place of buttons. It has the style of [`page`].
+//! The status page for a browser without scripts. The server renders the verdict and the text of
+//! `status`, with links instead of buttons, in the style of [`page`].
 
 use std::iter::once;
 
@@ -84,7 +84,7 @@ fn headline(verdict: &Verdict, cluster: Option<&Assessment>) -> (&'static str, S
 /// Longest name in the drawing, in characters.
 const DRAWN_NAME_MAX: usize = 16;
 
-/// What follows from the next failure, as on the page.
+/// Renders the predicted effect of each further failure, as the page with scripts does.
 fn risks(scope: &Scope, risks: &Risks) -> String {
     let item = |it: &WhatIf| {
         format!(
@@ -138,7 +138,7 @@ fn head(title: &str, tone: &str, sentence: &str, below: &[String]) -> String {
 const END: &str = "</main>\n<footer><p>This page does not refresh itself: \
     your browser runs no scripts. Reload it to ask again.</p></footer>\n";
 
-/// The class that colours an answer.
+/// Returns the CSS class that colours a verdict.
 fn tone(answer: FailoverAnswer) -> &'static str {
     match answer {
         FailoverAnswer::Yes => "good",
@@ -148,7 +148,7 @@ fn tone(answer: FailoverAnswer) -> &'static str {
     }
 }
 
-/// Text as HTML: what is shown comes from a network.
+/// Escapes text for HTML, because the displayed values come from the network.
 fn escaped(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_from_a_network_is_never_markup() {
+    fn untrusted_text_is_escaped() {
         let line = |name: &str, answer, sentence: &str| ClusterSummary {
             condition: Default::default(),
             writes: Default::default(),

@@ -1,4 +1,4 @@
-//! Checks a request and answers it. What shows clusters is answered by `clusters`.
+//! Checks a request and routes it. `clusters` builds the responses that describe clusters.
 
 use std::io;
 use std::iter::once;
@@ -17,7 +17,7 @@ use crate::util::logging;
 /// Refuses a request.
 ///
 /// # Errors
-/// The client is gone.
+/// The client has disconnected.
 pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &Stream) -> io::Result<()> {
     let request = HttpRequest {
         method: if body { "GET" } else { "HEAD" }.into(),
@@ -36,7 +36,7 @@ pub async fn refuse(refusal: RequestRefusal, body: bool, stream: &Stream) -> io:
 /// Answers a request.
 ///
 /// # Errors
-/// The client is gone.
+/// The client has disconnected.
 pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &Stream) -> io::Result<()> {
     if let Err(refusal) = site.policy.admit(request) {
         return refuse(refusal, request.method != "HEAD", stream).await;
@@ -62,7 +62,8 @@ pub async fn answer(site: &Rc<Site>, request: &HttpRequest, stream: &Stream) -> 
     whole(stream, request, status, "", &text).await
 }
 
-/// Status and text of `/livez` or `/readyz`. Gives the reason only to those who may read.
+/// Returns the status and text of `/livez` or `/readyz`. Only a client that may read gets the
+/// reason.
 fn check(
     site: &Site,
     request: &HttpRequest,

@@ -1,5 +1,4 @@
-//! Accepts connections, reads one request from each, has it answered, and closes. Every step
-//! has a time limit.
+//! Accepts connections, serves one request on each, and closes it. Every step has a timeout.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -17,11 +16,11 @@ use crate::net::tls::{HANDSHAKE_RECORD, HandshakeQueue, TlsError, TlsServer};
 use crate::reactor::{self, TcpListener, Timer, within};
 use crate::util::limits;
 
-/// From one attempt to listen to the next.
+/// The interval between attempts to open the port.
 const LISTEN_AGAIN: Duration = Duration::from_secs(5);
 
-/// Serves until it is dropped. If the port is in use, it logs that once and
-/// retries: the vote does not need us.
+/// Serves until it is dropped. If the port is in use, it logs that once and retries, because voting
+/// does not depend on this server.
 pub async fn serve(site: Rc<Site>, config: HttpConfig) {
     let connections = Rc::new(HttpConnections::default());
     let _retirement = RetireOnDrop(&connections);
@@ -44,7 +43,7 @@ pub async fn serve(site: Rc<Site>, config: HttpConfig) {
             log::info!("http: {notice}");
         }
         let Some(bind) = config.former() else { return };
-        // Tried once: a program that has the port must get it back after its restart.
+        // No retry: a process that uses the port must be able to bind it again after its restart.
         match try_listen(&bind).await {
             Ok((listener, at)) => {
                 log::info!("http: the status is also at {scheme}://{at}/");
@@ -65,7 +64,7 @@ impl Drop for RetireOnDrop<'_> {
     }
 }
 
-/// Accepts connections for ever, and has each answered.
+/// Accepts connections indefinitely, and serves each in its own task.
 async fn accept(
     listener: &TcpListener,
     site: &Rc<Site>,
@@ -92,8 +91,8 @@ async fn accept(
     }
 }
 
-/// Listens, as soon as that is possible; with the address. `missing` says what is not there
-/// until then.
+/// Retries until the port is open, and returns the listener with its address. `missing` tells the
+/// operator which service is unavailable until then.
 async fn listen(bind: &Bind, missing: &str) -> (TcpListener, SocketAddr) {
     let mut reported = false;
     loop {
@@ -109,10 +108,10 @@ async fn listen(bind: &Bind, missing: &str) -> (TcpListener, SocketAddr) {
     }
 }
 
-/// Listens; with the address.
+/// Opens the port, and returns the listener with its address.
 ///
 /// # Errors
-/// The host has no address here, or the port cannot be had.
+/// The host does not resolve to a local address, or the port cannot be bound.
 pub async fn try_listen(bind: &Bind) -> io::Result<(TcpListener, SocketAddr)> {
     let found = reactor::resolve(&bind.host, bind.port).await?;
     let address = found.into_iter().next().ok_or(io::ErrorKind::NotFound)?;
@@ -145,7 +144,8 @@ async fn serve_one(
             Some(Ok(_)) if connection.is_retired() => Ok(()),
             Some(Ok(request)) => answer_one(site, connection, &request).await,
             Some(Err(Some(refusal))) => response::refuse(refusal, true, stream).await,
-            // Gone, evicted, or too slow (slowloris): nothing is owed.
+            // The client has disconnected, was evicted or is too slow (slowloris), so it gets no
+            // response.
             Some(Err(None)) | None => Ok(()),
         }
     };
@@ -156,7 +156,7 @@ async fn serve_one(
     }
 }
 
-/// Answers, if there is a slot for what is asked.
+/// Serves a request if a slot for its kind is free, and refuses it otherwise.
 async fn answer_one(
     site: &Rc<Site>,
     connection: &HttpConnection,
@@ -176,7 +176,7 @@ async fn answer_one(
     }
 }
 
-/// Reads until the head is whole. Its body, if it has one, means nothing here.
+/// Reads until the request head is complete. A body is ignored.
 async fn read_head(stream: &Stream) -> Result<HttpRequest, Option<RequestRefusal>> {
     let mut bytes = Vec::new();
     loop {

@@ -1,4 +1,4 @@
-//! What is served: the clusters of this process with their probes, and the process itself.
+//! The data that the server reports: this process, its clusters and their probes.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -23,44 +23,44 @@ use crate::status::{CertificateOverview, NotificationOverview, Overview, Watcher
 use crate::util::logging;
 use crate::util::logging::throttle::LogThrottles;
 
-/// The text of `/diagnose.txt`: machine, configuration and state, without secrets. It may
-/// take a while.
+/// Produces the text of `/diagnose.txt`: host, configuration and state, without secrets. This may
+/// be slow.
 pub type About = Box<dyn Fn() -> Pin<Box<dyn Future<Output = String>>>>;
 
 type CertificateSource = dyn Fn() -> (Vec<CertificateOverview>, Vec<String>);
 
-/// A cluster as the configuration has it.
+/// A configured cluster, which may not have started.
 #[derive(Debug, Clone)]
 pub struct ConfiguredCluster {
-    /// Its name.
+    /// The cluster's name.
     pub name: String,
-    /// The address by which it knows this witness.
+    /// The address of this witness in the cluster.
     pub self_addr: String,
 }
 
 /// The clusters that a request asks for.
 pub(super) struct AskedClusters {
     pub(super) running: Vec<Rc<Driver>>,
-    /// Configured, and this witness has not started for them.
+    /// The configured clusters whose member has not started.
     pub(super) not_started: Vec<ConfiguredCluster>,
 }
 
-/// What is served, and to whom.
+/// The server's data sources and access policy.
 pub struct Site {
     /// The members that run.
     members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
-    /// The clusters that are configured: one may not have started. None where there is
-    /// no witness.
+    /// Returns the configured clusters, including those that have not started. The list is empty if
+    /// no witness runs.
     configured: Box<dyn Fn() -> Vec<ConfiguredCluster>>,
     /// Whether every cluster makes progress.
     progress: Rc<ProgressWatch>,
     prober: Prober,
     pub(super) policy: Policy,
-    /// What `/diagnose.txt` tells; unless it is set, the machine alone.
+    /// The source of `/diagnose.txt`. By default it describes only the host.
     pub about: About,
-    /// Since when the witness runs.
+    /// The start time of the witness.
     pub started: Instant,
-    /// The same by the wall clock, in seconds since the epoch, as last reported.
+    /// The last reported start time by the wall clock, in seconds since the epoch.
     started_at_s: Cell<u64>,
     /// Sentences about the process, which may change.
     pub notes: Rc<RefCell<Vec<String>>>,
@@ -76,8 +76,8 @@ pub struct Site {
 }
 
 impl Site {
-    /// A site for the clusters that `configured`, and the members that `members` lists
-    /// whenever it is asked.
+    /// Returns a site that calls `configured` and `members` to get the current clusters and members
+    /// for each request.
     pub fn new(
         config: &HttpConfig,
         configured: impl Fn() -> Vec<ConfiguredCluster> + 'static,
@@ -103,7 +103,7 @@ impl Site {
         }
     }
 
-    /// Who answers here, if the request is meant for another witness.
+    /// Returns a message that identifies this witness, if the request is intended for another one.
     pub(super) fn mistaken(&self, request: &HttpRequest) -> Option<String> {
         let intended = request.intended_for.as_deref()?;
         let mut intended_addrs = intended.split(',').map(str::trim);
@@ -148,7 +148,7 @@ impl Site {
         }
     }
 
-    /// Notes that the former default port cannot be had.
+    /// Records that the former default port cannot be bound.
     pub fn report_former_port(&self, bind: &Bind, error: &io::Error) {
         let note = format!(
             "The page is not served at its former address {bind}: {error}. Set http.listen to \
@@ -174,8 +174,8 @@ impl Site {
         }
     }
 
-    /// Probes every PostgreSQL server of these members now, all clusters at once: a server that is
-    /// silent takes seconds.
+    /// Probes every PostgreSQL server of these members now. The clusters are probed concurrently,
+    /// because an unresponsive server takes seconds.
     pub(super) async fn probe(&self, members: &[Rc<Driver>]) {
         let probes = members.iter().map(|member| {
             let (prober, name) = (self.prober.clone(), member.name.clone());
@@ -186,7 +186,7 @@ impl Site {
         }
     }
 
-    /// Everything, cluster by cluster: others run in between.
+    /// Returns the full assessment of each cluster. Other tasks run between two clusters.
     pub(super) async fn overview(&self, asked: &AskedClusters) -> Overview {
         let mut clusters = Vec::new();
         self.look_at(asked, |it| clusters.push(it)).await;
@@ -203,7 +203,7 @@ impl Site {
         Summary::new(self.watcher(), clusters)
     }
 
-    /// Hands each cluster to `keep`, with a pause in between.
+    /// Assesses each cluster and passes it to `keep`, yielding in between.
     async fn look_at(&self, asked: &AskedClusters, mut keep: impl FnMut(Assessment)) {
         refresh(&asked.running).await;
         for ConfiguredCluster { name, self_addr } in &asked.not_started {
@@ -246,8 +246,8 @@ impl Site {
         }
     }
 
-    /// When the process started, in seconds since the epoch. Prometheus takes a new value
-    /// for a restart, so it changes only if the wall clock was set.
+    /// Returns the start time of the process, in seconds since the epoch. Prometheus interprets a
+    /// new value as a restart, so it changes only if the wall clock was set.
     fn started_at(&self, found: u64) -> u64 {
         let before = self.started_at_s.get();
         if found.abs_diff(before) > 2 {
@@ -256,7 +256,7 @@ impl Site {
         self.started_at_s.get()
     }
 
-    /// What makes no progress, if something does not.
+    /// Returns a message that names the stalled clusters, if there are any.
     pub(super) fn stalled(&self) -> Option<String> {
         let stalled = self.progress.stalled();
         (!stalled.is_empty()).then(|| {
@@ -267,7 +267,7 @@ impl Site {
         })
     }
 
-    /// Why this witness is no connected voter, if it is not.
+    /// Returns the reason why this witness is not a connected voter, or `None` if it is one.
     pub(super) async fn unready(&self) -> Option<String> {
         let members = (self.members)();
         refresh(&members).await;
@@ -285,7 +285,7 @@ impl Site {
     }
 }
 
-/// Has the peers say how they are.
+/// Refreshes each member's status of its peers.
 async fn refresh(members: &[Rc<Driver>]) {
     for member in members {
         member.refresh_peers(members.len()).await;
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_witness_answers_for_none_but_itself() {
+    fn request_for_another_witness_is_detected() {
         let site = |self_addrs: &[&str]| {
             let configured: Vec<ConfiguredCluster> = self_addrs
                 .iter()
@@ -335,7 +335,7 @@ mod tests {
         let told = told.unwrap();
         assert!(told.contains("orders (127.0.0.19:2222)"), "{told}");
         assert!(told.contains("with self_addr 127.0.0.19:2223"), "{told}");
-        // A board's page before its witness runs.
+        // An appliance serves its status page before its witness runs.
         assert_eq!(site(&[]).mistaken(&request(Some("127.0.0.19:2223"))), None);
     }
 }

@@ -1,4 +1,4 @@
-//! Which HTTP connections are open and which are answered: ids in, decisions out.
+//! Decides which HTTP connections stay open and which requests are served: IDs in, decisions out.
 //! Pure.
 //!
 //! Clients that open connections and send nothing, send slowly, or do not read must not make health
@@ -17,10 +17,10 @@ use crate::util::limits::{
     HTTP_ANSWERS_MAX, HTTP_CONNECTIONS_MAX, HTTP_HEALTH_ANSWERS_MAX, HTTP_NEW_CONNECTIONS_MIN,
 };
 
-/// An open connection; a greater one is younger.
+/// The ID of an open connection. Newer connections have greater IDs.
 pub type Id = u64;
 
-/// What is asked for, by what it may take.
+/// The class of a request. Each class has its own limit of response slots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestKind {
     /// `/livez`.
@@ -32,7 +32,7 @@ pub enum RequestKind {
 }
 
 impl RequestKind {
-    /// Of a path.
+    /// Returns the class of a request for `path`.
     pub fn of(path: &str) -> Self {
         match path {
             "/livez" => Self::Alive,
@@ -86,7 +86,8 @@ impl Slots {
         found.map(|(id, _)| *id)
     }
 
-    /// Whether the connection may be answered now.
+    /// Takes a response slot for the connection. Returns `false` if no slot is free or the
+    /// connection was evicted.
     pub fn begin(&mut self, id: Id, kind: RequestKind) -> bool {
         let answered = self
             .open
@@ -105,19 +106,19 @@ impl Slots {
                 *slot = SlotState::Busy(kind);
                 true
             }
-            // It was evicted meanwhile.
+            // The connection was evicted in the meantime.
             None => false,
         }
     }
 
-    /// The connection has its answer; what is left is to say goodbye.
+    /// Releases the connection's response slot. The connection remains open.
     pub fn finish(&mut self, id: Id) {
         if let Some(slot) = self.open.get_mut(&id) {
             *slot = SlotState::Idle;
         }
     }
 
-    /// The connection is closed.
+    /// Removes a connection that was closed.
     pub fn close(&mut self, id: Id) {
         self.open.remove(&id);
     }
@@ -144,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn a_crowd_that_says_nothing_makes_room_the_oldest_first() {
+    fn silent_connections_are_evicted_oldest_first() {
         // S16
         let mut slots = Slots::default();
         let (busy, _) = slots.open(CLIENT);
@@ -157,7 +158,7 @@ mod tests {
         assert!(evicted.starts_with(&crowd), "{evicted:?}");
         assert!(!evicted.contains(&busy));
         assert_eq!(slots.open.len(), HTTP_CONNECTIONS_MAX);
-        // Who was evicted is not answered.
+        // An evicted connection gets no response.
         assert!(!slots.begin(crowd[0], RequestKind::Alive));
     }
 

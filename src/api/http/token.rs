@@ -1,18 +1,18 @@
-//! What whoever asks must show, compared in constant time.
+//! Compares a client's token or password in constant time.
 
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use sha2::Sha256;
 
 use crate::reactor;
 
-/// A token or password. Only a tag of it is kept, under a key of this process.
+/// A token or password. Only its HMAC is kept, under a random key of this process.
 pub struct Token {
     keyed: Hmac<Sha256>,
     tag: Vec<u8>,
 }
 
 impl Token {
-    /// Expects these bytes.
+    /// Returns a token that matches `expected`.
     pub fn new(expected: &[u8]) -> Option<Self> {
         let random: [u8; 32] = reactor::draw();
         let keyed = Hmac::<Sha256>::new_from_slice(&random).ok()?;
@@ -22,7 +22,7 @@ impl Token {
         Some(Self { keyed, tag })
     }
 
-    /// Whether these bytes are the same.
+    /// Returns `true` if `shown` equals the expected bytes.
     pub fn matches(&self, shown: &[u8]) -> bool {
         let mut keyed = self.keyed.clone();
         keyed.update(shown);

@@ -21,7 +21,7 @@ impl Usage {
         Self {
             memory_bytes: kib.map(|kib| kib.saturating_mul(1024)),
             cpu_ms: cpu_ms.map(|(s, ms)| s.saturating_mul(1_000).saturating_add(ms)),
-            // The folder itself is open while it is read.
+            // Do not count the descriptor with which the directory is read.
             open_files: files
                 .ok()
                 .and_then(|n| u64::try_from(n.saturating_sub(1)).ok()),

@@ -1,4 +1,4 @@
-//! Writes an answer to its client: head, parts and end.
+//! Writes an HTTP response: the head, the body in parts, and the final chunk.
 
 use std::io;
 
@@ -12,20 +12,19 @@ pub(super) const NOT_FOUND: &str = "404 Not Found";
 pub(super) const TEXT: &str = "text/plain; charset=utf-8";
 pub(super) const JSON: &str = "application/json";
 
-/// On every answer, by which our own commands know a witness.
+/// The header in every response by which our own commands recognize pg-witness.
 pub const WITNESS_HEADER: &str = "PG-Witness";
 
-/// The header by which our own commands know the answer to the one question.
+/// The header from which our own commands read the failover verdict.
 pub const VERDICT_HEADER: &str = "PG-Witness-Failover";
 
-/// On the answer to a health check: `all`, if every server accepts connections.
+/// The header in the response to a health check. It is `all` if every server accepts connections.
 pub const HEALTHY_HEADER: &str = "PG-Witness-Healthy";
 
 /// Marks a status for a client that may not request a health check. The page then omits its button.
 pub(super) const READ_ONLY_HEADER: &str = "PG-Witness-Read-Only";
 
-/// On every answer: one request a connection, nothing kept, nothing shared with
-/// other sites.
+/// The headers of every response: one request per connection, no caching, no cross-origin use.
 const COMMON: &str = "PG-Witness: yes\r\n\
     Connection: close\r\n\
     Cache-Control: no-store\r\n\
@@ -33,12 +32,12 @@ const COMMON: &str = "PG-Witness: yes\r\n\
     Cross-Origin-Resource-Policy: same-origin\r\n\
     Referrer-Policy: no-referrer\r\n";
 
-/// An answer on its way.
+/// A response that is being sent.
 struct Writer<'a> {
     stream: &'a Stream,
     out: Vec<u8>,
     chunks: bool,
-    /// A `HEAD` request's answer ends with its head.
+    /// Whether to send the body. The response to `HEAD` has none.
     body: bool,
 }
 
@@ -100,7 +99,7 @@ impl<'a> Writer<'a> {
     }
 }
 
-/// A body that is made as it is sent.
+/// A body that is generated while it is sent.
 pub(super) struct Body<'a> {
     content_type: &'static str,
     pieces: Box<dyn Iterator<Item = String> + 'a>,
@@ -119,7 +118,8 @@ impl<'a> Body<'a> {
     }
 }
 
-/// Sends a body piece by piece: others run in between. `more` are further lines of the head.
+/// Sends a body in pieces, and yields to other tasks in between. `more` contains additional
+/// headers.
 pub(super) async fn send(
     stream: &Stream,
     request: &HttpRequest,
@@ -137,7 +137,7 @@ pub(super) async fn send(
     writer.end().await
 }
 
-/// Sends a plain text that is there already.
+/// Sends a complete plain-text body.
 pub(super) async fn whole(
     stream: &Stream,
     request: &HttpRequest,

@@ -1,6 +1,6 @@
-//! One attempt to notify a target: the sockets around `syslog`, `http` and `smtp`, and the
-//! command of `on_change`. It ends within [`limits::NOTIFY_TIME_MAX`], unless a relay checks a
-//! mail for longer, and never blocks the thread.
+//! One attempt to notify a target: the socket I/O for `syslog`, `http` and `smtp`, and the command
+//! of `on_change`. An attempt completes within [`limits::NOTIFY_TIME_MAX`], unless a relay takes
+//! longer to check a mail, and never blocks the thread.
 
 use std::ffi::OsStr;
 use std::io;
@@ -118,7 +118,7 @@ fn no_address() -> io::Error {
     io::Error::other("the host name does not resolve to an address")
 }
 
-/// UDP confirms nothing. Only a host where no server listens may say so.
+/// Sends a datagram. UDP has no acknowledgment; at most, the host reports that no server listens.
 async fn send_over_udp(server: &Endpoint, message: &[u8]) -> io::Result<Delivery> {
     let addresses = reactor::resolve(&server.host, server.port).await?;
     let address = addresses.first().ok_or_else(no_address)?;
@@ -137,8 +137,8 @@ async fn send_over_udp(server: &Endpoint, message: &[u8]) -> io::Result<Delivery
     }
 }
 
-/// Syslog has no replies. A server that is gone, or rejects our certificate, shows that when we close
-/// the connection.
+/// Sends a frame over TCP or TLS. Syslog has no replies, so we learn only when closing the
+/// connection that the server is down or has rejected our certificate.
 async fn send_over_tcp(server: &Endpoint, frame: &[u8], is_test: bool) -> io::Result<Delivery> {
     let stream = server.connect().await?;
     stream.write_all(frame).await?;
@@ -271,13 +271,13 @@ impl Drop for RunningCommand {
             return;
         };
         let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
-        // So that no zombie is left. It may take a while.
+        // Reap the child, so that no zombie remains. This may block for a while.
         smol::unblock(move || child.wait()).detach();
     }
 }
 
-/// Runs a command. The facts are in its environment: in the command line they could be
-/// executed.
+/// Runs a command. The notification is passed in environment variables, because on the command line
+/// its text could be executed.
 async fn run(line: &Secret, notification: &Notification) -> io::Result<Delivery> {
     let inherited = INHERITED_VARIABLES.iter();
     let inherited = inherited.filter_map(|name| Some((*name, std::env::var_os(name)?)));
@@ -297,7 +297,7 @@ async fn run(line: &Secret, notification: &Notification) -> io::Result<Delivery>
         .stdout(Stdio::null())
         .stderr(Stdio::inherit())
         .process_group(0);
-    // The shell's file may be on a slow disk. What has started too late is killed.
+    // The shell's binary may be on a slow disk. A command that starts after the timeout is killed.
     let spawn = move || Ok::<_, io::Error>(RunningCommand(Some(command.spawn()?)));
     let mut running = smol::unblock(spawn).await?;
     loop {

@@ -18,7 +18,7 @@ const LINE_BYTES_MAX: usize = 900;
 const BASE64_LINE_CHARS: usize = 76;
 const WORD_BYTES_MAX: usize = 42;
 
-/// The mail with its headers; lines end in `\r\n`.
+/// Returns the mail with its headers. Lines end in `\r\n`.
 pub fn mail(notification: &Notification, from: &str, to: &[String]) -> String {
     let domain = from
         .rsplit_once('@')

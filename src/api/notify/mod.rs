@@ -1,19 +1,19 @@
-//! Notifications: a failover would not work, it would work again, one has happened, or committed
-//! entries were lost. While all is well a URL is requested every minute, so that a monitoring
-//! service notices a witness that is gone.
+//! Notifies the operator when a failover would not work, when it would work again, when one has
+//! happened, and when committed entries were lost. While there is no problem, a URL is requested
+//! every minute, so that a monitoring service notices if the witness is down.
 //!
-//! * [`notification`]: what is sent;
+//! * [`notification`]: the content of a notification;
 //! * [`watch`]: decides when to notify;
-//! * [`queue`]: what waits for a target, and when the next attempt is due;
-//! * [`syslog`], [`http`], [`mail`]: the notification as each receiver expects it;
-//!   [`smtp`]: the conversation with a mail relay;
+//! * [`queue`]: the pending notifications of a target, and the time of the next attempt;
+//! * [`syslog`], [`http`], [`mail`]: the notification as each receiver expects it; [`smtp`]: the
+//!   conversation with a mail relay;
 //! * [`saved`] and [`outbox`]: the undelivered notifications and the open problems on disk;
 //! * [`deliver`]: one attempt, with its socket or process;
 //! * [`dispatcher`]: a task for each target; [`notifier`]: the task that checks the clusters.
 //!
-//! Those before `saved` are pure. No member uses this module: it reads the same status as
-//! `http`, and a target that fails or hangs costs no vote. No log line, error or status shows
-//! a secret (S11).
+//! The modules listed before `saved` are pure. No member uses this module: it reads the same status
+//! as `http`, so a target that fails or hangs cannot affect voting. No log line, error or status
+//! shows a secret (S11).
 
 pub(crate) mod deliver;
 mod dispatcher;

@@ -1,11 +1,12 @@
-//! What is sent, whatever the target: an event of one cluster, with a title and a text. Pure.
+//! The content of a notification for any target: an event of one cluster, with a title and a text.
+//! Pure.
 
 use std::time::{Duration, SystemTime};
 
 use crate::appliance::update::events::{UpdateEvent, UpdateStep};
 use crate::util::logging::utc;
 
-/// What has happened.
+/// The event that a notification reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum NotificationEvent {
     /// A failover would not work, or that is unknown.
@@ -18,7 +19,7 @@ pub enum NotificationEvent {
     WritesResumed,
     /// A certificate expires within 30 days, or has expired.
     CertificateExpiring,
-    /// No certificate does so any more.
+    /// No certificate needs renewal any more.
     CertificateRenewed,
     /// An enabled protection has been unable to act for five minutes.
     ProtectionLapsed,
@@ -32,13 +33,13 @@ pub enum NotificationEvent {
     Failover,
     /// The Raft leader lacks committed entries.
     Diverged,
-    /// This board has got a new version of pg-witness, and waits for a moment to try it.
+    /// This appliance has received an update, and waits until it is safe to start the trial.
     UpdateOffered,
-    /// This board tries a new version.
+    /// This appliance runs an update on trial.
     UpdateOnTrial,
-    /// A new version of pg-witness is installed on this board.
+    /// An update is installed on this appliance.
     UpdateInstalled,
-    /// This board has refused a new version.
+    /// This appliance has refused an update.
     UpdateRefused,
     /// Sent by `pg-witness notify --test`.
     Test,
@@ -121,7 +122,7 @@ impl NotificationEvent {
         self.beginning() != self.end()
     }
 
-    /// Whether an operator should look at it.
+    /// Returns `true` if the event needs an operator's attention.
     pub fn is_warning(self) -> bool {
         matches!(
             self,
@@ -140,34 +141,35 @@ impl NotificationEvent {
 /// One notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Notification {
-    /// What has happened.
+    /// The reported event.
     pub event: NotificationEvent,
-    /// The configured name of the cluster; `pg-witness` for what concerns none.
+    /// The configured name of the cluster, or `pg-witness` if the event concerns no cluster.
     pub cluster: String,
-    /// The host name of this machine.
+    /// The name of this host.
     pub witness: String,
-    /// One line.
+    /// A one-line summary.
     pub title: String,
-    /// Why, and what to do: sentences.
+    /// The cause and the remedy, in sentences.
     pub text: String,
-    /// When it began, by the wall clock.
+    /// The wall-clock time at which the event began.
     pub since: SystemTime,
     /// When this notification was made, by the wall clock.
     pub at: SystemTime,
-    /// When it ends unless another notification follows, by the wall clock. If it is over, a
-    /// while before `at`, which is the past for a receiver whose clock is behind too.
+    /// The wall-clock time at which the alert ends unless another notification follows. For a
+    /// resolved problem it is some time before `at`, so that it is in the past even for a receiver
+    /// whose clock is behind.
     pub until: SystemTime,
     /// Distinguishes single occurrences of one event whose `since` is equal. The wall clock cannot:
     /// it may be stepped back, and the creation time of a leader key has whole seconds.
     pub sequence: u64,
 }
 
-/// How long an event without duration is an alert. Alertmanager does not report an alert
-/// that ends before its `group_wait` and `group_interval`, some minutes.
+/// How long the alert for a single occurrence lasts. Alertmanager does not report an alert that
+/// ends before its `group_wait` and `group_interval`, which are some minutes.
 const EVENT_TIME: Duration = Duration::from_secs(3_600);
 
 impl Notification {
-    /// What `pg-witness notify --test` sends.
+    /// Returns the notification that `pg-witness notify --test` sends.
     pub fn test(witness: &str, at: SystemTime) -> Self {
         let text = format!(
             "Sent by pg-witness notify --test on {witness}. This is only a test, and needs no action."
@@ -176,7 +178,7 @@ impl Notification {
         Self::of_host(event, title, text, witness, at)
     }
 
-    /// What has become of a new version.
+    /// Returns the notification of one step of an update.
     pub fn of_update(update: &UpdateEvent, witness: &str, at: SystemTime) -> Self {
         let (event, title) = match update.step {
             UpdateStep::Offered => (NotificationEvent::UpdateOffered, "update offered"),
@@ -223,7 +225,7 @@ impl Notification {
         sent
     }
 
-    /// Whether it reports the end of a problem.
+    /// Returns `true` if the notification reports the end of a problem.
     pub fn is_end(&self) -> bool {
         self.event != self.event.beginning()
     }
@@ -258,17 +260,19 @@ impl Notification {
 /// The result of one attempt to send a notification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Delivery {
-    /// The target accepted it, or it was sent where nothing confirms.
+    /// The target accepted the notification, or it was sent over a protocol without
+    /// acknowledgments.
     Accepted,
-    /// The target refused it for good: it is not sent again.
+    /// The target rejected the notification permanently, so it is not sent again.
     Refused(String),
     /// A later attempt may succeed.
     Failed(String),
     /// Some recipients have the mail, and a later attempt may reach the others.
     Partial {
-        /// Those who need no other attempt: they have it, or were refused for good.
+        /// The recipients that need no further attempt: they have the mail, or were rejected
+        /// permanently.
         settled: Vec<String>,
-        /// Why not all have it.
+        /// The reason why some recipients do not have the mail.
         why: String,
     },
 }

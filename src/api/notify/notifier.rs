@@ -24,7 +24,7 @@ use crate::reactor::{self, Instant, Timer};
 use crate::status::NotificationOverview;
 use crate::util::logging::throttle::LogThrottles;
 
-/// Longest and shortest time between two looks at the clusters.
+/// The maximum and minimum intervals between two checks of the clusters.
 const LOOK_PAUSE_MAX: Duration = Duration::from_secs(10);
 const LOOK_PAUSE_MIN: Duration = Duration::from_secs(1);
 
@@ -39,7 +39,8 @@ pub const ALIVE_NAME: &str = "alive_url";
 
 /// Where the state of the clusters comes from.
 pub struct NotifierSources {
-    /// The name and folder of each configured cluster. One may not have started.
+    /// Returns the name and directory of each configured cluster, including those that have not
+    /// started.
     pub configured: Box<dyn Fn() -> Vec<(String, PathBuf)>>,
     /// The members that run.
     pub members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
@@ -53,7 +54,7 @@ pub struct NotifierSources {
 pub struct ClusterNotifier {
     shared: Rc<NotifierState>,
     alive: RefCell<Option<AliveSender>>,
-    /// Looks at the clusters; none while nothing is configured.
+    /// The task that checks the clusters, or `None` while notifications are not configured.
     looking: RefCell<Option<smol::Task<()>>>,
 }
 
@@ -104,7 +105,7 @@ impl ClusterNotifier {
         match config.is_off() {
             true => {
                 *looking = None;
-                // What happens from now on is not news later.
+                // Events that occur while notifications are disabled must not be reported later.
                 shared.watch.borrow_mut().retain(&[]);
             }
             false => drop(looking.get_or_insert_with(|| reactor::spawn(look(shared.clone())))),
@@ -120,7 +121,7 @@ impl ClusterNotifier {
     }
 }
 
-/// Looks at all clusters, again and again.
+/// Checks all clusters periodically.
 async fn look(shared: Rc<NotifierState>) {
     loop {
         let longest = shared.look().await;
@@ -130,7 +131,7 @@ async fn look(shared: Rc<NotifierState>) {
 }
 
 impl NotifierState {
-    /// Returns the longest pause until the next evaluation.
+    /// Checks each cluster once. Returns the maximum interval until the next check.
     async fn look(&self) -> Duration {
         let mut longest = LOOK_PAUSE_MAX;
         let updates = UpdateEvent::latest();
@@ -184,14 +185,14 @@ impl NotifierState {
             for notification in lasting {
                 self.dispatcher.refresh(&Rc::new(notification));
             }
-            // Votes come first.
+            // Yield, so that voting is not delayed.
             smol::future::yield_now().await;
         }
         longest
     }
 
-    /// Restores what was reported of a cluster before this process started, or before notifications
-    /// were switched off.
+    /// Restores a cluster's reported problems from before this process started, or before
+    /// notifications were disabled.
     async fn recall(&self, outbox: &Outbox) {
         let (saved, cluster) = (outbox.recall().await, outbox.cluster());
         let mut watch = self.watch.borrow_mut();

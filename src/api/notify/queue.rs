@@ -1,4 +1,4 @@
-//! What waits for one target, and when the next attempt is due. Pure.
+//! The pending notifications of one target, and the time of the next attempt. Pure.
 
 use std::collections::VecDeque;
 use std::rc::Rc;
@@ -11,16 +11,17 @@ use crate::util::limits::{
     NOTIFY_PAUSE_MIN,
 };
 
-/// The notifications that wait for one target, sent in their order. A mail that some of its
-/// recipients have holds up no other: it waits by itself.
+/// The pending notifications of one target, which are sent in order. A mail that only some
+/// recipients have received is retried separately, and does not delay the others.
 #[derive(Default)]
 pub struct NotificationQueue {
     /// Oldest first.
     waiting: VecDeque<QueuedNotification>,
-    /// Of all that no recipient has.
+    /// The backoff shared by all notifications that no recipient has received.
     backoff: NotifyBackoff,
     counts: NotificationOverview,
-    /// The latest repetition of each lasting problem. They wait for all others, and are not retried.
+    /// The latest repetition of each lasting problem. These are sent only if no other notification
+    /// is pending, and are not retried.
     refreshes: VecDeque<Rc<Notification>>,
 }
 
@@ -29,7 +30,7 @@ struct QueuedNotification {
     added: Instant,
     /// The recipients that need no other attempt.
     settled: Vec<String>,
-    /// Its own, once there are such.
+    /// The notification's own backoff, once some recipients are settled.
     backoff: Option<NotifyBackoff>,
 }
 
@@ -126,7 +127,8 @@ impl NotificationQueue {
         std::iter::from_fn(|| self.drop_at(self.waiting.iter().position(is_expired)?)).collect()
     }
 
-    /// The notification to send next, and when; none if nothing waits.
+    /// Returns the next notification and the time at which it is due, or `None` if the queue is
+    /// empty.
     pub fn next(&self, now: Instant) -> Option<(Rc<Notification>, Instant)> {
         let due = |it: &QueuedNotification| it.backoff.unwrap_or(self.backoff).until.unwrap_or(now);
         let next = self.waiting.iter().min_by_key(|it| due(it))?;
@@ -139,7 +141,7 @@ impl NotificationQueue {
         queued.map(|it| it.settled.clone()).unwrap_or_default()
     }
 
-    /// Takes the result for `notification`, which [`NotificationQueue::next`] returned.
+    /// Records the result for `notification`, which [`NotificationQueue::next`] returned.
     pub fn delivered(
         &mut self,
         notification: &Rc<Notification>,
@@ -147,7 +149,7 @@ impl NotificationQueue {
         now: Instant,
     ) {
         self.counts.add(delivery);
-        // It may have been dropped meanwhile.
+        // The notification may have been dropped in the meantime.
         let place = self.place(notification);
         let queued = place.and_then(|at| self.waiting.get_mut(at));
         match (delivery, queued) {
@@ -164,7 +166,7 @@ impl NotificationQueue {
         self.backoff = NotifyBackoff::default();
     }
 
-    /// Ends every pause after a failure.
+    /// Resets every backoff, so that the pending notifications are retried immediately.
     pub fn retry_now(&mut self) {
         let own = self.waiting.iter_mut().filter_map(|it| it.backoff.as_mut());
         for backoff in own.chain([&mut self.backoff]) {
@@ -267,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mail_that_some_recipients_have_holds_up_no_other() {
+    fn partially_delivered_mail_does_not_block_the_queue() {
         let (start, mut queue) = (Instant::now(), NotificationQueue::default());
         queue.push(notification("first"), start);
         queue.push(notification("second"), start);
@@ -311,7 +313,7 @@ mod tests {
         }
         let (first, _) = queue.next(start).unwrap();
         assert_eq!((&*first.title, queue.counts().dropped), ("1", 1));
-        // It is dropped while it is sent; the next one stays.
+        // A notification is dropped while it is being sent; the next one stays queued.
         queue.push(notification("last"), start + Duration::from_secs(1));
         queue.delivered(&first, &Delivery::Accepted, start);
         assert_eq!(queue.next(start).unwrap().0.title, "2");

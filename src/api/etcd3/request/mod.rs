@@ -11,7 +11,7 @@ use super::leases::LeaseId;
 use super::response::Etcd3Error;
 use crate::util::json::Object;
 
-/// The fields of 64 bits. etcd takes each as a number and as text, and Patroni sends both.
+/// The 64-bit fields. etcd accepts each as a number or a string, and Patroni sends both forms.
 const NUMBERS: [&str; 6] = [
     "TTL",
     "ID",
@@ -21,30 +21,30 @@ const NUMBERS: [&str; 6] = [
     "start_revision",
 ];
 
-/// What a client asks for.
+/// A request of an etcd client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Etcd3Request {
-    /// The members, as URLs for clients.
+    /// Lists the members' client URLs.
     ListMembers,
-    /// A token for a name and a password.
+    /// Exchanges a user name and a password for a token.
     Authenticate {
-        /// The name.
+        /// The user name.
         name: String,
         /// The password.
         password: String,
     },
-    /// A lease that lives for `ttl` seconds from each renewal on.
+    /// Grants a lease that expires `ttl` seconds after its last renewal.
     GrantLease {
-        /// Seconds.
+        /// The time to live, in seconds.
         ttl: u32,
     },
     /// Renews a lease.
     KeepAlive(LeaseId),
     /// Reads keys.
     Range {
-        /// Which.
+        /// The keys to read.
         keys: KeyRange,
-        /// Whether everything must be seen that was acknowledged before.
+        /// Whether the result must include every write that was acknowledged before the request.
         linearizable: bool,
     },
     /// Writes a key.
@@ -53,16 +53,16 @@ pub enum Etcd3Request {
     Delete(KeyRange),
     /// Writes or deletes a key if a condition holds.
     Transaction(Transaction),
-    /// Asks for all changes from an entry on, without an end.
+    /// Reports all changes from a log entry on, until the client disconnects.
     Watch {
-        /// Of which keys.
+        /// The keys to watch.
         keys: KeyRange,
-        /// From which entry on; from now on, if none is named.
+        /// The first entry to report. With `None`, only future changes are reported.
         from: Option<LogIndex>,
     },
 }
 
-/// One key, or all that begin alike.
+/// One key, or all keys with a prefix.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum KeyRange {
     /// This key.
@@ -72,7 +72,7 @@ pub enum KeyRange {
 }
 
 impl KeyRange {
-    /// Whether it includes the key.
+    /// Returns `true` if the range includes the key.
     pub fn contains(&self, key: &str) -> bool {
         match self {
             Self::One(one) => key == one,
@@ -86,45 +86,45 @@ impl KeyRange {
 pub struct Put {
     /// The key.
     pub key: String,
-    /// Its value.
+    /// The value.
     pub value: String,
-    /// The lease with which it expires.
+    /// The lease with which the key expires.
     pub lease: Option<LeaseId>,
 }
 
 /// A write with a condition on the same key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Transaction {
-    /// What must hold.
+    /// The condition to check.
     pub condition: WriteCondition,
-    /// What is done then.
+    /// The operation to perform if the condition is true.
     pub operation: Operation,
-    /// What is tried else.
+    /// The transaction to try if the condition is false.
     pub otherwise: Option<Box<Transaction>>,
 }
 
-/// What must be true of a key.
+/// A condition on the current state of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum WriteCondition {
-    /// It does not exist.
+    /// The key does not exist.
     Absent,
-    /// This entry wrote it last.
+    /// The key was last written by this entry.
     WrittenBy(LogIndex),
-    /// It has this value.
+    /// The key has this value.
     Value(String),
 }
 
-/// What a transaction does.
+/// The operation of a transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Operation {
     /// Writes the key.
     Put(Put),
-    /// Deletes it.
+    /// Deletes the key.
     Delete(String),
 }
 
 impl Operation {
-    /// The key that it changes.
+    /// Returns the key that the operation changes.
     pub fn key(&self) -> &str {
         match self {
             Self::Put(put) => &put.key,
@@ -137,7 +137,7 @@ impl Etcd3Request {
     /// Reads the body of a POST to `path`.
     ///
     /// # Errors
-    /// It is no JSON, or nothing that Patroni asks for.
+    /// The body is not valid JSON, or is not a request that Patroni makes.
     pub fn parse(path: &str, body: &[u8]) -> Result<Self, Etcd3Error> {
         let body = &numbers_as_text(body);
         match path {
@@ -170,7 +170,8 @@ impl Etcd3Request {
     }
 }
 
-/// The body with quotes around the values of [`NUMBERS`]: our reader of JSON takes one type for a field.
+/// Returns the body with quotes around the values of [`NUMBERS`], because our JSON parser accepts
+/// only one type for each field.
 fn numbers_as_text(body: &[u8]) -> Vec<u8> {
     let mut quoted = Vec::with_capacity(body.len());
     let mut follows_name = false;
@@ -194,7 +195,7 @@ fn read<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, Etcd3Error> {
     Ok(value)
 }
 
-/// The only request with texts that may hold escapes.
+/// Parses an authentication request, the only one whose strings may contain escape sequences.
 fn authenticate(body: &[u8]) -> Result<Etcd3Request, Etcd3Error> {
     let body = str::from_utf8(body).ok().and_then(Object::parse);
     let text = |name| body.as_ref()?.get(&[name]);
@@ -333,7 +334,7 @@ struct NestedBody<'a> {
     request_txn: NestedTransaction<'a>,
 }
 
-/// A second transaction has none within it.
+/// The alternative of a transaction. It cannot have an alternative itself.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NestedTransaction<'a> {
@@ -393,7 +394,7 @@ fn transaction(
         (&condition, &operation),
         (WriteCondition::Absent, Operation::Delete(_))
     ) {
-        // It would delete a key that is missing, which no PySyncObj node survives (H1).
+        // This would delete a missing key, which stops every PySyncObj node (H1).
         return Err(Etcd3Error::Unsupported);
     }
     Ok(Transaction {

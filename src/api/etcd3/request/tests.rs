@@ -19,7 +19,7 @@ fn prefix() -> KeyRange {
 }
 
 #[test]
-fn what_patroni_asks_is_understood() {
+fn patroni_requests_are_parsed() {
     let transaction = |condition, operation| {
         Etcd3Request::Transaction(Transaction {
             condition,
@@ -120,7 +120,7 @@ fn only_the_fields_of_64_bits_are_put_in_quotes() {
 }
 
 #[test]
-fn a_leader_key_is_kept_or_else_created() {
+fn nested_transaction_for_the_leader_key_is_parsed() {
     let body = r#"{
         "compare": [{"key": "L2E=", "target": "VALUE", "value": "dg=="}],
         "success": [{"request_put": {"key": "L2E=", "value": "dg==", "lease": "7"}}],
@@ -141,7 +141,7 @@ fn a_leader_key_is_kept_or_else_created() {
 }
 
 #[test]
-fn everything_else_is_refused() {
+fn unsupported_and_invalid_requests_are_rejected() {
     let txn = |compare: &str, success: &str| {
         format!(r#"{{"compare": [{compare}], "success": [{success}]}}"#)
     };
@@ -170,7 +170,7 @@ fn everything_else_is_refused() {
             r#"{"key": "L2E=", "prev_kv": true}"#.into(),
             Etcd3Error::Unsupported,
         ),
-        // A range that is no prefix: from /a to /c.
+        // A range that is not a prefix: from /a to /c.
         (
             "/v3/kv/range",
             r#"{"key": "L2E=", "range_end": "L2M="}"#.into(),
@@ -189,7 +189,7 @@ fn everything_else_is_refused() {
         ("/v3/kv/txn", txn(absent, "{}"), Etcd3Error::Unsupported),
         ("/v3/kv/txn", txn(other_key, put), Etcd3Error::Unsupported),
         ("/v3/kv/txn", txn(created, put), Etcd3Error::Unsupported),
-        // H1: to delete what is missing.
+        // H1: deleting a missing key.
         ("/v3/kv/txn", txn(absent, delete), Etcd3Error::Unsupported),
         (
             "/v3/kv/txn",

@@ -14,23 +14,23 @@ use super::leases::LeaseId;
 use crate::failover::RefusalCause;
 use crate::kv::{Field, Record};
 
-/// The release of etcd whose gateway we resemble, in the answer to `GET /version`.
+/// The response to `GET /version`, which names the etcd release whose gateway we emulate.
 pub const VERSION: &str = r#"{"etcdserver":"3.5.0","etcdcluster":"3.5.0"}"#;
 
 /// The header of that response which contains the member's `self_addr`, so that `check-config` can
 /// distinguish this store from another program on its port.
 pub const MEMBER_HEADER: &str = "PG-Witness-Member";
 
-/// Why a request is not carried out. Patroni reacts to the text, else to the code.
+/// The reason why a request fails. Patroni identifies an error by its text, or else by its code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Etcd3Error {
-    /// The lease lives no longer.
+    /// The lease has ended or is unknown.
     LeaseNotFound,
-    /// There is no leader, or it is not known in time what became of the write.
+    /// There is no Raft leader, or the outcome of the write was not known before the timeout.
     Unavailable,
     /// The store has reached the limit that the text names. Patroni retries.
     Exhausted(&'static str),
-    /// Fast failover is armed, and the host of the primary reaches no other (S26).
+    /// Fast failover is armed, and the primary's host cannot reach any other member (S26).
     Isolated,
     /// `recover` has replaced this member's group, and the new group has another primary (S28).
     Replaced,
@@ -39,11 +39,11 @@ pub enum Etcd3Error {
     LeaderKeyHeld,
     /// An update would recreate the leader key, and a snapshot hides its last holder (S27).
     LastLeaderUnknown,
-    /// The leader refuses the write: too many wait.
+    /// The Raft leader rejects the write because too many writes are queued.
     TooManyRequests,
     /// The leader refuses the write: the store has reached its quota (S15).
     StoreFull {
-        /// Whether the client is to try again, as after [`Self::Unavailable`] (S19).
+        /// Whether the client should retry, as after [`Self::Unavailable`] (S19).
         is_retried: bool,
     },
     /// A value cannot be read.
@@ -58,9 +58,9 @@ pub enum Etcd3Error {
     AuthNotEnabled,
     /// The name or password is wrong.
     AuthFailed,
-    /// A name and password are configured here, and no token came.
+    /// Authentication is enabled, and the request has no token.
     NoToken,
-    /// The token is none that was given since the start.
+    /// The token was not issued since this store started.
     InvalidToken,
 }
 
@@ -77,7 +77,7 @@ impl Etcd3Error {
     pub const TOO_MUCH_UNREAD: Self =
         Self::Exhausted("pg-witness: the limit of 48 MiB of unread responses is reached");
 
-    /// The status of HTTP, the code of gRPC and the text.
+    /// Returns the HTTP status, the gRPC code and the text.
     const fn parts(self) -> (&'static str, u8, &'static str) {
         const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
         match self {
@@ -150,16 +150,17 @@ impl Etcd3Error {
         self.parts().0
     }
 
-    /// What the client is told.
+    /// Returns the error text for the client.
     pub const fn text(self) -> &'static str {
         self.parts().2
     }
 
-    /// What is wrong with the store, if neither another attempt nor a new lease or token helps Patroni.
+    /// Returns the cause to report if Patroni cannot recover through a retry, a new lease or a new
+    /// token.
     pub const fn cause(self) -> Option<RefusalCause> {
         match self {
             Self::Invalid(_) | Self::Unsupported | Self::UnknownPath => Some(RefusalCause::Unknown),
-            // Of a key under a lease: the leader's or a member's.
+            // The write concerns a leased key: the leader key or a member key.
             Self::StoreFull { is_retried: true } => Some(RefusalCause::Full),
             _ => None,
         }
@@ -183,10 +184,10 @@ impl Etcd3Error {
 /// The first field of every response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// Another one whenever indices or terms may have begun anew.
+    /// The cluster ID, which changes whenever indices or terms may have restarted.
     pub cluster: u64,
-    /// Of a write its own entry, else the last one applied: Patroni keeps it as the key's
-    /// revision.
+    /// The index of a write's entry, or else of the last applied entry. Patroni stores it as the
+    /// key's revision.
     pub revision: LogIndex,
     /// The Raft term, which must not decrease under one cluster ID.
     pub term: Term,
@@ -232,12 +233,12 @@ impl fmt::Display for KeyValue<'_> {
     }
 }
 
-/// What a write did.
+/// The effect of a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WriteEffect {
-    /// It wrote the key.
+    /// The key was written.
     Put,
-    /// It removed so many keys.
+    /// This many keys were deleted.
     Deleted(usize),
 }
 
@@ -245,7 +246,7 @@ fn base64(text: &str) -> Base64Display<'_, '_, base64::engine::GeneralPurpose> {
     Base64Display::new(text.as_bytes(), &STANDARD)
 }
 
-/// Of a write without a condition.
+/// Returns the response to an unconditional write.
 pub fn written(header: Header, done: WriteEffect) -> String {
     match done {
         WriteEffect::Put | WriteEffect::Deleted(0) => format!("{{{header}}}"),
@@ -253,7 +254,7 @@ pub fn written(header: Header, done: WriteEffect) -> String {
     }
 }
 
-/// Of a transaction. `done` is none if its condition did not hold.
+/// Returns the response to a transaction. `done` is `None` if its condition was false.
 pub fn transaction(header: Header, done: Option<WriteEffect>) -> String {
     let revision = header.revision;
     let response = match done {
@@ -268,12 +269,13 @@ pub fn transaction(header: Header, done: Option<WriteEffect>) -> String {
     format!(r#"{{{header},"succeeded":true,"responses":[{response}]}}"#)
 }
 
-/// Of a transaction whose condition did not hold, and which then tried `second`.
+/// Returns the response to a transaction whose condition was false. `second` is the response of its
+/// alternative.
 pub fn second_transaction(header: Header, second: &str) -> String {
     format!(r#"{{{header},"responses":[{{"response_txn":{second}}}]}}"#)
 }
 
-/// Of a range: all its keys, in any order.
+/// Returns the response to a range request. `pairs` may be in any order.
 pub fn range<'a>(header: Header, pairs: impl Iterator<Item = KeyValue<'a>>) -> String {
     let mut pairs: Vec<KeyValue<'a>> = pairs.collect();
     pairs.sort_unstable_by_key(|pair| pair.key);
@@ -290,12 +292,12 @@ pub fn range<'a>(header: Header, pairs: impl Iterator<Item = KeyValue<'a>>) -> S
     text
 }
 
-/// Of a new lease.
+/// Returns the response to a lease grant.
 pub fn lease(header: Header, id: LeaseId, ttl: u32) -> String {
     format!(r#"{{{header},"ID":"{id}","TTL":"{ttl}"}}"#)
 }
 
-/// Of a renewal. `ttl` is none if the lease lives no longer.
+/// Returns the response to a lease renewal. `ttl` is `None` if the lease has ended.
 pub fn renewal(header: Header, id: LeaseId, ttl: Option<u64>) -> String {
     match ttl {
         Some(ttl) => format!(r#"{{"result":{{{header},"ID":"{id}","TTL":"{ttl}"}}}}"#),
@@ -303,7 +305,7 @@ pub fn renewal(header: Header, id: LeaseId, ttl: Option<u64>) -> String {
     }
 }
 
-/// The members that clients are to use, the answering one first.
+/// Returns the member list for clients. The first URL is that of the responding member.
 pub fn members<'a>(header: Header, urls: impl Iterator<Item = &'a str>) -> String {
     let member =
         |(id, url)| format!(r#"{{"ID":"{id}","name":"pg-witness","clientURLs":["{url}"]}}"#);
@@ -321,7 +323,7 @@ pub fn health(is_healthy: bool) -> (&'static str, &'static str) {
     }
 }
 
-/// Of an authentication.
+/// Returns the response to a successful authentication.
 pub fn token(header: Header, token: &str) -> String {
     format!(r#"{{{header},"token":"{token}"}}"#)
 }
@@ -331,7 +333,7 @@ pub fn watch_created(header: Header) -> String {
     format!(r#"{{"result":{{{header},"created":true}}}}"#)
 }
 
-/// The last message of a watch that cannot tell every change any more.
+/// Returns the last message of a watch that can no longer report every change.
 pub fn watch_canceled(header: Header) -> String {
     format!(
         r#"{{"result":{{{header},"canceled":true,"compact_revision":"{}"}}}}"#,
@@ -339,8 +341,8 @@ pub fn watch_canceled(header: Header) -> String {
     )
 }
 
-/// A message of a watch: one change after the other, each with the entry that made it, the
-/// key, and what is stored there since.
+/// Returns a watch message with these changes in order. Each has the index of its entry, the key,
+/// and the new record, which is `None` for a deletion.
 pub fn watch_events<'a>(
     header: Header,
     changes: impl Iterator<Item = (LogIndex, &'a Str, Option<&'a Value>)>,

@@ -17,7 +17,8 @@ fn covers_all(view: &FencedView<'_>, keys: &KeyRange) -> bool {
 }
 
 impl Etcd3Service {
-    /// A cluster ID of its own makes Patroni forget the term that it has seen.
+    /// Returns a header with a separate cluster ID, which makes Patroni forget the term that it has
+    /// seen.
     fn header_of(&self, view: &FencedView<'_>) -> Header {
         Header {
             cluster: self.private_id.wrapping_sub(1),
@@ -26,7 +27,8 @@ impl Etcd3Service {
         }
     }
 
-    /// Returns the header of a response while a cluster is fenced. With `keys`, it must be theirs.
+    /// Returns the header of a response while a cluster is fenced. If `keys` is given, they must
+    /// belong to that cluster.
     pub(in crate::api::etcd3) fn fenced_header(&self, keys: Option<&KeyRange>) -> Option<Header> {
         let header = |view: FencedView<'_>| {
             let is_covered = keys.is_none_or(|it| covers_all(&view, it));

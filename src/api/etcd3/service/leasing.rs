@@ -35,8 +35,8 @@ impl Etcd3Service {
         self.private_id >> 16
     }
 
-    /// Writes every key of a lease again. How long the lease lives from now on; none if it
-    /// lives no longer (S19).
+    /// Renews a lease by rewriting all its keys. Returns its TTL, or `None` if the lease has ended
+    /// (S19).
     pub(super) async fn keep_alive(&self, id: LeaseId) -> Result<Option<Duration>, Etcd3Error> {
         let began = Instant::now();
         let Some(ttl) = self.leases.borrow().ttl(id, began) else {
@@ -69,13 +69,14 @@ impl Etcd3Service {
                 return Ok(None);
             };
             if due.is_empty() && round == 0 {
-                // Another store may have written under it.
+                // Another store may have written keys under this lease.
                 self.barrier().await.map_err(|_| Etcd3Error::Unavailable)?;
             } else if due.is_empty() {
                 self.leases.borrow_mut().renew(id, began);
                 return Ok(Some(ttl));
             }
-            // All at once: they share a write to the disks, and the client waits for one.
+            // Commit concurrently, so that the entries share one disk write and the client waits
+            // only once.
             let commits = due.into_iter().map(|(key, command)| {
                 let member = self.member.clone();
                 let commit =
@@ -97,7 +98,7 @@ impl Etcd3Service {
     }
 }
 
-/// The keys that bear a lease, with their records.
+/// Returns the keys that are attached to a lease, with their records.
 fn bearing<'a>(view: &StoreView<'a>, lease: LeaseId) -> Vec<(Str, Record<'a>)> {
     let lease = lease.to_string();
     let all = view.store.iter().filter_map(|(key, stored)| {

@@ -1,4 +1,4 @@
-//! Carries out requests on the cluster's member.
+//! Executes etcd requests on the cluster's member.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -38,8 +38,8 @@ mod fenced;
 mod leasing;
 mod sync_key;
 
-/// Keys of a lease that are written at once, and how often a renewal or a transaction may look at
-/// them again. Patroni has two.
+/// Limits the keys of a lease that are written at once, and the attempts of a renewal or a
+/// transaction. Patroni has two keys under a lease.
 const RENEWALS_MAX: usize = 16;
 
 /// How long a result of `/health` is reused.
@@ -54,7 +54,7 @@ pub struct Etcd3Service {
     leases: RefCell<Leases>,
     /// The random cluster ID that is reported until the store has caught up.
     private_id: u64,
-    /// Which opening of the state has caught up; see [`StoreView::reopened`].
+    /// The value of [`StoreView::reopened`] for which the store has caught up.
     caught_up: Cell<Option<u64>>,
     /// CPU time of all clients together (S16).
     pub(super) account: Rc<RefCell<Account>>,
@@ -63,7 +63,7 @@ pub struct Etcd3Service {
     throttles: LogThrottles,
 }
 
-/// The name and password that clients must show, and the token that they get for them.
+/// The user name and password that clients must present, and the token that they receive.
 struct ClientLogin {
     name: String,
     password: Token,
@@ -99,8 +99,9 @@ impl Etcd3Service {
         }
     }
 
-    /// Counts a request that is answered, and logs if it was refused; what Patroni causes in a
-    /// healthy cluster is no news. The status learns of what Patroni cannot do without.
+    /// Counts a request, and logs it if it was refused. Errors that Patroni causes in a healthy
+    /// cluster are ignored. Errors from which Patroni cannot recover are also reported in the
+    /// status.
     pub(super) fn report(&self, head: &Head, refusal: Option<Etcd3Error>) {
         let expected = |refusal: &Etcd3Error| {
             matches!(
@@ -142,7 +143,7 @@ impl Etcd3Service {
         }
     }
 
-    /// Looks at the store; refused while it does not follow its cluster.
+    /// Reads the store. Fails while this member is not following its cluster.
     pub(super) fn view<T>(&self, look: impl FnOnce(StoreView<'_>) -> T) -> Result<T, Etcd3Error> {
         self.member.view_store(look).ok_or(Etcd3Error::Unavailable)
     }
@@ -172,15 +173,15 @@ impl Etcd3Service {
         })
     }
 
-    /// Whether a client with this token may ask.
+    /// Authorizes a request with the client's token.
     ///
     /// # Errors
-    /// It may not.
+    /// The request needs a token, and the token is missing or invalid.
     pub fn admit(&self, request: &Etcd3Request, token: Option<&[u8]>) -> Result<(), Etcd3Error> {
         match request {
-            // Patroni up to 3.3 asks for the members first, which etcd tells anybody. Up to 4.0 it
-            // gives up its leader key if a renewal is refused for the token, as after a restart of
-            // ours. Who can name a lease has had a token.
+            // Patroni up to 3.3 lists the members first, which etcd allows without a token. Up to
+            // 4.0 it releases its leader key if a renewal fails because of the token, as it would
+            // after our restart. A client that knows a lease ID has had a token.
             Etcd3Request::Authenticate { .. }
             | Etcd3Request::ListMembers
             | Etcd3Request::KeepAlive(_) => Ok(()),
@@ -220,10 +221,10 @@ impl Etcd3Service {
         }
     }
 
-    /// Carries out a request, a watch excepted, and returns the response's body.
+    /// Executes any request except a watch, and returns the body of the response.
     ///
     /// # Errors
-    /// It was not carried out, or it is not known whether it was.
+    /// The request failed, or its outcome is unknown.
     pub async fn answer(&self, request: &Etcd3Request) -> Result<String, Etcd3Error> {
         if let Some(response) = self.answer_fenced(request) {
             return response;
@@ -273,8 +274,9 @@ impl Etcd3Service {
         }
     }
 
-    /// Patroni uses these from now on, whatever its `hosts` are, and asks the next of those if we refuse.
-    /// `own_url` replaces the configured URL of this store.
+    /// Returns the member list. Patroni then uses these URLs instead of its `hosts`; if this
+    /// request fails, it tries the next of its `hosts`. `own_url` replaces the configured URL of
+    /// this store.
     pub(super) fn members(&self, own_url: Option<&String>) -> Result<String, Etcd3Error> {
         let others = self
             .member
@@ -306,7 +308,8 @@ impl Etcd3Service {
 
     fn authenticate(&self, name: &str, password: &str) -> Result<String, Etcd3Error> {
         let login = self.login.as_ref().ok_or(Etcd3Error::AuthNotEnabled)?;
-        // Both, so that the time tells nothing of the name.
+        // Always check the password, so that the response time does not reveal whether the name is
+        // right.
         let knows_password = login.password.matches(password.as_bytes());
         match knows_password && login.name == name {
             true => Ok(response::token(self.header_now()?, &login.shown)),
@@ -398,7 +401,7 @@ impl Etcd3Service {
                     (deleted, WriteEffect::Deleted(deleted.changes))
                 }
             };
-            // Else a renewal may have come in between.
+            // If the adjusted condition has changed, a renewal intervened, so the write is retried.
             if committed.changes > 0 || meant()? == condition {
                 let header = self.header_at(committed.index)?;
                 return Ok((header, (committed.changes > 0).then_some(done)));
@@ -418,21 +421,22 @@ impl Etcd3Service {
         })
     }
 
-    /// Whether the quota forbids a command that the leader has refused. PySyncObj has one error for
-    /// that and for a full queue (spec 3.7), but our store is the leader's.
+    /// Returns `true` if the quota forbids a command that the leader has rejected. PySyncObj
+    /// reports the same error for a full queue (spec 3.7), so we check our own replica of the
+    /// leader's store.
     fn lacks_space(&self, command: &[u8]) -> bool {
         let Some(Ok(call)) = call_of(command) else {
             return false;
         };
         let judged = self.view(|view| {
-            // The judgement copies all keys: there is none far from the quota.
+            // The check copies all keys, so it is skipped if the store is far from the quota.
             let is_near = view.store.bytes() + command.len() as u64 > KV_BYTES_QUOTA / 2;
             is_near.then(|| SpeculativeStore::of(view.store).propose(view.applied.next(), &call))
         });
         judged == Ok(Some(Err(ProposalError::Quota)))
     }
 
-    /// Returns once everything is applied here that was acknowledged before the call.
+    /// Waits until every write that was acknowledged before the call is applied locally.
     async fn barrier(&self) -> Result<(), Etcd3Error> {
         let reopened = self.view(|view| view.reopened)?;
         self.commit(command::barrier()).await?;
@@ -458,7 +462,7 @@ const fn as_retried(error: Etcd3Error) -> Etcd3Error {
     }
 }
 
-/// Keys with their records.
+/// Returns the keys in the range, with their records.
 fn pairs<'a>(view: &StoreView<'a>, keys: &'a KeyRange) -> impl Iterator<Item = KeyValue<'a>> {
     let all = view
         .store
@@ -467,7 +471,7 @@ fn pairs<'a>(view: &StoreView<'a>, keys: &'a KeyRange) -> impl Iterator<Item = K
     all.filter(|pair| keys.contains(pair.key))
 }
 
-/// Now, as Patroni stamps its keys.
+/// Returns the current time in the form that Patroni stores with its keys.
 fn stamp() -> Stamp {
     Stamp(reactor::wall_seconds())
 }

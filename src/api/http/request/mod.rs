@@ -6,16 +6,16 @@ use super::token::Token;
 use crate::config::HttpConfig;
 use crate::util::limits::HTTP_HEADERS_MAX;
 
-/// A request's head, as far as it matters here.
+/// The relevant parts of a request head.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct HttpRequest {
     /// `GET`, `HEAD`, `POST` or another.
     pub method: String,
-    /// Without the query.
+    /// The path, without the query.
     pub path: String,
     /// The part after the question mark.
     pub query: String,
-    /// Whether the client can read an answer in chunks: HTTP/1.1.
+    /// Whether the client can read a chunked response, which requires HTTP/1.1.
     pub chunks: bool,
     /// `Host`
     pub host: Option<String>,
@@ -31,27 +31,27 @@ pub struct HttpRequest {
     pub intended_for: Option<String>,
 }
 
-/// In a request of our own commands: the `self_addr`s of the witness that is asked,
-/// with commas, so that another one on the same host does not answer for it.
+/// The header in which our own commands send the comma-separated `self_addr`s of the intended
+/// witness, so that another witness on the same host does not respond in its place.
 pub const INTENDED_HEADER: &str = "PG-Witness-For";
 
-/// Most addresses that are named there: one of them is enough.
+/// The maximum number of addresses in that header. One match is sufficient.
 pub const INTENDED_MAX: usize = 8;
 
 /// Why a request is refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RequestRefusal {
-    /// It is not HTTP, or ambiguous.
+    /// The request is not valid HTTP, or is ambiguous.
     Malformed,
-    /// The page of another site asked this machine (DNS rebinding).
+    /// `Host` is not a name of this host, which may indicate DNS rebinding.
     Misdirected,
-    /// The path knows only another method.
+    /// The path requires another method.
     Method,
     /// The token is missing or wrong.
     Unauthorized,
-    /// Another site's page asked, or nobody may.
+    /// The request came from another site's page, or no client is permitted to make it.
     Forbidden,
-    /// Too many others are being answered.
+    /// Too many other requests are in progress.
     Busy,
     /// The client starts a TLS handshake on a plain port.
     Tls,
@@ -92,14 +92,14 @@ impl RequestRefusal {
     }
 }
 
-/// The only path that does something.
+/// The only path whose request has side effects.
 pub const HEALTH_CHECK: &str = "/health-check";
 
 impl HttpRequest {
-    /// Reads a head. None: it is not whole yet.
+    /// Parses a request head. Returns `None` if it is incomplete.
     ///
     /// # Errors
-    /// It is no head, or one that two readers could understand differently.
+    /// The head is invalid, or two parsers could interpret it differently.
     pub fn parse(bytes: &[u8]) -> Result<Option<Self>, RequestRefusal> {
         let mut headers = [httparse::EMPTY_HEADER; HTTP_HEADERS_MAX];
         let mut head = httparse::Request::new(&mut headers);
@@ -171,7 +171,7 @@ pub fn split_target(target: &str) -> (Option<&str>, &str) {
     }
 }
 
-/// Percent-decoding; what makes no sense stays as it is.
+/// Decodes percent-encoding. An invalid sequence is left unchanged.
 fn decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -195,7 +195,7 @@ fn decoded(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// Percent-encoding of what may stand in a parameter.
+/// Percent-encodes the value of a query parameter.
 pub fn encoded(text: &str) -> String {
     use std::fmt::Write as _;
     let mut out = String::new();
@@ -210,7 +210,7 @@ pub fn encoded(text: &str) -> String {
     out
 }
 
-/// Who may do what.
+/// The access rules of the status port.
 pub struct Policy {
     loopback: bool,
     uses_tls: bool,
@@ -221,7 +221,7 @@ pub struct Policy {
 }
 
 impl Policy {
-    /// As configured.
+    /// Returns the policy for this configuration.
     pub fn new(config: &HttpConfig) -> Self {
         let token = config.token.as_ref();
         Self {
@@ -234,12 +234,12 @@ impl Policy {
         }
     }
 
-    /// Whether the request may be answered.
+    /// Checks whether the request may be served.
     ///
     /// # Errors
-    /// It may not; why.
+    /// The request is refused, for the returned reason.
     pub fn admit(&self, request: &HttpRequest) -> Result<(), RequestRefusal> {
-        // A supervisor asks by any name; `may_read` keeps the reason from it.
+        // A supervisor may use any host name; `may_read` then withholds the reason for a failure.
         let supervises = matches!(request.path.as_str(), "/livez" | "/readyz");
         if !supervises && !self.is_meant(request) {
             return Err(RequestRefusal::Misdirected);
@@ -252,7 +252,7 @@ impl Policy {
         if acts && self.is_foreign(request) {
             return Err(RequestRefusal::Forbidden);
         }
-        // The page holds nothing, and a supervisor has no token.
+        // The page itself contains no data, and a supervisor has no token.
         let open = supervises || request.path == "/";
         if open || (!acts && self.read_only) {
             return Ok(());
@@ -270,7 +270,8 @@ impl Policy {
         }
     }
 
-    /// Whether the request shows the token, or names this machine where none is needed to read.
+    /// Returns `true` if the request has the token, or if it names this host and reading needs no
+    /// token.
     pub fn may_read(&self, request: &HttpRequest) -> bool {
         self.is_meant(request) && (self.read_only || self.token.is_none() || self.knows(request))
     }
@@ -282,9 +283,9 @@ impl Policy {
         self.uses_tls || host.is_none_or(|host| self.is_named(host)) || self.knows(request)
     }
 
-    /// Whether a `Host` names this machine, so that no name of somebody else's leads
-    /// a browser here (DNS rebinding). An address is nobody's name, and a name
-    /// without a dot is one of the local network.
+    /// Returns `true` if `Host` names this host, so that a third party's domain cannot direct a
+    /// browser here (DNS rebinding). An IP address cannot be rebound, and a name without a dot
+    /// belongs to the local network.
     fn is_named(&self, host: &str) -> bool {
         let Some(name) = name_of(host) else {
             return false;
@@ -301,8 +302,8 @@ impl Policy {
         shown.is_some_and(|(token, shown)| token.matches(shown))
     }
 
-    /// Whether a page of another site sent it (CSRF). What is no browser sends
-    /// neither header.
+    /// Returns `true` if a page of another site sent the request (CSRF). Clients other than
+    /// browsers send neither header.
     fn is_foreign(&self, request: &HttpRequest) -> bool {
         let site = request.fetch_site.as_deref();
         let other_site = site.is_some_and(|site| !matches!(site, "same-origin" | "none"));

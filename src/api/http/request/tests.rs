@@ -31,7 +31,7 @@ fn absolute_target_overrides_the_host_header() {
 }
 
 #[test]
-fn a_head_is_read_and_what_is_odd_is_refused() {
+fn valid_head_is_parsed_and_malformed_heads_are_rejected() {
     let head = request(
         "GET /status.json?cluster=a%20b+c&x HTTP/1.1\nHost: localhost:8272\nAuthorization: bearer  t0k ",
     );
@@ -61,7 +61,7 @@ fn a_head_is_read_and_what_is_odd_is_refused() {
 }
 
 #[test]
-fn says_who_may_do_what() {
+fn policy_checks_host_method_origin_and_token() {
     use RequestRefusal::*;
     const GET: &str = "GET /status.json HTTP/1.1\nHost: 127.0.0.1:8272";
     const POST: &str = "POST /health-check HTTP/1.1\nHost: localhost";
@@ -243,7 +243,7 @@ fn says_who_may_do_what() {
 }
 
 #[test]
-fn a_supervisor_asks_by_any_name_and_learns_no_reason() {
+fn supervisor_may_use_any_host_name_but_gets_no_reason() {
     for policy in [
         policy("127.0.0.1", None, false),
         policy("10.0.0.9", None, true),
@@ -261,7 +261,7 @@ fn a_supervisor_asks_by_any_name_and_learns_no_reason() {
 
 proptest::proptest! {
     #[test]
-    fn no_bytes_stop_it(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..300)) {
+    fn bytes_cause_no_panic(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..300)) {
         let _ = HttpRequest::parse(&bytes);
         let head = [b"GET /?%\xc3=%f HTTP/1.1\r\nHost: ", &*bytes, b"\r\n\r\n"].concat();
         if let Ok(Some(request)) = HttpRequest::parse(&head) {

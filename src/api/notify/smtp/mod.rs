@@ -1,9 +1,8 @@
-//! The conversation that hands a mail to a relay (RFC 5321): its bytes in, the next step out.
-//! Pure.
+//! The SMTP client's state machine (RFC 5321): the relay's bytes in, the next step out. Pure.
 //!
 //! STARTTLS (RFC 3207) is never optional: if it is configured and not offered, nothing is sent. The
-//! login is AUTH PLAIN or LOGIN (RFC 4954). A recipient that is refused keeps the mail from no other
-//! one (RFC 5321, 4.5.3.1.10). The next attempt leaves out those who have it.
+//! login is AUTH PLAIN or LOGIN (RFC 4954). A rejected recipient does not prevent delivery to the
+//! others (RFC 5321, 4.5.3.1.10). The next attempt omits the recipients that already have the mail.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -36,11 +35,11 @@ pub enum SmtpStep {
 /// Which command the next reply is for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum SmtpStage {
-    /// None yet: the relay begins.
+    /// No command has been sent; the relay's greeting is expected.
     Greeting,
     Ehlo,
     StartTls,
-    /// None: the handshake is due.
+    /// No reply is expected; the TLS handshake is next.
     Handshake,
     AuthLogin,
     /// The user name of AUTH LOGIN.
@@ -55,7 +54,7 @@ enum SmtpStage {
     Quit,
 }
 
-/// One mail on its way to a relay.
+/// The SMTP session that delivers one mail to a relay.
 pub struct SmtpConversation<'a> {
     from: &'a str,
     to: &'a [String],
@@ -67,11 +66,11 @@ pub struct SmtpConversation<'a> {
     stage: SmtpStage,
     received: Vec<u8>,
     to_send: Vec<u8>,
-    /// The first reply that refused a recipient for good.
+    /// The first reply that rejected a recipient permanently.
     refused: Option<String>,
-    /// The first reply that put a recipient off.
+    /// The first reply that deferred a recipient.
     deferred: Option<String>,
-    /// The recipients that were accepted or refused for good, also in earlier attempts.
+    /// The recipients that were accepted or permanently rejected, including in earlier attempts.
     settled: Vec<String>,
     /// Whether a recipient was accepted.
     has_recipient: bool,
@@ -79,7 +78,7 @@ pub struct SmtpConversation<'a> {
 }
 
 impl<'a> SmtpConversation<'a> {
-    /// A mail in the format of [`super::mail`].
+    /// Returns a conversation that sends the notification in the format of [`super::mail`].
     pub fn new(notification: &Notification, from: &'a str, to: &'a [String]) -> Self {
         Self {
             from,
@@ -89,7 +88,7 @@ impl<'a> SmtpConversation<'a> {
         }
     }
 
-    /// Returns a conversation that ends after the login. `host` is the name of this machine.
+    /// Returns a conversation that ends after the login. `host` is the name of this host.
     pub fn without_mail(host: &str) -> Self {
         Self {
             from: "",
@@ -189,7 +188,7 @@ impl<'a> SmtpConversation<'a> {
         self.end(Delivery::Failed(why.into()));
     }
 
-    /// The first result counts.
+    /// Records the result, unless there already is one.
     fn end(&mut self, delivery: Delivery) {
         self.delivery.get_or_insert(delivery);
     }
@@ -289,7 +288,7 @@ impl<'a> SmtpConversation<'a> {
                 self.has_recipient = true;
                 self.settle(index);
             }
-            // With 421 the relay closes the connection. 552 is an old word for 452.
+            // With 421 the relay closes the connection. 552 is an obsolete code for 452.
             (SmtpStage::To(index), 400..500 | 552) if code != 421 => {
                 self.deferred.get_or_insert_with(|| text.to_owned());
                 self.next_recipient(index.saturating_add(1));
@@ -324,7 +323,7 @@ impl<'a> SmtpConversation<'a> {
         }
     }
 
-    /// What the replies to the recipients come to, once the accepted ones have the mail.
+    /// Returns the result of the replies to the recipients, once the accepted ones have the mail.
     fn result(&self) -> Delivery {
         let mut why = String::from(if self.has_recipient {
             "some recipients: "

@@ -39,7 +39,7 @@ fn play(mut conversation: SmtpConversation<'_>, lines: &[&str]) -> (Vec<String>,
     loop {
         match conversation.step() {
             SmtpStep::Read => match lines.next() {
-                // In parts, as from a network.
+                // Deliver the line in parts, as a network may.
                 Some(line) => {
                     let (first, rest) = line.split_at(line.len() / 2);
                     conversation.on_bytes(first.as_bytes());
@@ -86,7 +86,7 @@ fn a_relay_accepts_the_mail() {
 }
 
 #[test]
-fn a_reply_says_whether_to_try_again() {
+fn reply_code_decides_whether_to_retry() {
     let refused = |why: &str| Some(Delivery::Refused(why.into()));
     let failed = |why: &str| Some(Delivery::Failed(why.into()));
     let ok = "250 ok";
@@ -126,7 +126,7 @@ fn a_reply_says_whether_to_try_again() {
 }
 
 #[test]
-fn a_recipient_that_is_put_off_keeps_the_mail_from_no_other() {
+fn deferred_recipient_does_not_block_the_others() {
     let ok = "250 ok";
     for (first, second, has_it, why) in [
         (ok, "452 too many", "a@example.org", "452 too many"),
@@ -147,17 +147,17 @@ fn a_mail_that_the_relay_has_is_not_sent_again() {
         assert_eq!(conversation.reply_time_max(), NOTIFY_TIME_MAX, "{line}");
         conversation.on_bytes(format!("{line}\r\n").as_bytes());
     }
-    // It may check it for longer than it may take to say hello.
+    // The relay may take longer to check the mail than to reply to other commands.
     assert_eq!(conversation.reply_time_max(), MAIL_CHECK_TIME_MAX);
     conversation.on_bytes(b"250 queued\r\n");
     assert!(matches!(conversation.step(), SmtpStep::Send(_)));
-    // The farewell no longer matters.
+    // The reply to QUIT does not affect the result.
     conversation.on_end();
     assert_eq!(conversation.step(), SmtpStep::End(Delivery::Accepted));
 }
 
 #[test]
-fn an_endless_reply_is_given_up() {
+fn oversized_reply_fails_the_attempt() {
     let to = [String::new()];
     let mut conversation = SmtpConversation::new(&notification(), "", &to);
     conversation.on_bytes(&[b'a'; NOTIFY_ANSWER_BYTES_MAX + 1]);
@@ -167,7 +167,7 @@ fn an_endless_reply_is_given_up() {
 }
 
 #[test]
-fn no_line_of_a_mail_ends_it() {
+fn leading_dots_are_doubled() {
     let sent = String::from_utf8(data("a: b\r\n\r\nNo.\r\n.\r\n..b\r\n")).unwrap();
     assert_eq!(sent, "a: b\r\n\r\nNo.\r\n..\r\n...b\r\n.\r\n");
 }

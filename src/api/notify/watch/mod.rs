@@ -24,18 +24,18 @@ use crate::reactor::Instant;
 use crate::util::limits::NOTIFICATION_AGE_MAX;
 
 /// The upper limit of `after` for writes. A long `after` is meant to hide the maintenance of a
-/// standby, and must not hide a flapping outage or delay the news of its end.
+/// standby, and must not hide a flapping outage or delay the notification of its end.
 const WRITES_AFTER_MAX: Duration = Duration::from_secs(180);
 
 /// How long a receiver should assume that a reported problem lasts: until the next reminder,
 /// which may be late.
 const PROBLEM_TIME: Duration = Duration::from_secs(86_400 + 3_600);
 
-/// A step of an update that is so much older than this process is news still: the witness starts
-/// again when a new version is tried or refused.
+/// An update step is still reported if it precedes this process by at most this time, because the
+/// witness restarts when a new version is tried or refused.
 const UPDATE_TIME: Duration = Duration::from_secs(30);
 
-/// The same moment on both clocks: the first decides, the second is shown.
+/// One moment on two clocks. Decisions use the monotonic clock, and messages show the wall clock.
 #[derive(Debug, Clone, Copy)]
 pub struct BothClocks {
     /// On the monotonic clock.
@@ -45,7 +45,7 @@ pub struct BothClocks {
 }
 
 impl BothClocks {
-    /// Returns the wall clock's time this long ago, as the clock is set now.
+    /// Returns the wall-clock time that is `time` in the past, by the clock's current setting.
     fn wall_before(self, time: Duration) -> SystemTime {
         self.wall.checked_sub(time).unwrap_or(self.wall)
     }
@@ -58,7 +58,7 @@ impl BothClocks {
 /// The state of one cluster.
 #[derive(Debug, Clone, Copy)]
 pub struct ClusterState<'a> {
-    /// Its configured name.
+    /// The cluster's configured name.
     pub name: &'a str,
     /// The cluster's condition as a sentence; empty if none is known.
     pub condition: &'a str,
@@ -66,9 +66,9 @@ pub struct ClusterState<'a> {
     pub verdict: &'a Verdict,
     /// Whether writes are accepted.
     pub writes: &'a Writes,
-    /// Its last changes of primary, oldest first; none if it has not started.
+    /// The latest changes of primary, oldest first, or `None` if the cluster has not started.
     pub failovers: Option<&'a [Failover]>,
-    /// The Raft leader lacks what is committed here.
+    /// Whether the Raft leader lacks entries that are committed here.
     pub has_diverged: bool,
 }
 
@@ -84,7 +84,7 @@ pub struct Reported {
     pub last_failover: Option<u64>,
 }
 
-/// What was reported of all clusters.
+/// Tracks the reported problems and events of all clusters.
 pub struct ClustersWatch {
     witness: String,
     after: Duration,
@@ -93,7 +93,7 @@ pub struct ClustersWatch {
     last_update: Duration,
 }
 
-/// What was reported of one cluster.
+/// Tracks the reported problems and events of one cluster.
 #[derive(Default)]
 struct ClusterWatch {
     /// Whether a failover would have worked at some time since the start.
@@ -101,20 +101,20 @@ struct ClusterWatch {
     failover: ProblemWatch,
     writes: ProblemWatch,
     tracks: Tracks,
-    /// The number of the last known change of primary. Those before the first look are not
+    /// The number of the last known change of primary. Changes before the first check are not
     /// reported.
     last_failover: Option<u64>,
     /// Whether `last_failover` is that of an earlier process.
     is_recalled: bool,
-    /// [`ClusterState::has_diverged`] at the last look.
+    /// [`ClusterState::has_diverged`] at the last check.
     has_diverged: bool,
     /// How many divergences were reported.
     divergences: u64,
 }
 
 impl ClustersWatch {
-    /// Nothing has been reported. `witness` is the host name of this machine, and `uptime` the
-    /// time since it was started.
+    /// Returns a watch that has reported nothing. `witness` is the name of this host, and `uptime`
+    /// is the time since the host booted.
     pub fn new(witness: String, after: Duration, uptime: Duration) -> Self {
         Self {
             witness,
@@ -124,9 +124,9 @@ impl ClustersWatch {
         }
     }
 
-    /// Returns what is to be reported of updates. `latest`: their last steps, the oldest first. Of
-    /// those that are over, only verdicts are news: the process before this one may have reported
-    /// the others.
+    /// Returns the notifications that are due about updates. `latest` has the latest steps, oldest
+    /// first. A step that a later one has superseded is reported only if it is a verdict, because
+    /// the previous process may have reported the others.
     pub fn observe_updates(&mut self, latest: &[UpdateEvent], at: SystemTime) -> Vec<Notification> {
         let last = latest.last().map_or(Duration::ZERO, |event| event.uptime);
         let is_new = |event: &&UpdateEvent| {
@@ -141,19 +141,19 @@ impl ClustersWatch {
         notifications
     }
 
-    /// How long an answer must last before it is reported.
+    /// Returns how long a verdict must last before it is reported.
     pub fn after(&self) -> Duration {
         self.after
     }
 
-    /// Changes how long an answer must last before it is reported.
+    /// Sets how long a verdict must last before it is reported.
     pub fn set_after(&mut self, after: Duration) {
         self.after = after;
     }
 
-    /// Whether a failover would have worked in every cluster, and no problem is reported.
-    /// False until all clusters have been ready once: a witness that restarts again and again
-    /// is not well.
+    /// Returns `true` if every cluster has been ready for a failover at least once, and no verdict
+    /// or outage is reported as a problem. The first condition keeps a witness that restarts
+    /// repeatedly from appearing healthy.
     pub fn is_well(&self) -> bool {
         let mut clusters = self.clusters.values();
         !self.clusters.is_empty()
@@ -167,12 +167,14 @@ impl ClustersWatch {
             })
     }
 
-    /// Whether a cluster is new here. It is to be introduced with [`ClustersWatch::recall`].
+    /// Returns `true` if the cluster is unknown. The caller then adds it with
+    /// [`ClustersWatch::recall`].
     pub fn is_new(&self, cluster: &str) -> bool {
         !self.clusters.contains_key(cluster)
     }
 
-    /// Adds a cluster, with what was reported before this process started.
+    /// Adds a cluster, with the problems and failovers that were reported before this process
+    /// started.
     pub fn recall(&mut self, cluster: &str, reported: &Reported, now: Instant) {
         let watch = self.clusters.entry(cluster.into()).or_default();
         let since = |problem| reported.open.get(&problem).copied();
@@ -212,7 +214,7 @@ impl ClustersWatch {
             .retain(|name, _| configured.contains(&&**name));
     }
 
-    /// Returns what is to be reported of a cluster.
+    /// Records the state of a cluster, and returns the notifications that are due.
     pub fn observe(&mut self, state: ClusterState<'_>, moment: BothClocks) -> Vec<Notification> {
         let watch = self.clusters.entry(state.name.into()).or_default();
         let wording = Wording {
@@ -288,7 +290,8 @@ impl ClustersWatch {
 }
 
 impl ClusterWatch {
-    /// Returns the failovers since the last check. The first primary of a new cluster is none.
+    /// Returns the failovers since the last check. The first primary of a new cluster is not a
+    /// failover.
     fn new_failovers<'a>(
         &mut self,
         failovers: Option<&'a [Failover]>,
@@ -298,7 +301,7 @@ impl ClusterWatch {
             return Vec::new();
         };
         let last = failovers.last().map_or(0, |last| last.number);
-        // A history that was lost, or is in another folder now, begins with number 1 again.
+        // The numbers restart at 1 if the history was lost or the data directory has changed.
         let known = self.last_failover.replace(last).unwrap_or(last);
         // Notifications may have been switched off for months since the number was saved.
         let is_recalled = std::mem::take(&mut self.is_recalled);

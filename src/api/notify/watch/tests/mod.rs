@@ -43,8 +43,8 @@ fn verdict(answer: char) -> Verdict {
     Verdict::new(answer, VerdictReason::Ready, "Because.")
 }
 
-/// Observes `answers` (`+` yes, `-` no, `?` unknown, `~` under way, `!` diverged), one every
-/// `seconds`. Returns when something was reported, and what.
+/// Observes `answers` (`+` yes, `-` no, `?` unknown, `~` in progress, `!` diverged), one every
+/// `seconds`. Returns the time and title of each notification.
 fn reported(answers: &str, seconds: u64) -> Vec<String> {
     let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
     let start = Instant::now();
@@ -79,7 +79,7 @@ fn reported(answers: &str, seconds: u64) -> Vec<String> {
 }
 
 #[test]
-fn an_answer_is_reported_once_it_has_lasted() {
+fn verdict_is_reported_once_it_has_lasted() {
     for (answers, expected) in [
         ("++++++++++", &[][..]),
         // A restart and a switchover are over before they are reported.
@@ -90,7 +90,7 @@ fn an_answer_is_reported_once_it_has_lasted() {
             "????",
             &["180 s: unknown whether a failover would work, since 0"],
         ),
-        // S2: what is over soon, and was lost all the same.
+        // S2: a loss of committed writes is reported even if the divergence is brief.
         (
             "+!!+~!++",
             &[
@@ -126,7 +126,7 @@ fn a_problem_that_lasts_is_reported_daily() {
 fn the_end_of_a_problem_is_reported_after_a_restart() {
     for (answers, expected) in [
         ("++++", "orders: a failover would work again"),
-        // It was reported before the restart.
+        // The problem was reported before the restart.
         ("----", ""),
     ] {
         let mut watch = ClustersWatch::new("w".into(), AFTER, Duration::ZERO);
@@ -167,7 +167,7 @@ fn a_failover_is_reported_once_unless_it_is_older_than_the_watch() {
     let mut titles = |name, numbers: Option<&[u64]>| {
         let failovers = numbers.map(|numbers| {
             let each = numbers.iter().map(|number| {
-                // The first primary of a cluster comes from nobody.
+                // The first primary of a cluster has no predecessor.
                 failover(*number, (*number > 1).then_some("a"))
             });
             each.collect::<Vec<_>>()
@@ -284,7 +284,7 @@ fn all_is_well_once_every_cluster_was_ready_and_while_no_problem_is_reported() {
 fn each_step_of_an_update_is_reported_once() {
     use crate::appliance::update::events::UpdateStep::{Installed, Offered, OnTrial, Refused};
     let second = Duration::from_secs;
-    // The steps so far, with their uptimes, and what is reported then.
+    // The steps so far, with their uptimes, and the expected notifications.
     type Look = (&'static [(u64, UpdateStep)], &'static str);
     // The witness has started at 101, and again at 201: in between another version ran.
     let looks: [(u64, &[Look]); 2] = [
