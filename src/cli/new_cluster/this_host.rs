@@ -2,13 +2,12 @@
 
 use super::args::{NewCluster, NewHost};
 use super::existing::{ExistingServer, inspect};
-use super::os::{Distribution, SUPPORTED};
 use crate::reactor;
 
 /// Uses this host's system if it is one of the servers and `--os` is absent, because the scripts refuse
 /// any other system. Fails if that system is unsupported, and then leaves the default.
 pub(super) fn use_own_system(cluster: &mut NewCluster) -> Result<(), String> {
-    let own = system();
+    let own = inspect::system();
     let is_server = || cluster.servers.iter().any(|it| is_here(it) == Some(true));
     if let (None, version) = cluster.requested
         && own != Ok(cluster.os)
@@ -29,20 +28,13 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
             first.address, first.name
         ));
     }
-    let os = system()?;
+    let os = inspect::system()?;
     let server = ExistingServer::new(&inspect::facts(&[])?, cluster.tls)?;
     Ok(NewCluster {
         os,
         postgresql: server.version,
         existing: Some(Box::new(server)),
         ..cluster
-    })
-}
-
-pub(super) fn system() -> Result<Distribution, String> {
-    let os_release = inspect::read("/etc/os-release").unwrap_or_default();
-    Distribution::of_host(&os_release).ok_or_else(|| {
-        format!("the scripts do not support the operating system of this server, only {SUPPORTED}. For the manual steps, see pg-witness help other-systems")
     })
 }
 

@@ -1,4 +1,4 @@
-//! Reads the PostgreSQL server on this host, with `psql` and read-only sessions.
+//! Reads the operating system of this host, and its PostgreSQL server with `psql` and read-only sessions.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -8,8 +8,7 @@ use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
 use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
-use crate::cli::new_cluster::os::Distribution;
-use crate::cli::new_cluster::this_host;
+use crate::cli::new_cluster::os::{Distribution, SUPPORTED};
 use crate::reactor;
 use crate::util::text::escaped;
 
@@ -52,6 +51,14 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
     facts.protected_file = find_in_data(&facts, "! -perm -u+rw")?;
     facts.foreign_link = find_in_data(&facts, "-type l ! -name pg_wal ! -path */pg_tblspc/*")?;
     Ok(facts)
+}
+
+/// Returns the operating system of this host.
+pub(in crate::cli::new_cluster) fn system() -> Result<Distribution, String> {
+    let os_release = read("/etc/os-release").unwrap_or_default();
+    Distribution::of_host(&os_release).ok_or_else(|| {
+        format!("the scripts do not support the operating system of this server, only {SUPPORTED}. For the manual steps, see pg-witness help other-systems")
+    })
 }
 
 fn local_sessions(facts: &Facts) -> BTreeSet<String> {
@@ -118,7 +125,7 @@ fn foreign_file(facts: &Facts) -> Result<Option<String>, String> {
         .arg(facts.setting("data_directory"));
     unowned.args("-ignore_readdir_race ! -type l ! -user postgres -printf %p -quit".split(' '));
     let mut unwritable = as_postgres("find");
-    let home = this_host::system().ok().map(Distribution::postgres_home);
+    let home = system().ok().map(Distribution::postgres_home);
     unwritable.arg("-H").args(hba_file.parent()).args(home);
     unwritable.args("-maxdepth 0 ! -writable -printf %p -quit".split(' '));
     let found = [run(&mut unwritable)?, run(&mut unowned)?];

@@ -18,7 +18,6 @@ use crate::cli::new_cluster::args::{self, NewHost};
 use crate::cli::new_cluster::existing::inspect::{self, read};
 use crate::cli::new_cluster::existing::{ExistingServer, references};
 use crate::cli::new_cluster::secrets::ClusterSecrets;
-use crate::cli::new_cluster::this_host;
 use crate::config::{
     self, ClusterConfig, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, PatroniAccess,
     PatroniFile, PatroniServer,
@@ -94,7 +93,7 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
         scope: server.scope,
         host: host(&server.name, &member.self_addr)?,
         partners: [host("", one)?, host("", other)?],
-        os: this_host::system()?,
+        os: inspect::system()?,
         has_pinned_patroni: Path::new("/opt/patroni/bin/patroni").exists(),
         postgresql_port: patroni.port,
         patroni_yml: patroni_yml.into(),
