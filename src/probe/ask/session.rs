@@ -37,7 +37,7 @@ const SETUP: &str = "SET search_path = pg_catalog; \
     'idle_session_timeout', 'transaction_timeout', 'jit'); \
     SET default_transaction_isolation = 'read committed'; SET client_min_messages = warning; \
     SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
-    SET work_mem = '64kB'; SET temp_tablespaces = ''; SELECT pg_backend_pid()";
+    SELECT pg_backend_pid()";
 
 /// A condition on a row `a` of `pg_stat_get_activity`: whether its wait events are visible. Before
 /// PostgreSQL 14, they depend on `track_activities`.

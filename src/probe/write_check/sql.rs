@@ -6,11 +6,13 @@ use crate::probe::ask::session::SHOWS_WAITS;
 use crate::probe::conversation::statement::Row;
 
 /// Exceeds `work_mem`, and so writes a temporary file of about 40 kB in the data directory. Returns
-/// whether new transactions of all roles are read-only, which only a new session can see.
-pub(super) const WRITE_FILE: &str = "SELECT NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_settings \
+/// whether new transactions of all roles are read-only, which only a new session can see. With the low
+/// `work_mem`, `pg_settings` would write a second file.
+pub(super) const WRITE_FILE: &str = "SET work_mem = '64kB'; SET temp_tablespaces = ''; \
+    SELECT count(*) FROM generate_series(1, 3000); RESET work_mem; \
+    SELECT NOT pg_is_in_recovery() AND EXISTS (SELECT FROM pg_settings \
     WHERE name = 'default_transaction_read_only' AND setting = 'on' \
-    AND source IN ('global', 'configuration file', 'command line')), \
-    count(*) FROM generate_series(1, 3000)";
+    AND source IN ('global', 'configuration file', 'command line'))";
 
 /// Commits as an application would, but durably even with `synchronous_commit = off`. A transaction
 /// that has an id but writes no WAL record would not wait for the disk. See [`Commit`] for the result.

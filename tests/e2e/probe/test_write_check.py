@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import shutil
 import signal
 
@@ -82,7 +83,10 @@ def test_commits_are_small_and_a_wait_for_the_standby_is_no_stall(server, check)
     await_that(lambda: value(admin, position) >= first_xid + 10, 30, "ten commits")
     last_xid, last_lsn = admin.execute(position).fetchone()
     assert 80 <= (last_lsn - first_lsn) / (last_xid - first_xid) <= 130
-    assert "temporary file" in server.output()
+    # Each session but the writer and the observer writes one file, and ends.
+    await_that(lambda: re.search("disconnection: .*user=scrammer", server.output()), 30, server.output)
+    sessions = re.findall(r"\[(\d+)\] LOG: +temporary file", server.output())
+    assert sessions and len(sessions) == len(set(sessions)), server.output()
 
     admin.execute("ALTER SYSTEM SET synchronous_standby_names = 'absent'")
     admin.execute("SELECT pg_reload_conf()")
