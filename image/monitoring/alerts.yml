@@ -106,7 +106,7 @@ groups:
         expr: pg_witness_patroni_audit_alarms > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }} has a problem with archiving, a role or a library; pg-witness status has the remedy"
+          summary: "{{ $labels.scope }} has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
 
       - alert: PgWitnessLinkDown
         expr: pg_witness_raft_member_connected == 0

@@ -75,6 +75,7 @@ struct SavedFailover<'a> {
     cause: &'static str,
     trigger: Option<Trigger>,
     synchronous: bool,
+    asynchronous: Option<&'a str>,
     old_lsn: Option<u64>,
     new_lsn: Option<u64>,
 }
@@ -93,6 +94,7 @@ impl<'a> SavedFailover<'a> {
             cause: failover.cause.as_str(),
             trigger: failover.trigger,
             synchronous: failover.loss.kind == LossKind::Synchronous,
+            asynchronous: failover.loss.asynchronous.as_deref(),
             old_lsn: failover.loss.old_lsn,
             new_lsn: failover.loss.new_lsn,
         }
@@ -123,7 +125,8 @@ fn failover(record: &[u8]) -> Option<Failover> {
             json.get(&["synchronous"]).unwrap_or(false),
             json.get(&["old-lsn"]),
             json.get(&["new-lsn"]),
-        ),
+        )
+        .except_for(text("asynchronous").as_deref()),
     })
 }
 
@@ -157,6 +160,10 @@ mod tests {
             loss: Loss::new(true, Some(96), Some(96)),
             ..whole.clone()
         };
+        let excepted = Failover {
+            loss: synchronous.loss.clone().except_for(Some("role \"é\"")),
+            ..whole.clone()
+        };
         let of_an_older_version = br#"{"number":7,"path":"/service/orders","from":"pg1","to":"pg2",
             "timeline":2,"at-ms":1790000000123,"without-ms":18000,"cause":"expired"}"#;
         let old = failover(of_an_older_version).unwrap();
@@ -164,7 +171,7 @@ mod tests {
             (old.without_ms, old.loss.kind),
             (Some(18_000), LossKind::Unknown)
         );
-        for saved in [whole, first, synchronous] {
+        for saved in [whole, first, synchronous, excepted] {
             let record = encode(&SavedFailover::of(&saved)).unwrap();
             assert_eq!(failover(record.as_bytes()), Some(saved));
         }

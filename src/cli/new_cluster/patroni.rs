@@ -7,6 +7,7 @@ use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRIT
 use super::text::only_if;
 use crate::config::Etcd3Section;
 use crate::patroni::settings::{IDENT_MAP, pre_promote};
+use crate::probe::audit::privileges_sql;
 
 /// The user name for Patroni's REST API.
 const USER: &str = "patroni";
@@ -120,6 +121,9 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         bin_dir = cluster.os.bin_dir(cluster.postgresql),
         rewind_role = REWIND_ROLE,
         check_role = WRITE_CHECK_ROLE,
+        audit_privileges = privileges_sql(WRITE_CHECK_ROLE)
+            .trim_end()
+            .replace('\n', "\n    "),
         check_verifier = secrets.write_check.verifier,
     );
     let size = |mb: Option<i64>, default: &str| mb.map_or(default.into(), |it| format!("{it}MB"));

@@ -31,7 +31,8 @@ pub struct Findings {
 pub struct AuditFinding {
     /// The kind of the problem.
     pub topic: Topic,
-    /// The problem, as sentences on one line.
+    /// The problem, as sentences on one line. For [`Topic::AsynchronousCommits`], it is only the list of
+    /// the databases and roles, which the failover history quotes too.
     pub text: String,
 }
 

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use serde::{Serialize, Serializer};
 
 use crate::patroni::{Requested, title};
+use crate::probe::printable_if_any;
 use crate::util::codes::codes;
 use crate::util::format::{bytes, lsn, seconds};
 use crate::util::logging::utc;
@@ -100,6 +101,9 @@ pub struct Loss {
     pub new_lsn: Option<u64>,
     /// The loss in words, such as `unknown`.
     pub text: String,
+    /// The databases and roles that were known not to wait for a synchronous standby. `text` names them.
+    #[serde(skip)]
+    pub asynchronous: Option<String>,
 }
 
 impl Loss {
@@ -138,7 +142,29 @@ impl Loss {
             old_lsn,
             new_lsn,
             text,
+            asynchronous: None,
         }
+    }
+
+    /// Adds the exception for the databases and roles in `committers`, if no loss was expected.
+    #[must_use]
+    pub fn except_for(mut self, committers: Option<&str>) -> Self {
+        let committers = committers.filter(|_| self.kind == LossKind::Synchronous);
+        let Some(committers) = committers.and_then(printable_if_any) else {
+            return self;
+        };
+        self.text = if self.bytes.unwrap_or(0) == 0 {
+            format!(
+                "possibly commits of {committers}, which did not wait for the standby; otherwise none expected"
+            )
+        } else {
+            format!(
+                "{}; commits of {committers} did not wait for the standby",
+                self.text
+            )
+        };
+        self.asynchronous = Some(committers.to_string());
+        self
     }
 }
 
@@ -274,6 +300,20 @@ mod tests {
             let text = "none expected (synchronous replication)";
             assert_eq!((loss.bytes, &*loss.text), (bytes, text));
         }
+    }
+
+    #[test]
+    fn expectation_of_no_loss_names_its_exception() {
+        let text = |was_synchronous, old_lsn| {
+            let loss = Loss::new(was_synchronous, Some(old_lsn), Some(8));
+            loss.except_for(Some("database app")).text
+        };
+        assert_eq!(
+            text(true, 8),
+            "possibly commits of database app, which did not wait for the standby; otherwise none expected"
+        );
+        assert!(text(true, 9).ends_with("; commits of database app did not wait for the standby"));
+        assert!(!text(false, 9).contains("app"));
     }
 
     #[test]

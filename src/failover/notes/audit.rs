@@ -1,9 +1,9 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
-use crate::failover::{Assessment, Level, Note, Remedy, Scope, Topic};
+use crate::failover::{Assessment, AuditFinding, Level, Note, Remedy, Scope, Topic};
 
 /// The topics of the audit, each with its level and remedy.
-const TOPICS: [(Topic, Level, &str); 4] = [
+const TOPICS: [(Topic, Level, &str); 6] = [
     (
         Topic::ArchivingStalled,
         Level::Alarm,
@@ -23,24 +23,42 @@ const TOPICS: [(Topic, Level, &str); 4] = [
          install the library. See pg-witness help maintenance",
     ),
     (
+        Topic::HbaInvalid,
+        Level::Alarm,
+        "Before any restart or switchover, correct that file, or the list pg_hba with patronictl \
+         edit-config. The view pg_hba_file_rules shows the errors. See pg-witness help everyday-changes",
+    ),
+    (
         Topic::StandbyDiffers,
         Level::Warning,
-        "Replication copies neither ALTER SYSTEM nor packages, so applications may fail after a \
+        "Replication does not copy ALTER SYSTEM, files or packages, so applications may fail after a \
          failover. Make the servers equal; see pg-witness help everyday-changes",
+    ),
+    (
+        Topic::AsynchronousCommits,
+        Level::Advice,
+        "A failover can lose them. Unless that is intended, RESET synchronous_commit with ALTER DATABASE \
+         or ALTER ROLE, and reconnect the applications. In psql, \\drds lists these settings",
     ),
 ];
 
 impl Scope {
+    /// Returns this member's finding on a topic, or else that of another member.
+    pub fn audit_finding(&self, topic: Topic) -> Option<&AuditFinding> {
+        let shared = self.shared.iter().flat_map(|(_, it)| &it.audit);
+        self.audit.iter().chain(shared).find(|it| it.topic == topic)
+    }
+
     /// Returns one note for each topic on which this member or another has a finding.
     pub fn audit_notes(&self) -> impl Iterator<Item = Note> {
         TOPICS.into_iter().filter_map(|(topic, level, advice)| {
-            let shared = self.shared.iter().flat_map(|(_, it)| &it.audit);
-            let finding = self
-                .audit
-                .iter()
-                .chain(shared)
-                .find(|it| it.topic == topic)?;
-            let note = Note::new(level, &finding.text).about(topic);
+            let found = &self.audit_finding(topic)?.text;
+            let text = if topic == Topic::AsynchronousCommits {
+                format!("Commits of {found} do not wait for the standby.")
+            } else {
+                found.clone()
+            };
+            let note = Note::new(level, text).about(topic);
             Some(note.with_remedy(Remedy::from(advice)))
         })
     }

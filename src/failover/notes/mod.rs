@@ -85,8 +85,13 @@ codes! {
         RoleExpired = "role-expired",
         /// A new session cannot load a library.
         LibraryUnloadable = "library-unloadable",
-        /// A standby has other settings, extensions, locales or collation versions than the primary.
+        /// A server could not start with its `pg_hba.conf`.
+        HbaInvalid = "hba-invalid",
+        /// A standby has other settings, `pg_hba` records, extensions, locales or collation versions than
+        /// the primary.
         StandbyDiffers = "standby-differs",
+        /// The commits of a database or role do not wait for the standby.
+        AsynchronousCommits = "asynchronous-commits",
         /// The primary has lost WAL that it had reported.
         PrimaryReverted = "primary-reverted",
         /// `wal_sender_timeout` is long.

@@ -57,6 +57,12 @@ impl Observations {
         scope.is_some_and(|it| it.wal.commits_wait) && standby.is_none_or(|it| !it.may_lack_commits)
     }
 
+    /// Returns the list of the databases and roles that were last known not to wait for the standby.
+    pub fn asynchronous_committers(&self, path: &str) -> Option<&str> {
+        let scope = self.scopes.get(&Name::from(path))?;
+        scope.audit.asynchronous_committers()
+    }
+
     /// Returns the position at which the WAL of `standby` had diverged before it took the leader key.
     pub fn diverged_at(&self, path: &str, standby: &str) -> Option<u64> {
         self.as_standby(path, standby)?.diverged_at
@@ -87,7 +93,7 @@ impl Observations {
                 let history = self.scopes.entry(scope.path.clone()).or_default();
                 history.settings.observe(scope);
                 history.wal.observe(scope, now);
-                scope.audit = history.audit.observe(scope, now);
+                history.audit.observe(scope, now);
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use super::fast_failover::Timeline;
 use super::*;
-use crate::probe::audit::{AuditReport, AuditedRole, InventoryKind};
+use crate::probe::audit::{AsynchronousSetting, AuditReport, AuditedRole, HbaFault, InventoryKind};
 
 /// A member's view of the primary `a` and the standby `b`.
 struct Audits {
@@ -178,4 +178,95 @@ fn alarm_is_shared_and_neither_changes_the_verdict_nor_disarms() {
         ..Scope::default()
     };
     assert!(witness.audit_notes().eq(cluster.audit_alarms().cloned()));
+}
+
+#[test]
+fn invalid_hba_is_an_alarm_that_names_servers_and_lines() {
+    let records = |count| {
+        Some(HbaFault::Records {
+            first_line: 7,
+            count,
+        })
+    };
+    let mut audits = Audits::new();
+    audits.audit(0, 0, |it| it.hba_fault = records(1));
+    assert_eq!(
+        audits.audit(1, 5, |it| it.hba_fault = records(1)),
+        "PostgreSQL on a and b could not start again, because pg_hba.conf has an invalid record in line 7."
+    );
+    let found = audits.audit(1, 65, |it| it.hba_fault = records(2));
+    assert!(
+        found.contains("on a could") && found.ends_with("2 invalid records, the first in line 7.")
+    );
+    let cluster = audits
+        .case
+        .clone()
+        .judged_at(&mut audits.history, audits.start);
+    assert_eq!(cluster.audit_alarms().count(), 1);
+}
+
+/// Returns a function that reports these settings, each a role and a database, of `count` in all.
+fn asynchronous(settings: &[(&str, &str)], count: usize) -> impl FnOnce(&mut AuditReport) + use<> {
+    let name = |it: &str| (!it.is_empty()).then(|| it.into());
+    let settings = Vec::from_iter(settings.iter().map(|(role, database)| AsynchronousSetting {
+        role: name(role),
+        database: name(database),
+    }));
+    move |report| (report.asynchronous, report.asynchronous_count) = (settings, count)
+}
+
+fn synchronous_cluster() -> Audits {
+    let mut audits = Audits::new();
+    audits.case = Case::healthy();
+    audits
+}
+
+#[test]
+fn commits_that_do_not_wait_are_a_bounded_note() {
+    let long = "x".repeat(63);
+    for (settings, count, expected) in [
+        (&[("", "")][..], 1, "all roles"),
+        (
+            &[("", "app"), ("r", "app")],
+            2,
+            "database app, role r in database app",
+        ),
+        (&[("r", ""), (&long, &long)], 900, "role r and 899 more"),
+    ] {
+        let mut audits = synchronous_cluster();
+        assert_eq!(
+            audits.audit(0, 0, asynchronous(settings, count)),
+            format!("Commits of {expected} do not wait for the standby.")
+        );
+        let cluster = audits
+            .case
+            .clone()
+            .judged_at(&mut audits.history, audits.start);
+        assert_eq!(cluster.condition.state, ServiceState::Healthy);
+    }
+    // Without synchronous_mode, no commit is expected to wait.
+    assert_eq!(Audits::new().audit(0, 0, asynchronous(&[("r", "")], 1)), "");
+}
+
+#[test]
+fn commits_that_do_not_wait_are_remembered_through_an_outage() {
+    let mut audits = synchronous_cluster();
+    let remembered = |audits: &Audits| {
+        let observations = &audits.history.observations;
+        observations
+            .asynchronous_committers("/service/orders")
+            .is_some()
+    };
+    audits.audit(1, 0, asynchronous(&[("r", "")], 1));
+    let healthy = audits.case.clone();
+    audits.case.set("leader", "absent");
+    for second in [10, 600] {
+        assert_eq!(audits.audit(1, second, |_| ()), "");
+        assert!(remembered(&audits));
+    }
+    audits.case = healthy;
+    for (second, expected) in [(610, true), (670, false)] {
+        audits.audit(0, second, |_| ());
+        assert_eq!(remembered(&audits), expected);
+    }
 }

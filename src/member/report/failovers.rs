@@ -293,6 +293,10 @@ impl LossRecords for StoreRecords<'_> {
     fn trusts_sync_key(&self, path: &str, standby: &str) -> bool {
         self.1.observations.trusts_sync_key(path, standby)
     }
+
+    fn asynchronous_committers(&self, path: &str) -> Option<&str> {
+        self.1.observations.asynchronous_committers(path)
+    }
 }
 
 /// Parses a Patroni leader key into the path of its scope and the state of its holder. Returns

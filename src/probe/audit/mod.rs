@@ -1,8 +1,8 @@
 //! The audit: once a minute, a new session reads the state that ordinary administration can break.
 //!
-//! It needs the probe's login and no privilege, and writes nothing. A statement that fails leaves only
-//! its own part of the report unknown. `task` has the I/O, `sql` the statements, and `archiver` decides
-//! whether WAL waits. `failover` compares the servers.
+//! It needs the probe's login, and writes nothing. Only `hba` needs a privilege. A statement that fails
+//! leaves only its own part of the report unknown. `task` has the I/O, `sql` the statements, and `archiver`
+//! decides whether WAL waits. `failover` compares the servers.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -10,9 +10,11 @@ use std::rc::Rc;
 use crate::reactor::Instant;
 
 mod archiver;
+mod hba;
 mod sql;
 mod task;
 
+pub use self::hba::{HbaFault, privileges_sql};
 pub use self::task::Auditor;
 
 /// The result of one audit of one server. All texts are bounded and printable.
@@ -24,6 +26,12 @@ pub struct AuditReport {
     pub unarchived_since: Option<Instant>,
     /// The server's message, if the session could not load a library.
     pub library_error: Option<Rc<str>>,
+    /// The fault of `pg_hba.conf`, if the audit may check that file.
+    pub hba_fault: Option<HbaFault>,
+    /// The first few settings with which a database or role does not wait for the standby.
+    pub asynchronous: Vec<AsynchronousSetting>,
+    /// The number of all such settings.
+    pub asynchronous_count: usize,
     /// The roles that the cluster may need.
     pub roles: Vec<AuditedRole>,
     /// The inventories that could be read.
@@ -37,6 +45,9 @@ impl AuditReport {
             at,
             unarchived_since: None,
             library_error: None,
+            hba_fault: None,
+            asynchronous: Vec::new(),
+            asynchronous_count: 0,
             roles: Vec::new(),
             inventories: BTreeMap::new(),
         }
@@ -59,6 +70,17 @@ pub enum InventoryKind {
     Collations,
     /// The locales of databases that the operating system lacks.
     MissingLocales,
+    /// The records of a valid `pg_hba.conf`, as one entry.
+    Hba,
+}
+
+/// The sessions to which an `ALTER DATABASE` or `ALTER ROLE` of `synchronous_commit` applies.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AsynchronousSetting {
+    /// The role, or `None` for all roles.
+    pub role: Option<Rc<str>>,
+    /// The database, or `None` for all databases.
+    pub database: Option<Rc<str>>,
 }
 
 /// A role. One that has several WAL senders appears once for each.

@@ -5,7 +5,7 @@
 use std::rc::Rc;
 
 use super::archiver::ArchiverSample;
-use super::{AuditedRole, Inventory};
+use super::{AsynchronousSetting, AuditedRole, Inventory};
 use crate::probe::ServerError;
 use crate::probe::conversation::statement::Row;
 
@@ -116,6 +116,29 @@ pub(super) fn role(row: &Row) -> Option<AuditedRole> {
         has_rewind_grant: is_true(grant),
         streams_to: streams_to.clone(),
     })
+}
+
+/// Returns the first [`AsynchronousSetting`]s, each with the number of all. The catalog keeps a value as it
+/// was spelled. A role's settings apply only if it logs in, and the checks' own commits have no data.
+pub(super) const ASYNCHRONOUS: &str = "SELECT rolname, datname, count(*) OVER () FROM pg_db_role_setting \
+    LEFT JOIN pg_roles r ON r.oid = setrole LEFT JOIN pg_database d ON d.oid = setdatabase \
+    WHERE EXISTS (SELECT FROM unnest(setconfig) s WHERE s ~* '^synchronous_commit=(local|off|false|no|0)$') \
+    AND (setrole = 0 OR rolcanlogin AND (rolsuper OR rolname <> session_user)) \
+    ORDER BY 1 NULLS FIRST, 2 NULLS FIRST LIMIT 8";
+
+pub(super) fn asynchronous(rows: &[Row]) -> (Vec<AsynchronousSetting>, usize) {
+    let setting = |row: &Row| match row.as_slice() {
+        [role, database, _] => Some(AsynchronousSetting {
+            role: role.clone(),
+            database: database.clone(),
+        }),
+        _ => None,
+    };
+    let count = || rows.first()?.last()?.as_deref()?.parse().ok();
+    (
+        rows.iter().filter_map(setting).collect(),
+        count().unwrap_or(0),
+    )
 }
 
 /// Matches the settings that depend on the host or on the server's role, and those of one transaction.

@@ -1,6 +1,9 @@
 //! The session of the audit on one server.
 
+use std::time::Duration;
+
 use super::archiver::ArchiverWatch;
+use super::hba::{self, HbaState};
 use super::{AuditReport, Inventory, InventoryKind, sql};
 use crate::patroni::conn_url::Host;
 use crate::probe::ask::session::Session;
@@ -8,7 +11,10 @@ use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::conversation::statement::{Row, StatementError};
 use crate::probe::transport::TransportFallback;
 use crate::probe::{Login, ServerError};
-use crate::reactor::Instant;
+use crate::reactor::{Instant, Timer};
+
+/// The pause before a fault of `pg_hba.conf` is confirmed. Patroni and editors rewrite that file in place.
+const HBA_REWRITE_TIME: Duration = Duration::from_secs(1);
 
 /// The state that the audits of one server keep.
 pub struct Auditor {
@@ -64,6 +70,9 @@ impl Auditor {
         }
         let rows = query(session, sql::ROLES).await?.unwrap_or_default();
         report.roles = rows.iter().filter_map(sql::role).collect();
+        let rows = query(session, sql::ASYNCHRONOUS).await?.unwrap_or_default();
+        (report.asynchronous, report.asynchronous_count) = sql::asynchronous(&rows);
+        read_hba(session, report).await?;
         let rows = query(session, sql::HAS_DATABASE_VERSIONS).await?.ok()?;
         let collations = sql::collations(rows.iter().flatten().any(sql::is_true));
         for (kind, statement) in [
@@ -86,6 +95,27 @@ impl Auditor {
         report.library_error = error.as_ref().and_then(sql::library_error);
         Some(())
     }
+}
+
+async fn read_hba(session: &Session, report: &mut AuditReport) -> Option<()> {
+    let permitted = query(session, hba::IS_PERMITTED).await?;
+    if permitted.unwrap_or_default().is_empty() {
+        return Some(());
+    }
+    let mut state = HbaState::parse(query(session, hba::SUMMARY).await?);
+    if let Some(HbaState::Invalid(_)) = state {
+        Timer::after(HBA_REWRITE_TIME).await;
+        state = HbaState::parse(query(session, hba::SUMMARY).await?);
+    }
+    match state {
+        Some(HbaState::Valid { digest }) => {
+            let inventory = [("pg_hba.conf".into(), digest)].into();
+            report.inventories.insert(InventoryKind::Hba, inventory);
+        }
+        Some(HbaState::Invalid(fault)) => report.hba_fault = Some(fault),
+        None => {}
+    }
+    Some(())
 }
 
 async fn missing_locales(session: &Session, locales: &[Row]) -> Option<Inventory> {

@@ -62,7 +62,7 @@ pub(super) const SCOPE: &[(&str, &str, OfScope)] = &[
     ),
     (
         "pg_witness_patroni_audit_alarms",
-        "The number of alarms about archiving, roles and libraries.",
+        "The number of alarms about archiving, roles, libraries and pg_hba.conf.",
         |s| {
             let alarms = s.scope.audit_notes().filter(|it| it.level == Level::Alarm);
             Some(alarms.count().to_string())

@@ -348,6 +348,19 @@ REPORTED = [
         report="pg_hba rejects",
         repair=restore_entry,
     ),
+    Reported(
+        "an invalid record in pg_hba",
+        edit_list("pg_hba", lambda records: ["host app app 10.0.4.7 scram-sha-256", *records]),
+        report="! [^!]*pg_hba.conf has an invalid record in line 3",
+        repair=edit_list("pg_hba", lambda records: records[1:]),
+    ),
+    Reported(
+        "pg_hba.conf is edited",
+        admit_in_the_file,
+        login={"user": "reports"},
+        report=f"{DIFFERS}.*pg_hba.conf",
+        repair=admit_by_the_manual,
+    ),
 ]
 
 LIMITATIONS = [
@@ -363,14 +376,6 @@ LIMITATIONS = [
         for role in ("replicator", "patroni_rewind")
     ),
     Limitation(
-        "an invalid record in pg_hba",
-        edit_list("pg_hba", lambda records: ["host app app 10.0.4.7 scram-sha-256", *records]),
-        manual="invalid record",
-        lead="invalid configuration",
-        logged="could not load",
-        repair=edit_list("pg_hba", lambda records: records[1:]),
-    ),
-    Limitation(
         "root copies a file in the standby's data directory",
         on("standby", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
         manual="that `postgres` cannot read",
@@ -379,14 +384,6 @@ LIMITATIONS = [
         repair=steps(
             on("primary", "rm $PGDATA/saved.conf"), lambda s: s.patronictl("reinit", "--force", SCOPE, s.standby().name)
         ),
-    ),
-    Limitation(
-        "pg_hba.conf is edited",
-        admit_in_the_file,
-        login={"user": "reports"},
-        manual="edit of `pg_hba.conf`",
-        lead="such as pg_hba.conf",
-        repair=admit_by_the_manual,
     ),
     Limitation(
         "a dictionary only on the primary",

@@ -4,10 +4,12 @@ import re
 
 from framework import clock, paths
 from framework.patroni import layouts
+from framework.patroni.administration import shell, sql
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import Syslog, await_reason, hosts
 from framework.patroni.host import SCOPE
 from framework.patroni.options import LIGHT
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
 from framework.patroni.witness_log import said
@@ -16,7 +18,8 @@ from e2e.probe.test_audit import unloadable_library
 
 from .test_lapses import RECOMMENDED, await_nagios
 
-TOPICS = {"archiving-stalled", "role-expired", "library-unloadable", "standby-differs"}
+OF_ADMINISTRATION = {"archiving-stalled", "role-expired", "library-unloadable", "standby-differs"}
+TOPICS = OF_ADMINISTRATION | {"hba-invalid", "asynchronous-commits"}
 #: Two audits of each server, which confirm a difference, and the time to share it.
 CONFIRMED_S = 150
 ARCHIVING = {"archive_mode": "on", "archive_command": "true"}
@@ -69,8 +72,8 @@ def test_findings_reach_every_host_and_disarm_nothing(s):
         f"mount --bind /var/lib/plpgsql.so {library} && mount --bind /var/lib/hstore.control {extension}"
     )
 
-    await_topics(s, TOPICS - {"archiving-stalled"}, CONFIRMED_S + 30)
-    await_topics(s, TOPICS, 400)
+    await_topics(s, OF_ADMINISTRATION - {"archiving-stalled"}, CONFIRMED_S + 30)
+    await_topics(s, OF_ADMINISTRATION, 400)
     assert clock.now() - began > 295
     await_nagios(s, 1, "archiving has stalled", 30)
     for member in hosts(s):
@@ -134,3 +137,52 @@ def test_converted_cluster_needs_its_own_roles_only(s):
     assert_no_finding(s, CONFIRMED_S)
     s.query(s.primary(), "ALTER ROLE patroni_rewind NOLOGIN")
     await_nagios(s, 1, "The role patroni_rewind, which pg_rewind needs, lacks LOGIN", CONFIRMED_S)
+    s.query(s.primary(), "ALTER ROLE patroni_rewind LOGIN")
+    standby = s.standby()
+    shell(standby, "echo nonsense >> $PGCONF/pg_hba.conf")
+    await_nagios(s, 1, f"PostgreSQL on {standby.name} could not start again", CONFIRMED_S)
+
+
+@scenario(**RECOMMENDED)
+def test_commits_that_do_not_wait_are_named_before_and_after_a_failover(s):
+    old = s.await_well()
+    sql(old, "ALTER DATABASE app SET synchronous_commit = local")
+    await_topics(s, {"asynchronous-commits"}, CONFIRMED_S)
+    await_nagios(s, 0, "PG-WITNESS OK", 30)
+    for member in hosts(s):
+        lines = member.host.shell("pg-witness status").stdout.splitlines()
+        assert "Yes. Healthy" in lines[0]
+        assert "Note: Commits of database app do not wait for the standby. (see status -v)" in lines
+    await_reason(s, "armed")
+
+    # The test's application must lose nothing, so its open sessions keep waiting for the standby.
+    old.crash()
+    new = s.await_failover(old, limit_s=60)
+    sql(s.primary(), "ALTER DATABASE app RESET synchronous_commit")
+    for member in (s.witness, new):
+        await_that(
+            lambda it=member: "commits of database app" in it.host.shell("pg-witness history").stdout,
+            30,
+            lambda it=member: it.host.shell("pg-witness history").stdout,
+        )
+    old.start()
+    s.await_well()
+    await_topics(s, set(), CONFIRMED_S)
+
+
+@scenario(**RECOMMENDED)
+def test_manual_exempts_the_role_from_logging(s):
+    primary = s.await_well()
+    s.patronictl("edit-config", "--force", "-p", "log_statement=all")
+    await_that(lambda: "pg_logical_emit_message" in primary.log.read_text(), 60, "a logged statement")
+    Runbook(s, "monitoring.md", "Logs and temporary files").run()
+    written = "SELECT temp_files FROM pg_stat_database WHERE datname = 'postgres'"
+
+    def await_sessions():
+        files = int(sql(primary, written))
+        await_that(lambda: int(sql(primary, written)) > files + 3, 60, "sessions of the write check", every_s=2)
+
+    await_sessions()
+    begin = len(primary.log.read_text())
+    await_sessions()
+    assert not re.findall("emit_message|generate_series|pg_backend_pid", primary.log.read_text()[begin:])

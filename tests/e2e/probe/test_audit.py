@@ -8,6 +8,7 @@ from contextlib import ExitStack, suppress
 
 import psycopg
 import pytest
+from framework import paths
 from framework.process import Process, await_that
 
 from e2e.probe.conftest import asks
@@ -77,6 +78,15 @@ def differences(one, other):
     ours, theirs = one.next()["inventories"], other.next()["inventories"]
     assert set(ours) == set(theirs) == INVENTORIES
     return {name for kind in ours for name, _ in ours[kind].items() ^ theirs[kind].items()}
+
+
+def grant_privileges(admin):
+    admin.execute((paths.ROOT / "src/probe/audit/privileges.sql").read_text().format(role="scrammer"))
+
+
+def write_hba(server, *records):
+    """Rewrites the file without a reload, so that the server keeps admitting the test."""
+    (server.data / "pg_hba.conf").write_text("".join(f"{it}\n" for it in records))
 
 
 def unloadable_library(file):
@@ -210,3 +220,110 @@ def test_busy_server_causes_no_finding_and_keeps_no_session(server, audit):
     it.await_report(lambda report: report == expected)
     for report in filter(None, it.reports()):
         assert not report["library_error"] and report["inventories"].items() <= expected["inventories"].items()
+
+
+def test_settings_that_do_not_wait_for_the_standby_are_found(server, audit):
+    admin, it = start(server), audit(server)
+    admin.execute("CREATE ROLE team; ALTER ROLE team SET synchronous_commit = off")
+    admin.execute("ALTER ROLE scrammer SET synchronous_commit = off")
+    admin.execute("ALTER ROLE plain SET application_name = 'synchronous_commit=off'")
+    for number, spelling in enumerate(["on", "'TRUE'", "yes", "1", "remote_write", "remote_apply"]):
+        admin.execute(f"CREATE USER waits{number}; ALTER ROLE waits{number} SET synchronous_commit = {spelling}")
+    assert it.next()["asynchronous"] == []
+
+    admin.execute("""ALTER ROLE ALL SET "Synchronous_Commit" = 'LOCAL';
+        ALTER DATABASE template1 SET synchronous_commit = 0; ALTER ROLE postgres SET synchronous_commit = false;
+        ALTER ROLE plain IN DATABASE postgres SET synchronous_commit = no;
+        CREATE USER "z\n'\x1b"; ALTER ROLE "z\n'\x1b" SET synchronous_commit = 'Off'""")
+    assert it.next()["asynchronous"] == [
+        [None, None],
+        [None, "template1"],
+        ["plain", "postgres"],
+        ["postgres", None],
+        ["z\ufffd'\ufffd", None],
+    ]
+    admin.execute("".join(f"CREATE USER u{n}; ALTER ROLE u{n} SET synchronous_commit = off;" for n in range(2000)))
+    report = it.next()
+    assert (len(report["asynchronous"]), report["asynchronous_count"]) == (8, 2005)
+    assert "ERROR" not in server.output()
+
+
+def test_hba_fault_is_reported_only_if_postgresql_cannot_start(server, audit):
+    admin, it, valid = start(server), audit(server), "host all all all scram-sha-256"
+    grant_privileges(admin)
+    write_hba(server, valid, "hostssl all all all scram-sha-256")
+    assert it.next()["hba_fault"] is None
+    write_hba(server, "# comment", valid, "host app app 10.0.4.7 md5", "host all @absent all md5")
+    report = it.next()
+    assert report["hba_fault"] == "Records { first_line: 3, count: 2 }" and "Hba" not in report["inventories"]
+    write_hba(server, "# comment")
+    assert it.next()["hba_fault"] == "Empty"
+    if server.major >= 16:
+        (server.data / "more.conf").write_text("\n\n\nnonsense\n")
+        write_hba(server, valid, "include more.conf")
+        assert it.next()["hba_fault"].startswith("Records { first_line: 4,")
+    assert "ERROR" not in server.output()
+    (server.data / "pg_hba.conf").chmod(0)
+    assert it.next()["hba_fault"] == "Unreadable"
+    (server.data / "pg_hba.conf").unlink()
+    assert it.next()["hba_fault"] == "Unreadable"
+
+
+def test_hba_digest_covers_the_records_but_neither_layout_nor_secrets(server, audit):
+    admin, it = start(server), audit(server)
+    grant_privileges(admin)
+
+    def digest(*records):
+        write_hba(server, *records)
+        return it.next()["inventories"]["Hba"]["pg_hba.conf"]
+
+    one, other = "host a b 10.0.0.0/8 md5", "local all all peer map=x"
+    original = digest(one, other)
+    assert digest("# comment", "", "host  a\tb 10.0.0.0 255.0.0.0 md5 # why", other) == original
+    for changed in ([other, one], [one], [one.replace("/8", "/9"), other], [one, other.replace("=x", "=y")]):
+        assert digest(*changed) != original
+    if server.major >= 16:
+        (server.data / "more.conf").write_text(f"{other}\n")
+        assert digest(one, "include more.conf") == original
+    secrets = ["radius radiusservers=127.0.0.1 radiussecrets="]
+    if "--with-ldap" in value(admin, "SELECT setting FROM pg_config WHERE name = 'CONFIGURE'"):
+        secrets.append("ldap ldapserver=127.0.0.1 ldapbasedn=x ldapbinddn=y ldapbindpasswd=")
+    for method in secrets:
+        assert digest(f"host a b all {method}one") == digest(f"host a b all {method}two")
+
+
+def test_hba_function_reveals_no_record(server):
+    admin, messages = start(server), []
+    grant_privileges(admin)
+    write_hba(server, "host all all all md5 hunter2")
+    with connect(server, "plain") as session:
+        admin.execute("GRANT USAGE ON SCHEMA pgwitness TO plain")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            session.execute("SELECT pgwitness.hba_summary()")
+        admin.execute("GRANT scrammer TO plain")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            session.execute("SELECT pg_hba_file_rules()")
+        session.add_notice_handler(lambda notice: messages.append(notice.message_primary))
+        session.execute("CREATE DOMAIN pg_temp.text AS pg_catalog.text CHECK (false); SET client_min_messages = debug5")
+        assert value(session, "SELECT invalid_lines FROM pgwitness.hba_summary()") == [1]
+    assert messages and "hunter2" not in str(messages)
+
+
+def test_hba_is_skipped_silently_without_the_privilege(server, audit):
+    admin, it = start(server), audit(server)
+    write_hba(server, "nonsense")
+    assert it.next()["hba_fault"] is None
+    for statement in (
+        "REVOKE ALL ON SCHEMA pgwitness FROM scrammer",
+        "REVOKE ALL ON FUNCTION pgwitness.hba_summary() FROM scrammer",
+    ):
+        grant_privileges(admin)
+        assert it.next()["hba_fault"]
+        it.process.kill()
+        admin.execute(statement)
+        it = audit(server)
+        assert it.next()["hba_fault"] is None
+    grant_privileges(admin)
+    admin.execute("ALTER SCHEMA pgwitness OWNER TO plain")
+    assert it.next()["hba_fault"] is None
+    assert "ERROR" not in server.output()

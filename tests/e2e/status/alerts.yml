@@ -142,7 +142,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, cluster: main, scope: orders}
             exp_annotations:
-              summary: "orders has a problem with archiving, a role or a library; pg-witness status has the remedy"
+              summary: "orders has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
       - {eval_time: 2m, alertname: PgWitnessAuditAlarm}
 
   - name: the certificate of a Patroni expires, and is renewed

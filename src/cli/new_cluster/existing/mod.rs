@@ -9,6 +9,7 @@ use self::facts::Facts;
 use super::address::HostAddress;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
+use crate::probe::audit::privileges_sql;
 use crate::util::text::{escaped, is_harmful};
 
 pub(super) mod facts;
@@ -254,6 +255,7 @@ impl ExistingServer {
                 password.verifier
             );
         }
+        text += &privileges_sql(WRITE_CHECK_ROLE);
         text + &format!(
             "GRANT CONNECT ON DATABASE postgres TO {REWIND_ROLE}, {WRITE_CHECK_ROLE};\n\
              GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),\n    \

@@ -76,6 +76,9 @@ pub trait LossRecords {
 
     /// Returns `true` if the `sync` key could be trusted for `standby` before it took the leader key.
     fn trusts_sync_key(&self, path: &str, standby: &str) -> bool;
+
+    /// Returns the list of the databases and roles whose commits do not wait for the standby.
+    fn asynchronous_committers(&self, path: &str) -> Option<&str>;
 }
 
 /// When the store was read, and whether it was up to date then.

@@ -243,7 +243,8 @@ impl Primary {
                 .trigger
                 .take()
                 .filter(|it| cause == FailoverCause::Released || *it == Trigger::ManualFailover),
-            loss: Loss::new(was_synchronous, takeover.old_lsn, positions.min()),
+            loss: Loss::new(was_synchronous, takeover.old_lsn, positions.min())
+                .except_for(records.asynchronous_committers(path)),
             ..failover(path, Some(&takeover.from), &self.last)
         })
     }

@@ -89,6 +89,7 @@ fn heading(kind: InventoryKind) -> &'static str {
         InventoryKind::Extensions => "extensions",
         InventoryKind::Collations => "collation versions",
         InventoryKind::MissingLocales => "locales",
+        InventoryKind::Hba => "authentication rules",
     }
 }
 

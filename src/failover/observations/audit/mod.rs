@@ -3,13 +3,15 @@
 
 use std::time::Duration;
 
+use self::asynchronous::LastCommitters;
 use self::differences::Differences;
 use self::roles::NeededRoles;
 use crate::failover::{AuditFinding, Scope, Server, Topic};
 use crate::patroni::Name;
-use crate::probe::audit::AuditReport;
+use crate::probe::audit::{AuditReport, HbaFault};
 use crate::reactor::Instant;
 
+mod asynchronous;
 mod differences;
 mod roles;
 
@@ -20,18 +22,27 @@ const ARCHIVING_TIME_MAX: Duration = Duration::from_secs(300);
 pub(super) struct AuditHistory {
     roles: NeededRoles,
     differences: Differences,
+    committers: LastCommitters,
 }
 
 impl AuditHistory {
-    pub(super) fn observe(&mut self, scope: &Scope, now: Instant) -> Vec<AuditFinding> {
+    /// Fills `audit` of the scope.
+    pub(super) fn observe(&mut self, scope: &mut Scope, now: Instant) {
         let found = [
             (Topic::ArchivingStalled, stalled_archiving(scope)),
             (Topic::RoleExpired, self.roles.observe(scope)),
             (Topic::LibraryUnloadable, unloadable_library(scope)),
+            (Topic::HbaInvalid, invalid_hba(scope)),
             (Topic::StandbyDiffers, self.differences.observe(scope, now)),
+            (Topic::AsynchronousCommits, asynchronous::committers(scope)),
         ];
         let finding = |(topic, text): (_, Option<String>)| Some(AuditFinding::new(topic, &text?));
-        found.into_iter().filter_map(finding).collect()
+        scope.audit = found.into_iter().filter_map(finding).collect();
+        self.committers.observe(scope, now);
+    }
+
+    pub(super) fn asynchronous_committers(&self) -> Option<&str> {
+        self.committers.list.as_deref()
     }
 }
 
@@ -60,4 +71,28 @@ fn unloadable_library(scope: &Scope) -> Option<String> {
     Some(format!(
         "New sessions on {servers} cannot load a library: {error}."
     ))
+}
+
+fn invalid_hba(scope: &Scope) -> Option<String> {
+    let servers = scope.members.iter();
+    let faults =
+        Vec::from_iter(servers.filter_map(|it| Some((&it.name, audit_of(it)?.hba_fault?))));
+    let sentences = faults.chunk_by(|(_, a), (_, b)| a == b).filter_map(|same| {
+        let fault = match same.first()?.1 {
+            HbaFault::Records {
+                first_line,
+                count: 1,
+            } => format!("has an invalid record in line {first_line}"),
+            HbaFault::Records { first_line, count } => {
+                format!("has {count} invalid records, the first in line {first_line}")
+            }
+            HbaFault::Empty => "has no record".into(),
+            HbaFault::Unreadable => "is missing or unreadable".into(),
+        };
+        let servers = Name::join(same.iter().map(|(name, _)| *name), " and ");
+        Some(format!(
+            "PostgreSQL on {servers} could not start again, because pg_hba.conf {fault}."
+        ))
+    });
+    (!faults.is_empty()).then(|| Vec::from_iter(sentences).join(" "))
 }

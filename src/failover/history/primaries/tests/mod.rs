@@ -28,6 +28,7 @@ struct FixedRecords {
     diverged_at: Option<u64>,
     initialized: Option<i64>,
     is_synchronous: bool,
+    asynchronous: Option<&'static str>,
     sync: Option<&'static str>,
     /// The creation time of a leader key that was handed over.
     handover: Option<f64>,
@@ -76,6 +77,10 @@ impl LossRecords for FixedRecords {
 
     fn trusts_sync_key(&self, _: &str, _: &str) -> bool {
         self.is_synchronous
+    }
+
+    fn asynchronous_committers(&self, _: &str) -> Option<&str> {
+        self.asynchronous
     }
 }
 
@@ -310,6 +315,16 @@ fn failover_records_its_data_loss() {
         let loss = &watch.primaries.failovers().last().unwrap().loss;
         assert_eq!((loss.kind, loss.bytes.unwrap()), expected, "{what}");
     }
+}
+
+#[test]
+fn synchronous_failover_records_the_commits_that_did_not_wait() {
+    let mut watch = promoting();
+    (watch.records.is_synchronous, watch.is_replica) = (true, false);
+    watch.records.asynchronous = Some("role loader");
+    watch.see(CURRENT + 31, "pg2", Some(3), None);
+    let loss = &watch.primaries.failovers().last().unwrap().loss;
+    assert!(loss.text.starts_with("possibly commits of role loader,"));
 }
 
 #[test]
