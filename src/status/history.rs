@@ -95,7 +95,7 @@ mod tests {
     pg1 failed or was cut off, and its leader key expired.
     data lost: at least 131 kB of WAL (last reported 0/3020000, promoted at 0/3000000)
 2026-09-21 14:13:20 UTC  PRIMARY of orders: pg1 -> pg2, timeline 2 (not observed by this host)
-    data lost: unknown
+    data lost: unknown (not observed by this host)
 ";
         assert_eq!(
             text(&history, true),

@@ -48,6 +48,10 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     answers.retain(|path| *path == whole_group || exists(path));
     history.outages.retain(exists);
     history.lapses.retain(exists);
+    let is_new = |it: &ScopeAssessment| it.scope.failovers.is_empty();
+    if !postgresql.is_empty() && postgresql.iter().all(is_new) {
+        history.periods.await_first_primary();
+    }
     facts.notes.extend(certificates::notes(&watched, &failover));
     let notes = all_notes(&facts, &postgresql, &failover);
     Assessment {

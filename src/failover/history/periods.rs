@@ -32,9 +32,18 @@ struct PeriodStart {
 
 /// The changes of both answers, oldest first.
 #[derive(Debug, Default)]
-pub struct Periods(VecDeque<PeriodStart>);
+pub struct Periods {
+    starts: VecDeque<PeriodStart>,
+    /// Whether the cluster was seen before its first primary, and has not been in service since.
+    is_new: bool,
+}
 
 impl Periods {
+    /// Notes that no primary has ever been known. The wait for the first one is no outage.
+    pub fn await_first_primary(&mut self) {
+        self.is_new = true;
+    }
+
     /// Records the current answers. Returns the periods, oldest first; the last one ends at `now`.
     pub fn record(
         &mut self,
@@ -42,30 +51,43 @@ impl Periods {
         writes: &Writes,
         now: Instant,
     ) -> Vec<Period> {
-        let outage_ms = writes.level.and(writes.since_ms);
-        let writes = writes.answer;
+        self.is_new &= writes.level.is_some() || writes.answer == WritesAnswer::Unknown;
+        let (writes, outage_ms) = if self.is_new {
+            (WritesAnswer::Unknown, None)
+        } else {
+            (writes.answer, writes.level.and(writes.since_ms))
+        };
         if let Some(outage_ms) =
-            outage_ms.filter(|_| self.0.back().is_some_and(|it| it.writes != writes))
+            outage_ms.filter(|_| self.starts.back().is_some_and(|it| it.writes != writes))
         {
             self.begin_outage(ago(now, Duration::from_millis(outage_ms)));
         }
-        let last = self.0.back();
+        let last = self.starts.back();
         if last.is_none_or(|last| (last.failover, last.writes) != (failover, writes)) {
-            self.0.push_back(PeriodStart {
+            self.starts.push_back(PeriodStart {
                 at: now,
                 failover,
                 writes,
             });
         }
         let age = |change: &PeriodStart| now.saturating_duration_since(change.at).min(PERIODS_TIME);
-        while self.0.get(1).is_some_and(|next| age(next) >= PERIODS_TIME) {
-            self.0.pop_front();
+        while self
+            .starts
+            .get(1)
+            .is_some_and(|next| age(next) >= PERIODS_TIME)
+        {
+            self.starts.pop_front();
         }
-        while self.0.len() > PERIODS_MAX {
+        while self.starts.len() > PERIODS_MAX {
             self.merge_closest();
         }
-        let ends = self.0.iter().skip(1).map(|next| ms(age(next))).chain([0]);
-        let periods = self.0.iter().zip(ends).map(|(change, end)| Period {
+        let ends = self
+            .starts
+            .iter()
+            .skip(1)
+            .map(|next| ms(age(next)))
+            .chain([0]);
+        let periods = self.starts.iter().zip(ends).map(|(change, end)| Period {
             failover: change.failover,
             writes: change.writes,
             duration_ms: ms(age(change)).saturating_sub(end),
@@ -76,15 +98,16 @@ impl Periods {
     /// Marks the time since `start` as an outage. An outage is noticed only some time after the last
     /// sign of the primary.
     fn begin_outage(&mut self, start: Instant) {
-        let earlier = self.0.iter().take_while(|it| it.at < start).count();
+        let earlier = self.starts.iter().take_while(|it| it.at < start).count();
         let split = earlier
             .checked_sub(1)
-            .and_then(|at| self.0.get(at))
+            .and_then(|at| self.starts.get(at))
             .copied();
         if let Some(split) = split {
-            self.0.insert(earlier, PeriodStart { at: start, ..split });
+            self.starts
+                .insert(earlier, PeriodStart { at: start, ..split });
         }
-        for period in self.0.iter_mut().skip(earlier) {
+        for period in self.starts.iter_mut().skip(earlier) {
             period.writes = WritesAnswer::No;
         }
     }
@@ -92,10 +115,14 @@ impl Periods {
     /// Merges the two adjacent completed periods that are shortest together. The result has the worse
     /// answers, so that an outage remains visible.
     fn merge_closest(&mut self) {
-        let pairs = self.0.iter().zip(self.0.iter().skip(2)).enumerate();
+        let pairs = self
+            .starts
+            .iter()
+            .zip(self.starts.iter().skip(2))
+            .enumerate();
         let closest = pairs.min_by_key(|(_, (a, b))| b.at.saturating_duration_since(a.at));
         let at = closest.map_or(0, |(at, _)| at);
-        if let Some((second, first)) = self.0.remove(at + 1).zip(self.0.get_mut(at)) {
+        if let Some((second, first)) = self.starts.remove(at + 1).zip(self.starts.get_mut(at)) {
             first.failover = first.failover.max(second.failover);
             first.writes = first.writes.max(second.writes);
         }
@@ -132,6 +159,26 @@ mod tests {
             (found[0].writes, found[0].duration_ms),
             (WritesAnswer::Yes, 100_000)
         );
+    }
+
+    #[test]
+    fn outages_begin_with_the_first_primary() {
+        let (mut periods, start) = (Periods::default(), Instant::now());
+        let (down, up) = (
+            Writes::no(WritesReason::NoPrimary, "").since(0),
+            answer(WritesAnswer::Yes),
+        );
+        periods.await_first_primary();
+        let mut found = Vec::new();
+        for (at_s, writes) in [(0, &down), (10, &down), (20, &up), (30, &down), (35, &up)] {
+            found = periods.record(
+                FailoverAnswer::No,
+                writes,
+                start + Duration::from_secs(at_s),
+            );
+        }
+        let outages = found.iter().filter(|it| it.writes == WritesAnswer::No);
+        assert_eq!(outages.map(|it| it.duration_ms).sum::<u64>(), 5_000);
     }
 
     const HEALTHY: (FailoverAnswer, WritesAnswer) = (FailoverAnswer::Yes, WritesAnswer::Yes);

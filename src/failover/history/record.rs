@@ -99,7 +99,7 @@ pub struct Loss {
     pub old_lsn: Option<u64>,
     /// The position at which the new primary was promoted.
     pub new_lsn: Option<u64>,
-    /// The loss in words, such as `unknown`.
+    /// The loss in words, such as `none expected (synchronous replication)`.
     pub text: String,
     /// The databases and roles that were known not to wait for a synchronous standby. `text` names them.
     #[serde(skip)]
@@ -134,7 +134,10 @@ impl Loss {
                 LossKind::Estimated,
                 format!("at least {} of WAL {at}", bytes(gap)),
             ),
-            (false, None) => (LossKind::Unknown, "unknown".into()),
+            (false, None) => (
+                LossKind::Unknown,
+                "unknown (not observed by this host)".into(),
+            ),
         };
         Self {
             kind,

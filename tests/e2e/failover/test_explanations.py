@@ -1,10 +1,11 @@
 """The status and the history name the event that has really occurred."""
 
 import json
+from typing import Any
 
 from framework.patroni.administration import await_redundancy
 from framework.patroni.cluster import Cluster, await_that
-from framework.patroni.early_release import hosts
+from framework.patroni.early_release import await_reason, hosts
 from framework.patroni.node import Node
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
@@ -41,6 +42,41 @@ def test_history_tells_switchover_crash_and_shutdown_apart(s: Cluster) -> None:
     one.patroni.start()
 
 
+def await_last_entries(s: Cluster, new: Node) -> list[dict[str, Any]]:
+    def last() -> list[dict[str, Any]]:
+        return [json.loads(page(s, "history.json", host))["clusters"][0]["failovers"][-1] for host in hosts(s)]
+
+    await_that(lambda: all(it["to"] == new.name for it in last()), 60, last, every_s=1)
+    return last()
+
+
+@scenario(fast_failover=True)
+def test_histories_agree_after_power_cuts_or_say_that_they_did_not_see_it(s: Cluster) -> None:
+    for _ in range(2):
+        await_redundancy(s)
+        await_reason(s, "armed")
+        old = s.primary()
+        old.crash()
+        new = s.await_failover(old)
+        old.start()
+        await_redundancy(s)
+        entries = await_last_entries(s, new)
+        assert {it["cause"] for it in entries} - {"unknown"} == {"early-unreachable"}, entries
+        assert {it["loss"]["kind"] for it in entries} - {"unknown"} == {"synchronous"}, entries
+
+    # The site loses power, and the standby is the first to return.
+    old, new = s.primary(), s.standby()
+    old.crash()
+    new.crash()
+    new.start()
+    await_that(lambda: s.primary() is new, 120, s.describe)
+    old.start()
+    await_redundancy(s)
+    entries = await_last_entries(s, new)
+    assert {it["loss"]["kind"] for it in entries} <= {"synchronous", "unknown"}, entries
+    assert "released" not in {it["cause"] for it in entries}, entries
+
+
 @scenario()
 def test_status_is_healthy_then_down_then_without_redundancy(s: Cluster) -> None:
     def await_condition(state: str, words: str) -> str:
@@ -66,6 +102,8 @@ def test_status_is_healthy_then_down_then_without_redundancy(s: Cluster) -> None
     assert "Checks:" not in down + after and all("in RAM" in line for line in warnings), down + after
     periods = cluster(s)["periods"]
     assert sum(it["duration-ms"] for it in periods if it["writes"] == "no") > (s.timing["ttl"] - 2) * 1000, periods
+    # The wait for initdb is no outage.
+    assert next(it["writes"] for it in periods if it["writes"] != "unknown") == "yes", periods
     old.start()
 
 

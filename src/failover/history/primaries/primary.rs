@@ -32,6 +32,8 @@ pub(super) struct Primary {
     updated: f64,
     /// When the most recent holder was last seen to refresh the leader key.
     pub(super) refreshed: Option<Instant>,
+    /// How much of the most recent holder's time as a running primary this process has seen.
+    watched: Watched,
     /// Whether the leader key expired or was deleted, and when.
     pub(super) freed: Option<(Freed, Instant)>,
     /// The last WAL position that the leader key's most recent holder reported.
@@ -46,12 +48,23 @@ pub(super) struct Primary {
     pub(super) takeover: Option<Takeover>,
 }
 
+/// The extent to which this process has seen a running primary renew its leader key. The DCS shows later
+/// that the key has changed hands, but neither who deleted it nor whether commits were waiting.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Watched {
+    Never,
+    /// This member has been disconnected since.
+    Earlier,
+    ToTheEnd,
+}
+
 /// A failover in progress: a server other than the last promoted primary has acquired the leader
 /// key, but is not promoted yet.
 #[derive(Debug, Clone)]
 pub(super) struct Takeover {
     from: Rc<str>,
     cause: FailoverCause,
+    watched: Watched,
     /// When the old primary last refreshed or released the key, if this witness observed that.
     lost: Option<Instant>,
     /// The timestamp of the old primary's last renewal of the leader key, by which the record of a
@@ -74,6 +87,7 @@ impl Primary {
             recalled: false,
             updated: 0.0,
             refreshed: None,
+            watched: Watched::Never,
             freed: None,
             lsn: None,
             wal: WalWatch::default(),
@@ -112,6 +126,9 @@ impl Primary {
     ) -> Option<PrimaryChange> {
         let holder = key.map(|key| key.holder);
         let changed = holder != self.holder.as_deref();
+        if !current {
+            self.watched = self.watched.min(Watched::Earlier);
+        }
         let Some(key) = key else {
             self.holder = None;
             let how = self.freed.map(|(how, _)| how);
@@ -125,6 +142,9 @@ impl Primary {
             // A refresh of the leader key that we see while catching up on the Raft log may be old,
             // so its time is unknown.
             self.refreshed = is_seen.then_some(moment.now);
+            if same && is_seen && key.is_promoted && key.lsn.is_some() {
+                self.watched = Watched::ToTheEnd;
+            }
         }
         self.updated = key.updated;
         if same {
@@ -152,11 +172,13 @@ impl Primary {
             None => (FailoverCause::Unknown, Some(moment.now)),
         };
         let at = taken_at(key, is_seen, moment);
+        let watched = std::mem::replace(&mut self.watched, Watched::Never);
         // If the leader key's previous holder was never promoted, the failover still counts from
         // the primary before it.
         let takeover = self.takeover.take().unwrap_or(Takeover {
             from: from.clone(),
             cause,
+            watched,
             lost: lost.filter(|_| is_seen),
             renewed,
             at,
@@ -215,7 +237,10 @@ impl Primary {
         let switchpoint = parent.and_then(|it| records.switchpoint(path, it));
         let fork = records.diverged_at(path, &self.last);
         let positions = [fork, switchpoint, key.lsn].into_iter().flatten();
-        let was_synchronous = takeover.old_lsn.is_some()
+        // The positions alone would report a possible loss for a standby that had every commit.
+        let can_judge = takeover.watched > Watched::Never || records.sync(path).is_none();
+        let old_lsn = takeover.old_lsn.filter(|_| can_judge);
+        let was_synchronous = old_lsn.is_some()
             && self
                 .in_sync
                 .iter()
@@ -228,7 +253,16 @@ impl Primary {
             .created
             .and_then(|it| it.duration_since(SystemTime::UNIX_EPOCH).ok());
         let early = early.or_else(|| records.early_release(created?.as_secs_f64()));
-        let (cause, detection) = early.unwrap_or((takeover.cause, Duration::ZERO));
+        // Fast failover deletes the key as Patroni does. Its record is found by the last renewal, which a
+        // member that was away has missed.
+        let is_ambiguous =
+            takeover.cause == FailoverCause::Released && takeover.watched < Watched::ToTheEnd;
+        let cause = if is_ambiguous {
+            FailoverCause::Unknown
+        } else {
+            takeover.cause
+        };
+        let (cause, detection) = early.unwrap_or((cause, Duration::ZERO));
         let without = takeover
             .lost
             .filter(|_| cause != FailoverCause::Unknown)
@@ -243,7 +277,7 @@ impl Primary {
                 .trigger
                 .take()
                 .filter(|it| cause == FailoverCause::Released || *it == Trigger::ManualFailover),
-            loss: Loss::new(was_synchronous, takeover.old_lsn, positions.min())
+            loss: Loss::new(was_synchronous, old_lsn, positions.min())
                 .except_for(records.asynchronous_committers(path)),
             ..failover(path, Some(&takeover.from), &self.last)
         })

@@ -496,3 +496,40 @@ fn recovery_is_recorded_once_also_if_the_primary_stays_the_same() {
         assert_eq!(entries, [(to, Some(Trigger::Recovery), LossKind::Unknown)]);
     }
 }
+
+#[test]
+fn host_that_was_away_does_not_say_who_released_the_key() {
+    // The host restarts, or is only cut off. Its log arrives at once, or after it seems to have caught up.
+    for (restarts, delay) in [(true, 1), (true, CURRENT), (false, 1), (false, CURRENT)] {
+        let mut watch = Watch::new();
+        watch.see(0, "pg1", Some(1), None);
+        watch.see(CURRENT, "pg1", Some(1), None);
+        if restarts {
+            watch = Watch::after(watch.primaries.failovers().cloned().collect());
+        }
+        watch.connected = false;
+        watch.see(100, "pg1", Some(1), None);
+        (watch.connected, watch.records.report) = (true, Some((ReportedRole::Primary, false)));
+        watch.see(100 + delay, "pg2", Some(2), Some(Freed::Released));
+        let failover = watch.primaries.failovers().last().unwrap();
+        assert_eq!(
+            (failover.cause, failover.without_ms, failover.explanation()),
+            (FailoverCause::Unknown, None, None)
+        );
+    }
+}
+
+#[test]
+fn host_that_never_saw_the_primary_run_estimates_only_an_asynchronous_loss() {
+    for (sync, kind) in [(None, LossKind::Unknown), (Some("{}"), LossKind::Estimated)] {
+        let mut watch = Watch::new();
+        watch.records.sync = sync;
+        watch.see(0, "pg1", Some(1), None);
+        watch.see(CURRENT, "pg2", Some(2), Some(Freed::Expired));
+        let failover = watch.primaries.failovers().last().unwrap();
+        assert_eq!(
+            (failover.cause, failover.loss.kind),
+            (FailoverCause::Expired, kind)
+        );
+    }
+}
