@@ -3,7 +3,7 @@
 use crate::failover::{Assessment, AuditFinding, Level, Note, Remedy, Scope, Topic};
 
 /// The topics of the audit, each with its level and remedy.
-const TOPICS: [(Topic, Level, &str); 6] = [
+const TOPICS: [(Topic, Level, &str); 7] = [
     (
         Topic::ArchivingStalled,
         Level::Alarm,
@@ -33,6 +33,12 @@ const TOPICS: [(Topic, Level, &str); 6] = [
         Level::Warning,
         "Replication does not copy ALTER SYSTEM, files or packages, so applications may fail after a \
          failover. Make the servers equal; see pg-witness help everyday-changes",
+    ),
+    (
+        Topic::SizingDiffers,
+        Level::Advice,
+        "If that is intended, keep these settings in each server's Patroni file, because a rewind \
+         overwrites PostgreSQL's own files. See pg-witness help everyday-changes",
     ),
     (
         Topic::AsynchronousCommits,

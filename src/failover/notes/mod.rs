@@ -90,6 +90,8 @@ codes! {
         /// A standby has other settings, `pg_hba` records, extensions, locales or collation versions than
         /// the primary.
         StandbyDiffers = "standby-differs",
+        /// A standby differs from the primary in the settings that size memory and workers.
+        SizingDiffers = "sizing-differs",
         /// The commits of a database or role do not wait for the standby.
         AsynchronousCommits = "asynchronous-commits",
         /// The primary has lost WAL that it had reported.

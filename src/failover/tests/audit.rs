@@ -36,10 +36,10 @@ impl Audits {
             .collect()
     }
 
-    /// Audits the two servers once a minute, 5 s apart, and finds these hashes of `work_mem`.
+    /// Audits the two servers once a minute, 5 s apart, and finds these hashes of `lock_timeout`.
     fn compare(&mut self, kind: InventoryKind, hashes: &[Option<i32>]) -> String {
         let audit = |(turn, hash): (usize, &Option<i32>)| {
-            let inventory = hash.map(|it| (kind, [("work_mem".into(), it)].into()));
+            let inventory = hash.map(|it| (kind, [("lock_timeout".into(), it)].into()));
             self.audit(turn % 2, (60 * (turn / 2) + 5 * (turn % 2)) as u64, |it| {
                 it.inventories.extend(inventory)
             })
@@ -122,7 +122,7 @@ fn difference_is_reported_when_both_servers_have_confirmed_it() {
     let compare = |hashes: &[_]| Audits::new().compare(InventoryKind::Settings, hashes);
     assert_eq!(
         compare(&[1, 2, 1, 2].map(Some)),
-        "The standby differs from the primary: b and a have different settings (work_mem)."
+        "The standby differs from the primary: b and a have different settings (lock_timeout)."
     );
     // The standby's Patroni applies a change up to `loop_wait` later.
     assert_eq!(compare(&[1, 1, 2, 1, 2, 2].map(Some)), "");
@@ -269,4 +269,37 @@ fn commits_that_do_not_wait_are_remembered_through_an_outage() {
         audits.audit(0, second, |_| ());
         assert_eq!(remembered(&audits), expected);
     }
+}
+
+#[test]
+fn sizing_is_advice_of_its_own_and_hides_no_other_difference() {
+    let sizing = "autovacuum_max_workers, effective_cache_size, huge_pages, maintenance_work_mem, \
+        max_parallel_workers, max_parallel_workers_per_gather, shared_buffers, temp_buffers, wal_buffers, work_mem";
+    let mut audits = Audits::new();
+    for (server, second) in [(0, 0), (1, 5), (0, 60), (1, 65)] {
+        let names = sizing.split(", ").chain(["xmloption"]);
+        let inventory = names
+            .map(|it| (it.into(), i32::from(server == 0)))
+            .collect();
+        audits.audit(server, second, |it| {
+            it.inventories = [(InventoryKind::Settings, inventory)].into()
+        });
+    }
+    let cluster = audits
+        .case
+        .judged_at(&mut audits.history, audits.start + Duration::from_secs(70));
+    let notes = cluster.postgresql[0].scope.audit_notes();
+    let notes = Vec::from_iter(notes.map(|it| {
+        (
+            it.level,
+            it.text.split(['(', ')']).nth(1).unwrap().to_owned(),
+        )
+    }));
+    assert_eq!(
+        notes,
+        [
+            (Level::Warning, "xmloption".into()),
+            (Level::Advice, sizing.into())
+        ]
+    );
 }

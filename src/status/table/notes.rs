@@ -52,6 +52,8 @@ pub(super) fn advice(notes: &[Note], detail: Detail) -> String {
         }
         return out;
     }
+    // Hosts of different sizes are a permanent choice, which needs no action.
+    let notes = || notes().filter(|note| !note.is_about(Topic::SizingDiffers));
     for note in notes().filter(|note| !SUMMARIES.iter().any(|(it, _)| note.is_about(*it))) {
         // Ordinary tuning causes this note, and its consequence appears only after a failover.
         let shown = note

@@ -198,11 +198,11 @@ def admit_by_the_manual(s):
 
 
 def set_by_the_manual(undo):
-    return steps(undo, recipe("Changing a setting", {"shared_buffers": "work_mem", "256MB": "9MB"}))
+    return steps(undo, recipe("Changing a setting", {"shared_buffers": "temp_file_limit", "256MB": "9GB"}))
 
 
 RELOAD = "SELECT pg_reload_conf()"
-HAS_WORK_MEM = "SELECT current_setting('work_mem') = '9MB'"
+HAS_FILE_LIMIT = "SELECT current_setting('temp_file_limit') = '9GB'"
 DIFFERS = "(?i)the standby differs from the primary"
 LOAD_DUMP = """cd ~postgres; echo other > password; dba $PGBIN/initdb -N --pwfile password other
     dba $PGBIN/pg_ctl start -D other -l other.log -o '-p 5440'
@@ -225,7 +225,7 @@ HARMLESS = {
             in_sql(f"CREATE USER shop PASSWORD '{APPLICATION_PASSWORD}'", "CREATE DATABASE shop OWNER shop"),
             login={"user": "shop", "dbname": "shop"},
         ),
-        Harmless("a setting of a database", in_sql("ALTER DATABASE app SET work_mem = '9MB'"), HAS_WORK_MEM),
+        Harmless("a setting of a database", in_sql("ALTER DATABASE app SET temp_file_limit = '9GB'"), HAS_FILE_LIMIT),
     ],
     "hardening": [
         Harmless("PUBLIC cannot connect", in_sql("REVOKE ALL ON DATABASE postgres, template1, app FROM PUBLIC")),
@@ -294,17 +294,17 @@ REPORTED = [
     ),
     Reported(
         "ALTER SYSTEM",
-        in_sql("ALTER SYSTEM SET work_mem = '9MB'", RELOAD),
-        HAS_WORK_MEM,
-        report=f"{DIFFERS}.*work_mem",
-        repair=set_by_the_manual(in_sql("ALTER SYSTEM RESET work_mem", RELOAD)),
+        in_sql("ALTER SYSTEM SET temp_file_limit = '9GB'", RELOAD),
+        HAS_FILE_LIMIT,
+        report=f"{DIFFERS}.*temp_file_limit",
+        repair=set_by_the_manual(in_sql("ALTER SYSTEM RESET temp_file_limit", RELOAD)),
     ),
     Reported(
         "postgresql.conf is edited",
-        on("primary", "echo work_mem=9MB >> $PGCONF/postgresql.conf; dba $PGBIN/pg_ctl reload"),
-        HAS_WORK_MEM,
-        report=f"{DIFFERS}.*work_mem",
-        repair=set_by_the_manual(on("primary", "sed -i /^work_mem/d $PGCONF/postgresql.conf")),
+        on("primary", "echo temp_file_limit=9GB >> $PGCONF/postgresql.conf; dba $PGBIN/pg_ctl reload"),
+        HAS_FILE_LIMIT,
+        report=f"{DIFFERS}.*temp_file_limit",
+        repair=set_by_the_manual(on("primary", "sed -i /^temp_file_limit/d $PGCONF/postgresql.conf")),
     ),
     Reported(
         "an extension only on the primary",

@@ -4,7 +4,7 @@ import re
 
 from framework import clock, paths
 from framework.patroni import layouts
-from framework.patroni.administration import shell, sql
+from framework.patroni.administration import PAGE, README, await_redundancy, await_status, cut_power, shell, sql, status
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import Syslog, await_reason, hosts
 from framework.patroni.host import SCOPE
@@ -186,3 +186,25 @@ def test_manual_exempts_the_role_from_logging(s):
     begin = len(primary.log.read_text())
     await_sessions()
     assert not re.findall("emit_message|generate_series|pg_backend_pid", primary.log.read_text()[begin:])
+
+
+@scenario(**README)
+def test_tuning_of_one_server_is_quiet_and_survives_a_rewind(s):
+    await_redundancy(s)
+    primary, tuned = s.primary(), s.standby()
+    Runbook(s, PAGE, "Tuning one server").run()
+    shell(tuned, "echo temp_buffers=2MB >> $PGCONF/postgresql.base.conf")
+    sql(tuned, "ALTER SYSTEM SET maintenance_work_mem = '2MB'", "SELECT pg_reload_conf()")
+    await_status(s, r"sized differently[^.]*\(maintenance_work_mem, temp_buffers, work_mem\)", options="-v")
+    assert not any(re.search("differ|work_mem", status(it)) for it in hosts(s))
+
+    s.switch_over(primary, tuned)
+    await_redundancy(s)
+    assert cut_power(s) is tuned
+    await_redundancy(s)
+    assert "running pg_rewind" in tuned.log.read_text()
+    assert sql(tuned, "SHOW work_mem", "SHOW temp_buffers", "SHOW maintenance_work_mem").split() == [
+        "2MB",
+        "8MB",
+        "64MB",
+    ]

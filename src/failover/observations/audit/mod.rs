@@ -28,12 +28,14 @@ pub(super) struct AuditHistory {
 impl AuditHistory {
     /// Fills `audit` of the scope.
     pub(super) fn observe(&mut self, scope: &mut Scope, now: Instant) {
+        let [differing, sized] = self.differences.observe(scope, now).unwrap_or_default();
         let found = [
             (Topic::ArchivingStalled, stalled_archiving(scope)),
             (Topic::RoleExpired, self.roles.observe(scope)),
             (Topic::LibraryUnloadable, unloadable_library(scope)),
             (Topic::HbaInvalid, invalid_hba(scope)),
-            (Topic::StandbyDiffers, self.differences.observe(scope, now)),
+            (Topic::StandbyDiffers, differing),
+            (Topic::SizingDiffers, sized),
             (Topic::AsynchronousCommits, asynchronous::committers(scope)),
         ];
         let finding = |(topic, text): (_, Option<String>)| Some(AuditFinding::new(topic, &text?));
