@@ -132,7 +132,7 @@ impl Writes {
             ..Self::new(
                 WritesAnswer::Yes,
                 WritesReason::Primary,
-                format!("Yes, on {server}. Writes were not tested."),
+                format!("Yes, on {server}. It runs as the primary."),
             )
         }
     }

@@ -65,7 +65,12 @@ impl Protections {
                 titles
                     .join(" and ")
                     .replacen(" and ", ", ", titles.len().saturating_sub(2));
-            let text = format!("{} cannot act, because {}.", capital(&titles), why.cause());
+            // Each obstacle is worded for one protection, also by the members that share it.
+            let cause = match why.cause().strip_prefix("it needs ") {
+                Some(need) if fault.len() > 1 => format!("they need {need}"),
+                _ => why.cause().into(),
+            };
+            let text = format!("{} cannot act, because {cause}.", capital(&titles));
             let note = Note::new(Level::Alarm, text).about(Topic::ProtectionLapsed);
             Some(note.with_remedy(why.remedy().cloned()))
         })

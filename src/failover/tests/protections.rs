@@ -37,8 +37,16 @@ fn share(scope: &mut Scope, change: fn(&mut Findings)) {
 
 #[test]
 fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
-    let rows: [(usize, Change, &str); 7] = [
+    let rows: [(usize, Change, &str); 8] = [
         (WITNESS, third_server, "exactly two servers"),
+        (
+            WITNESS,
+            |it| {
+                third_server(it);
+                it.config(r#""synchronous_mode": true, "pg_witness": {"fast_failover": true, "stall_timeout": 10}"#);
+            },
+            "stall failover cannot act, because they need exactly two servers",
+        ),
         (STANDBY, no_rest_api, "has not confirmed"),
         (
             WITNESS,

@@ -32,7 +32,7 @@ mod views;
 pub enum Detail {
     /// One line.
     Short,
-    /// The state of the cluster and all problems.
+    /// The state of the cluster and all problems. During an outage, it omits the checks and the advice.
     #[default]
     Normal,
     /// Also the checks that passed, the what-if rows, all advice, and the process.
@@ -72,7 +72,11 @@ fn sections(cluster: &Assessment, detail: Detail, style: Style) -> Vec<String> {
     let mut sections = Vec::new();
     let scopes = || cluster.postgresql.iter();
     sections.extend(scopes().map(|scope| servers::text(scope, detail, style)));
-    sections.push(checks::text(&cluster.failover, detail, style));
+    // During an outage, the operator must find the cause and the remedy. A warning can name either.
+    let is_brief = !is_verbose && cluster.writes.level.is_some();
+    if !is_brief {
+        sections.push(checks::text(&cluster.failover, detail, style));
+    }
     sections.push(raft::text(&cluster.raft, detail, style));
     for assessed in scopes().filter(|_| is_verbose) {
         let risks = what_if::foresee(&cluster.raft, assessed);
@@ -85,9 +89,11 @@ fn sections(cluster: &Assessment, detail: Detail, style: Style) -> Vec<String> {
         }
         sections.push(rows);
     }
-    sections.push(notes::advice(&cluster.notes, detail));
+    if !is_brief {
+        sections.push(notes::advice(&cluster.notes, detail));
+    }
     let warnings = notes::warnings(&cluster.notes, style);
-    let first = |position| verdict::text(cluster, position, style) + &warnings;
+    let first = |position| verdict::text(cluster, position, is_brief, style) + &warnings;
     let mut head = first(TimePosition::OwnLine);
     if head.lines().count() + line_count(&sections) == HEALTHY_LINES_MAX + 1 {
         head = first(TimePosition::AfterWrites);

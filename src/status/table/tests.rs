@@ -321,8 +321,6 @@ fn a_hung_promotion_shows_no_primary_and_the_sections_in_order() {
         "pg1 10.0.1.1 key holder running 3 27 s left accepting",
         "pg2 10.0.2.1 sync standby no key 3 0 B none accepting",
         "pg2 0/3000060 0 B 0/3000060 40 MB, 25 s 22 s ago",
-        "FAILED replay: Stuck. (2 s ago)",
-        "not checked receive, liveness: No candidate. (2 s ago)",
         "MEMBER ROLE LINK COMMIT HEARD VERSION",
     ];
     let found: Vec<&str> = lines
@@ -336,6 +334,13 @@ fn a_hung_promotion_shows_no_primary_and_the_sections_in_order() {
         text(&cluster, Detail::Short),
         format!("{} {}\n", expected[0], expected[1])
     );
+    cluster.writes.level = None;
+    let checks = [
+        "FAILED replay: Stuck. (2 s ago)",
+        "not checked receive, liveness: No candidate. (2 s ago)",
+    ];
+    let lines = squeezed(&text(&cluster, Detail::Normal));
+    assert!(lines.windows(2).any(|it| it == checks), "{lines:#?}");
 }
 
 #[test]
@@ -351,6 +356,49 @@ fn a_primary_without_the_leader_key_is_shown_while_it_accepts_writes() {
             .any(|it| it.starts_with("pg1 10.0.1.1 primary ")),
         "{lines:#?}"
     );
+}
+
+#[test]
+fn outage_leaves_checks_advice_and_arming_to_verbose() {
+    let mut cluster = recommended();
+    cluster.failover.answer = FailoverAnswer::No;
+    cluster.failover.checks = vec![check(
+        CheckName::Receive,
+        CheckState::Failed,
+        "pg2 is down.",
+    )];
+    cluster.postgresql[0].stall_failover.enabled = true;
+    cluster.notes = vec![
+        note(Level::Alarm, Topic::HbaInvalid),
+        note(Level::Advice, Topic::NotReplicated),
+    ];
+    let shown = |cluster: &Assessment, detail| {
+        let text = text(cluster, detail);
+        [
+            "Remedy of hba-invalid",
+            "SERVER",
+            "MEMBER",
+            "FAILED",
+            "not-replicated",
+            "Stall failover",
+        ]
+        .map(|it| text.contains(it))
+    };
+    assert_eq!(shown(&cluster, Detail::Normal), [true; 6]);
+    cluster.writes = Writes::no(WritesReason::NoPrimary, "There is no primary.");
+    assert_eq!(
+        shown(&cluster, Detail::Normal),
+        [true, true, true, false, false, false]
+    );
+    assert_eq!(shown(&cluster, Detail::Verbose), [true; 6]);
+}
+
+#[test]
+fn different_sizing_is_named_only_with_verbose() {
+    let mut cluster = healthy();
+    cluster.notes = vec![note(Level::Advice, Topic::SizingDiffers)];
+    assert!(!text(&cluster, Detail::Normal).contains("sizing"));
+    assert!(text(&cluster, Detail::Verbose).contains("sizing"));
 }
 
 #[test]
@@ -371,7 +419,7 @@ fn short_is_one_line_that_hides_neither_an_alarm_nor_the_worst_cluster() {
     let line = text(&alarming, Detail::Short);
     assert!(
         line.ends_with(
-            "Writes: Yes, on pg1. Writes were not tested. Alarm: Text of port-unusable.\n"
+            "Writes: Yes, on pg1. It runs as the primary. Alarm: Text of port-unusable.\n"
         ),
         "{line}"
     );

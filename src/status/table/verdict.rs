@@ -44,7 +44,13 @@ fn headline(cluster: &Assessment) -> String {
     format!("{name}: {}", parts.join(" "))
 }
 
-pub(super) fn text(cluster: &Assessment, position: TimePosition, style: Style) -> String {
+/// `is_brief` omits the state of fast and stall failover, unless a failover would work.
+pub(super) fn text(
+    cluster: &Assessment,
+    position: TimePosition,
+    is_brief: bool,
+    style: Style,
+) -> String {
     let (verdict, writes) = (&cluster.failover, &cluster.writes);
     let sentence = headline(cluster);
     let first = paragraph(
@@ -66,6 +72,9 @@ pub(super) fn text(cluster: &Assessment, position: TimePosition, style: Style) -
         let is_appended = position == TimePosition::AfterWrites && fits;
         out.push(if is_appended { ' ' } else { '\n' });
         out += &time;
+    }
+    if is_brief && verdict.answer != FailoverAnswer::Yes {
+        return out + "\n";
     }
     let is_alone = cluster.postgresql.len() == 1;
     for assessed in &cluster.postgresql {
