@@ -262,13 +262,22 @@ fn unknown_option(written: &str, command: Option<&CliCommand>) -> UsageError {
 /// The command of that name.
 ///
 /// # Errors
-/// There is none; the error names the one that is most like it.
+/// There is none; the error names those that it abbreviates or misspells.
 fn find(name: &str) -> Result<&'static CliCommand, UsageError> {
     commands::find(aliases::meant(name)?).ok_or_else(|| {
         let word = shown(name);
         let names = commands::names();
-        UsageError::new(if let Some(meant) = nearest(name, &names) {
-            format!("unknown command \"{word}\"; did you mean {meant}?")
+        let mut meant = names.clone();
+        meant.retain(|it| {
+            it.split('-')
+                .any(|part| name.len() > 2 && part.starts_with(name))
+        });
+        meant.extend(nearest(name, &names).filter(|_| meant.is_empty()));
+        UsageError::new(if !meant.is_empty() {
+            format!(
+                "unknown command \"{word}\"; did you mean {}?",
+                one_of(&meant)
+            )
         } else if Path::new(name).extension().is_some() || name.contains('/') {
             format!("unknown command \"{word}\"; to run that configuration: pg-witness run {word}")
         } else {

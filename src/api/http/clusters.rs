@@ -9,11 +9,12 @@ use std::iter::once;
 use std::rc::Rc;
 
 use super::request::{HEALTH_CHECK, HttpRequest};
-use super::site::Site;
+use super::site::{AskedClusters, Site};
 use super::writer::{
     Body, HEALTHY_HEADER, JSON, NOT_FOUND, READ_ONLY_HEADER, TEXT, VERDICT_HEADER, send, whole,
 };
 use super::{page, plain};
+use crate::config::nearest;
 use crate::driver::Driver;
 use crate::net::Stream;
 use crate::status::history::{self, ClusterHistory};
@@ -21,6 +22,9 @@ use crate::status::summary::Summary;
 use crate::status::table::Detail;
 use crate::status::{Overview, charm, json, metrics, nagios, table};
 use crate::util::format::shown;
+
+/// Maximum number of clusters that an error lists.
+const LISTED_MAX: usize = 20;
 
 /// Serves a request for one of this module's paths. `?cluster=` selects one cluster.
 pub(super) async fn answer(
@@ -32,7 +36,7 @@ pub(super) async fn answer(
     let asked = site.asked(cluster.as_deref());
     let is_none = asked.running.is_empty() && asked.not_started.is_empty();
     if let Some(cluster) = cluster.as_deref().filter(|_| is_none) {
-        let text = format!("There is no cluster {} here.\n", shown(cluster));
+        let text = unknown_cluster(cluster, &site.asked(None));
         return whole(stream, request, NOT_FOUND, "", &text).await;
     }
     if matches!(request.path.as_str(), "/history.json" | "/history.txt") {
@@ -62,6 +66,23 @@ pub(super) async fn answer(
         more.push_str(&format!("{READ_ONLY_HEADER}: yes\r\n"));
     }
     send(stream, request, more, details(request, &overview)).await
+}
+
+/// Returns the error for an unknown cluster, with the most similar name and a list of the clusters.
+fn unknown_cluster(cluster: &str, all: &AskedClusters) -> String {
+    let mut names = Vec::from_iter(all.running.iter().map(|it| &*it.name));
+    names.extend(all.not_started.iter().map(|it| &*it.name));
+    names.sort_unstable();
+    let mut text = format!("There is no cluster {} here.", shown(cluster));
+    if let Some(meant) = nearest(cluster, &names) {
+        text += &format!(" Did you mean {}?", shown(meant));
+    }
+    let listed = Vec::from_iter(names.iter().take(LISTED_MAX).map(|it| shown(it)));
+    let more = match names.len().saturating_sub(LISTED_MAX) {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!("{text} Clusters: {}{more}.\n", listed.join(", "))
 }
 
 /// Returns the full details of each cluster, in the requested format.

@@ -182,6 +182,14 @@ fn refuses_with_a_remedy() {
             "no command or page is named \"serve\"; pg-witness help lists them (see pg-witness help --help)",
         ),
         (
+            "replace",
+            "unknown command \"replace\"; did you mean replace-host? (see --help)",
+        ),
+        (
+            "check",
+            "unknown command \"check\"; did you mean health-check, check-config or checkpoint? (see --help)",
+        ),
+        (
             "run a b",
             "unexpected argument \"b\" (see pg-witness run --help)",
         ),
