@@ -13,9 +13,10 @@ use self::commands::CliCommand;
 use self::completions::Shell;
 use self::configured::to_run;
 pub use self::failure::{Failure, UsageError};
+pub use self::help::lookup::HelpTopic;
 use self::output::{complain, print};
 use self::query::{Format, QueryArgs, View};
-use crate::config::{self, ConfigSource, Env, nearest, shown};
+use crate::config::{self, ConfigSource, Env};
 use crate::daemon;
 use crate::status::table::Detail;
 use crate::util::logging::LogFormat;
@@ -42,6 +43,7 @@ mod new_cluster;
 mod notify;
 mod options;
 mod output;
+mod pager;
 mod password;
 mod plain_text;
 mod query;
@@ -132,19 +134,6 @@ pub enum Invocation {
     Completions(Shell),
 }
 
-/// What the help explains.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum HelpTopic {
-    /// The program under its own name.
-    Overview,
-    /// The program under the controller's name.
-    Controller,
-    /// One command.
-    Command(&'static CliCommand),
-    /// A topic of the manual.
-    Manual(manual::Topic),
-}
-
 /// The name under which we stand in for Patroni's controller.
 const CONTROLLER: &str = "patroni_raft_controller";
 
@@ -215,12 +204,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             Ok(())
         }
         Invocation::Help(topic) => {
-            print(&match topic {
-                HelpTopic::Overview => help::overview(),
-                HelpTopic::Controller => help::CONTROLLER.into(),
-                HelpTopic::Command(command) => help::command(command),
-                HelpTopic::Manual(topic) => help::topic(topic),
-            });
+            help::show(&topic);
             Ok(())
         }
         Invocation::Completions(shell) => {
@@ -366,28 +350,12 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
                 shell.ok_or_else(|| UsageError::new("specify a shell: bash, zsh or fish"))?;
             Invocation::Completions(shell)
         }
-        _ => Invocation::Help(match arguments.word() {
-            Some(word) => help_topic(&word.to_string_lossy())?,
-            None => HelpTopic::Overview,
-        }),
+        _ => {
+            let words = std::iter::from_fn(|| arguments.word());
+            let words = Vec::from_iter(words.map(|it| it.to_string_lossy().into_owned()));
+            Invocation::Help(help::lookup::lookup(&words)?)
+        }
     })
-}
-
-/// Returns the page of the manual or the command that `word` names.
-fn help_topic(word: &str) -> Result<HelpTopic, UsageError> {
-    if let Some(topic) = manual::find(word) {
-        return Ok(HelpTopic::Manual(topic));
-    }
-    if let Some(command) = commands::find(aliases::meant(word)?) {
-        return Ok(HelpTopic::Command(command));
-    }
-    let names = [commands::names(), manual::names()].concat();
-    let hint = match nearest(word, &names) {
-        Some(meant) => format!("did you mean {meant}?"),
-        None => "pg-witness help lists them".into(),
-    };
-    let why = format!("no command or page is named \"{}\"; {hint}", shown(word));
-    Err(UsageError::new(why))
 }
 
 fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError> {

@@ -3,6 +3,8 @@
 use std::iter::Peekable;
 use std::str::Lines;
 
+use super::manual;
+
 /// Longest line of a help text, in characters.
 const WIDTH: usize = 80;
 
@@ -11,10 +13,11 @@ const FENCE: &str = "```";
 /// The indentation of a code block.
 const CODE: &str = "    ";
 
-/// Returns a page with wrapped paragraphs, and without the markup of fences, links and emphasis.
-/// Code is never wrapped, so that it can be copied.
-pub(super) fn shown(page: &str) -> String {
-    let (mut text, mut lines) = (String::new(), page.lines().peekable());
+/// Returns `markdown`, which is part of `page`, with wrapped paragraphs, and without the markup of
+/// fences, links and emphasis. Code is never wrapped, so that it can be copied.
+pub(super) fn shown(markdown: &str, page: &str) -> String {
+    let markdown = markdown.replace("](#", &format!("]({page}.md#"));
+    let (mut text, mut lines) = (String::new(), markdown.lines().peekable());
     while let Some(line) = lines.next() {
         if line.trim_start().starts_with(FENCE) {
             let code = lines.by_ref().take_while(|it| it.trim() != FENCE);
@@ -63,10 +66,8 @@ fn without_markup(mut rest: &str) -> String {
         && let Some((target, after)) = after.split_once(')')
     {
         text.extend([before, label]);
-        let file = target.split('#').next().unwrap_or_default();
-        match file.strip_suffix(".md").filter(|it| !it.contains('/')) {
-            Some(page) => text.extend([" (`help ", page, "`)"]),
-            None if file.is_empty() => {}
+        match manual::find(target) {
+            Some(topic) => text.extend([" (`help ", &topic.name(), "`)"]),
             None => text.extend([" (", target.trim_start_matches("../"), ")"]),
         }
         rest = after;
@@ -136,18 +137,20 @@ mod tests {
     fn step_keeps_its_number_and_loses_its_markup() {
         let long = "x".repeat(60);
         let page = format!(
-            "1. **See** [a](b.md#c), [d](#e) and\n   [f](https://g). {long}\n\n   ```text\n   * h\n   ```\n2. i\n"
+            "1. **See** [a](clients.md#go), [d](#jdbc) and\n   [f](https://g). {long}\n\n   ```text\n   * h\n   ```\n2. i\n"
         );
         assert_eq!(
-            shown(&page),
-            format!("1. See a (`help b`), d and f (https://g).\n   {long}\n\n       * h\n2. i\n")
+            shown(&page, "clients"),
+            format!(
+                "1. See a (`help go`), d (`help jdbc`) and f (https://g).\n   {long}\n\n       * h\n2. i\n"
+            )
         );
     }
 
     #[test]
     fn every_page_is_wrapped_and_keeps_its_commands() {
         for page in all() {
-            let (source, text) = (page.text(), shown(&page.text()));
+            let (source, text) = (page.text(), shown(&page.text(), page.name));
             for line in text.lines() {
                 let is_code = line.starts_with(CODE) && source.contains(line.trim());
                 let is_one_word = wrapped(line, &" ".repeat(WIDTH)).lines().count() == 1;
@@ -174,7 +177,7 @@ mod tests {
         let page = "# T\n\n| | default | means |\n|---|--:|---|\n| `a` | | one |\n| `b` | 2 | |\n\n\
                     | key | means |\n|---|---|\n| `c` | three |\n";
         assert_eq!(
-            shown(page),
+            shown(page, "clients"),
             "# T\n\n  `a`\n      default: -\n      means: one\n  `b`\n      default: 2\n      means: -\n\n  \
              key: `c`\n      means: three\n"
         );

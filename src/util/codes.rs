@@ -1,17 +1,18 @@
 //! Enums whose variants have codes that appear in JSON and in metrics, and never change.
 
-/// Defines such an enum with `ALL`, `as_str`, `named`, `Display` and `Serialize`.
+/// Defines such an enum with `ALL`, `as_str`, `named`, `Display` and `Serialize`. If the codes are values of
+/// `reason`, their doc comments become the manual's page Reasons, so write them for operators.
 macro_rules! codes {
     (
         $(#[$attribute:meta])*
         $visibility:vis enum $name:ident {
-            $($(#[$of_variant:meta])* $variant:ident = $code:literal,)*
+            $($(#[$($of_variant:tt)*])* $variant:ident = $code:literal,)*
         }
     ) => {
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         $(#[$attribute])*
         $visibility enum $name {
-            $($(#[$of_variant])* $variant,)*
+            $($(#[$($of_variant)*])* $variant,)*
         }
 
         impl $name {
@@ -44,6 +45,18 @@ macro_rules! codes {
         }
 
         #[cfg(test)]
+        impl $name {
+            /// Returns each code with the doc comment of its variant, for the manual.
+            #[allow(dead_code)]
+            pub(crate) fn documented() -> Vec<(&'static str, String)> {
+                vec![$((
+                    $code,
+                    concat!($($crate::util::codes::doc_line!($($of_variant)*)),*).trim().into(),
+                )),*]
+            }
+        }
+
+        #[cfg(test)]
         impl PartialEq<&str> for $name {
             fn eq(&self, code: &&str) -> bool {
                 self.as_str() == *code
@@ -53,3 +66,17 @@ macro_rules! codes {
 }
 
 pub(crate) use codes;
+
+/// Returns the text of a `doc` attribute, and an empty text for any other attribute.
+#[cfg(test)]
+macro_rules! doc_line {
+    (doc = $text:literal) => {
+        $text
+    };
+    ($($other:tt)*) => {
+        ""
+    };
+}
+
+#[cfg(test)]
+pub(crate) use doc_line;

@@ -73,7 +73,7 @@ async fn reports_port_unusable(cluster: &ClusterConfig, http: Option<&HttpConfig
     let path = format!("/status.json?cluster={}", encoded(&cluster.name));
     let response = place.ask("GET", &path).await;
     // Quotation marks inside a JSON string are escaped, so no other text can match.
-    let note = format!(r#""reason":"{}""#, Concern::PortUnusable.name());
+    let note = format!(r#""reason":"{}""#, Concern::PortUnusable.as_str());
     response.is_ok_and(|response| String::from_utf8_lossy(&response.body).contains(&note))
 }
 

@@ -98,9 +98,25 @@ pub(super) const COMMANDS: &[CliCommand] = &[
     },
     CliCommand {
         name: "help",
-        summary: "Explain a command, or show a page of the manual.",
-        forms: &[("[COMMAND]", ""), ("PAGE", "")],
-        details: &["pg-witness --help lists the pages."],
+        summary: "Explain a command, or show or search the manual.",
+        forms: &[
+            (
+                "[COMMAND]",
+                "Explain a command, or list the commands and pages.",
+            ),
+            ("PAGE", "Show a page."),
+            ("[PAGE/]SECTION", "Show a section."),
+            (
+                "WORD...",
+                "List the sections that contain all the words, and explain a reason.",
+            ),
+        ],
+        details: &[
+            "A section's name is its heading with hyphens, such as changing-a-password. Add the page \
+             if that name has another meaning, as in raft-setup/failover.",
+            "On a terminal, a long part of the manual is shown with the command in PAGER, or else with \
+             less or more. To turn that off, set PAGER to an empty value.",
+        ],
         options: &[],
         exit_codes: &[],
     },

@@ -87,19 +87,22 @@ fn section(command: &CliCommand) -> String {
     text + "\n"
 }
 
+/// Checks that `page` consists of `generated` from the line `first` on. With `UPDATE_MANUAL`, writes that.
+pub(super) fn check_generated(page: &str, first: &str, generated: &str) {
+    let file = format!("{}/src/manual/{page}.md", env!("CARGO_MANIFEST_DIR"));
+    let text = std::fs::read_to_string(&file).unwrap();
+    let (introduction, found) = text.split_at(text.find(first).unwrap());
+    let generated = generated.trim_end().to_owned() + "\n";
+    if found != generated {
+        assert!(
+            std::env::var_os("UPDATE_MANUAL").is_some(),
+            "{page}.md is outdated; run: UPDATE_MANUAL=1 cargo test --lib manual"
+        );
+        std::fs::write(&file, [introduction, &generated].concat()).unwrap();
+    }
+}
+
 #[test]
 fn the_manual_has_every_command() {
-    let file = concat!(env!("CARGO_MANIFEST_DIR"), "/src/manual/commands.md");
-    let page = std::fs::read_to_string(file).unwrap();
-    let begin = page.find(FIRST_HEADING).unwrap();
-    let reference = reference();
-    let reference = reference.trim_end().to_owned() + "\n";
-    if std::env::var_os("UPDATE_MANUAL").is_some() {
-        std::fs::write(file, [&page[..begin], &reference].concat()).unwrap();
-        return;
-    }
-    assert!(
-        page[begin..] == reference,
-        "the table of commands has changed; run: UPDATE_MANUAL=1 cargo test --lib manual"
-    );
+    check_generated("commands", FIRST_HEADING, &reference());
 }

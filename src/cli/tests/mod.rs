@@ -4,7 +4,9 @@ use super::configured::with_cluster;
 use super::*;
 use crate::config::DEFAULT_FILE;
 
+mod lookup;
 mod manual;
+mod reasons;
 
 fn parsed(argv0: &str, line: &str) -> Result<Invocation, String> {
     let words = line.split_whitespace().map(OsString::from);
@@ -174,12 +176,12 @@ fn refuses_with_a_remedy() {
              completions, help (see --help)",
         ),
         (
-            "help troubleshoot",
-            "no command or page is named \"troubleshoot\"; did you mean troubleshooting? (see pg-witness help --help)",
+            "help trubleshooting",
+            "the manual has nothing about \"trubleshooting\"; did you mean troubleshooting? (see pg-witness help --help)",
         ),
         (
-            "help serve",
-            "no command or page is named \"serve\"; pg-witness help lists them (see pg-witness help --help)",
+            "help raft xyzzy",
+            "the manual has nothing about \"raft xyzzy\"; pg-witness --help lists the commands and pages (see pg-witness help --help)",
         ),
         (
             "replace",

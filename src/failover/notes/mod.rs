@@ -138,7 +138,7 @@ impl NoteReason {
     /// Returns the code that appears in JSON.
     pub const fn as_str(self) -> &'static str {
         match self {
-            Self::Member(concern) => concern.name(),
+            Self::Member(concern) => concern.as_str(),
             Self::Cluster(topic) => topic.as_str(),
         }
     }

@@ -5,101 +5,71 @@ use std::time::Duration;
 use super::{Level, NEW_CARD, Remedy, RemedyContext, START_ALL};
 use crate::disk::Persistence;
 use crate::failover::DiskFault;
+use crate::util::codes::codes;
 use crate::util::text::capital;
 
 /// How long a member may take to dial a witness that has had a power cut (H22), with a margin.
 const REDIAL_TIME_MAX: Duration = Duration::from_secs(150);
 
-/// What an operator should know and that takes no vote away by itself.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Concern {
-    /// The Raft port cannot be opened.
-    PortUnusable,
-    /// What a member sends cannot be decrypted, or it hangs up on what we send.
-    PasswordMismatch,
-    /// The group has no password, and the port can be reached by others.
-    NoPassword,
-    /// No leader is there, and this witness starts no election, though it votes.
-    NotStanding,
-    /// A member holds the log and cannot apply it.
-    CannotApply,
-    /// Another member is a witness too.
-    SecondWitness,
-    /// `vote: auto`, and this witness's vote is not needed.
-    VoteNotWanted,
-    /// No Patroni uses the `etcd3` store of this data node.
-    StoreUnused,
-    /// The `etcd3` port requires neither a password nor a client certificate.
-    StoreNoPassword,
-    /// A write has not ended for seconds, now or lately.
-    SlowDisk,
-    /// `data_dir` is on a file system in RAM.
-    VolatileState,
-    /// `data_dir` is on an overlay whose upper layer is in RAM.
-    RevertingState,
-    /// `data_dir` is on an overlay whose upper layer is unknown.
-    OverlayState,
-    /// Two members that this witness hears do not hear each other.
-    CutLine,
-    /// Nobody hears a member, and the group can do without it.
-    DeadMember,
-    /// The lookup of a disconnected member's host name fails.
-    Unresolved,
-    /// A member that is to dial this witness answers it, and does not come.
-    NotDialled,
-    /// A member that this witness dials answers its questions, and closes each link.
-    NotListed,
-    /// A member of another group is running, and should be reset.
-    OldMember,
-    /// A partner's address leads to this witness itself.
-    OwnAddress,
-    /// The host at a partner's address runs with this server's `self_addr`.
-    CopiedConfiguration,
-    /// The port for Patroni's `etcd3:` cannot be opened.
-    StorePortUnusable,
-    /// A Patroni sends requests of etcd's v2 API to that port.
-    StoreV2Client,
-    /// A client of etcd other than Patroni uses gRPC on that port.
-    StoreGrpcClient,
-    /// A client starts a TLS handshake on that port, which has no certificate.
-    StoreTlsClient,
-    /// A client's TLS handshake on that port fails.
-    StoreTlsFailed,
+codes! {
+    /// A problem of this member or its connections that does not by itself withhold its vote.
+    pub enum Concern {
+        /// This member cannot open its Raft port.
+        PortUnusable = "port-unusable",
+        /// The Raft password of another member probably differs.
+        PasswordMismatch = "password-mismatch",
+        /// The Raft group has no password, and other hosts can reach its port.
+        NoPassword = "no-password",
+        /// There is no Raft leader, and this member votes but does not campaign.
+        NotStanding = "not-standing",
+        /// A member has the Raft log, but cannot apply it.
+        CannotApply = "cannot-apply",
+        /// Another member is a witness too.
+        SecondWitness = "second-witness",
+        /// With `vote: auto`, the Raft group does not need this witness's vote.
+        VoteNotWanted = "vote-not-wanted",
+        /// No Patroni is connected to the `etcd3` port of this member.
+        StoreUnused = "store-unused",
+        /// The `etcd3` port requires neither a password nor a client certificate.
+        StoreNoPassword = "store-no-password",
+        /// A write to this member's disk has recently taken seconds.
+        SlowDisk = "slow-disk",
+        /// `data_dir` is on a file system in RAM.
+        VolatileState = "volatile-state",
+        /// `data_dir` is on an overlay whose upper layer is in RAM.
+        RevertingState = "reverting-state",
+        /// `data_dir` is on an overlay whose upper layer is unknown.
+        OverlayState = "overlay-state",
+        /// This member reaches two members that do not reach each other.
+        CutLine = "cut-line",
+        /// No member reaches one of the members, and the quorum does not need it.
+        DeadMember = "dead-member",
+        /// The lookup of a disconnected member's host name fails.
+        Unresolved = "unresolved-name",
+        /// A member responds to this one, but does not open its Raft connection to it.
+        NotDialled = "not-dialled",
+        /// A member responds to this one, but closes each Raft connection from it.
+        NotListed = "not-listed",
+        /// A member of another group is running, and should be reset.
+        OldMember = "old-member",
+        /// A partner's address leads to this member itself.
+        OwnAddress = "own-address",
+        /// The host at a partner's address runs with this server's `self_addr`.
+        CopiedConfiguration = "copied-configuration",
+        /// This member cannot open its `etcd3` port.
+        StorePortUnusable = "store-port-unusable",
+        /// A Patroni sends requests of etcd's v2 API to the `etcd3` port.
+        StoreV2Client = "store-v2-client",
+        /// A client other than Patroni uses gRPC on the `etcd3` port.
+        StoreGrpcClient = "store-grpc-client",
+        /// A client starts a TLS handshake on the `etcd3` port, which has no certificate.
+        StoreTlsClient = "store-tls-client",
+        /// A client's TLS handshake on the `etcd3` port fails.
+        StoreTlsFailed = "store-tls-failed",
+    }
 }
 
 impl Concern {
-    /// For scripts, as [`super::Reason::name`].
-    pub const fn name(self) -> &'static str {
-        match self {
-            Self::PortUnusable => "port-unusable",
-            Self::PasswordMismatch => "password-mismatch",
-            Self::NoPassword => "no-password",
-            Self::NotStanding => "not-standing",
-            Self::CannotApply => "cannot-apply",
-            Self::SecondWitness => "second-witness",
-            Self::VoteNotWanted => "vote-not-wanted",
-            Self::StoreUnused => "store-unused",
-            Self::StoreNoPassword => "store-no-password",
-            Self::SlowDisk => "slow-disk",
-            Self::VolatileState => "volatile-state",
-            Self::RevertingState => "reverting-state",
-            Self::OverlayState => "overlay-state",
-            Self::CutLine => "cut-line",
-            Self::DeadMember => "dead-member",
-            Self::Unresolved => "unresolved-name",
-            Self::NotDialled => "not-dialled",
-            Self::NotListed => "not-listed",
-            Self::OldMember => "old-member",
-            Self::OwnAddress => "own-address",
-            Self::CopiedConfiguration => "copied-configuration",
-            Self::StorePortUnusable => "store-port-unusable",
-            Self::StoreV2Client => "store-v2-client",
-            Self::StoreGrpcClient => "store-grpc-client",
-            Self::StoreTlsClient => "store-tls-client",
-            Self::StoreTlsFailed => "store-tls-failed",
-        }
-    }
-
     /// Returns the concern about a `data_dir` that a reboot affects in this way.
     pub const fn of_storage(persistence: Persistence) -> Option<Self> {
         match persistence {

@@ -120,7 +120,8 @@ impl Evidence {
 }
 
 impl Reason {
-    const ALL: [Self; 14] = [
+    /// All reasons, the most urgent first.
+    pub const ALL: [Self; 14] = [
         Self::AddressTaken,
         Self::DiskUnusable,
         Self::DiskHangs,

@@ -2,6 +2,11 @@
 //! `src/build.rs`, so that a container, a copied binary and a package all have the manual of their
 //! own version.
 
+mod search;
+mod topic;
+
+pub use self::search::{Matches, keywords, search};
+pub use self::topic::{Topic, find};
 use crate::util::deflated;
 
 /// A page of the manual.
@@ -58,6 +63,7 @@ const REFERENCE: &[ManualPage] = pages![
     "commands",
     "configuration",
     "metrics",
+    "reasons",
     "security",
     "guarantees",
     "limits"
@@ -72,47 +78,8 @@ pub const PARTS: [(&str, &[ManualPage]); 5] = [
     ("reference", REFERENCE),
 ];
 
-/// Further names, which `image/kit/manual.py` also gives to the man pages. Each line has the name, its
-/// page and, optionally, the heading of the only section to show.
-const ALIASES: &str = include_str!("../manual/aliases.txt");
-
-/// A page, or one of its sections.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Topic {
-    pub page: &'static ManualPage,
-    heading: Option<&'static str>,
-}
-
-impl Topic {
-    /// Returns the Markdown.
-    pub fn text(self) -> String {
-        let page = self.page.text();
-        let is_meant = |section: &&str| section.lines().next() == self.heading;
-        match page.split("\n## ").find(is_meant) {
-            Some(section) => format!(
-                "## {section}\nThis is a section of pg-witness help {}.\n",
-                self.page.name
-            ),
-            None => page,
-        }
-    }
-}
-
 pub(super) fn all() -> impl Iterator<Item = &'static ManualPage> {
     PARTS.into_iter().flat_map(|(_, pages)| pages)
-}
-
-/// Returns the topic with this name or alias.
-pub fn find(name: &str) -> Option<Topic> {
-    let alias = |line: &'static str| line.strip_prefix(name)?.strip_prefix(' ');
-    let (name, heading) = match ALIASES.lines().find_map(alias) {
-        Some(target) => target
-            .split_once(' ')
-            .map_or((target, None), |(page, heading)| (page, Some(heading))),
-        None => (name, None),
-    };
-    let page = all().find(|page| page.name == name)?;
-    Some(Topic { page, heading })
 }
 
 /// Returns the names of all pages.
@@ -140,18 +107,8 @@ mod tests {
         assert_eq!(names, pages, "add it to pages! above");
         assert_eq!(
             find("concepts").unwrap().text(),
-            include_str!("../manual/concepts.md")
+            include_str!("../../manual/concepts.md")
         );
-    }
-
-    #[test]
-    fn alias_shows_its_page_or_section() {
-        assert_eq!(find("promises"), find("guarantees"));
-        for line in ALIASES.lines() {
-            let topic = find(line.split(' ').next().unwrap()).expect(line);
-            let start = topic.heading.map_or("# ".into(), |it| format!("## {it}\n"));
-            assert!(topic.text().starts_with(&start), "{line}");
-        }
     }
 
     #[test]

@@ -1,9 +1,12 @@
 //! The help, made from the table of commands ([`super::commands`]).
 
+pub(super) mod lookup;
+
+use self::lookup::HelpTopic;
 use super::commands::{self, CliCommand, EXIT_CONFIG, EXIT_FAILED, EXIT_USAGE};
-use super::manual;
 use super::options::{CommandOption, HELP, VERSION};
 use super::plain_text::{self, wrapped};
+use super::{manual, output, pager};
 
 /// The exit codes that every command has.
 const EXIT_CODES: [(u8, &str); 4] = [
@@ -23,6 +26,25 @@ pub fn version(as_controller: bool) -> String {
         format!("patroni_raft_controller (pg-witness {version})\n")
     } else {
         format!("pg-witness {version}\n")
+    }
+}
+
+/// Prints the help. On a terminal, the manual is shown in a pager.
+pub fn show(topic: &HelpTopic) {
+    match topic {
+        HelpTopic::Manual(_) | HelpTopic::Search(..) => pager::show(&text(topic)),
+        _ => output::print(&text(topic)),
+    }
+}
+
+/// Returns the help as plain text.
+pub fn text(topic: &HelpTopic) -> String {
+    match topic {
+        HelpTopic::Overview => overview(),
+        HelpTopic::Controller => CONTROLLER.into(),
+        HelpTopic::Command(it) => command(it),
+        HelpTopic::Manual(it) => manual_topic(it),
+        HelpTopic::Search(query, matches) => search_result(query, matches),
     }
 }
 
@@ -46,7 +68,7 @@ pub fn overview() -> String {
         &groups.concat(),
         "\noptions:\n",
         &list(options.collect()),
-        "\npages of the manual, for pg-witness help PAGE:\n",
+        "\npages of the manual, for pg-witness help PAGE (any other word is searched for):\n",
         &list(parts.into()),
         EXAMPLES,
         "\nexit codes:\n",
@@ -60,13 +82,33 @@ examples:
     pg-witness new-cluster orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9
     pg-witness status
     pg-witness help getting-started
+    pg-witness help haproxy
 ";
 
-/// Returns a topic of the manual, after the help of any command with the same name.
-pub fn topic(topic: manual::Topic) -> String {
-    let namesake = commands::all().find(|it| it.name == topic.page.name);
+/// Returns a section, or a page after the help of any command with the same name.
+fn manual_topic(topic: &manual::Topic) -> String {
+    let page = topic.page.name;
+    let namesake = commands::find(page).filter(|_| topic.is_page());
     let help = namesake.map(|it| command(it) + "\n");
-    help.unwrap_or_default() + &plain_text::shown(&topic.text())
+    help.unwrap_or_default() + &plain_text::shown(&topic.text(), page)
+}
+
+/// Lists the meanings of `query` as a reason, and the sections that contain it.
+fn search_result(query: &str, matches: &manual::Matches) -> String {
+    let mut text = String::new();
+    if !matches.reasons.is_empty() {
+        let reasons = matches.reasons.iter();
+        let rows = reasons.map(|(field, meaning)| ((*field).into(), (*meaning).into()));
+        text += &format!(
+            "\"{query}\" as a reason, by field:\n{}\n",
+            list(rows.collect())
+        );
+    }
+    text += &format!("sections about \"{query}\", for pg-witness help SECTION:\n");
+    for topic in &matches.sections {
+        text += &format!("{INDENT}{:<48}  in {}\n", topic.name(), topic.page.name);
+    }
+    text
 }
 
 /// The help of one command.

@@ -1,0 +1,50 @@
+//! Decides what the words after `help` mean: a page, a section, a command or a search.
+
+use crate::cli::commands::{self, CliCommand};
+use crate::cli::failure::UsageError;
+use crate::cli::{aliases, manual};
+use crate::config::{nearest, shown};
+
+/// The subject of a help text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HelpTopic {
+    /// The program under its own name.
+    Overview,
+    /// The program under the controller's name.
+    Controller,
+    /// One command.
+    Command(&'static CliCommand),
+    /// A page or a section of the manual.
+    Manual(&'static manual::Topic),
+    /// The sections that match this query.
+    Search(String, manual::Matches),
+}
+
+/// Returns what `words` name, or else the sections that contain them.
+///
+/// # Errors
+/// The manual does not contain the words.
+pub fn lookup(words: &[String]) -> Result<HelpTopic, UsageError> {
+    if words.is_empty() {
+        return Ok(HelpTopic::Overview);
+    }
+    let query = words.join(" ").to_lowercase();
+    let name = query.replace(' ', "-");
+    if let Some(topic) = manual::find(&name) {
+        return Ok(HelpTopic::Manual(topic));
+    }
+    if let Some(command) = aliases::meant(&name).ok().and_then(commands::find) {
+        return Ok(HelpTopic::Command(command));
+    }
+    if let Some(matches) = manual::search(&query) {
+        return Ok(HelpTopic::Search(shown(&query), matches));
+    }
+    let mut names = [commands::names(), manual::names()].concat();
+    names.extend(manual::keywords());
+    let hint = match nearest(&name, &names) {
+        Some(meant) => format!("did you mean {meant}?"),
+        None => "pg-witness --help lists the commands and pages".into(),
+    };
+    let why = format!("the manual has nothing about \"{}\"; {hint}", shown(&query));
+    Err(UsageError::new(why))
+}
