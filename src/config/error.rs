@@ -111,7 +111,7 @@ impl Place {
     /// Returns the error for a file that exceeds its size limit.
     pub fn too_large(&self, bytes_max: usize) -> ConfigError {
         self.refuse(format!(
-            "larger than the limit of {bytes_max} bytes (see pg-witness help limits)"
+            "larger than the limit of {bytes_max} bytes (see pg-witness help limits/configuration)"
         ))
     }
 

@@ -19,7 +19,7 @@ pub(super) fn note(kernel: &str, notes: &[String], now: SystemTime) -> Option<St
     // Dates in ISO 8601 sort as text.
     (is_date && is_trusted && *built < *utc_seconds(now.checked_sub(YEAR)?)).then(|| {
         format!(
-            "The OS image is over a year old: its kernel is from {built}, and lacks later security fixes. Send a newer one with pg-witness update push, which needs a key in appliance.update_keys, or replace the card. See pg-witness help appliance-updates."
+            "The OS image is over a year old: its kernel is from {built}, and lacks later security fixes. Send a newer one with pg-witness update push, which needs a key in appliance.update_keys, or replace the card. See pg-witness help installing-an-update."
         )
     })
 }

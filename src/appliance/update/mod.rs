@@ -340,11 +340,11 @@ fn lack_of_room(total: u64, free: u64, size: u64, is_updating: bool) -> Option<&
         ),
         needed if needed > free && is_updating => Some(
             "the data partition has no room while an update is in progress; try again after that \
-             update is installed or refused (see pg-witness help appliance-updates)",
+             update is installed or refused (see pg-witness help installing-an-update)",
         ),
         needed if needed > free => Some(
             "the data partition has no room for the update; while all servers are up, empty it \
-             with factory_reset (see pg-witness help appliance-updates)",
+             with factory_reset (see pg-witness help installing-an-update)",
         ),
         _ => None,
     }

@@ -146,7 +146,8 @@ fn read_key(file: &Path) -> Result<OperatorKey, String> {
     if !cfg!(feature = "tls") {
         return Err(NEEDS_TLS.into());
     }
-    let remedy = "name the operator's key with --key, or see pg-witness help appliance-updates";
+    let remedy =
+        "name the operator's key with --key, or see pg-witness help appliance-updates/keys";
     let text = read(file).map_err(|error| format!("{error}; {remedy}"))?;
     OperatorKey::parse(&String::from_utf8_lossy(&text))
         .ok_or_else(|| format!("{}: not an operator's key; {remedy}", file.display()))

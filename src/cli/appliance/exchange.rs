@@ -45,10 +45,10 @@ impl<'a> Exchange<'a> {
         let address = &port.address;
         let reply = port.ask(UtilityRequest::RemoteState).await?;
         let state = parse_state(reply.as_str()).ok_or_else(|| {
-            format!("{address} is not an appliance, or its OS image predates remote administration; update the OS image, and see pg-witness help appliance-updates")
+            format!("{address} is not an appliance, or its OS image predates remote administration; update the OS image, and see pg-witness help installing-an-update")
         })?;
         let challenge = state.challenge.ok_or_else(|| {
-            format!("{address}: remote administration is off, because the card has no valid appliance.key; see pg-witness help appliance-updates")
+            format!("{address}: remote administration is off, because the card has no valid appliance.key; see pg-witness help appliance-updates/keys")
         })?;
         let request = Request {
             challenge,

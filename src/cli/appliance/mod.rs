@@ -149,7 +149,7 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
             let receipt = exchange.send(&port, Operation::Reset(name)).await?;
             if let Some(harm) = harm_of_reset(&status, &port).await {
                 complain(&format_args!(
-                    "warning: {harm}. An appliance cannot undo a reset. Start the other members, or run pg-witness recover on the server that is to be the primary; with raft:, see pg-witness help raft-setup"
+                    "warning: {harm}. An appliance cannot undo a reset. Start the other members, or run pg-witness recover on the server that is to be the primary; with raft:, see pg-witness help loss-of-quorum-with-raft"
                 ));
             }
             Ok(receipt)

@@ -109,7 +109,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "    eval \"$(pg-witness env)\"",
             "The manual's commands use the variables PGDATA, PGCONF, PGBIN, PGHOST and PGPORT. They \
              come from Patroni's configuration FILE, by default /etc/patroni/config.yml, so nothing \
-             needs to be running. See pg-witness help recovery.",
+             needs to be running. See pg-witness help setting-the-variables.",
         ],
         options: &[],
         exit_codes: &[],

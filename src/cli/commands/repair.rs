@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              newest state that the command reaches, and has this host as its only member until the \
              others join.",
             "The command fails while it reaches a quorum or another primary. Without --primary, it \
-             also fails if another server is known to be ahead. See pg-witness help recovery.",
+             also fails if another server is known to be ahead. See pg-witness help loss-of-quorum.",
         ],
         options: &[ACCEPT_LOSS, PRIMARY, CONFIG],
         exit_codes: &[],

@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              prolong the outage. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
             "The command does nothing unless Patroni responds, holds the leader key, and is not \
              paused. It runs psql as Patroni's superuser over the Unix socket, and fails after 60 s. \
-             See pg-witness help maintenance.",
+             See pg-witness help minor-upgrades.",
         ],
         options: &[],
         exit_codes: &[],
@@ -64,7 +64,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "Patroni runs this command as before_stop, so that an old primary can rejoin after a \
              network partition. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
             "The command never stops a server that is not already shutting down. See pg-witness help \
-             recovery.",
+             if-postgresql-does-not-finish-its-shutdown.",
         ],
         options: &[FOREGROUND],
         exit_codes: &[],

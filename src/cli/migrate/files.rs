@@ -25,7 +25,7 @@ const ACCOUNT: &str = "pg-witness";
 
 const OPEN_PORT: &str = "The existing configuration of pg-witness sets no password for the etcd3 port,\n\
      so every local account can run commands as postgres. To add one, see\n\
-     pg-witness help migrating.";
+     pg-witness help adding-a-password-to-a-running-port.";
 
 /// What the files of this server say.
 pub(super) struct Files {

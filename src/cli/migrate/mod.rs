@@ -200,7 +200,7 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
     if files.own.is_some() && files.member().is_none() {
         checks.push(CheckResult::bad(format!(
             "pg-witness: its configuration on this server has no cluster with self_addr {} and an \
-             etcd3 section; add one (see pg-witness help configuration)",
+             etcd3 section; add one (see pg-witness help the-etcd3-port)",
             raft.self_addr
         )));
     }

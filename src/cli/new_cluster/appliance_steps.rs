@@ -20,7 +20,7 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
     text += &format!(
         "\nTo let the appliance accept the signed updates of releases, add the second line of the\n\
          release's minisign.pub to the list appliance.update_keys in {directory}/pg-witness.json.\n\
-         This is optional, and downloads nothing; see pg-witness help appliance-updates.\n"
+         This is optional, and downloads nothing; see pg-witness help installing-an-update.\n"
     );
     if network.is_none() {
         text += &format!(
@@ -29,7 +29,7 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
         );
     }
     let heading = format!(
-        "For {name} ({address}), download the image for a Raspberry Pi 4 or 3; pg-witness help appliance says\n\
+        "For {name} ({address}), download the image for a Raspberry Pi 4 or 3; pg-witness help appliance/installation says\n\
          from where, and lists the others. Then prepare a copy of it here"
     );
     text += &block(

@@ -39,7 +39,7 @@ Installing its security updates is then your task. See pg-witness help minor-upg
 ";
 
 const NO_CLIENTS: &str = "
-No application is admitted, because --clients is absent. To admit one later, see pg-witness help everyday-changes.
+No application is admitted, because --clients is absent. To admit one later, see pg-witness help admitting-a-client.
 ";
 
 const RESTART: &str = "At a time of your choice, restart PostgreSQL once, which interrupts all sessions. Until then, a

@@ -122,7 +122,7 @@ pub(super) fn cost(found: &Inspection, standings: &[Standing]) -> String {
             Answer::Yes => "Yes. No other server is ahead of it.".into(),
             Answer::No(why) => format!("No. {why}"),
             Answer::Unknown(why) => format!(
-                "Unknown. {why} If the other disks can be read, see \"Choosing the primary\" in pg-witness help recovery."
+                "Unknown. {why} If the other disks can be read, see pg-witness help choosing-the-primary."
             ),
         };
         out += &format!(

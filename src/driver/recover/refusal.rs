@@ -72,7 +72,7 @@ impl fmt::Display for Refusal {
                 "the term or log index of this state is too high for a new group; recover on another host",
             ),
             Self::RaftSetup => f.write_str(
-                "the servers use Patroni's raft:, whose state pg-witness cannot rebuild. Follow \"Loss of quorum with raft\" in pg-witness help raft-setup",
+                "the servers use Patroni's raft:, whose state pg-witness cannot rebuild. Follow pg-witness help loss-of-quorum-with-raft",
             ),
             Self::AddressTaken(me) => write!(
                 f,

@@ -168,7 +168,7 @@ fn excessive_lag(scope: &Scope, member: &Server) -> Option<Diagnosis> {
     let cause = format!("{lags} by {lag}, more than maximum_lag_on_failover ({limit})");
     Some(if scope.has_every_commit(member) {
         let advice = format!(
-            "Commits wait for {name}, so raise maximum_lag_on_failover: see pg-witness help failover"
+            "Commits wait for {name}, so raise maximum_lag_on_failover: see pg-witness help settings-for-production"
         );
         Diagnosis::new(cause, advice)
     } else {

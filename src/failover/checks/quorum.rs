@@ -388,7 +388,7 @@ fn start_missing(raft: &Raft) -> String {
     let each = missing.map(|it| format!("{} on {}", raft.process_of(it), it.label()));
     let each = each.collect::<Vec<_>>().join(", and ");
     if each.is_empty() {
-        return "Check whether the network link is congested, or a host is overloaded; see pg-witness help distant-witness".into();
+        return "Check whether the network link is congested, or a host is overloaded; see pg-witness help a-slow-or-congested-link".into();
     }
     let lost = if_host_is_lost(raft);
     format!("Start {each}. If that is running already, check the network to the Raft port{lost}")
@@ -397,7 +397,7 @@ fn start_missing(raft: &Raft) -> String {
 /// Returns the sentence that ends the advice for an unreachable member. A replacement needs a quorum.
 pub(super) fn if_host_is_lost(raft: &Raft) -> &'static str {
     if raft.quorum && raft.serves_etcd3() {
-        ". If the host is lost, see pg-witness help replace-host"
+        ". If the host is lost, see pg-witness help replace-a-host"
     } else {
         ""
     }

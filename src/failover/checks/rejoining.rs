@@ -26,7 +26,7 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     };
     let name = &server.name;
     let advice = format!(
-        "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help everyday-changes. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
+        "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help changing-a-password. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
     );
     let action = scope.patronictl().reinit(&name.to_string());
     Some(Diagnosis::new(cause, Remedy::running(&advice, action)))

@@ -14,7 +14,7 @@ const ALARM_TIME: Duration = Duration::from_secs(3600);
 const SKIPPED_BYTES_MAX: u64 = 32 << 20;
 
 const ADVICE: &str = "Dump the standby now, because it may have the only copy. Do not restart or \
-    reinitialize it before. Then see pg-witness help recovery";
+    reinitialize it before. Then see pg-witness help a-reverted-primary";
 
 /// Returns the loss, or else the suspicion of one.
 pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {

@@ -10,7 +10,7 @@ use crate::util::format::seconds;
 /// Returns a fault that keeps a standby from receiving WAL.
 pub fn not_streaming(name: &Name, cause: impl Into<String>) -> Diagnosis {
     let advice = format!(
-        "Check PostgreSQL's log on {name}: it must be able to stream from the primary. For a rejected login, see pg-witness help everyday-changes"
+        "Check PostgreSQL's log on {name}: it must be able to stream from the primary. For a rejected login, see pg-witness help changing-a-password"
     );
     Diagnosis::new(cause, advice)
 }
@@ -32,7 +32,7 @@ pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let advice = if reverted::may_have_only_copy(scope, server) {
         format!(
             "Copy the data directory of {name}, which may have commits that the primary lacks. Then see \
-             pg-witness help recovery"
+             pg-witness help a-standby-that-cannot-rejoin"
         )
     } else {
         format!(

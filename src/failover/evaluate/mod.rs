@@ -162,11 +162,11 @@ fn refused(raft: &Raft, patience: Duration, now: Instant) -> Option<Verdict> {
         RefusalCause::Unknown => (
             "it does not support that request",
             "Find the request in the log of pg-witness, and look up your release of Patroni in \
-             pg-witness help limits",
+             pg-witness help versions-and-capacity",
         ),
         RefusalCause::Full => (
             "the DCS is full",
-            "See store-full in pg-witness help troubleshooting",
+            "See store-full in pg-witness help the-witness-does-not-vote",
         ),
     };
     let why =

@@ -231,7 +231,7 @@ fn superseded_primary(scope: &Scope, name: &Name) -> Verdict {
     );
     let advice = format!(
         "Stop PostgreSQL on {name}, make sure that PostgreSQL and Patroni run on {successor}, and \
-         then end the pause. To keep {name} instead, see pg-witness help troubleshooting"
+         then end the pause. To keep {name} instead, see pg-witness help warnings-in-the-status"
     );
     Verdict::no(VerdictReason::SecondPrimary, &Diagnosis::new(why, advice))
 }

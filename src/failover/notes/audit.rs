@@ -14,13 +14,13 @@ const TOPICS: [(Topic, Level, &str); 7] = [
         Topic::RoleExpired,
         Level::Alarm,
         "On the primary, use ALTER ROLE to restore VALID UNTIL 'infinity', LOGIN or REPLICATION. See \
-         pg-witness help everyday-changes",
+         pg-witness help changing-a-password",
     ),
     (
         Topic::LibraryUnloadable,
         Level::Alarm,
         "If PostgreSQL's packages were updated, restart PostgreSQL, the standby first. Otherwise \
-         install the library. See pg-witness help maintenance",
+         install the library. See pg-witness help minor-upgrades",
     ),
     (
         Topic::HbaInvalid,

@@ -171,7 +171,7 @@ pub fn of_pysyncobj(raft: &Raft) -> Option<Note> {
              the DCS: {old}."
         );
         let advice = "Upgrade PySyncObj and restart Patroni, on one server at a time: see \
-                      pg-witness help upgrading";
+                      pg-witness help adding-a-witness";
         Note::new(Level::Advice, text)
             .with_remedy(Remedy::new(advice, None))
             .about(Topic::OldPysyncobj)
@@ -208,7 +208,7 @@ fn of_old_releases(scope: &Scope) -> Option<Note> {
         let text =
             format!("Patroni before {fixed} can lose acknowledged synchronous commits: {old}.");
         let advice =
-            "Upgrade to Patroni 4.0.6 or later, the standby first: see pg-witness help upgrading";
+            "Upgrade to Patroni 4.0.6 or later, the standby first: see pg-witness help upgrading/patroni";
         Note::new(Level::Warning, text)
             .with_remedy(Remedy::new(advice, None))
             .about(Topic::OldPatroni)

@@ -96,7 +96,7 @@ fn slots(scope: &Scope) -> Option<Note> {
         let text = "The replication slot of an absent standby can fill the primary's disk.";
         let advice = "Unless the servers' own files limit it, set max_slot_wal_keep_size to a quarter \
                       of the WAL disk. A physical or logical slot that exceeds the limit is \
-                      invalidated: see pg-witness help failover";
+                      invalidated: see pg-witness help settings-for-production";
         Some(note(Topic::NoSlotLimit, text, Remedy::new(advice, None)))
     } else if !scope.config.recovery.has_slots_ttl
         && has(primary.key.release, PatroniRelease::SLOTS_TTL)
@@ -117,7 +117,7 @@ fn logical_slots(scope: &Scope) -> Option<Note> {
         let text = "After a failover, the consumer of a logical slot in Patroni's slots can miss \
                     changes, and keep changes that the database has lost.";
         let advice = "Check the consumer after each failover, or use the failover slots of \
-                      PostgreSQL 17 and later: see pg-witness help logical-replication";
+                      PostgreSQL 17 and later: see pg-witness help patronis-slots";
         note(Topic::LogicalSlots, text, Remedy::new(advice, None))
     })
 }

@@ -29,7 +29,7 @@ pub fn note(scope: &Scope, configured: &BTreeMap<String, String>) -> Option<Note
         Name::join(distant.iter().map(|it| &it.name), " or ")
     );
     let note = if distant.iter().all(|it| it.key.nosync || it.key.nofailover) {
-        let advice = "To promote a read replica, see pg-witness help read-replicas";
+        let advice = "To promote a read replica, see pg-witness help promoting-it-without-a-dcs";
         Note::new(Level::Advice, text).with_remedy(Remedy::from(advice))
     } else {
         let count = near.iter().filter(|it| !it.key.nosync).count() + 1;

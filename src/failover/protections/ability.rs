@@ -15,7 +15,8 @@ use crate::probe::write_check::WriteState;
 
 /// The beginning of the obstacle that an upgrade of Patroni removes.
 const OLD_PATRONI: &str = "it needs Patroni 3.3.7, or 4.0.6 or later";
-const UPGRADE_PATRONI: &str = "Upgrade Patroni, the standby first: see pg-witness help upgrading";
+const UPGRADE_PATRONI: &str =
+    "Upgrade Patroni, the standby first: see pg-witness help upgrading/patroni";
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Ability {
@@ -90,7 +91,7 @@ fn of_arming(raft: &Raft, assessed: &ScopeAssessment, state: ArmingState, why: &
         S::Invalid => "Correct the setting with patronictl edit-config",
         S::SeveralClusters => "Give each cluster its own Raft group",
         S::NotTwoServers => {
-            "Run any further replica without Patroni: see pg-witness help read-replicas"
+            "Run any further replica without Patroni: see pg-witness help a-replica-without-patroni"
         }
         S::OldPatroni => UPGRADE_PATRONI,
         S::Asynchronous | S::NoSynchronousStandby => {

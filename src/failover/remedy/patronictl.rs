@@ -139,7 +139,7 @@ impl Patronictl<'_> {
     pub fn shorten_wal_sender_timeout(self) -> RemedyAction {
         let helps = "Commits wait for a standby that is unreachable.";
         let costs = "Any replication client that stalls for 4 s is disconnected, including pg_basebackup \
-                     and logical subscribers; pg-witness help failover shows how to exempt them.";
+                     and logical subscribers; pg-witness help exempting-other-replication-clients shows how to exempt them.";
         self.edit_config(&[["-p", "wal_sender_timeout=4s"]], [helps, costs])
     }
 

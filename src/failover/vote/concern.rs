@@ -272,7 +272,7 @@ impl Concern {
                 "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
             }
             Self::StoreNoPassword => {
-                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help upgrading"
+                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help adding-a-password-to-a-running-port"
             }
             Self::NotStanding => START_ALL,
             Self::CannotApply => {
@@ -301,12 +301,14 @@ impl Concern {
                 return Remedy::new("Start that member. If it is permanently lost, ", step);
             }
             Self::NotDialled => {
-                "Open the Raft port of this host to the other members, and list its self_addr in their partner_addrs. Behind NAT, see pg-witness help distant-witness"
+                "Open the Raft port of this host to the other members, and list its self_addr in their partner_addrs. Behind NAT, see pg-witness help setting-up-the-tunnel"
             }
             Self::NotListed => {
                 "Write self_addr on this host exactly as it is in the partner_addrs of the other members"
             }
-            Self::OldMember => "Follow the status on that host; see pg-witness help recovery",
+            Self::OldMember => {
+                "Follow the status on that host; see pg-witness help when-an-old-member-returns"
+            }
             Self::OwnAddress => {
                 "Set self_addr to this host's address, list the servers in partner_addrs, and restart"
             }

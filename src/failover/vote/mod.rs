@@ -250,7 +250,7 @@ impl Reason {
                 None,
             ),
             Self::Replaced if commands.are_for_a_data_node() => (
-                "If this server has been a primary, a reset can lose the commits that only it has: first save them, as pg-witness help recovery shows under \"When an old member returns\". To join the other group, ",
+                "If this server has been a primary, a reset can lose the commits that only it has: first save them, as pg-witness help when-an-old-member-returns shows. To join the other group, ",
                 Some(commands.reset()),
             ),
             Self::Replaced => ("To join the other group, ", Some(commands.reset())),

@@ -158,7 +158,10 @@ impl Member {
             remedy: if yields {
                 self.with_remedy_context(None, |context| Reason::Replaced.remedy(context))
             } else {
-                format!("Follow the status on {member}; see pg-witness help recovery").into()
+                format!(
+                    "Follow the status on {member}; see pg-witness help when-an-old-member-returns"
+                )
+                .into()
             },
             member,
             yields,

@@ -40,7 +40,7 @@ impl Member {
             return None;
         }
         Some(if reason == Reason::OtherGroup {
-            let advice = "If several hosts have moved, follow pg-witness help recovery, and start Patroni on the primary first. If partner_addrs is wrong, correct it and restart. If this host now serves another cluster, ";
+            let advice = "If several hosts have moved, follow pg-witness help moving-to-new-addresses, and start Patroni on the primary first. If partner_addrs is wrong, correct it and restart. If this host now serves another cluster, ";
             Remedy::new(advice, Some(self.config.commands.reset()))
         } else {
             "The Raft group can add a member only while it has a leader. Start the other members; if they are lost or have new addresses, follow pg-witness help recovery".into()

@@ -208,7 +208,7 @@ def test_failover_slot_keeps_its_position_through_a_conversion(s, major):
     subscriber = Subscriber(s, first, major)
     subscriber.book("Adding a consumer", first).run()
     subscriber.await_equal(first)
-    with pytest.raises(AssertionError, match="pg-witness help logical-replication"):
+    with pytest.raises(AssertionError, match="pg-witness help converting-a-server-that-has-a-failover-slot"):
         layouts.convert(s)
     subscriber.stop(first)
     subscriber.insert(first)

@@ -24,7 +24,7 @@ def test_an_old_pysyncobj_is_advice_beside_a_yes(tmp_path):
             return [note for note in notes if note["reason"] == "old-pysyncobj"]
 
         (note,) = await_that(notes_beside_a_yes, LIMIT_S, lambda: typed("status").stdout, every_s=0.5)
-        assert note["level"] == "advice" and "pg-witness help upgrading" in note["remedy"]
+        assert note["level"] == "advice" and "pg-witness help adding-a-witness" in note["remedy"]
         assert note["text"].endswith(f": 0.3.11 on {cluster.b.address}.")
         await_that(lambda: typed("status --nagios").returncode == 0, LIMIT_S, lambda: typed("status").stdout)
         for line in ("list", "raft members -c witness.yml"):

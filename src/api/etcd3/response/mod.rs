@@ -122,7 +122,7 @@ impl Etcd3Error {
             Self::Unsupported => (
                 "501 Not Implemented",
                 12,
-                "pg-witness answers only the requests that Patroni makes: see pg-witness help migrating",
+                "pg-witness answers only the requests that Patroni makes: see pg-witness help differences-from-etcd",
             ),
             Self::UnknownPath => ("404 Not Found", 5, "Not Found"),
             Self::V2Api => (

@@ -54,7 +54,7 @@ fn against_patroni(facts: &Facts, version: u8, config_dir: &str) -> Option<Strin
         )
     } else if let Some(slot) = facts.names("failover_slot").next() {
         format!(
-            "the slot {slot} has failover = true, which needs settings that this command does not apply; see pg-witness help logical-replication"
+            "the slot {slot} has failover = true, which needs settings that this command does not apply; see pg-witness help converting-a-server-that-has-a-failover-slot"
         )
     } else {
         let role = facts.names("role").find(is_taken)?;

@@ -97,7 +97,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         if plugin.is_empty() {
             format!("The slot {name} is kept. If nobody uses it, it retains WAL and can keep VACUUM from removing rows. To remove it after the conversion, run: patronictl edit-config --force -s slots.{name}=null")
         } else {
-            format!("The slot {name} is kept, but a failover can skip its changes: see pg-witness help logical-replication.")
+            format!("The slot {name} is kept, but a failover can skip its changes: see pg-witness help patronis-slots.")
         }
     }));
     lines

@@ -137,7 +137,10 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
             "file|/data/postgresql.auto.conf|wal_sender_timeout",
             "RESET wal_sender_timeout",
         ),
-        ("failover_slot|cdc", "help logical-replication"),
+        (
+            "failover_slot|cdc",
+            "help converting-a-server-that-has-a-failover-slot",
+        ),
         ("setting|max_wal_size|8192", "takes 6144 MB more"),
         ("role|write_check", "rename the role"),
     ] {

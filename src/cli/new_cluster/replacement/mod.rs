@@ -177,7 +177,7 @@ impl Survivor {
 
 fn unsupported(why: &str) -> String {
     format!(
-        "{why}. This command needs a cluster from new-cluster, with two servers and a witness; pg-witness help maintenance has the steps for others"
+        "{why}. This command needs a cluster from new-cluster, with two servers and a witness; pg-witness help replacing-a-server-by-hand has the steps for others"
     )
 }
 

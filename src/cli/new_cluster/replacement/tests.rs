@@ -136,7 +136,7 @@ fn unsuitable_cluster_is_refused() {
     assert!(refusal("witness", |it| it.primary = None).contains("is free"));
     assert!(refusal("pg2", |it| it.primary = Some("pg2".into())).contains("belongs to pg2"));
     assert_eq!(refusal("witness", |it| it.primary = Some("pg2".into())), "");
-    assert!(refusal("pg2", |it| it.dynamic.clear()).contains("help maintenance"));
+    assert!(refusal("pg2", |it| it.dynamic.clear()).contains("help replacing-a-server-by-hand"));
     assert!(
         refusal("pg2", |it| *it.patroni_yml =
             "{name: pg1, bootstrap: {}}".into())

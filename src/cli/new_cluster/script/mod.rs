@@ -124,7 +124,8 @@ fn check_witness(cluster: &NewCluster) -> Step {
     checks.push(format!(
         "has_address {address} || echo 'Note: this host lacks the address {address}, at which the servers must reach it.'"
     ));
-    let remedy = "To serve several clusters from one witness, see pg-witness help getting-started";
+    let remedy =
+        "To serve several clusters from one witness, see pg-witness help options-of-new-cluster";
     checks.extend(check_first_run(cluster, remedy, &[], &[*raft_port]));
     Step("Check the host.", checks)
 }

@@ -61,5 +61,5 @@ await_takeover() {
             'and run this script again'
     fi
     refuse 'Patroni does not manage PostgreSQL; see journalctl -u patroni. Do not start PostgreSQL yourself, because the' \
-        'other server may be the primary. To return to a single server, see pg-witness help existing-server'
+        'other server may be the primary. To return to a single server, see pg-witness help returning-to-a-single-server'
 }

@@ -12,7 +12,7 @@ cd "$(dirname "$0")"
 has_address witness.example.org || echo 'Note: this host lacks the address witness.example.org, at which the servers must reach it.'
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
-    require_absent 'To serve several clusters from one witness, see pg-witness help getting-started. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+    require_absent 'To serve several clusters from one witness, see pg-witness help options-of-new-cluster. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org

@@ -11,7 +11,7 @@ cd "$(dirname "$0")"
 ! has_address 10.0.2.1 || refuse 'this host is pg2; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 has_address 10.0.3.9 || echo 'Note: this host lacks the address 10.0.3.9, at which the servers must reach it.'
 if ! is_installed; then
-    require_absent 'To serve several clusters from one witness, see pg-witness help getting-started. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+    require_absent 'To serve several clusters from one witness, see pg-witness help options-of-new-cluster. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
     require_free_ports 2222
 fi
