@@ -71,6 +71,8 @@ def test_client_extension_tablespace_and_dump_survive_a_failover(s):
         f"""cd ~postgres; export PGPORT=5440 PGDATA=other; dba $PGBIN/initdb -N; dba $PGBIN/pg_ctl start -l other.log
         dba psql -c "CREATE USER replicator PASSWORD 'other'" -c 'CREATE DATABASE shop'
         dba psql shop -c "CREATE TABLE lines AS SELECT 'CREATE ROLE postgres;'" -c 'GRANT SELECT ON lines TO PUBLIC'
+        dba psql -c 'CREATE USER write_check'
+        PGPORT=5432 dba pg_dump --schema pgwitness | dba psql -v ON_ERROR_STOP=1
         dba pg_dumpall > {dump}; dba $PGBIN/pg_ctl stop""",
     )
     with pytest.raises(CommandFailed, match="read-only"):
