@@ -141,12 +141,12 @@ impl Wording<'_> {
         let (title, text) = if alarms.is_empty() {
             (
                 "the audit has no alarm any more",
-                "No problem with archiving, roles or libraries is known.".into(),
+                "No problem with archiving, roles, libraries or pg_hba.conf is known.".into(),
             )
         } else {
             (
                 "the audit has found a problem",
-                alarms.get(..3).unwrap_or(alarms).join(". "),
+                alarms.get(..4).unwrap_or(alarms).join(". "),
             )
         };
         self.problem(NotificationEvent::AuditAlarm, change, title, text)
