@@ -13,6 +13,7 @@ from framework.patroni.disk import Disk
 from framework.patroni.host import STORE_DIR
 from framework.patroni.node import STORE_PORT
 from framework.patroni.options import LIGHT
+from framework.patroni.shorter_timers import TUNED, UNTUNED, tune
 from framework.process import Process
 
 MEASURED_S = 180
@@ -45,13 +46,14 @@ def written_bytes(directory: Path) -> int:
     return SECTOR_BYTES * int(Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat").read_text().split()[6])
 
 
-def measure(kind: str) -> dict[str, float]:
+def measure(kind: str, tuning: str = UNTUNED) -> dict[str, float]:
     with Cluster(**LIGHT, witness=kind, fast_failover=True, stall_failover=True, clients=("proxied",)) as s:
         # Patroni would otherwise choose the third etcd server in some runs, and add its requests to the figures.
         for node in s.nodes.values():
             s.witness.machine.close_port(STORE_PORT, node.machine, "reject")
         Disk(s.witness.host, also=(STORE_DIR,))
         s.start()
+        tune(s, tuning)
         s.give_raft_to(s.await_well().name)
         if s.witness.ours:
             early_release.await_reason(s, "armed")
@@ -83,6 +85,16 @@ def test_witness_footprint(record_property) -> None:
         record_property(f"etcd: {row}", round(etcd[row], 1))
     for row in (RSS, DISK, TRAFFIC):
         assert ours[row] == pytest.approx(published(row), rel=TOLERANCE), row
+
+
+@pytest.mark.benchmark
+@pytest.mark.timeout(MEASURED_S + 600)
+def test_witness_footprint_with_shorter_timers(record_property) -> None:
+    tuned = measure("rust", TUNED)
+    for row in (DISK, TRAFFIC):
+        record_property(row, round(tuned[row], 1))
+    stated = number_in("src/manual/failover.md", r"writes (\d+) MB an hour")
+    assert tuned[DISK] == pytest.approx(stated, rel=TOLERANCE)
 
 
 def test_recommended_card_lasts_five_years() -> None:

@@ -30,6 +30,7 @@ from framework.patroni.failover_time import (
 from framework.patroni.node import POSTGRES_PORT, REST_PORT, Member, Node
 from framework.patroni.options import DEFAULT_TIMERS, ROLES
 from framework.patroni.scenario import ANY_ROLE, rotate, scenario
+from framework.patroni.shorter_timers import TUNED, UNTUNED, replication_timeouts, tune
 from framework.patroni.trouble import cluster, page
 
 from .test_slow_disk import worn_card
@@ -242,9 +243,11 @@ def _disturb(s: Cluster, nuisance: str) -> None:
         s.endure(FAULT_S)
 
 
-@scenario(delay_ms=[0, 150])
-def test_no_release_amid_nuisances(s: Cluster, delay_ms: int, soak_s: float) -> None:
+@scenario(delay_ms=[0, 150], tuning=UNTUNED)
+@scenario(delay_ms=0, tuning=TUNED)
+def test_no_release_amid_nuisances(s: Cluster, delay_ms: int, tuning: str, soak_s: float) -> None:
     # It lasts for --soak-minutes. Each nuisance begins while fast failover is armed.
+    tune(s, tuning)
     if delay_ms:
         s.slow(s.witness, delay_ms)
     arm(s)
@@ -255,6 +258,7 @@ def test_no_release_amid_nuisances(s: Cluster, delay_ms: int, soak_s: float) -> 
             _disturb(s, nuisances[count % len(nuisances)])
         count += 1
         s.seen = {"minutes": round((clock.now() - began) / 60, 1), "nuisances": count}
+    s.seen["replication_timeouts"] = replication_timeouts(s)
     assert not releases(s, began), releases(s, began)[0].text
 
 

@@ -9,11 +9,14 @@ from framework.patroni.archiving import ARCHIVING, begin_load
 from framework.patroni.cluster import Cluster
 from framework.patroni.options import NEWEST, OLDEST
 from framework.patroni.scenario import rotate, scenario
+from framework.patroni.shorter_timers import TUNED, UNTUNED, replication_timeouts, tune
 from framework.patroni.trial import await_yes, statuses
 
 
-@scenario(**ARCHIVING, patroni=rotate(OLDEST, NEWEST), bytes_per_s=[0, 1_000_000])
-def test_soak(s: Cluster, bytes_per_s: int, soak_s: float) -> None:
+@scenario(**ARCHIVING, patroni=rotate(OLDEST, NEWEST), bytes_per_s=[0, 1_000_000], tuning=UNTUNED)
+@scenario(**ARCHIVING, fast_failover=True, stall_failover=True, bytes_per_s=1_000_000, tuning=TUNED)
+def test_soak(s: Cluster, bytes_per_s: int, tuning: str, soak_s: float) -> None:
+    tune(s, tuning)
     if bytes_per_s:
         begin_load(s, bytes_per_s)
     else:
@@ -47,6 +50,7 @@ def test_soak(s: Cluster, bytes_per_s: int, soak_s: float) -> None:
         "not_yes": dict(not_yes),
         "marked": dict(marked),
         "not_writable": dict(not_writable),
+        "replication_timeouts": replication_timeouts(s),
     }
     assert not not_yes and not not_writable, f"not Yes: {dict(not_yes)}; writes not yes: {dict(not_writable)}"
 
