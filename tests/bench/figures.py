@@ -31,6 +31,8 @@ def table(results: list[dict[str, Any]]) -> str:
 
 
 def summary(values: list[Any]) -> str:
+    # A test with several runs records a list.
+    values = [it for value in values for it in (value if isinstance(value, list) and value else [value])]
     if all(type(value) in (int, float) for value in values):
         return f"{median(values):.1f} / {max(values):.1f}"
     return ", ".join(dict.fromkeys(map(json.dumps, values)))

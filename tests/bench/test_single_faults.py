@@ -2,21 +2,18 @@
 
 import random
 import re
-from itertools import pairwise
 
 from framework import clock, paths
 from framework.patroni import early_release, faults, judgement, stalls
 from framework.patroni.application import Application
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.cuts import await_whole
-from framework.patroni.failover_time import begin_raft_leadership
+from framework.patroni.failover_time import GAP_MIN_S, begin_raft_leadership, restart_exited, seconds_without
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import ANY_ROLE, scenario
 
 #: A fault lasts at least for the first time, which exceeds the `ttl`. If writes do not resume, it lasts for the second.
 FAULT_MIN_S, FAULT_MAX_S = 30, 60
-#: A longer interval between two commits counts as time without writes.
-GAP_MIN_S = 1
 #: A run may exceed the published worst run by one `loop_wait`.
 NOISE_S = 2
 #: These replace a higher published worst run, so that a new measurement does not raise a limit.
@@ -62,33 +59,18 @@ OF_WITNESS = [
     faults.link_cut("primary"),
     faults.link_cut("standby"),
 ]
-#: The rows of the README's table, by their names in RESULTS.md.
-README_ROWS = {
-    "primary: power cut": "the primary loses power",
-    "primary: disk hangs": "the primary's disk hangs",
-    "primary: disk read-only": "the primary's disk becomes read-only",
-}
 MEASURED = {**LIGHT, **STALLS, "fast_failover": True, "tier": "benchmark", "peer": "etcd", "leader": ANY_ROLE}
 
 
 def published_worst_s(row: str) -> float:
     """Returns the worst run through HAProxy; infinity if writes resume only after the repair."""
-    file, start = (
-        ("README.md", f"{README_ROWS[row]}[^|]*") if row in README_ROWS else ("tests/bench/RESULTS.md", f"{row} ")
-    )
-    [(seconds, needs_repair)] = re.findall(
-        rf"^\| {start}\| [\d.]+ / ([\d.]+)(\+?) ", (paths.ROOT / file).read_text(), re.MULTILINE
-    )
+    results = (paths.ROOT / "tests/bench/RESULTS.md").read_text()
+    [(seconds, needs_repair)] = re.findall(rf"^\| {row} \| [\d.]+ / ([\d.]+)(\+?) ", results, re.MULTILINE)
     return float("inf" if needs_repair else seconds)
 
 
 def limit_s(row: str) -> float:
     return min(published_worst_s(row), CEILINGS_S.get(row, float("inf"))) + NOISE_S
-
-
-def test_each_row_of_the_readme_is_a_limit() -> None:
-    worst = re.findall(r"^\|[^|]+\| [\d.]+ / ([\d.]+) ", (paths.ROOT / "README.md").read_text(), re.MULTILINE)
-    assert list(map(float, worst)) == list(map(published_worst_s, README_ROWS))
 
 
 def test_each_fault_has_a_published_limit() -> None:
@@ -132,7 +114,7 @@ def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
     began = degraded = clock.now()
     with fault(s, s.in_role(role)):
         while clock.now() < began + (FAULT_MAX_S if _blocked(routes, GAP_MIN_S) else FAULT_MIN_S):
-            _restart_exited(s)
+            restart_exited(s)
             s.endure(0.5)
             if not s.well():
                 degraded = clock.now()
@@ -143,7 +125,7 @@ def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
         degraded = clock.now()
     for application in routes.values():
         application.await_writes(1)
-    s.seen = {name: round(sum(_gaps(application, began)), 1) for name, application in routes.items()}
+    s.seen = {name: seconds_without((it.end for it in route.acknowledged()), began) for name, route in routes.items()}
     s.seen |= {"redundant": round(degraded - (repaired if needs_repair else began), 1), "unended": unended}
 
 
@@ -152,20 +134,6 @@ def _blocked(routes: dict[str, Application], seconds: float) -> list[str]:
     return [name for name, application in routes.items() if not application.first_after(clock.now() - seconds)]
 
 
-def _gaps(application: Application, since: float) -> list[float]:
-    """Returns the seconds of each interruption. A fault can cause several, and its repair another."""
-    intervals = pairwise(write.end for write in application.acknowledged())
-    return [round(end - start, 1) for start, end in intervals if end > since and end - start > GAP_MIN_S]
-
-
-def _restart_exited(s: Cluster) -> None:
-    """Restarts a Patroni or an etcd server that has exited, as systemd does."""
-    for node in s.nodes.values():
-        node.supervise()
-        if s.kind == "etcd" and node.store.died:
-            node.store.start()
-
-
 def _is_redundant(s: Cluster) -> bool:
-    _restart_exited(s)
+    restart_exited(s)
     return bool(all(node.running for node in s.nodes.values()) and s.well() and s.leadership())

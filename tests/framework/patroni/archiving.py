@@ -1,9 +1,11 @@
 """Additions that most users make to the generated files: WAL archiving, a nested namespace and a write load."""
 
 import shutil
+from pathlib import Path
 from typing import Any
 
 from framework import paths
+from framework.network import Machine
 from framework.process import Process
 
 from .cluster import Cluster
@@ -67,20 +69,11 @@ def begin_load(s: Cluster, bytes_per_s: int) -> None:
     script.write_text(
         f"SELECT pg_logical_emit_message(true, 'load', repeat('x', {bytes_per_s // _LOAD_COMMITS_PER_S}))"
     )
-    Process(
-        [
-            "sh",
-            "-c",
-            'while :; do "$@"; sleep 1; done',
-            "sh",
-            paths.POSTGRES_BIN / "pgbench",
-            "--no-vacuum",
-            "--time=86400",
-            f"--rate={_LOAD_COMMITS_PER_S}",
-            "--latency-limit=2000",
-            f"--file={script}",
-            s.conninfo([node.machine.address for node in s.nodes.values()]),
-        ],
-        s.folder / "load.log",
-        s.outside,
-    )
+    conninfo = s.conninfo([node.machine.address for node in s.nodes.values()])
+    start_pgbench(s.outside, s.folder, f"--rate={_LOAD_COMMITS_PER_S}", f"--file={script}", conninfo)
+
+
+def start_pgbench(machine: Machine, folder: Path, *arguments: str) -> None:
+    """Runs pgbench for as long as the machine exists, and again after each disconnection."""
+    pgbench = [paths.POSTGRES_BIN / "pgbench", "--no-vacuum", "--time=86400", "--latency-limit=2000", *arguments]
+    Process(["sh", "-c", 'while :; do "$@"; sleep 1; done', "sh", *pgbench], folder / "load.log", machine)

@@ -4,7 +4,9 @@ import os
 import random
 import re
 import time
+from collections.abc import Iterable
 from datetime import UTC, datetime
+from itertools import pairwise
 
 import psycopg
 
@@ -19,6 +21,8 @@ from .node import Node
 
 #: The default of `pg_witness.failure_timeout`.
 FAILURE_TIMEOUT_S = 2
+#: A longer interval between two commits counts as time without writes.
+GAP_MIN_S = 1
 
 #: The failures of the primary that release its key early, and the cause that the history gives.
 CAUSES = {
@@ -92,6 +96,19 @@ def first_commit(application: Application, node: Node, since: float) -> float:
         )
 
     return float(await_that(first, 60, f"{node} to acknowledge a commit of {application.name}"))
+
+
+def seconds_without(times: Iterable[float], since: float) -> float:
+    """Returns the sum of the interruptions between these times. A fault can cause several, and its repair another."""
+    return round(sum(end - start for start, end in pairwise(times) if end > since and end - start > GAP_MIN_S), 1)
+
+
+def restart_exited(s: Cluster) -> None:
+    """Restarts a Patroni or an etcd server that has exited, as systemd does."""
+    for node in s.nodes.values():
+        node.supervise()
+        if s.kind == "etcd" and node.store.died:
+            node.store.start()
 
 
 def _last_read(node: Node, limit_s: float) -> float:
