@@ -174,6 +174,16 @@ impl Verdict {
         }
     }
 
+    /// Returns the same answer and reason with another cause and its remedy, also when it is overdue.
+    pub(super) fn explained_by(self, why: &Diagnosis) -> Self {
+        Self {
+            sentence: format!("{} {}", self.answer.words(), why.cause()),
+            remedy: why.remedy().cloned(),
+            overdue: self.overdue.map(|it| Box::new(it.explained_by(why))),
+            ..self
+        }
+    }
+
     /// Splits the sentence after the answer, for a view that puts something before the cause.
     pub fn answer_and_cause(&self) -> (&str, &str) {
         let words = self.answer.words();

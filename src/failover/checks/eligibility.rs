@@ -3,11 +3,11 @@
 //! `tests/integration/patroni_differential.rs` compares them with that code.
 
 use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
-use super::{CheckFinding, sync_check};
+use super::{CheckFinding, server, sync_check};
 use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server, SyncState};
+use crate::patroni::SyncMode;
 use crate::patroni::release::{PatroniRelease, has};
-use crate::patroni::{State, SyncMode};
 use crate::util::format::{bytes, ms, setting_size};
 
 const NAME: CheckName = CheckName::Eligibility;
@@ -47,30 +47,22 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
 /// Returns the obstacle in the server itself, if there is one.
 pub fn local_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
     let name = &member.name;
-    let logs = format!("If this lasts, check the logs of Patroni and PostgreSQL on {name}");
-    let start = format!("Start Patroni on {name}; if it is running, check its log");
-    Some(match &member.key.state {
-        _ if member.key.is_unreadable => Diagnosis::new(
+    if member.key.is_unreadable {
+        return Some(Diagnosis::new(
             "has a member key that is not valid JSON",
             format!("Check Patroni's log on {name}"),
-        ),
-        State::Running | State::Streaming if member.key.nofailover => Diagnosis::new(
-            "is excluded from promotion by the tag nofailover or failover_priority",
-            Remedy::running(
-                &format!("If {name} should take over, remove the tag. Run on {name}"),
-                scope.patronictl().allow_promotion(&name.to_string()),
-            ),
-        ),
-        State::Running | State::Streaming => return None,
-        State::Stopped => Diagnosis::new("is stopped", start),
-        State::Unreported => Diagnosis::new("is in an unknown state", logs),
-        State::CreatingReplica => Diagnosis::new("is being cloned", logs),
-        State::StartFailed => Diagnosis::new("failed to start", logs),
-        State::RestartFailed => Diagnosis::new("failed to restart", logs),
-        State::StopFailed => Diagnosis::new("failed to stop", logs),
-        State::Crashed => Diagnosis::new("has crashed", logs),
-        State::Other(state) => Diagnosis::new(format!("is in the state \"{state}\""), logs),
-        state => Diagnosis::new(format!("is {state}"), logs),
+        ));
+    }
+    server::not_running(member).or_else(|| {
+        member.key.nofailover.then(|| {
+            Diagnosis::new(
+                "is excluded from promotion by the tag nofailover or failover_priority",
+                Remedy::running(
+                    &format!("If {name} should take over, remove the tag. Run on {name}"),
+                    scope.patronictl().allow_promotion(&name.to_string()),
+                ),
+            )
+        })
     })
 }
 

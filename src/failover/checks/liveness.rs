@@ -2,15 +2,16 @@
 //! blocked cannot be promoted, although its other processes keep replicating and answering Patroni.
 
 use crate::failover::checks::{CheckFinding, write_check};
-use crate::failover::{CheckName, Diagnosis, Server};
+use crate::failover::remedy::revive_postmaster;
+use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server};
 use crate::probe::ProbeAnswer;
 
 const NAME: CheckName = CheckName::Liveness;
 
-pub fn check(member: &Server) -> CheckFinding {
+pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
     let name = &member.name;
-    if let Some(fault) = write_check::disk_fault(member) {
-        return CheckFinding::failed(NAME, name, Diagnosis::new(fault.predicate, fault.advice));
+    if let Some(fault) = write_check::disk_diagnosis(scope, member) {
+        return CheckFinding::failed(NAME, name, fault);
     }
     let subject = format!("PostgreSQL on {name}");
     let Some(probe) = member
@@ -19,10 +20,8 @@ pub fn check(member: &Server) -> CheckFinding {
     else {
         return CheckFinding::not_checked(NAME, &subject, "not probed");
     };
-    let finding = if let Some(why) = fault(member) {
-        let advice =
-            format!("Check PostgreSQL's processes and log on {name}, and restart PostgreSQL there");
-        CheckFinding::failed(NAME, name, Diagnosis::new(why, advice))
+    let finding = if let Some(fault) = diagnosis(raft, scope, member) {
+        CheckFinding::failed(NAME, name, fault)
     } else if member.accepts_connections() {
         CheckFinding::passed(NAME, name, "responds to the probe")
     } else if probe.is_full() {
@@ -34,6 +33,31 @@ pub fn check(member: &Server) -> CheckFinding {
         CheckFinding::not_checked(NAME, &subject, &probe.outcome())
     };
     finding.aged(member.probe_age_ms())
+}
+
+/// Returns [`fault`] with its remedy.
+pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosis> {
+    let (name, cause, probe) = (&member.name, fault(member)?, member.failed_probe()?);
+    let remedy = match &probe.answer {
+        _ if probe.is_unresponsive => revive_postmaster(raft, scope, name),
+        // A system error or an internal error, unlike a start, a shutdown or a lack of resources.
+        Some(ProbeAnswer::NotAccepting(error))
+            if ["58", "XX"].iter().any(|it| error.sqlstate.starts_with(it)) =>
+        {
+            let advice = format!(
+                "Restart PostgreSQL on {name}, where each new session fails ({}). If the error returns, \
+                 see pg-witness help troubleshooting. Run on a server",
+                error.message
+            );
+            Remedy::running(&advice, scope.patronictl().restart(&name.to_string()))
+        }
+        _ => format!(
+            "Check PostgreSQL's log on {name}. A start or crash recovery ends by itself, and a smart \
+             shutdown when its last session does. Otherwise restart PostgreSQL there"
+        )
+        .into(),
+    };
+    Some(Diagnosis::new(cause, remedy))
 }
 
 /// Describes a fault of the postmaster that repeated probes have shown, and that no firewall explains.

@@ -15,6 +15,7 @@ pub(super) mod quorum;
 pub(super) mod rejoining;
 pub(super) mod replication;
 pub(super) mod reverted;
+pub(super) mod server;
 pub(super) mod standby;
 pub(super) mod sync_check;
 pub(super) mod write_check;

@@ -15,6 +15,9 @@ use crate::util::limits::CLOCK_SKEW_MS_MAX;
 
 pub const SET_CLOCKS: &str = "Synchronize the clocks of the servers, for example with NTP";
 
+pub const REPAIR_DNS: &str =
+    "Repair DNS, or add the names of all members to the hosts file of each host";
+
 /// The time that a member may take to replace a connection that it has closed.
 const RECONNECT_MS: u64 = 1_000;
 
@@ -23,7 +26,13 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
     let total = raft.members.len();
     let is_alone = raft.is_isolated();
     let is = |reason: Reason| raft.reason == Some(reason);
-    let recovery_or = |other: Remedy| raft.recovery.clone().unwrap_or(other);
+    let recovery_or = |other: Remedy| match &raft.recovery {
+        // The other members may well be running.
+        Some(_) if raft.members.iter().any(is_unresolved) => {
+            format!("{REPAIR_DNS}. If those hosts are lost, see pg-witness help recovery").into()
+        }
+        recovery => recovery.clone().unwrap_or(other),
+    };
     // Another machine knows, and may well vote. No member keeps a link to one that is none.
     if is(Reason::AddressTaken) || is(Reason::Replaced) || is(Reason::NoMember) && is_alone {
         return Some(unknown_without_vote(raft));
@@ -32,6 +41,8 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
         let subject = capital(raft.subject());
         let problem = if raft.members.iter().any(|it| it.is_slow) {
             "gets only slow replies from the other members"
+        } else if raft.members.iter().any(is_unresolved) {
+            "cannot reach any other member, and a DNS lookup fails"
         } else {
             "cannot reach any other member"
         };
@@ -381,6 +392,9 @@ fn remedy(raft: &Raft, lost: usize) -> Remedy {
 
 /// Returns the advice for the members that are not connected, or else for those that are slow.
 fn start_missing(raft: &Raft) -> String {
+    if raft.members.iter().any(is_unresolved) {
+        return format!("{REPAIR_DNS}{}", if_host_is_lost(raft));
+    }
     let missing = raft
         .members
         .iter()
@@ -392,6 +406,11 @@ fn start_missing(raft: &Raft) -> String {
     }
     let lost = if_host_is_lost(raft);
     format!("Start {each}. If that is running already, check the network to the Raft port{lost}")
+}
+
+/// Returns `true` if the member may well be running, and this host cannot look up its address.
+pub(super) fn is_unresolved(member: &RaftMember) -> bool {
+    member.is_unresolved && !member.connected
 }
 
 /// Returns the sentence that ends the advice for an unreachable member. A replacement needs a quorum.
@@ -414,12 +433,15 @@ fn missing(raft: &Raft) -> String {
             false => format!("; {what}: {}", addresses.join(", ")),
         }
     };
-    let gone = list("unreachable", |it| !it.connected && !it.is_slow);
+    let gone = list("unreachable", |it| {
+        !it.connected && !it.is_slow && !it.is_unresolved
+    });
+    let unresolved = list("not found in DNS", is_unresolved);
     let slow = list("slow to respond", |it| it.is_slow);
     let without_vote = list("without a vote", |it| {
         it.connected && it.no_vote && it.disk_diagnosis().is_none()
     });
     let disks = raft.members.iter().filter_map(RaftMember::disk_diagnosis);
     let disks: String = disks.map(|it| format!("; {}", it.cause())).collect();
-    gone + &slow + &without_vote + &disks
+    gone + &unresolved + &slow + &without_vote + &disks
 }

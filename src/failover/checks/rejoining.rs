@@ -3,8 +3,9 @@
 //! Patroni reports neither a failed rewind nor missing WAL, so both are inferred. The remedy deletes a
 //! data directory, and therefore names the log message that confirms the cause.
 
-use super::reverted;
+use super::{reverted, write_check};
 use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Topic, Verdict};
+use crate::patroni::State;
 use crate::util::format::{bytes, ms};
 
 /// Returns the cause, in words that follow the server's name, and the command.
@@ -14,7 +15,21 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     if !has_source || server.stale || reverted::may_have_only_copy(scope, server) {
         return None;
     }
-    let (cause, message) = if is_not_rewound(scope, server) {
+    let name = &server.name;
+    let action = scope.patronictl().reinit(&name.to_string());
+    let has_lost_source = has_lost_source(scope, server);
+    let is_rewinding =
+        server.key.state == State::Stopped && server.wal.failing_to_start_ms.is_none();
+    if has_lost_source && is_rewinding {
+        let source = &primary.name;
+        let cause =
+            format!("has not run since {source} restarted, which may have interrupted its rewind");
+        let advice = format!(
+            "Check Patroni's log on {name}. If pg_rewind began after the restart of {source}, wait for it. One that began before cannot complete, and the data directory needs a new copy. In that case, run on a server"
+        );
+        return Some(Diagnosis::new(cause, Remedy::running(&advice, action)));
+    }
+    let (cause, message) = if has_lost_source || is_not_rewound(scope, server) {
         let cause = "has not been rewound after the failover, and cannot follow the primary";
         (cause.into(), r#""Failed to rewind" or "forked off""#)
     } else {
@@ -24,24 +39,30 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
         );
         (cause, r#""has already been removed""#)
     };
-    let name = &server.name;
     let advice = format!(
         "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help changing-a-password. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
     );
-    let action = scope.patronictl().reinit(&name.to_string());
     Some(Diagnosis::new(cause, Remedy::running(&advice, action)))
 }
 
 /// Returns a note for each such standby that the verdict does not report, such as a third server.
 pub fn notes(scope: &Scope, verdict: &Verdict) -> impl Iterator<Item = Note> {
     scope.replicas().filter_map(|server| {
-        let why = obstacle(scope, server).filter(|it| it.remedy() != verdict.remedy.as_ref())?;
+        let why = obstacle(scope, server).filter(|it| it.remedy() != verdict.remedy.as_ref());
+        let why = why.filter(|_| write_check::disk_diagnosis(scope, server).is_none())?;
         let note = Note::new(Level::Warning, format!("{} {}.", server.name, why.cause()));
         Some(
             note.about(Topic::CannotRejoin)
                 .with_remedy(why.remedy().cloned()),
         )
     })
+}
+
+/// A rewind fails if its source restarts. After a power cut, it does not even notice that for hours.
+fn has_lost_source(scope: &Scope, server: &Server) -> bool {
+    server.wal.has_lost_source
+        && scope.previous_primary.as_ref() == Some(&server.name)
+        && is_lasting(scope, scope.primary_since_ms.or(Some(u64::MAX)))
 }
 
 /// Patroni keeps a server stopped during a rewind. If that fails, it starts the server as it is, and

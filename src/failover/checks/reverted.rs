@@ -16,10 +16,18 @@ const SKIPPED_BYTES_MAX: u64 = 32 << 20;
 const ADVICE: &str = "Dump the standby now, because it may have the only copy. Do not restart or \
     reinitialize it before. Then see pg-witness help a-reverted-primary";
 
-/// Returns the loss, or else the suspicion of one.
+const LATE_ADVICE: &str = "The standby has followed since, so only a WAL archive or an earlier dump can \
+    have those commits: see pg-witness help recovery";
+
+/// Returns the loss, or else the suspicion of one, while it keeps the standbys from following.
 pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {
+    describe(scope).filter(|_| scope.revert_followers.is_empty())
+}
+
+fn describe(scope: &Scope) -> Option<Diagnosis> {
     let primary = scope.primary()?;
-    let cause = if let Some(wal) = recent_decrease(scope) {
+    let decrease = recent_decrease(scope);
+    let cause = if let Some(wal) = decrease {
         let (from, to) = (lsn(wal.from), lsn(wal.to));
         format!("{primary} has lost commits: its WAL position went back from {from} to {to}")
     } else {
@@ -31,13 +39,18 @@ pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {
         )
     };
     let cause = format!("{cause}, as after the restore of a snapshot.");
-    Some(Diagnosis::new(cause, ADVICE))
+    let is_late = decrease.is_some() && !scope.revert_followers.is_empty();
+    Some(Diagnosis::new(
+        cause,
+        if is_late { LATE_ADVICE } else { ADVICE },
+    ))
 }
 
 /// Returns the decrease of the primary's position, if it is recent or no standby has rejoined since.
 fn recent_decrease(scope: &Scope) -> Option<RevertedWal> {
     let (wal, age) = scope.reverted?;
-    let has_rejoined = scope.replicas().any(|it| it.key.replicates == Some(true));
+    let has_rejoined = !scope.revert_followers.is_empty()
+        || scope.replicas().any(|it| it.key.replicates == Some(true));
     (age <= ALARM_TIME || !has_rejoined).then_some(wal)
 }
 
@@ -57,12 +70,13 @@ pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
 
 /// Returns `true` if the standby may have commits that the primary has lost.
 pub fn may_have_only_copy(scope: &Scope, standby: &Server) -> bool {
-    scope.reverted.is_some() || is_left_behind(scope, standby)
+    scope.reverted.is_some() && !scope.revert_followers.contains(&standby.name)
+        || is_left_behind(scope, standby)
 }
 
 /// Returns the alarm.
 pub fn note(scope: &Scope) -> Option<Note> {
-    let why = diagnosis(scope)?;
+    let why = describe(scope)?;
     let note = Note::new(Level::Alarm, why.cause()).about(Topic::PrimaryReverted);
     Some(note.with_remedy(why.remedy().cloned()))
 }

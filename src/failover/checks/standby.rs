@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::quorum::{REPAIR_DNS, is_unresolved};
 use super::reverted;
 use crate::failover::{Diagnosis, Raft, RaftMember, Scope, Server};
 use crate::patroni::Name;
@@ -75,7 +76,9 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
         (true, false) => format!("has been down for {age}"),
         (false, _) => format!("has not reported for {age}"),
     };
-    let advice = if members.iter().any(|it| !it.connected && it.is_pg_witness()) {
+    let advice = if members.iter().any(|it| is_unresolved(it)) {
+        format!("{REPAIR_DNS}{}", super::quorum::if_host_is_lost(raft))
+    } else if members.iter().any(|it| !it.connected && it.is_pg_witness()) {
         let lost = super::quorum::if_host_is_lost(raft);
         format!(
             "Start pg-witness and Patroni on {name}; if they are running, check its network{lost}"

@@ -1,10 +1,13 @@
 //! Interprets the write check: whether the primary accepts writes, and whether a standby's disk works.
 
 use crate::failover::protections::login_advice;
+use crate::failover::remedy::revive_postmaster;
 use crate::failover::writes::Basis;
 use crate::failover::{
-    Level, Note, Remedy, Scope, ScopeAssessment, Server, Topic, Writes, WritesReason,
+    Diagnosis, Level, Note, Raft, Remedy, Scope, ScopeAssessment, Server, Topic, Writes,
+    WritesReason,
 };
+use crate::patroni::Name;
 use crate::probe::write_check::WriteState;
 
 /// Returns the server's error or wait event in parentheses, with a leading space, or nothing.
@@ -14,40 +17,38 @@ fn detail(server: &Server) -> String {
     detail.map(|it| format!(" ({it})")).unwrap_or_default()
 }
 
-/// A fault of a server's disk.
-pub struct WriteFault {
-    reason: WritesReason,
-    /// The words that follow the server's name.
-    pub predicate: String,
-    pub advice: String,
-}
-
-/// Returns the fault of the server's disk, if the write check has found one.
-pub fn disk_fault(server: &Server) -> Option<WriteFault> {
+/// Returns the fault of the server's disk that the write check has found, in words that follow its name.
+pub fn disk_diagnosis(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let name = &server.name;
     let repair = format!("Check the kernel log on {name}, and repair its storage");
-    let (reason, fault, advice) = match server.write_checks.state()? {
-        WriteState::DiskStalled => (
-            WritesReason::DiskStalled,
-            "a disk that does not respond",
-            repair,
-        ),
-        WriteState::DiskError => (
-            WritesReason::DiskError,
-            "a disk that rejects writes",
-            repair,
-        ),
-        WriteState::DiskFull => (
-            WritesReason::DiskFull,
-            "a full disk",
-            format!("Free space for PostgreSQL on {name}, but delete nothing in pg_wal"),
-        ),
+    let (fault, advice) = match server.write_checks.state()? {
+        WriteState::DiskStalled => ("a disk that does not respond", repair),
+        WriteState::DiskError => ("a disk that rejects writes", repair),
+        WriteState::DiskFull => {
+            let is_full = |it: &&Server| it.write_checks.state() == Some(WriteState::DiskFull);
+            let full = scope.members.iter().filter(is_full).map(|it| &it.name);
+            let full = Name::join(full, " and ");
+            let advice =
+                format!("Free space for PostgreSQL on {full}, but delete nothing in pg_wal");
+            ("a full disk", advice)
+        }
         _ => return None,
     };
-    Some(WriteFault {
-        reason,
-        predicate: format!("has {fault}{}", detail(server)),
-        advice,
+    let cause = format!("has {fault}{}", detail(server));
+    Some(Diagnosis::new(cause, advice))
+}
+
+/// Returns the remedy for a primary with a full disk, if its successor can still write a file.
+fn switch_over(scope: &Scope, primary: &Name, successor: &Server) -> Option<Remedy> {
+    let has_space = successor.write_checks.state() == Some(WriteState::Standby);
+    (has_space && !scope.config.paused).then(|| {
+        let name = &successor.name;
+        let advice = format!(
+            "Switch over to {name}, which is in sync and can write. Then free space on {primary}, but delete \
+             nothing in pg_wal. Run on a server"
+        );
+        let (from, to) = (primary.to_string(), name.to_string());
+        Remedy::running(&advice, scope.patronictl().switch_over(&from, &to))
     })
 }
 
@@ -60,19 +61,22 @@ pub fn success(primary: &Server) -> Option<Writes> {
     })
 }
 
-/// Returns the answer if the check of `primary` has not committed. `can_fail_over`: whether a standby
-/// would take over with every commit.
-pub fn outage(primary: &Server, can_fail_over: bool) -> Option<Writes> {
+/// Returns the answer if the check of `primary` has not committed. `successor`: a standby that would
+/// take over with every commit.
+pub fn outage(
+    raft: &Raft,
+    scope: &Scope,
+    primary: &Server,
+    successor: Option<&Server>,
+) -> Option<Writes> {
     let (name, detail) = (&primary.name, detail(primary));
     // A switchover would wait for a checkpoint and a shutdown, which cannot complete.
-    let or_fail_over = |advice: String| {
-        if can_fail_over {
-            format!("{advice}. To fail over instead, power off {name}")
-        } else {
-            advice
-        }
+    let or_fail_over = |advice: &str| match successor {
+        Some(_) => Remedy::from(format!("{advice}. To fail over instead, power off {name}")),
+        None => advice.into(),
     };
-    let (reason, why, advice) = match primary.write_checks.state()? {
+    let state = primary.write_checks.state()?;
+    let (reason, why, remedy) = match state {
         WriteState::Commits | WriteState::Standby | WriteState::Untested => return None,
         WriteState::WaitsForStandby => {
             let why = format!("Commits on {name} wait for a standby.");
@@ -96,22 +100,26 @@ pub fn outage(primary: &Server, can_fail_over: bool) -> Option<Writes> {
             format!(
                 "Unless that is intended, reset the setting on {name}; to end a wraparound, run VACUUM \
                  in the database that the error names"
-            ),
+            )
+            .into(),
         ),
         WriteState::DiskStalled | WriteState::DiskError | WriteState::DiskFull => {
-            let fault = disk_fault(primary)?;
-            // The standby's disk is probably as full.
-            let advice = if fault.reason == WritesReason::DiskFull {
-                fault.advice
-            } else {
-                or_fail_over(fault.advice)
+            let fault = disk_diagnosis(scope, primary)?;
+            let repair = fault.remedy()?;
+            let (reason, remedy) = match state {
+                WriteState::DiskFull => {
+                    let switchover = successor.and_then(|it| switch_over(scope, name, it));
+                    (WritesReason::DiskFull, switchover.unwrap_or(repair.clone()))
+                }
+                WriteState::DiskError => (WritesReason::DiskError, or_fail_over(&repair.advice)),
+                _ => (WritesReason::DiskStalled, or_fail_over(&repair.advice)),
             };
-            (fault.reason, format!("{name} {}.", fault.predicate), advice)
+            (reason, format!("{name} {}.", fault.cause()), remedy)
         }
         WriteState::Crashed => (
             WritesReason::PrimaryNotRunning,
             format!("PostgreSQL on {name} has crashed, and accepts no connections yet."),
-            or_fail_over(format!(
+            or_fail_over(&format!(
                 "Check PostgreSQL's log on {name}: a read-only or full disk prevents a restart"
             )),
         ),
@@ -121,23 +129,22 @@ pub fn outage(primary: &Server, can_fail_over: bool) -> Option<Writes> {
             format!(
                 "Connect to {name} as a superuser, who has reserved slots, and end idle sessions \
                  with pg_terminate_backend()"
-            ),
+            )
+            .into(),
         ),
         WriteState::Unresponsive => (
             WritesReason::PrimaryRefuses,
             format!(
                 "{name} has a postmaster that does not respond. Open sessions may still commit."
             ),
-            or_fail_over(format!(
-                "Check the postmaster process on {name}, and send it SIGCONT if it is stopped"
-            )),
+            revive_postmaster(raft, scope, name),
         ),
     };
     // Patroni reacts to these faults late or not at all, so there is no failover to wait for.
     Some(Writes {
         basis: Basis::Observed,
         level: Some(Level::Alarm),
-        remedy: Some(Remedy::new(&advice, None)),
+        remedy: Some(remedy),
         ..Writes::no(reason, &why)
     })
 }

@@ -1,7 +1,7 @@
 //! Runs the checks that concern a single standby, and decides which standbys are ready.
 
 use crate::failover::checks::{
-    CheckFinding, commits, eligibility, liveness, rejoining, replication,
+    CheckFinding, commits, eligibility, liveness, rejoining, replication, write_check,
 };
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{CheckName, CheckState, Diagnosis, Raft, Scope, Server};
@@ -11,16 +11,13 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
     let alone = |server: &Server| {
         let findings = vec![
             eligibility::check(raft, scope, server),
-            liveness::check(server),
+            liveness::check(raft, scope, server),
             replication::receive(raft, scope, server),
             replication::replay(scope, server),
             commits::durability(scope, server),
         ];
         let mut candidacy = conclude(findings);
-        // A failed rewind or missing WAL is more specific than the check that it makes fail.
-        candidacy.fault = candidacy
-            .fault
-            .map(|it| rejoining::obstacle(scope, server).unwrap_or(it));
+        candidacy.fault = candidacy.fault.map(|it| cause(scope, server).unwrap_or(it));
         candidacy
     };
     let candidacies: Vec<_> = scope.replicas().map(alone).collect();
@@ -46,13 +43,36 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
     all
 }
 
+/// Returns a fault that is more specific than the check that it makes fail. A disk is repaired before a
+/// new copy is made, which may then be needless.
+fn cause(scope: &Scope, server: &Server) -> Option<Diagnosis> {
+    let disk = write_check::disk_diagnosis(scope, server).filter(|_| !server.stale);
+    match (disk, rejoining::obstacle(scope, server)) {
+        // The write check repeats an error of the disk until PostgreSQL runs again.
+        (Some(disk), Some(_)) => {
+            let advice = format!(
+                "{}. If {} does not rejoin then, see pg-witness help recovery",
+                disk.remedy()?,
+                server.name
+            );
+            Some(Diagnosis::new(disk.cause(), advice))
+        }
+        (disk, copy) => disk.or(copy),
+    }
+}
+
 /// Returns the candidacy of a primary that has lost the leader key. After an early release, its member
 /// key and its last probe precede its failure, so that its checks still pass.
 fn undemoted(scope: &Scope, server: &Server, checked: &Candidacy) -> Candidacy {
     let name = &server.name;
+    let advice = if server.patroni_within(server.key.age_ms).is_some() {
+        format!("Check Patroni's log on {name}, and its network")
+    } else {
+        format!("Start Patroni on {name}; if it is running, check its log and its network")
+    };
     let fault = Diagnosis::new(
         "has lost the leader key, and has not returned as a standby",
-        format!("Start Patroni on {name}; if it is running, check its log and its network"),
+        advice,
     );
     let failed = CheckFinding::failed(CheckName::Eligibility, name, fault);
     let others = checked.findings.iter().skip(1).cloned();

@@ -8,11 +8,13 @@
 
 mod candidates;
 mod no_standby;
+mod primary_fault;
 mod takeover;
 mod two_groups;
 mod vacancy;
 mod writes;
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
@@ -80,6 +82,7 @@ fn assess(
     let candidacies = candidates::consider(raft, &scope);
     let standbys = Standbys::new(&scope, &candidacies);
     let group = two_groups::split_brain(raft, &scope).or_else(|| of_group(facts, deadline, now));
+    let is_observed = group.is_none() && !raft.store_outdated;
     let verdict = takeover::verdict(raft, &scope, standbys, group);
     let verdict = certificates::apply(verdict, watched, &scope, standbys);
     let failover = history.answers.give(path, verdict, deadline, now);
@@ -99,6 +102,8 @@ fn assess(
     };
     assessed.findings = protections::findings(facts, &assessed);
     assessed.protections = history.lapses.observe(facts, &assessed, now);
+    let fault = primary_fault::diagnosis(raft, &assessed).filter(|_| is_observed);
+    assessed.failover = primary_fault::put_first(assessed.failover, fault);
     assessed
 }
 
@@ -132,7 +137,17 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         note.remedy = None;
     }
     // The formats of one line show only the first alarm.
-    all.sort_by_key(|note| (std::cmp::Reverse(note.level), protections::is_planned(note)));
+    let faults = postgresql
+        .iter()
+        .filter_map(|it| primary_fault::diagnosis(raft, it));
+    let urgent: Vec<_> = faults.filter_map(|it| it.remedy().cloned()).collect();
+    all.sort_by_key(|note| {
+        let ends_outage = note.remedy.as_ref().is_some_and(|it| urgent.contains(it));
+        (
+            Reverse((note.level, ends_outage)),
+            protections::is_planned(note),
+        )
+    });
     all
 }
 

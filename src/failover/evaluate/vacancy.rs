@@ -79,6 +79,15 @@ fn unobserved_primary(scope: &Scope) -> Option<&Server> {
 
 impl Vacancy {
     pub(super) fn verdict(self, scope: &Scope, standbys: Standbys<'_>) -> Verdict {
+        let request = blocking_request(scope, standbys, &self.cause);
+        let verdict = self.outlook(scope, standbys);
+        match (request, verdict.reason) {
+            (Some(why), VerdictReason::NoPrimary) => verdict.explained_by(&why),
+            _ => verdict,
+        }
+    }
+
+    fn outlook(self, scope: &Scope, standbys: Standbys<'_>) -> Verdict {
         let Self {
             is_held,
             cause,
@@ -90,7 +99,7 @@ impl Vacancy {
             VerdictReason::NoPrimary
         };
         if let Some(primary) = failsafe_primary(scope) {
-            return without_dcs(primary);
+            return without_dcs(scope, primary);
         }
         if scope.config.paused {
             return paused_without_primary(scope, standbys, &cause);
@@ -136,6 +145,30 @@ impl Vacancy {
         let why = format!("{cause}{before}{then} {names} can take over.");
         Verdict::not_now(reason, &Diagnosis::without_remedy(why)).if_overdue(overdue)
     }
+}
+
+/// Without a primary, Patroni treats a scheduled switchover as due. Every other server then leaves the
+/// leader key to the candidate, which does not take it unless it is in sync.
+fn blocking_request(scope: &Scope, standbys: Standbys<'_>, cause: &str) -> Option<Diagnosis> {
+    let request = scope.keys.requested.as_ref();
+    let named = request
+        .filter(|it| it.scheduled_at.is_some())?
+        .to
+        .as_ref()?;
+    let racing = || {
+        standbys
+            .iter()
+            .map(|it| it.server)
+            .filter(|it| may_race(it))
+    };
+    racing().find(|it| it.name == *named && !is_listed(scope, it))?;
+    let other = &racing().find(|it| is_listed(scope, it))?.name;
+    let why = format!(
+        "{cause}. A switchover to {named} is scheduled, so {other} does not take over, and {named} is not in sync."
+    );
+    let action = scope.patronictl().cancel_switchover();
+    let remedy = Remedy::running("Cancel the switchover. Run on a server", action);
+    Some(Diagnosis::new(why, remedy))
 }
 
 /// Returns the verdict while the DCS keeps the leader key for the server that `recover` has chosen.
@@ -184,29 +217,77 @@ fn followed_without_key(scope: &Scope) -> Option<Verdict> {
     ))
 }
 
-fn without_dcs(primary: &Server) -> Verdict {
+fn without_dcs(scope: &Scope, primary: &Server) -> Verdict {
     let (name, age) = (&primary.name, seconds(primary.last_seen_ms));
     let why = format!(
         "{name} has not written to the DCS for {age}, and failsafe_mode keeps it the primary. Its \
          replication cannot be checked."
     );
-    let advice = write_check::disk_fault(primary).map_or_else(
-        || format!("Start pg-witness and Patroni on {name}; if they are running, check the network to its Raft port"),
-        |fault| format!("{}. To fail over instead, power off {name}", fault.advice),
-    );
+    let disk = write_check::disk_diagnosis(scope, primary);
+    let advice = match disk.as_ref().and_then(Diagnosis::remedy) {
+        Some(repair) => format!("{repair}. To fail over instead, power off {name}"),
+        None if primary.rest_api().is_some() => format!(
+            "Start pg-witness on {name}; if it is running, check the network to its Raft port"
+        ),
+        None => format!(
+            "Start pg-witness and Patroni on {name}; if they are running, check the network to its Raft port"
+        ),
+    };
     Verdict::unknown(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice))
+}
+
+fn was_primary(scope: &Scope, server: &Server) -> bool {
+    server.key.says_primary() || scope.is_former_primary(server)
+}
+
+/// Returns the server that was the last primary, which has every commit.
+fn former_primary(scope: &Scope) -> Option<&Server> {
+    let by_role = |it: &&Server| was_primary(scope, it);
+    // A Patroni that has restarted reports the role of a standby.
+    let by_sync_key = |it: &&Server| {
+        scope
+            .sync_in_force()
+            .is_some_and(|sync| sync.leader.is_like(&it.name))
+    };
+    let servers = || scope.members.iter();
+    servers()
+        .find(by_role)
+        .or_else(|| servers().find(by_sync_key))
+}
+
+/// Returns `true` if the Patroni of the former primary has reported since it lost that role.
+fn has_returned(former: &Server) -> bool {
+    !(former.stale || former.key.says_primary() && former.is_running())
+}
+
+/// Returns the step that makes a former primary lead again, if its Patroni is running.
+fn repair(scope: &Scope, former: &Server) -> Remedy {
+    let fault = write_check::disk_diagnosis(scope, former).or_else(|| local_bar(scope, former));
+    let name = &former.name;
+    let unknown = || {
+        format!("Check Patroni's log on {name}, the former primary, for why it does not take over")
+    };
+    fault
+        .and_then(|it| it.remedy().cloned())
+        .unwrap_or_else(|| unknown().into())
 }
 
 /// The operator can wait for the former primary, or force a failover and accept the loss.
 fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
     let unready = nobody(standbys);
     let cause = format!("{vacancy} {}.", unready.cause());
-    let former = scope
-        .members
-        .iter()
-        .find(|it| it.key.says_primary() || scope.is_former_primary(it));
-    let restart = former.map_or("the former primary".into(), |it| it.name.to_string());
-    let restart = format!("To avoid data loss, restart {restart}");
+    let former = former_primary(scope);
+    let repair = former
+        .filter(|it| has_returned(it))
+        .map(|it| repair(scope, it));
+    let restart = match (&repair, former) {
+        (Some(repair), _) => repair.advice.clone(),
+        (None, Some(former)) => format!("To avoid data loss, restart {}", former.name),
+        (None, None) => "To avoid data loss, start the former primary".into(),
+    };
+    if let Some(repair) = repair.as_ref().filter(|it| it.action.is_some()) {
+        return Diagnosis::new(cause, repair.clone());
+    }
     // Patroni refuses a forced failover while the leader key is held. It must not be offered while the
     // former primary may still be running, or if the promotion would hang.
     let can_be_forced = |standby: &Standby<'_>| {
@@ -219,7 +300,8 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
             failed.any(|it| matches!(it.check.name, CheckName::Replay | CheckName::Liveness));
         may_race(standby.server) && !hangs
     };
-    let is_vacant = scope.primary().is_none() && !former.is_some_and(Server::accepts_connections);
+    let may_run = |it: &Server| was_primary(scope, it) && it.accepts_connections();
+    let is_vacant = scope.primary().is_none() && !former.is_some_and(may_run);
     let forced = standbys
         .iter()
         .filter(can_be_forced)
@@ -229,10 +311,13 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
         let principal = standbys
             .principal()
             .filter(|it| former.is_none_or(|former| former.name != it.server.name));
-        let other = principal.and(unready.remedy()).map(|it| Remedy {
-            advice: format!("{restart}. {}", it.advice),
-            action: it.action.clone(),
-        });
+        // A standby that lacks commits cannot catch up before the former primary is repaired.
+        let principal =
+            principal.filter(|it| repair.is_none() || scope.has_every_commit(it.server));
+        let other = principal
+            .and(unready.remedy())
+            .filter(|it| it.advice != restart);
+        let other = other.map(|it| it.after(&restart));
         return Diagnosis::new(cause, other.unwrap_or_else(|| restart.into()));
     };
     let loss = match scope
@@ -283,7 +368,12 @@ fn paused_without_primary(scope: &Scope, standbys: Standbys<'_>, cause: &str) ->
         .replicas()
         .any(|it| *it.state() == State::Streaming && !it.stale);
     let helps = !is_streaming && standbys.any(|it| it.is_promoted);
-    let remedy = if helps {
+    let is_managed =
+        former_primary(scope).is_some_and(has_returned) && scope.members.iter().all(|it| !it.stale);
+    let remedy = if is_managed && !is_streaming {
+        let advice = "Patroni starts no server during a pause. When the maintenance is over, run on a server";
+        Remedy::running(advice, scope.patronictl().resume())
+    } else if helps {
         let advice = "If the primary is really down, run on a server";
         Remedy::running(advice, scope.patronictl().resume())
     } else {

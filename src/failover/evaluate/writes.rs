@@ -19,11 +19,9 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
         return of_standby_cluster(raft, scope);
     }
     let is_current = is_current(raft);
-    let can_fail_over = standbys
-        .iter()
-        .any(|it| it.candidacy.ready && scope.has_every_commit(it.server));
+    let successor = standbys.ready().find(|it| scope.has_every_commit(it));
     let holder = scope.primary_member().filter(|_| is_current);
-    let tested = holder.and_then(|it| write_check::outage(it, can_fail_over));
+    let tested = holder.and_then(|it| write_check::outage(raft, scope, it, successor));
     if let Some(fault) = tested.as_ref().filter(|it| it.remedy.is_some()) {
         return fault.clone();
     }
@@ -38,7 +36,8 @@ pub(super) fn evaluate(raft: &Raft, scope: &Scope, standbys: Standbys<'_>) -> Wr
     // A primary that has lost the leader key may be unable to shut down, and an outdated store may
     // still name it.
     let fault = |server: &Server| {
-        write_check::outage(server, false).filter(|it| !raft.is_isolated() && it.remedy.is_some())
+        write_check::outage(raft, scope, server, None)
+            .filter(|it| !raft.is_isolated() && it.remedy.is_some())
     };
     let rank = |it: &&Server| (fault(it).is_none(), scope.is_primary(it));
     if let Some(primary) = with(Seen::Yes).max_by_key(rank) {

@@ -110,6 +110,12 @@ impl Probe {
         matches!(self.answer, Some(ProbeAnswer::TooManyConnections(_)))
     }
 
+    /// Returns `true` if the lookup of the server's host name has failed or timed out.
+    pub fn is_unresolved(&self) -> bool {
+        let is_of_lookup = |why: &str| why.contains("lookup") || why.contains("does not resolve");
+        matches!(&self.answer, Some(ProbeAnswer::Unreachable(why)) if is_of_lookup(why))
+    }
+
     /// Returns the result in a few words.
     pub fn outcome(&self) -> String {
         match &self.answer {

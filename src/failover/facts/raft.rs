@@ -202,6 +202,8 @@ pub struct RaftMember {
     pub is_silent: bool,
     /// Whether the member counts as silent only because its replies are late.
     pub is_slow: bool,
+    /// Whether the last lookup of its host name has failed.
+    pub is_unresolved: bool,
     /// The speed of its disk and links, as the member has measured it.
     pub latencies: Latencies,
     /// Whether the member reports that it cannot vote.

@@ -44,6 +44,8 @@ pub struct Scope {
     pub first_timeline: Option<u64>,
     /// The WAL that the primary has lost while it held the leader key, and the time since.
     pub reverted: Option<(RevertedWal, Duration)>,
+    /// The standbys that have followed the primary since that loss.
+    pub revert_followers: Vec<Name>,
     /// The number of changes of primary since this process started.
     pub primary_changes: u64,
     /// The last changes of primary, oldest first.

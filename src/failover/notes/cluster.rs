@@ -5,6 +5,8 @@ use pysyncobj::utility::keeps_its_term;
 
 use super::tuning;
 use crate::failover::checks::commits::local_setting;
+use crate::failover::checks::quorum::REPAIR_DNS;
+use crate::failover::checks::server;
 use crate::failover::{
     Level, Note, Raft, Remedy, Scope, ScopeAssessment, Seen, Server, Topic, Trigger, VerdictReason,
 };
@@ -53,7 +55,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
         return vec![Note::new(Level::Advice, text).with_remedy(remedy)];
     }
     for member in &scope.members {
-        probe_against_key(assessed, member, &mut notes);
+        probe_against_key(raft, assessed, member, &mut notes);
         of_member(member, &mut notes);
     }
     if scope.members.iter().any(shows_our_clock_unset) {
@@ -265,6 +267,7 @@ fn of_strict_mode(assessed: &ScopeAssessment) -> Option<Note> {
 fn is_closed_to_us(member: &Server) -> bool {
     let answer = member
         .failed_probe()
+        .filter(|probe| !probe.is_unresolved() && !probe.is_unresponsive)
         .and_then(|probe| probe.answer.as_ref());
     let runs = match answer {
         Some(ProbeAnswer::Silent { .. } | ProbeAnswer::Unreachable(_)) => member.is_running(),
@@ -276,7 +279,12 @@ fn is_closed_to_us(member: &Server) -> bool {
 }
 
 /// Where the probe and the leader key disagree.
-fn probe_against_key(assessed: &ScopeAssessment, member: &Server, notes: &mut Vec<Note>) {
+fn probe_against_key(
+    raft: &Raft,
+    assessed: &ScopeAssessment,
+    member: &Server,
+    notes: &mut Vec<Note>,
+) {
     let scope = &assessed.scope;
     let Some(probe) = member.probe.as_ref().filter(|probe| !probe.stale) else {
         return;
@@ -285,7 +293,13 @@ fn probe_against_key(assessed: &ScopeAssessment, member: &Server, notes: &mut Ve
     let holds_key = scope.is_primary(member);
     let is_reported = assessed.failover.reason == VerdictReason::PrimarySilent;
     let answer = probe.outcome();
-    if is_closed_to_us(member) {
+    if probe.is_unresolved() {
+        let text = format!(
+            "The probe cannot resolve the host name of {name} ({}).",
+            probe.target
+        );
+        notes.push(Note::new(Level::Warning, text).with_remedy(Remedy::from(REPAIR_DNS)));
+    } else if is_closed_to_us(member) {
         let text = format!(
             "PostgreSQL on {name} is running, but the probe fails ({answer}). A firewall may block {} for this host, or listen_addresses may lack that address until a pending restart.",
             probe.target
@@ -305,7 +319,15 @@ fn probe_against_key(assessed: &ScopeAssessment, member: &Server, notes: &mut Ve
              ({answer}).",
             probe.target,
         );
-        notes.push(Note::new(Level::Alarm, text));
+        let fault = server::fault(raft, scope, member).and_then(|it| it.remedy().cloned());
+        let unknown = || format!("Check PostgreSQL's log on {name}, and the network to it").into();
+        // The note of the write check has its own remedy.
+        let remedy = assessed
+            .writes
+            .remedy
+            .is_none()
+            .then(|| fault.unwrap_or_else(unknown));
+        notes.push(Note::new(Level::Alarm, text).with_remedy(remedy));
     }
     if let Some(why) = &probe.tls_failure {
         let effect = if probe.has_result() {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use self::audit::AuditHistory;
 use self::raft_logs::RaftLogs;
 pub use self::replication::{Receiving, Replaying, Replication, SenderView};
+use self::reverts::RevertHistory;
 use self::settings::ProbedSettings;
 use self::wal::{FormerStandby, WalHistory};
 use super::{Facts, Raft, Scope, Server};
@@ -18,9 +19,11 @@ mod bursts;
 mod progress;
 mod raft_logs;
 mod replication;
+mod reverts;
 mod senders;
 mod settings;
 mod starts;
+mod stops;
 mod wal;
 
 /// The duration of a probe, and the time in which PostgreSQL reloads its settings.
@@ -37,6 +40,7 @@ pub struct Observations {
 struct ScopeHistory {
     wal: WalHistory,
     settings: ProbedSettings,
+    reverts: RevertHistory,
     audit: AuditHistory,
 }
 
@@ -93,6 +97,7 @@ impl Observations {
                 let history = self.scopes.entry(scope.path.clone()).or_default();
                 history.settings.observe(scope);
                 history.wal.observe(scope, now);
+                scope.revert_followers = history.reverts.observe(scope);
                 history.audit.observe(scope, now);
             }
         }

@@ -2,6 +2,7 @@
 
 mod diagnosis;
 mod patronictl;
+mod postmaster;
 
 use std::fmt;
 
@@ -9,6 +10,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::diagnosis::Diagnosis;
 pub use self::patronictl::Patronictl;
+pub(super) use self::postmaster::revive_postmaster;
 use crate::config::{RemedyAction, RemedyStep};
 
 /// An operator's next step against a cause.
@@ -35,6 +37,15 @@ impl Remedy {
         Self {
             advice: advice.into(),
             action: Some(action),
+        }
+    }
+
+    /// Returns the same remedy, preceded by a step that the operator should try first.
+    #[must_use]
+    pub fn after(&self, first: &str) -> Self {
+        Self {
+            advice: format!("{first}. {}", self.advice),
+            action: self.action.clone(),
         }
     }
 }

@@ -31,10 +31,35 @@ impl Patronictl<'_> {
     pub fn cancel_switchover(self) -> RemedyAction {
         let kind = ActionKind([
             Self::FLUSH,
-            "A scheduled switchover disarms fast failover and stall failover.",
+            "A scheduled switchover disarms fast failover and stall failover, and can prevent an election.",
             "The switchover does not take place unless it is requested again.",
         ]);
         kind.action(&[&self.name()], self.for_server("flush", "switchover"))
+    }
+
+    /// Exchanges the roles of the primary and a standby.
+    pub fn switch_over(self, primary: &str, candidate: &str) -> RemedyAction {
+        let kind = ActionKind([
+            "patronictl switchover",
+            "The primary's host has a fault that the standby's does not have.",
+            "All sessions on the primary end.",
+        ]);
+        let (from, to) = (shell_word(primary), shell_word(candidate));
+        let options = format!(" --force --leader={from} --candidate={to}");
+        kind.action(
+            &[&self.name(), candidate],
+            self.command("switchover", &options),
+        )
+    }
+
+    /// Restarts PostgreSQL on a server.
+    pub fn restart(self, server: &str) -> RemedyAction {
+        let kind = ActionKind([
+            "patronictl restart",
+            "PostgreSQL runs, but every new session fails.",
+            "All sessions on that server end.",
+        ]);
+        kind.action(&[&self.name(), server], self.for_server("restart", server))
     }
 
     /// Promotes a standby that Patroni would not promote automatically.

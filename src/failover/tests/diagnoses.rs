@@ -4,7 +4,7 @@ use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-fn with_etcd3(case: &mut Case) {
+pub(super) fn with_etcd3(case: &mut Case) {
     for (at, member) in case.raft.members.iter_mut().enumerate() {
         let role = if at < 2 { " (etcd3)" } else { "" };
         member.version = Some(format!("pg-witness 0.3.0{role}"));

@@ -17,6 +17,7 @@ mod certificates;
 mod diagnoses;
 mod durability;
 mod fast_failover;
+mod first_remedy;
 mod notes;
 mod progress;
 mod promises;

@@ -10,7 +10,7 @@ const ON_STANDBY: &str = "10.0.0.2:5010";
 
 impl Case {
     /// Sets the result of one member's write check on a server.
-    fn write_check(
+    pub(super) fn write_check(
         &mut self,
         server: &'static str,
         observer: &str,

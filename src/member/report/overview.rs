@@ -228,6 +228,7 @@ impl Member {
                 connected,
                 is_silent,
                 is_slow: is_silent && links.get(address).is_some_and(|it| it.latency.is_late),
+                is_unresolved: links.get(address).is_some_and(|it| it.report.is_unresolved),
                 latencies: self.latencies(address),
                 misses: peers
                     .recent_status(address, self.now)
