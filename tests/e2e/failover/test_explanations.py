@@ -105,19 +105,3 @@ def test_status_is_healthy_then_down_then_without_redundancy(s: Cluster) -> None
     # The wait for initdb is no outage.
     assert next(it["writes"] for it in periods if it["writes"] != "unknown") == "yes", periods
     old.start()
-
-
-@scenario()
-def test_stopped_standby_is_not_blamed_on_a_tag(s: Cluster) -> None:
-    standby = s.other(s.await_well())
-    standby.patroni.stop()
-
-    def is_down() -> bool:
-        verdict = cluster(s)["failover"]
-        assert "Remove the tag" not in (verdict["remedy"] or ""), verdict
-        return "has been down" in verdict["sentence"] and verdict["remedy"].startswith(
-            f"Start Patroni on {standby.name}"
-        )
-
-    await_that(is_down, 60, lambda: page(s, "status.txt"), every_s=0.2)
-    standby.patroni.start()

@@ -102,7 +102,7 @@ def test_write_check_reports_other_faults(s, speed_limit):
         _expect_report(s, speed_limit, primary, "primary-refuses", "unresponsive", "SIGCONT")
     assert _await_commits(s) is primary
     with faults.DISK_FULL(s, primary):
-        _expect_report(s, speed_limit, primary, "disk-full", "disk-full", "Free space")
+        _expect_report(s, speed_limit, primary, "disk-full", "disk-full", "Switch over to")
     primary = _await_commits(s)
     # A running Patroni releases the leader key before there is an outage to report; see the next test.
     with faults.PATRONI_FROZEN(s, primary), faults.DISK_READ_ONLY(s, primary):

@@ -2,7 +2,11 @@
 
 import json
 import re
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any
+
+from framework import clock
 
 from .cluster import Cluster, await_that
 from .host import SCOPE, STORE_DIR
@@ -11,6 +15,9 @@ from .runbook import Runbook
 from .witness_machine import WitnessMachine
 
 Host = Node | WitnessMachine
+
+#: The operator acts on a remedy that has been the first one for this long.
+READING_S = 8
 
 
 def status(member: Host) -> dict[str, Any]:
@@ -78,3 +85,118 @@ def await_role(cluster: Cluster, node: Node, role: str, limit_s: float = 120) ->
         return bool(cluster.roles()[node.name] == role)
 
     await_that(has_role, limit_s, cluster.describe)
+
+
+@dataclass(frozen=True)
+class Remedy:
+    """The words of a remedy, and the command that follows them."""
+
+    advice: str = ""
+    command: str = ""
+
+
+def first_remedy(told: dict[str, Any]) -> Remedy:
+    """Returns the remedy that plain `status` prints first: that of the verdict, or else that of a warning."""
+    # The hosts' directories may be on a tmpfs.
+    notes = [it for it in told.get("notes", []) if it["level"] != "advice" and "in RAM" not in it["text"]]
+    for place in [told["failover"], *notes] if told else []:
+        if place["remedy"]:
+            command = (place["action"] or {}).get("command", "")
+            return Remedy(place["remedy"].removesuffix(f": {command}"), command)
+    return Remedy()
+
+
+class Operator:
+    """Follows the first remedy, and nothing else, until every host reports a Yes with accepted writes.
+
+    A command runs as printed, on the server that the advice names. `by_hand` has the work that has no command, by a
+    pattern for the advice that asks for it. No host may give advice that matches a pattern in `wrong`."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self._cluster = cluster
+        self.by_hand: dict[str, Callable[[re.Match[str]], object]] = {
+            r"^Start Patroni on (\w+)": lambda found: cluster.nodes[found[1]].patroni.start()
+        }
+        self.wrong: list[str] = []
+        #: The hosts that were down while the cause could be observed, and so cannot name it.
+        self.unaware: set[str] = set()
+        #: The advice that was followed, in order.
+        self.followed: list[str] = []
+        self._last: dict[str, dict[str, Any]] = {}
+
+    def look(self) -> dict[str, Remedy]:
+        """Returns the first remedy on each host. Like systemd, it restarts a Patroni that has exited."""
+        for node in self._cluster.nodes.values():
+            node.supervise()
+        self._last = {name: json.loads(it.get("status.json") or "{}") for name, it in self._cluster.members.items()}
+        self._last = {name: it["status"]["clusters"][0] for name, it in self._last.items() if it}
+        with open(self._cluster.folder / "samples.jsonl", "a") as samples:
+            print(json.dumps({"time": clock.now(), **self._last}), file=samples)
+        remedies = {name: first_remedy(told) for name, told in self._last.items()}
+        # A Patroni that stops sets the tag nosync itself.
+        assert not any("Remove the tag" in it.advice for it in remedies.values()), remedies
+        return remedies
+
+    def await_advice(self, pattern: str, lasting_s: float = READING_S) -> None:
+        """Waits until the first remedy on every host has matched `pattern` for `lasting_s`."""
+        since = clock.now()
+
+        def has_lasted() -> bool:
+            nonlocal since
+            remedies = self.look()
+            if len(remedies) < len(self._cluster.members) or not all(
+                re.search(pattern, it.advice) for name, it in remedies.items() if name not in self.unaware
+            ):
+                since = clock.now()
+            return bool(clock.now() - since > lasting_s)
+
+        await_that(has_lasted, 90 + lasting_s, lambda: f"the advice {pattern!r}:\n{self._texts()}", every_s=1)
+        for host in self._cluster.members.values():
+            text = self._text(host)
+            assert not any(re.search(it, " ".join(text.split())) for it in self.wrong), f"on {host}:\n{text}"
+
+    def restore_redundancy(self) -> None:
+        current, since = Remedy(), clock.now()
+        done: set[Remedy] = set()
+
+        def is_redundant() -> bool:
+            nonlocal current, since
+            remedy = self.look().get("witness", Remedy())
+            if remedy != current:
+                current, since = remedy, clock.now()
+            if remedy not in done and (not self.followed or clock.now() - since > READING_S) and self._follow(remedy):
+                done.add(remedy)
+            answers = [told[it]["answer"] for told in self._last.values() for it in ("failover", "writes")]
+            return answers == ["yes"] * 2 * len(self._cluster.members) and bool(self.followed)
+
+        await_that(is_redundant, 180, lambda: f"a Yes after {self.followed}:\n{self._texts()}", every_s=1)
+
+    def _follow(self, remedy: Remedy) -> bool:
+        """Returns False if the remedy asks for nothing that this operator can do."""
+        for pattern, work in self.by_hand.items():
+            if found := re.search(pattern, remedy.advice):
+                self._cluster.step(f"operator: {remedy.advice}")
+                work(found)
+                break
+        else:
+            if not remedy.command:
+                return False
+            self._paste(remedy)
+        self.followed.append(remedy.advice)
+        return True
+
+    def _paste(self, remedy: Remedy) -> None:
+        text = self._text(self._cluster.witness)
+        assert remedy.command in map(str.strip, text.splitlines()), text
+        place = re.search(r"[Rr]un (?:as root )?on (a server|\w+)$", remedy.advice)
+        assert place, f"{remedy.advice!r} names no host"
+        node = self._cluster.nodes["pg1" if place[1] == "a server" else place[1]]
+        self._cluster.step(f"operator on {node}: {remedy.command}")
+        done = node.host.shell(remedy.command, check=False)
+        assert done.returncode == 0, f"{remedy.command}: {done.stdout}{done.stderr}"
+
+    def _text(self, host: Host) -> str:
+        return host.host.shell("pg-witness status", check=False).stdout
+
+    def _texts(self) -> str:
+        return "\n".join(f"-- on {host}:\n{self._text(host)}" for host in self._cluster.members.values())

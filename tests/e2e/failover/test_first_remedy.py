@@ -1,0 +1,256 @@
+"""Ordinary faults of the README's cluster. An operator who follows only the first remedy of the status gets a Yes,
+loses no commit, and copies no database that could have been kept."""
+
+import ctypes
+import os
+import signal
+from collections.abc import Callable
+from contextlib import ExitStack
+from dataclasses import dataclass, field
+from datetime import UTC, datetime, timedelta
+
+from framework import generated
+from framework.patroni import faults
+from framework.patroni.administration import await_redundancy
+from framework.patroni.advice import Operator
+from framework.patroni.cluster import await_that
+from framework.patroni.host import PATRONI_CONFIG
+from framework.patroni.node import POSTGRES_PORT
+from framework.patroni.options import LIGHT, Addon
+from framework.patroni.scenario import scenario
+from framework.patroni.trouble import cluster, page
+
+from .test_snapshots import CHECKPOINT_BYTES, await_rewind, await_verdict, revert
+
+PTRACE_ATTACH = 16
+INVALID_RECORD = "host all all 10.0.4.0/24 scram-sha256"
+
+
+@dataclass(frozen=True)
+class Situation:
+    """`stage` gets the cluster, the operator, the primary and the standby. The patterns may name these two servers."""
+
+    name: str
+    stage: Callable
+    #: The first remedy on every host.
+    first: str
+    #: Words that no host may print with it.
+    wrong: str = "Start Patroni|reinit|failover stereo"
+    copies: int = 0
+    options: dict = field(default_factory=dict)
+
+    def __str__(self):
+        return self.name
+
+
+def slow_rewind(s, operator, primary, standby):
+    """A slow link stands for gigabytes of WAL."""
+    with faults.UNPLUGGED(s, primary):
+        s.await_failover(primary)
+        primary.crash()
+    limit = f"tcp sport {POSTGRES_PORT} limit rate over 50 kbytes/second drop"
+    primary.machine.run("nft", f"add rule inet cut any_in {limit}")
+    primary.start()
+    await_that(lambda: rewinds(primary), 90, s.describe)
+    s.endure(s.timing["ttl"])
+    assert rewinds(primary)
+    operator.by_hand["^Wait"] = lambda _: s.heal()
+
+
+def rewinds(node):
+    return "pg_rewind" in node.host.shell(f"ps -o comm= -p {','.join(map(str, node.machine.pids()))}").stdout
+
+
+def interrupted_rewind(fault, hangs):
+    """A rewind `hangs` if nothing resets its connection. Otherwise it fails, and the server never completes its start."""
+
+    def stage(s, operator, primary, standby):
+        slow_rewind(s, operator, primary, standby)
+        with fault(s, standby):
+            s.endure(s.timing["ttl"])
+            primary.machine.unblock()
+            if hangs:
+                # The sockets of the test's hosts outlive a power cut, and would announce their end.
+                sockets = primary.host.shell(f"ss -Htn dport = :{POSTGRES_PORT}").stdout.splitlines()
+                ports = ", ".join(line.split()[3].rpartition(":")[2] for line in sockets)
+                primary.machine.run("nft", f"add rule inet cut any_in tcp dport {{ {ports} }} drop")
+        s.application.await_writes(3, limit_s=120)
+        assert ("pg_rewind exit code" not in primary.log.read_text()) == hangs
+        if not hangs:
+            operator.unaware.add(standby.name)
+
+    return stage
+
+
+def scheduled_switchover(s, operator, primary, standby):
+    tomorrow = (datetime.now(UTC) + timedelta(days=1)).isoformat(timespec="seconds")
+    s.patronictl(
+        "switchover", "--force", "--leader", primary.name, "--candidate", standby.name, "--scheduled", tomorrow
+    )
+    standby.patroni.stop()
+    s.application.await_writes(10)
+    primary.patroni.stop()
+    standby.patroni.start()
+    primary.patroni.start()
+
+
+def fill_disks(s, operator, *nodes):
+    fillers = {node.name: ExitStack() for node in nodes}
+    s.held[:0] = fillers.values()
+    for node in nodes:
+        fillers[node.name].enter_context(faults.DISK_FULL(s, node))
+
+    def free(found):
+        for name in found[1].split(" and "):
+            fillers[name].close()
+
+    operator.by_hand[r"^Free space for PostgreSQL on ([\w ]+),"] = free
+
+
+def both_disks_full(s, operator, primary, standby):
+    fill_disks(s, operator, standby, primary)
+    await_that(lambda: cluster(s)["writes"]["reason"] == "disk-full", 60, lambda: page(s, "status.txt"))
+    # The applications need a new WAL segment, which stops PostgreSQL.
+    message = "SELECT pg_logical_emit_message(false, '', repeat('x', 1000000)) FROM generate_series(1, 100)"
+    primary.host.shell(f'runuser -u postgres -- psql -Xc "{message}"', check=False)
+    await_that(lambda: "PANIC" in primary.log.read_text(), 60, s.describe)
+    s.endure(s.timing["ttl"])
+
+
+def primarys_disk_full(s, operator, primary, standby):
+    fill_disks(s, operator, primary)
+
+
+def invalid_pg_hba(s, operator, primary, standby):
+    records = s.configure({"loop_wait": s.timing["loop_wait"]})["postgresql"]["pg_hba"]
+    s.apply({"postgresql": {"pg_hba": [*records, INVALID_RECORD]}})
+    for node in (standby, primary):
+        node.patroni.stop()
+    for node in (primary, standby):
+        node.patroni.start()
+
+    def correct(found):
+        node = s.nodes[found[1]]
+        assert 'invalid authentication method "scram-sha256"' in node.log.read_text()
+        patronictl = f"patronictl -c {PATRONI_CONFIG}"
+        node.host.shell(
+            f"{patronictl} show-config | sed s/scram-sha256/scram-sha-256/ | {patronictl} edit-config --force --replace -"
+        )
+
+    operator.by_hand[r"^Correct the error that PostgreSQL logs on (\w+)"] = correct
+
+
+def shared_memory_removed(s, operator, primary, standby):
+    """systemd-logind does this with `RemoveIPC` when a login session of `postgres` ends."""
+    primary.host.shell("find /dev/shm -user postgres -delete")
+
+
+def postmaster_stopped(s, operator, primary, standby):
+    os.kill(primary.postgres.postmaster(), signal.SIGSTOP)
+
+
+def postmaster_hangs(s, operator, primary, standby):
+    """SIGCONT does not continue a traced process. Its tracer must reap it after a SIGKILL."""
+    postmaster = primary.postgres.postmaster()
+    if (tracer := os.fork()) == 0:
+        signal.alarm(300)
+        ctypes.CDLL(None).ptrace(PTRACE_ATTACH, postmaster, 0, 0)
+        try:
+            while os.WIFSTOPPED(os.waitpid(postmaster, 0)[1]):
+                pass
+        finally:
+            os._exit(0)
+    s.held.append(cleanup := ExitStack())
+    cleanup.callback(os.waitpid, tracer, 0)
+    cleanup.callback(os.kill, tracer, signal.SIGKILL)
+
+
+class Dns(Addon):
+    """The hosts files stand for DNS. No name server runs on the hosts."""
+
+    def adjust_command(self, command):
+        for name, address in self.cluster.first_addresses.items():
+            command[command.index(f"{name}={address}")] = f"{name}={generated.host_name(name)}"
+
+    def install(self):
+        for host in self._hosts():
+            host.install("/etc/resolv.conf", "nameserver 127.0.0.1\n", mode="644")
+        self.serve(self.cluster.first_addresses)
+
+    def serve(self, addresses):
+        for host in self._hosts():
+            host.install("/etc/hosts", "127.0.0.1 localhost\n" + generated.hosts_file(addresses), mode="644")
+
+    def _hosts(self):
+        return [self.cluster.client_host, *(member.host for member in self.cluster.members.values())]
+
+
+def dns_down(s, operator, primary, standby):
+    s.addon(Dns).serve({})
+    operator.by_hand["^Repair DNS"] = lambda _: s.addon(Dns).serve(s.first_addresses)
+
+
+def standby_stops(s, operator, primary, standby):
+    standby.patroni.stop()
+
+
+def standby_stops_after_revert(s, operator, primary, standby):
+    """The commits that the revert has lost are given up before the standby stops."""
+    running = revert(s, primary, segments=3, first_record_bytes=CHECKPOINT_BYTES)
+    await_rewind(s, standby, "pg_rewind exit code=0")
+    for application in {*running, primary.application}:
+        application.forget()
+        application.start()
+    await_verdict(s, "ready")
+    s.endure(s.timing["ttl"])
+    assert f"{primary} has lost commits" in page(s, "status.txt")
+    standby.patroni.stop()
+
+
+DISKS = {"disks": "shared"}
+SITUATIONS = [
+    Situation("a long rewind", slow_rewind, "^Wait: Patroni on {primary}"),
+    *(
+        Situation(
+            f"the source of a rewind: {fault}",
+            interrupted_rewind(fault, hangs),
+            "^Check .* on {primary}.*new copy",
+            wrong="Start Patroni",
+            copies=1,
+        )
+        for fault, hangs in ((faults.POWER_CUT, True), (faults.HOST_KILLED, False))
+    ),
+    Situation("a scheduled switchover prevents an election", scheduled_switchover, "^Cancel the switchover"),
+    Situation("both disks are full", both_disks_full, "^Free space for PostgreSQL on pg1 and pg2", options=DISKS),
+    Situation("an invalid pg_hba", invalid_pg_hba, "^Correct the error that PostgreSQL logs on {primary}.*pg_hba"),
+    Situation("shared memory is removed", shared_memory_removed, "^Restart PostgreSQL on {primary}"),
+    Situation("the primary's disk is full", primarys_disk_full, "^Switch over to {standby}", options=DISKS),
+    Situation("the postmaster is stopped", postmaster_stopped, "SIGCONT.*SIGKILL"),
+    Situation("the postmaster hangs", postmaster_hangs, "SIGCONT.*SIGKILL"),
+    Situation("DNS is down", dns_down, "^Repair DNS", wrong="Start p|Start P|firewall", options={"addons": (Dns,)}),
+    Situation("the standby stops", standby_stops, "^Start Patroni on {standby}", wrong="reinit"),
+    Situation(
+        "the standby stops after a revert",
+        standby_stops_after_revert,
+        "^Start Patroni on {standby}",
+        wrong="Dump|reinit",
+        # With fast failover, the running standby would replace the reverted primary.
+        options={"fast_failover": False, "stall_failover": False},
+    ),
+]
+
+
+def copies(s):
+    return sum(node.log.read_text().count("replica has been created using") for node in s.nodes.values())
+
+
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, cases=[{"row": row, **row.options} for row in SITUATIONS])
+def test_first_remedy_restores_redundancy(s, row):
+    await_redundancy(s)
+    servers, operator, before = {"primary": s.primary(), "standby": s.standby()}, Operator(s), copies(s)
+    operator.wrong.append(row.wrong)
+    row.stage(s, operator, *servers.values())
+    operator.await_advice(row.first.format(**servers))
+    operator.restore_redundancy()
+    s.seen = {"followed": operator.followed}
+    assert copies(s) - before == row.copies
