@@ -8,8 +8,8 @@ from framework.patroni.cluster import await_that
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
-#: Version 0.6.0.
-PREVIOUS = "9ed3732"
+#: Version 0.7.0.
+PREVIOUS = "1e39dfb"
 #: The order of upgrading.md.
 ORDER = ("witness", "standby", "primary")
 
