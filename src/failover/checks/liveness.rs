@@ -46,7 +46,7 @@ pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosi
         {
             let advice = format!(
                 "Restart PostgreSQL on {name}, where each new session fails ({}). If the error returns, \
-                 see pg-witness help troubleshooting. Run on a server",
+                 see pg-witness help the-primary-accepts-no-writes. Run on a server",
                 error.message
             );
             Remedy::running(&advice, scope.patronictl().restart(&name.to_string()))

@@ -29,7 +29,8 @@ pub fn blind(raft: &Raft) -> Option<Verdict> {
     let recovery_or = |other: Remedy| match &raft.recovery {
         // The other members may well be running.
         Some(_) if raft.members.iter().any(is_unresolved) => {
-            format!("{REPAIR_DNS}. If those hosts are lost, see pg-witness help recovery").into()
+            format!("{REPAIR_DNS}. If those hosts are lost, see pg-witness help loss-of-quorum")
+                .into()
         }
         recovery => recovery.clone().unwrap_or(other),
     };

@@ -40,7 +40,7 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
         (cause, r#""has already been removed""#)
     };
     let advice = format!(
-        "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help changing-a-password. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
+        "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help changing-a-password. While pg_rewind is in progress, wait for it. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
     );
     Some(Diagnosis::new(cause, Remedy::running(&advice, action)))
 }

@@ -17,7 +17,7 @@ const ADVICE: &str = "Dump the standby now, because it may have the only copy. D
     reinitialize it before. Then see pg-witness help a-reverted-primary";
 
 const LATE_ADVICE: &str = "The standby has followed since, so only a WAL archive or an earlier dump can \
-    have those commits: see pg-witness help recovery";
+    have those commits: see pg-witness help a-reverted-primary";
 
 /// Returns the loss, or else the suspicion of one, while it keeps the standbys from following.
 pub fn diagnosis(scope: &Scope) -> Option<Diagnosis> {

@@ -50,7 +50,7 @@ fn stopped(server: &Server) -> Diagnosis {
         let advice = format!(
             "Wait: Patroni on {name} keeps PostgreSQL stopped during crash recovery and pg_rewind, which \
              can take minutes. Its log shows the current step. If the primary has restarted since \
-             pg_rewind began, see pg-witness help recovery"
+             pg_rewind began, see pg-witness help a-standby-that-cannot-rejoin"
         );
         return Diagnosis::new("is stopped, and its Patroni is running", advice);
     }

@@ -51,7 +51,7 @@ fn cause(scope: &Scope, server: &Server) -> Option<Diagnosis> {
         // The write check repeats an error of the disk until PostgreSQL runs again.
         (Some(disk), Some(_)) => {
             let advice = format!(
-                "{}. If {} does not rejoin then, see pg-witness help recovery",
+                "{}. If {} does not rejoin then, see pg-witness help a-standby-that-cannot-rejoin",
                 disk.remedy()?,
                 server.name
             );

@@ -89,7 +89,7 @@ class LoopbackCluster:
         # Both hooks read Patroni's file, and the one at the default path may belong to a real cluster.
         hooks, file = bootstrap["dcs"]["postgresql"], shlex.quote(str(home / "patroni.yml"))
         server["before_stop"] = f"{hooks['before_stop']} {file}"
-        server["pre_promote"] = hooks["pre_promote"].replace(" &'", f" \"$0\" &' {file}")
+        server["pre_promote"] = hooks["pre_promote"].replace(" &'", f' "$0" &\' {file}')
         # Both servers have the same port, so neither listens on localhost.
         server["listen"] = server["connect_address"]
         server |= {"bin_dir": programs, "data_dir": str(home / "data"), "pgpass": str(home / "pgpass")}

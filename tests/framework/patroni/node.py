@@ -14,6 +14,7 @@ from typing import Any
 import yaml
 
 from framework import clock, paths
+from framework.process import await_that
 
 from .application import Application
 from .disk import Disk
@@ -175,6 +176,9 @@ class Node(Member):
         return [self.store, self.patroni] if self.store else [self.patroni]
 
     def start(self):
+        # Patroni would mistake a killed postmaster that init has not reaped yet for a running one.
+        deadline = clock.now() + 3
+        await_that(lambda: not self.postgres.is_zombie() or clock.now() > deadline, 10, "init")
         self.machine.plug()
         for program in self.programs():
             program.start()

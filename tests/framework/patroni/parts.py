@@ -118,6 +118,13 @@ class Postgres:
         except (OSError, IndexError, ValueError):
             return None
 
+    def is_zombie(self) -> bool:
+        try:
+            with open(f"/proc/{self.postmaster()}/stat") as stat:
+                return stat.read().rpartition(") ")[2].startswith("Z")
+        except OSError:
+            return False
+
     def kill(self):
         """SIGKILL to the postmaster; its children end when they notice."""
         self._step(f"{self.name}: kill -9")
