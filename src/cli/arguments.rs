@@ -4,6 +4,7 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::time::Duration;
 
 use lexopt::{Arg, Parser};
 
@@ -105,6 +106,22 @@ impl Arguments {
             }
             _ => Ok(Some(text)),
         }
+    }
+
+    /// Returns the value of an option as a duration, if it is given.
+    ///
+    /// # Errors
+    /// The value is not a whole number of seconds.
+    pub fn seconds(&self, option: CommandOption) -> Result<Option<Duration>, UsageError> {
+        let parse = |text: String| match text.parse::<u32>() {
+            Ok(seconds) => Ok(Duration::from_secs(seconds.into())),
+            Err(_) => Err(UsageError::new(format!(
+                "{} {}: must be a number of seconds, such as 60",
+                option.name,
+                shown(&text)
+            ))),
+        };
+        self.text(option)?.map(parse).transpose()
     }
 
     /// Whether JSON is asked for, by `--json` or `--output`.

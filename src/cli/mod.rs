@@ -37,6 +37,7 @@ mod failure;
 mod group;
 mod help;
 mod local_psql;
+mod maintain;
 mod manual;
 mod migrate;
 mod new_cluster;
@@ -93,6 +94,8 @@ pub enum Invocation {
     Appliance(appliance::ApplianceArgs),
     /// Move the Patroni of this server to another store.
     Migrate(migrate::args::MigrateArgs),
+    /// Run a command while this host is out of its clusters.
+    Maintain(maintain::MaintainArgs),
     /// Prepare the stop of the Patroni that has this configuration.
     Checkpoint(PathBuf),
     /// Print the variables that describe the server in this Patroni configuration.
@@ -174,6 +177,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             return notify::main(config::load(&config, env)?, target.as_deref());
         }
         Invocation::Migrate(order) => return migrate::main(&order, env),
+        Invocation::Maintain(args) => return maintain::main(&args, env),
         Invocation::Run(source) => {
             daemon::run(to_run(&source, env)?, &source, diagnose::about).map_err(Failure::Failed)
         }
@@ -312,6 +316,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "update" => Invocation::Update(update::order(arguments)?),
         "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
+        "maintain" => Invocation::Maintain(maintain::parse(arguments)?),
         "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
         "env" => Invocation::ServerEnv(patroni_file(arguments)),
         "end-readers" => Invocation::EndReaders(patroni_file(arguments)),
@@ -370,6 +375,10 @@ fn look(view: View, arguments: &mut Arguments) -> Result<Invocation, UsageError>
         let why = "--verbose and --short apply only to the text format";
         return Err(UsageError::new(why));
     }
+    if look.wait.is_some() && (look.watch || look.format == Format::Nagios) {
+        let why = "--wait cannot be combined with --watch or the format nagios";
+        return Err(UsageError::new(why));
+    }
     Ok(Invocation::Look(view, look))
 }
 
@@ -390,6 +399,7 @@ fn look_arguments(arguments: &mut Arguments) -> Result<QueryArgs, UsageError> {
             [false, false] => Detail::Normal,
         },
         watch: arguments.has(options::WATCH),
+        wait: arguments.seconds(options::WAIT)?,
         cluster: arguments.text(options::CLUSTER)?,
         url: arguments.text(options::URL)?,
         token_file: arguments.value(options::TOKEN_FILE).map(Into::into),

@@ -98,6 +98,25 @@ pub const SHORT: CommandOption = flag(
 /// `--watch`
 pub const WATCH: CommandOption = flag("--watch", "Repeat the query every two seconds.");
 
+pub(super) const WAIT: CommandOption = flag(
+    "--wait",
+    "Wait up to SECONDS for a Yes with accepted writes, and succeed only then.",
+)
+.takes(OptionValue::Text("SECONDS"));
+
+pub(super) const MAINTAIN_WAIT: CommandOption = flag(
+    "--wait",
+    "Give up if the cluster cannot spare this host within SECONDS. The default is 3600.",
+)
+.takes(OptionValue::Text("SECONDS"));
+
+pub(super) const REBOOT: CommandOption = flag("--reboot", "Reboot if COMMAND has succeeded.");
+
+pub(super) const KEEP_PATRONI: CommandOption = flag(
+    "--keep-patroni",
+    "Leave Patroni running, for a command that restarts only pg-witness.",
+);
+
 /// `--cluster`
 pub const CLUSTER: CommandOption =
     flag("--cluster", "Show only this cluster.").takes(OptionValue::Text("NAME"));

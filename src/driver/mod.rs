@@ -48,7 +48,7 @@ mod run;
 mod self_addr;
 mod sockets;
 mod timers;
-mod update_lock;
+pub(crate) mod update_lock;
 mod uploads;
 mod utility;
 

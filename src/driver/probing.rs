@@ -56,7 +56,7 @@ impl Driver {
             if !future::or(is_due, has_changed).await {
                 continue;
             }
-            if may_change {
+            if may_change || self.lock_of_past_reboot().is_some() {
                 // Request `status` from healthy peers only once per `LOG_REPORT_PERIOD`, unless the
                 // quorum is in doubt, a PostgreSQL server is silent, or a leadership transfer depends
                 // on the replies. The future is boxed to keep this mostly idle task small.
@@ -70,6 +70,7 @@ impl Driver {
                 let cluster = self.assess(&prober.reports(&self.name), prober.fresh());
                 in_doubt = cluster.needs_peer_reports();
                 on_round(Some(&cluster));
+                Box::pin(self.release_lock_after_reboot(&cluster)).await;
             }
             period = Timer::some_time_after(VERDICT_PERIOD);
         }

@@ -1,12 +1,31 @@
 //! The commands that change the hosts of a cluster.
 
-use super::{CliCommand, PASSWORD};
+use super::{CliCommand, EXIT_NO, PASSWORD};
 use crate::cli::options::{
-    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CONFIRM_WITHIN, CURRENT_PASSWORD_FILE, FORCE,
-    MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, RAFT_CONFIG, STATIC_ADDRESS, WITNESS, WRITE,
+    ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CONFIG, CONFIRM_WITHIN, CURRENT_PASSWORD_FILE,
+    FORCE, KEEP_PATRONI, MAINTAIN_WAIT, MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, RAFT_CONFIG,
+    REBOOT, STATIC_ADDRESS, WITNESS, WRITE,
 };
 
 pub(super) const COMMANDS: &[CliCommand] = &[
+    CliCommand {
+        name: "maintain",
+        summary: "Update or reboot this host when the cluster can spare it.",
+        forms: &[("[-- COMMAND...]", "")],
+        details: &[
+            "    pg-witness maintain --reboot -- sh -c 'apt update && apt upgrade -y'",
+            "Run the command as root, on any host and in any order. It waits for the other hosts, \
+             switches over if this one has the primary, stops Patroni, runs COMMAND, starts Patroni \
+             again, and waits for a Yes. Without COMMAND, it thus restarts PostgreSQL.",
+            "If COMMAND fails, the host returns to the cluster without a reboot, and the exit status \
+             is 1. See pg-witness help minor-upgrades.",
+        ],
+        options: &[REBOOT, KEEP_PATRONI, MAINTAIN_WAIT, CONFIG],
+        exit_codes: &[(
+            EXIT_NO,
+            "the cluster could not spare this host; nothing was changed",
+        )],
+    },
     CliCommand {
         name: "replace-host",
         summary: "Write the files of a host that replaces a lost one.",

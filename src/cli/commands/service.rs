@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              prolong the outage. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
             "The command does nothing unless Patroni responds, holds the leader key, and is not \
              paused. It runs psql as Patroni's superuser over the Unix socket, and fails after 60 s. \
-             See pg-witness help minor-upgrades.",
+             See pg-witness help the-checkpoint-before-a-stop.",
         ],
         options: &[],
         exit_codes: &[],

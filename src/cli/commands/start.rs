@@ -4,7 +4,7 @@ use super::{ASKS, CliCommand, EXIT_NO, EXIT_UNKNOWN, WORD};
 use crate::cli::options::{
     CA_FILE, CERT_FILE, CLIENTS, CLUSTER, CONFIG, EXISTING, FAST_FAILOVER, FORMAT, JSON, KEY_FILE,
     NAGIOS, OS, OUTPUT, POSTGRESQL, SHORT, STALL_FAILOVER, STATIC_ADDRESS, TLS, TOKEN_FILE, URL,
-    VERBOSE, WATCH, WITNESS,
+    VERBOSE, WAIT, WATCH, WITNESS,
 };
 
 pub(super) const COMMANDS: &[CliCommand] = &[
@@ -42,7 +42,8 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              that did not pass, and the Raft members. With several clusters, each gets one line; \
              --verbose prints all in full, and --short only the worst.",
             "While writes are down, the first line begins with that. The exit status follows only \
-             the verdict, and can therefore be 0.",
+             the verdict, and can therefore be 0. With --wait, it is 0 only if every cluster also \
+             accepts writes.",
             ASKS,
             WORD,
             "With --nagios, the worst cluster determines the exit status:",
@@ -52,8 +53,8 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              3   UNKNOWN   the verdict is unknown, or an option or file is invalid",
         ],
         options: &[
-            VERBOSE, SHORT, JSON, OUTPUT, FORMAT, NAGIOS, WATCH, CLUSTER, URL, TOKEN_FILE, CA_FILE,
-            CERT_FILE, KEY_FILE, CONFIG,
+            VERBOSE, SHORT, JSON, OUTPUT, FORMAT, NAGIOS, WATCH, WAIT, CLUSTER, URL, TOKEN_FILE,
+            CA_FILE, CERT_FILE, KEY_FILE, CONFIG,
         ],
         exit_codes: &[
             (EXIT_NO, "a failover would not work now"),

@@ -35,7 +35,7 @@ instead of until its repair. See pg-witness help stall-failover.
 
 pub(super) const UPDATES: &str = "
 A server's script excludes PostgreSQL from automatic updates, which would break the running server.
-Installing its security updates is then your task. See pg-witness help minor-upgrades.
+Install its security updates with pg-witness maintain. For a weekly timer, see pg-witness help minor-upgrades.
 ";
 
 const NO_CLIENTS: &str = "

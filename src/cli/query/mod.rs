@@ -5,6 +5,7 @@ use std::io::{IsTerminal as _, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 
+use self::report::ClusterReport;
 pub use self::target::TlsArguments;
 use super::commands;
 use super::failure::Failure;
@@ -13,10 +14,11 @@ use crate::api::http::client::{PagePlace, Response};
 use crate::api::http::request::encoded;
 use crate::config::{ConfigSource, Env};
 use crate::net::tls::{TlsError, TlsServer};
-use crate::reactor;
+use crate::reactor::{self, Instant};
 use crate::status::nagios;
 use crate::status::table::Detail;
 
+pub(super) mod report;
 mod target;
 
 /// What a command asks for.
@@ -72,6 +74,8 @@ pub struct QueryArgs {
     pub detail: Detail,
     /// Again and again.
     pub watch: bool,
+    /// The time to wait for a Yes with accepted writes.
+    pub wait: Option<Duration>,
     /// Of one cluster.
     pub cluster: Option<String>,
     /// Where the witness is asked, in place of what the configuration says.
@@ -86,6 +90,9 @@ pub struct QueryArgs {
 
 /// From one look to the next with `--watch`.
 const WATCH_PAUSE: Duration = Duration::from_secs(2);
+
+/// The interval between two queries of `--wait`.
+const WAIT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The HTTP status with which a witness rejects a request that is intended for another.
 const MISDIRECTED: u16 = 421;
@@ -142,14 +149,26 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
     let terminal = std::io::stdout().is_terminal() && env.path("NO_COLOR").is_none();
     let colour = terminal && look.format == Format::Text;
     let (method, path) = request(view, look, colour);
+    let began = Instant::now();
     loop {
+        let is_ready = look.wait.map(|_| is_ready(&place, look)).transpose()?;
+        let has_time = look.wait.is_some_and(|limit| began.elapsed() < limit);
+        if has_time && is_ready == Some(false) {
+            std::thread::sleep(WAIT_INTERVAL);
+            continue;
+        }
         let answer = request_path(&place, method, &path);
+        // The verdict can have changed between the two requests.
+        if has_time && !answer.as_ref().is_ok_and(says_yes) {
+            continue;
+        }
         if !look.watch {
             let answer = answer?;
             let body = printed(&answer, look.detail);
             print(&body);
             return Ok(match look.format {
                 Format::Nagios => nagios::exit_status(&body).into(),
+                _ if is_ready == Some(false) && says_yes(&answer) => commands::EXIT_NO.into(),
                 _ => exit_code(view, &answer),
             });
         }
@@ -167,6 +186,38 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
         }
         std::thread::sleep(WATCH_PAUSE);
     }
+}
+
+fn says_yes(answer: &Response) -> bool {
+    answer.verdict.as_deref() == Some("yes")
+}
+
+/// Returns `true` if each cluster has a Yes and accepts writes. A witness that does not respond may be
+/// starting, so that is no failure.
+fn is_ready(place: &PagePlace, look: &QueryArgs) -> Result<bool, QueryFailure> {
+    match request_reports(place, look.cluster.as_deref()) {
+        Ok(clusters) => Ok(clusters.iter().all(ClusterReport::is_ready)),
+        Err(QueryFailure::NoWitness(_)) => Ok(false),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the state of every cluster.
+pub(super) fn reports(place: &PagePlace) -> Result<Vec<ClusterReport>, Failure> {
+    Ok(request_reports(place, None)?)
+}
+
+fn request_reports(
+    place: &PagePlace,
+    cluster: Option<&str>,
+) -> Result<Vec<ClusterReport>, QueryFailure> {
+    let query = cluster.map(|it| format!("?cluster={}", encoded(it)));
+    let path = format!("/status.json{}", query.unwrap_or_default());
+    let response = request_path(place, "GET", &path)?;
+    ClusterReport::all_in(&String::from_utf8_lossy(&response.body)).ok_or_else(|| {
+        let why = "the witness is too busy, or its status is unreadable";
+        QueryFailure::NoWitness(Failure::Failed(why.into()))
+    })
 }
 
 /// Returns the text to print. An older witness ignores the query `short` and sends its whole

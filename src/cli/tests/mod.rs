@@ -171,7 +171,7 @@ fn refuses_with_a_remedy() {
         (
             "serve",
             "unknown command \"serve\"; the commands are new-cluster, status, history, topology, members, \
-             health-check, check-config, notify, diagnose, env, replace-host, migrate, appliance, update, \
+             health-check, check-config, notify, diagnose, env, maintain, replace-host, migrate, appliance, update, \
              recover, adopt, reset, dcs, raft, run, alive, checkpoint, watch-shutdown, end-readers, \
              completions, help (see --help)",
         ),

@@ -19,8 +19,8 @@ const TOPICS: [(Topic, Level, &str); 7] = [
     (
         Topic::LibraryUnloadable,
         Level::Alarm,
-        "If PostgreSQL's packages were updated, restart PostgreSQL, the standby first. Otherwise \
-         install the library. See pg-witness help minor-upgrades",
+        "If PostgreSQL's packages were updated, run pg-witness maintain on both servers, which restarts \
+         PostgreSQL. Otherwise install the library. See pg-witness help minor-upgrades",
     ),
     (
         Topic::HbaInvalid,

@@ -1,6 +1,8 @@
 //! Builds PySyncObj-compatible replies to the utility commands `members` and `status` (spec 3.8),
 //! which operators and other nodes send.
 
+use std::time::Duration;
+
 use pysyncobj::address::Address;
 use pysyncobj::ids::majority_of;
 use pysyncobj::utility::{
@@ -18,6 +20,11 @@ impl Member {
     pub(in crate::member) fn version(&self) -> String {
         let serves = self.config.etcd3.as_ref().map_or("", |_| SERVES_ETCD3);
         format!("{PG_WITNESS} {}{serves}", env!("CARGO_PKG_VERSION"))
+    }
+
+    /// Returns the time since this member started.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.since(self.started)
     }
 
     pub(crate) fn members(&self) -> MembersReply {
@@ -82,7 +89,7 @@ impl Member {
             raft_term: self.term(),
             leader_commit_idx: leader.is_some().then_some(progress.commit),
             leader,
-            uptime_s: self.since(self.started).as_secs(),
+            uptime_s: self.uptime().as_secs(),
             self_code_version: 0,
             enabled_code_version: 0,
         }

@@ -225,6 +225,7 @@ pub(super) struct ProbeJson<'a> {
     rest_api_url: Option<&'a str>,
     rest_api_tls: Option<&'static str>,
     rest_api_failure: Option<&'a str>,
+    library_error: Option<&'a str>,
     stale: bool,
 }
 
@@ -247,6 +248,10 @@ impl<'a> ProbeJson<'a> {
             rest_api_url: probe.rest_api_url.as_deref(),
             rest_api_tls: probe.rest_api.as_ref().map(|it| it.protection.as_str()),
             rest_api_failure: probe.rest_api_failure.as_deref(),
+            library_error: probe
+                .audit
+                .as_ref()
+                .and_then(|it| it.library_error.as_deref()),
             stale: probe.stale,
         }
     }

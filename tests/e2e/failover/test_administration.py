@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 
 import yaml
 from framework import paths
+from framework.patroni import services
 from framework.patroni.administration import (
     NOTICE_S,
     PAGE,
@@ -161,19 +162,12 @@ def replace_library(s):
 
 
 def restart_with_matching_library(s):
-    for node in (s.standby(), s.primary()):
-        book = Runbook(
-            s,
-            "maintenance.md",
-            "Minor upgrades and reboots",
-            {"HOST": node},
-            {
-                "apt update && apt upgrade -y": f"mv /srv/plpgsql.so {LIBRARIES}",
-                "systemctl reboot": "systemctl start patroni",
-            },
-        )
-        book.run()
-        s.await_well()
+    primary, standby = s.primary(), s.standby()
+    update = f"-- mv /srv/plpgsql.so {LIBRARIES}"
+    refused = services.attempt(s, primary, f"pg-witness maintain --wait 5 {update}")
+    assert refused.returncode == 3 and "library-unloadable" in refused.stderr and s.primary() is primary, refused
+    for node in (standby, primary):
+        services.run(s, node, f"pg-witness maintain {update}")
 
 
 def enable_archiving(s):

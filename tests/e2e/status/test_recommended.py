@@ -8,7 +8,6 @@ from framework.patroni import faults
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import await_reason, hosts, state
 from framework.patroni.options import LIGHT
-from framework.patroni.runbook import blocks
 from framework.patroni.scenario import scenario
 
 from e2e.status import view
@@ -16,8 +15,7 @@ from e2e.status.browser import Chromium
 
 RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 
-#: The command that Maintenance repeats until it succeeds.
-(GATE,) = blocks("maintenance.md", "Minor upgrades and reboots")[0].lines
+GATE = "pg-witness status --wait 1"
 
 #: Records each state of the servers' cards. It polls faster than the page, because some states last a second.
 RECORD_CARDS = """window.recorded = new Set();
@@ -42,7 +40,7 @@ def test_outage_under_a_yes_comes_first_and_closes_the_gate(s):
     s.query(primary, "SELECT pg_reload_conf()")
     await_on_every_host(s, "pg-witness status", "stereo: Down: writes are not accepted. Failover: Yes.")
     for member in hosts(s):
-        assert member.host.shell(GATE, check=False).returncode == 1
+        assert member.host.shell(GATE, check=False).returncode == 3
         assert " - Writes: No." in member.host.shell("pg-witness status --nagios", check=False).stdout
         assert json.loads(member.host.shell("pg-witness status --json").stdout)["status"]["failover"]["answer"] == "yes"
     s.query(primary, "ALTER SYSTEM RESET default_transaction_read_only")

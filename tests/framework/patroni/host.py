@@ -85,7 +85,7 @@ class Host:
     def install(self, path: str, text: str, owner: str = "root", mode: str = "600") -> None:
         self._machine.run("install", "-o", owner, "-m", mode, "/dev/stdin", path, input=text, text=True)
 
-    def shell(self, command: str, check: bool = True) -> subprocess.CompletedProcess[str]:
+    def shell(self, command: str, check: bool = True, limit_s: float = 120) -> subprocess.CompletedProcess[str]:
         """Runs `command` as root, with no environment variable except PATH and with no input."""
         return self._machine.run(
             "env",
@@ -98,7 +98,7 @@ class Host:
             stdin=subprocess.DEVNULL,
             capture_output=True,
             text=True,
-            timeout=120,
+            timeout=limit_s,
         )
 
 

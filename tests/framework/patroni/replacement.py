@@ -1,50 +1,14 @@
 """Runs `replace-host`, and its scripts for the running members, on the hosts of the reference cluster.
 
-These hosts lack apt and systemd. The test therefore installs the new host's files itself, and performs each `systemctl`."""
+These hosts lack apt and systemd. The test therefore installs the new host's files itself."""
 
 import re
-import subprocess
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from .advice import Host
 from .cluster import Cluster, await_that
 from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from .node import Node
-from .runbook import systemctl
-
-REQUEST = "/var/lib/systemctl"
-SYSTEMCTL = f"""#!/bin/sh
-[ "$2" = pg-witness ] || exit 3
-echo "$@" > {REQUEST}.new && mv {REQUEST}.new {REQUEST}
-while [ -e {REQUEST} ]; do sleep 0.1; done
-"""
-
-
-def attempt(s: Cluster, member: Host, command: str) -> subprocess.CompletedProcess[str]:
-    """Runs a command in the cluster's directory."""
-    member.host.install("/usr/local/bin/systemctl", SYSTEMCTL, mode="755")
-    request = member.host.path(REQUEST)
-    s.step(f"operator on {member}: {command}")
-    with ThreadPoolExecutor() as pool:
-        result = pool.submit(member.host.shell, f"cd {s.folder} && {command}", check=False)
-
-        def serve() -> bool:
-            if request.exists():
-                systemctl(member, request.read_text().split(), {})
-                request.unlink()
-            for node in s.nodes.values():
-                node.supervise()
-            return result.done()
-
-        await_that(serve, 150, command)
-    return result.result()
-
-
-def run(s: Cluster, member: Host, command: str) -> str:
-    done = attempt(s, member, command)
-    assert done.returncode == 0, done
-    return done.stdout
+from .services import Host, attempt, await_served, run
 
 
 def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
@@ -60,6 +24,8 @@ def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
     )
     print(printed)
     new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
+    marker = f"{SCOPE}.replaced"
+    new.host.install(f"/etc/pg-witness/{marker}", (directory / old.name / marker).read_text(), new.account)
     if isinstance(new, Node):
         new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
     forget_neighbours(s)
@@ -91,9 +57,28 @@ def on_servers(s: Cluster, directory: Path, option: str = "") -> None:
 
 
 def change_password(s: Cluster, directory: Path) -> None:
-    for option in ("", "--restart"):
-        on_servers(s, directory, option)
-        run(s, s.witness, f"sh {directory}/password.sh {option}")
+    on_servers(s, directory)
+    run(s, s.witness, f"sh {directory}/password.sh")
+    await_finished(s)
+
+
+def is_reported(member: Host) -> bool:
+    """Returns True if the host raises the alarm of an unfinished replacement, or does not respond."""
+    status = member.host.shell("pg-witness status --json", check=False).stdout
+    return not status or "unfinished-replacement" in status
+
+
+def await_finished(s: Cluster) -> None:
+    """Waits until the alarm has ended on every server, and the scripts' jobs have released the lock."""
+
+    def is_finished() -> bool:
+        servers = list(s.nodes.values())
+        return (
+            not any(map(is_reported, servers))
+            and "updating" not in servers[0].host.shell("pg-witness dcs list /", check=False).stdout
+        )
+
+    await_served(s, is_finished, 240, s.describe)
 
 
 def assert_only_the_new_password_works(s: Cluster, directory: Path) -> None:

@@ -7,10 +7,8 @@ A runbook is a section with numbered steps. The paragraph before each block of c
 
 Commands run as root in `sh -e`. `systemctl` and `systemd-run` start, stop and reload the programs of the test."""
 
-import os
 import re
 import shlex
-import signal
 import textwrap
 from collections.abc import Callable, Container, Mapping
 from dataclasses import dataclass
@@ -18,6 +16,7 @@ from itertools import groupby, pairwise
 
 from framework import clock, paths
 
+from . import services
 from .cluster import Cluster, await_that
 from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from .node import Node
@@ -229,7 +228,11 @@ class Runbook:
                     self._systemd(member, *shlex.split(line, comments=True))
                 continue
             script = "\n".join(group)
-            done = member.host.shell(f"set -e\n{self._adapted(script, member)}", check=False)
+            adapted = f"set -e\n{self._adapted(script, member)}"
+            if re.search(r"pg-witness (maintain|status --wait)", script):
+                done = services.attempt(self._cluster, member, adapted)
+            else:
+                done = member.host.shell(adapted, check=False)
             output += done.stdout + done.stderr
             if done.returncode != 0:
                 raise CommandFailed(
@@ -243,7 +246,7 @@ class Runbook:
 
     def _systemd(self, member: Node | WitnessMachine, command: str, *arguments: str) -> None:
         if command == "systemctl":
-            systemctl(member, list(arguments), self._transient)
+            services.systemctl(member, list(arguments), self._transient)
             return
         options = dict(word.split("=") for word in arguments if word.startswith("--"))
         unit, argv = options["--unit"], arguments[len(options) :]
@@ -256,30 +259,3 @@ class Runbook:
             user=options["--uid"],
         )
         self._transient[unit].start()
-
-
-def systemctl(member: Node | WitnessMachine, arguments: list[str], transient: Mapping[str, Program]) -> None:
-    verb, *units = [word for word in arguments if word != "--now"]
-    if "--now" in arguments:
-        verb = {"enable": "start", "disable": "stop"}[verb]
-    # The tests' units have no ExecStop to bypass.
-    verb = "stop" if verb == "kill" else verb
-    assert verb in ("start", "stop", "restart", "reload", "daemon-reload"), f"systemctl {verb} is not supported"
-    programs = (
-        {"pg-witness": member.store, "patroni": member.patroni}
-        if isinstance(member, Node)
-        else {"pg-witness": member.program}
-    )
-    for unit in units:
-        if unit == "pg-witness" and not programs[unit]:
-            # `raft-setup.md` tells its reader to omit this command.
-            continue
-        program = programs.get(unit) or transient.get(unit)
-        assert program, f"{member} has no unit {unit}"
-        if verb == "reload":
-            assert program.running, f"{program.name} is not running"
-            os.kill(program.process.pid, signal.SIGHUP)
-        if verb in ("stop", "restart") and program.process:
-            program.stop()
-        if verb in ("start", "restart") and not program.running:
-            program.start()

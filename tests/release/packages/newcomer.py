@@ -47,7 +47,7 @@ class Newcomer(Machine):
         self.put(os.path.realpath(ssl.get_default_verify_paths().cafile), AUTHORITIES)
         self("sh", "-ec", f"useradd --home-dir '{HOME}' user; chmod 700 '{HOME}'; rm -r /var/lib/apt/lists/*")
         self.copy_checkout()
-        with self._uplink():
+        with self.uplink():
             yield
 
     def copy_checkout(self) -> None:

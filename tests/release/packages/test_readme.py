@@ -96,7 +96,7 @@ class Machine(Debian):
         self("sh", "-c", 'printf %s "$1" > "$0"', file, text)
 
     @contextlib.contextmanager
-    def _uplink(self) -> Iterator[None]:
+    def uplink(self) -> Iterator[None]:
         """Gives the host a default route through this machine, for the package archives."""
         ready, signal = os.pipe()
         with subprocess.Popen(["slirp4netns", "--configure", f"--cidr={UPLINK}.0/24", "--mtu=65520", f"--ready-fd={signal}",
@@ -113,7 +113,7 @@ class Machine(Debian):
     def fetch(self, line: str, check: bool = True) -> str:
         """Runs a command that needs the package archives. Without `check`, it must fail, and its errors are returned."""
         ways = {name: value for name, value in os.environ.items() if re.fullmatch(r"(?i).*_proxy|PIP_INDEX_URL", name)}
-        with self._uplink():
+        with self.uplink():
             done = subprocess.run(
                 ["nsenter", "--target", self.pid, "--mount", "--uts", "--ipc", "--pid", "--net", "sh", "-c", f"cd /root && {line}"],
                 env={**ways, "PATH": "/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "DEBIAN_FRONTEND": "noninteractive",

@@ -1,0 +1,96 @@
+//! Inspects this host before its maintenance, and refuses one that could not return to its cluster.
+
+use std::ffi::OsStr;
+use std::fs::{DirBuilder, File};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::Path;
+
+use super::{MaintainArgs, process};
+use crate::config::{Config, DEFAULT_PATRONI_FILE, PatroniServer, Source, shown};
+
+pub(super) const PATRONI_UNIT: &str = "patroni";
+pub(super) const WITNESS_UNIT: &str = "pg-witness";
+
+/// The directory whose `flock` excludes a second command on this host.
+const RUN_DIRECTORY: &str = "/run/pg-witness-maintain";
+
+const BY_HAND: &str = "see pg-witness help updating-by-hand";
+
+/// The findings about this host.
+pub(super) struct LocalHost {
+    /// The Patroni that will be stopped.
+    pub(super) server: Option<PatroniServer>,
+    pub(super) patroni_file: String,
+    exclusion: File,
+}
+
+impl LocalHost {
+    pub(super) fn inspect(args: &MaintainArgs, config: &Config) -> Result<Self, String> {
+        if config.source == Source::Demo {
+            return Err(format!(
+                "pg-witness is not configured on this host; {BY_HAND}"
+            ));
+        }
+        if !rustix::process::geteuid().is_root() {
+            return Err("run this command as root".into());
+        }
+        let store = config.clusters.iter().find(|it| it.etcd3.is_some());
+        let file = store.map_or(DEFAULT_PATRONI_FILE, |it| it.commands.patroni_file());
+        let server = match PatroniServer::read(Path::new(file)) {
+            _ if args.keeps_patroni => None,
+            Some(server) if store.is_some() => Some(server),
+            None if !process::unit_is("is-active", PATRONI_UNIT) => None,
+            _ => {
+                return Err(format!(
+                    "Patroni on this host must use the local pg-witness as its DCS, and {file} must have its scope and name; {BY_HAND}"
+                ));
+            }
+        };
+        let patronictl = server.as_ref().map(|_| OsStr::new("patronictl"));
+        let mut commands = args
+            .command
+            .first()
+            .map(AsRef::as_ref)
+            .into_iter()
+            .chain(patronictl);
+        if let Some(name) = commands.find(|it| !process::exists(it)) {
+            let name = shown(&name.to_string_lossy());
+            return Err(format!("{name}: command not found"));
+        }
+        let stays_down =
+            |unit| process::unit_is("is-active", unit) && !process::unit_is("is-enabled", unit);
+        let mut units = [WITNESS_UNIT, PATRONI_UNIT].into_iter();
+        if let Some(unit) = units.find(|it| args.reboots && stays_down(it)) {
+            return Err(format!(
+                "{unit} would not start after the reboot; run: systemctl enable {unit}"
+            ));
+        }
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(RUN_DIRECTORY);
+        let exclusion = created.and_then(|()| File::open(RUN_DIRECTORY));
+        Ok(Self {
+            server,
+            patroni_file: file.into(),
+            exclusion: exclusion
+                .map_err(|error| format!("cannot create {RUN_DIRECTORY}: {error}"))?,
+        })
+    }
+
+    /// Fails while another command maintains this host, or Patroni does not run as its unit.
+    pub(super) fn check(&self) -> Result<(), String> {
+        if self.exclusion.try_lock().is_err() {
+            Err("Another pg-witness maintain runs on this host.".into())
+        } else if self.server.is_some() && !process::unit_is("is-active", PATRONI_UNIT) {
+            Err(format!("The systemd unit {PATRONI_UNIT} is not active."))
+        } else {
+            Ok(())
+        }
+    }
+}
+
+/// Returns the refusal of a host that has a server besides the one in Patroni's file.
+pub(super) fn unknown_server(name: &str, file: &str) -> String {
+    format!("the server {name} runs on this host, but {file} does not describe it; {BY_HAND}")
+}

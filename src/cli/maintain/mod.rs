@@ -1,0 +1,286 @@
+//! `pg-witness maintain`: takes this host out of its clusters, runs the operator's command, and brings
+//! the host back. One host does so at a time (`locks`), and only when `rule` permits it.
+
+use std::ffi::OsString;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use self::host::{LocalHost, PATRONI_UNIT, WITNESS_UNIT};
+use self::locks::Locks;
+use self::process::Interrupts;
+use self::rule::Step;
+use super::arguments::Arguments;
+use super::commands::EXIT_NO;
+use super::failure::{Failure, UsageError};
+use super::options;
+use super::output::{complain, print};
+use super::query::report::ClusterReport;
+use super::query::{self, QueryArgs};
+use crate::api::http::client::PagePlace;
+use crate::config::{self, ConfigSource, Env};
+use crate::reactor::Instant;
+
+mod host;
+mod locks;
+mod process;
+mod rule;
+#[cfg(test)]
+mod tests;
+
+/// The default of `--wait`. It covers the update and the reboot of both other hosts.
+const WAIT_TIME: Duration = Duration::from_secs(3600);
+
+/// The time for which the primary's host lets a waiting standby go first, which saves a switchover.
+const PRECEDENCE_TIME: Duration = Duration::from_secs(3);
+
+/// The time for a switchover, until the old primary is a ready standby.
+const SWITCHOVER_TIME: Duration = Duration::from_secs(300);
+
+/// The time for which a reboot waits for a member that the command has restarted.
+const RESTART_TIME: Duration = Duration::from_secs(60);
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The interval at which the reason for a wait is printed.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The arguments of `maintain`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MaintainArgs {
+    command: Vec<OsString>,
+    reboots: bool,
+    keeps_patroni: bool,
+    wait: Duration,
+    config: ConfigSource,
+}
+
+pub(super) fn parse(arguments: &mut Arguments) -> Result<MaintainArgs, UsageError> {
+    let args = MaintainArgs {
+        command: std::iter::from_fn(|| arguments.word()).collect(),
+        reboots: arguments.has(options::REBOOT),
+        keeps_patroni: arguments.has(options::KEEP_PATRONI),
+        wait: arguments
+            .seconds(options::MAINTAIN_WAIT)?
+            .unwrap_or(WAIT_TIME),
+        config: arguments.config(),
+    };
+    if args.reboots && args.keeps_patroni {
+        return Err(UsageError::new(
+            "a reboot stops Patroni; remove --keep-patroni",
+        ));
+    }
+    Ok(args)
+}
+
+pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> {
+    let config = config::load(&args.config, env)?;
+    let host = LocalHost::inspect(args, &config).map_err(Failure::Failed)?;
+    let status = QueryArgs {
+        config: args.config.clone(),
+        ..QueryArgs::default()
+    };
+    let mut maintenance = Maintenance {
+        args,
+        host,
+        status_port: query::place(&status, env)?,
+        locks: Locks::new(config.clusters),
+        interrupts: Interrupts::listen()
+            .map_err(|error| Failure::Failed(format!("cannot handle signals: {error}")))?,
+    };
+    match maintenance.take_turn()? {
+        Ok((step, before)) => maintenance
+            .carry_out(&step, &before)
+            .map_err(Failure::Failed)?,
+        Err(why) => {
+            complain(&format_args!("nothing was changed. {why}"));
+            return Ok(EXIT_NO.into());
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// One run of the command.
+struct Maintenance<'a> {
+    args: &'a MaintainArgs,
+    host: LocalHost,
+    status_port: PagePlace,
+    locks: Locks,
+    interrupts: Interrupts,
+}
+
+/// The first step, and the state of the clusters before it.
+type Turn = (Step, Vec<ClusterReport>);
+
+impl Maintenance<'_> {
+    /// Waits until this host holds the locks and can be spared. The inner error is the last obstacle.
+    fn take_turn(&mut self) -> Result<Result<Turn, String>, Failure> {
+        let turn = self.wait(self.args.wait, |this, clusters| {
+            this.host.check()?;
+            let server = this.host.server.as_ref();
+            let other = rule::other_local_server(clusters, server);
+            if let Some(other) = other.filter(|_| !this.args.keeps_patroni) {
+                return Ok(Err(host::unknown_server(
+                    &other.name,
+                    &this.host.patroni_file,
+                )));
+            }
+            if rule::next_step(clusters, server)? != Step::Leave {
+                std::thread::sleep(PRECEDENCE_TIME);
+            }
+            let turn = this.lock_and_check(clusters);
+            turn.inspect_err(|_| this.locks.release()).map(Ok)
+        });
+        match turn {
+            Ok(Ok(turn)) => Ok(Ok(turn)),
+            Ok(Err(refusal)) => Err(Failure::Failed(refusal)),
+            Err(obstacle) => Ok(Err(obstacle)),
+        }
+    }
+
+    /// Only a status that is read under the locks is valid, because another host may just have left.
+    fn lock_and_check(&mut self, clusters: &[ClusterReport]) -> Result<Turn, String> {
+        self.locks.acquire(clusters)?;
+        let clusters = self.clusters()?;
+        if self.locks.lacks_any(&clusters) {
+            return Err("A cluster has just regained its quorum.".into());
+        }
+        self.check_interrupts()?;
+        Ok((
+            rule::next_step(&clusters, self.host.server.as_ref())?,
+            clusters,
+        ))
+    }
+
+    fn carry_out(&mut self, step: &Step, before: &[ClusterReport]) -> Result<(), String> {
+        if let Step::SwitchOver(standby) = step {
+            self.switch_over(standby).map_err(|why| {
+                self.locks.release();
+                format!("the switchover has not completed, so nothing was stopped. {why}")
+            })?;
+        }
+        let mut units = Vec::from_iter(self.host.server.as_ref().map(|_| PATRONI_UNIT));
+        if process::unit_is("is-active", WITNESS_UNIT) {
+            units.insert(0, WITNESS_UNIT);
+        }
+        let mut result = self.stop_and_run();
+        if result.is_ok() && self.args.reboots {
+            match self.reboot() {
+                Ok(()) => return Ok(()),
+                Err(why) => result = Err(format!("this host was not rebooted. {why}")),
+            }
+        }
+        match (result, self.come_back(&units, before)) {
+            (Ok(()), Ok(())) => Ok(()),
+            (Err(why), Ok(())) => Err(why),
+            (result, Err(why)) => {
+                result.unwrap_or_else(|why| complain(&why));
+                Err(format!("this host has not returned to its cluster. {why}"))
+            }
+        }
+    }
+
+    fn switch_over(&mut self, standby: &str) -> Result<(), String> {
+        let (file, server) = (self.host.patroni_file.clone(), self.host.server.clone());
+        let name = server.as_ref().map_or("", |it| &it.name);
+        print(&format!("Switching over to {standby}.\n"));
+        let (from, to) = (format!("--leader={name}"), format!("--candidate={standby}"));
+        self.run(&[
+            "patronictl",
+            "-c",
+            &file,
+            "switchover",
+            "--force",
+            &from,
+            &to,
+        ])?;
+        // patronictl also succeeds if Patroni has refused.
+        self.wait(SWITCHOVER_TIME, |_, clusters| {
+            match rule::next_step(clusters, server.as_ref())? {
+                Step::Leave => Ok(()),
+                Step::SwitchOver(_) => Err(format!("{name} is still the primary.")),
+            }
+        })
+    }
+
+    fn stop_and_run(&mut self) -> Result<(), String> {
+        if self.host.server.is_some() {
+            print("Stopping Patroni.\n");
+            self.run(&["systemctl", "stop", PATRONI_UNIT])?;
+        }
+        if self.args.command.is_empty() {
+            return Ok(());
+        }
+        self.check_interrupts()
+            .map_err(|why| format!("the command was not run. {why}"))?;
+        print("Running the command.\n");
+        process::run(&self.args.command, |group| {
+            self.interrupts.pass_on(group);
+            self.locks.renew();
+        })
+    }
+
+    /// Checks the quorums again, because another host can have failed during the command.
+    fn reboot(&mut self) -> Result<(), String> {
+        self.wait(RESTART_TIME, |this, clusters| {
+            rule::check_quorums(clusters)?;
+            let server = this.host.server.as_ref().map(|it| &*it.name);
+            this.locks.hold_over_reboot(clusters, server)
+        })?;
+        self.check_interrupts()?;
+        print("Rebooting. The other hosts wait until this one is back.\n");
+        process::run(&["systemctl", "reboot"], drop)
+    }
+
+    /// If the host does not return, its locks are left to expire.
+    fn come_back(&mut self, units: &[&str], before: &[ClusterReport]) -> Result<(), String> {
+        for unit in units {
+            self.run(&["systemctl", "start", unit])?;
+        }
+        // An earlier signal was meant for the command.
+        self.interrupts.forget();
+        self.wait(self.args.wait.max(SWITCHOVER_TIME), |this, clusters| {
+            rule::check_return(before, clusters, this.host.server.as_ref())
+        })?;
+        self.locks.release();
+        print("This host is back in its cluster.\n");
+        Ok(())
+    }
+
+    /// Repeats `attempt` with a new status until it succeeds. Returns its last error after `limit`.
+    fn wait<T>(
+        &mut self,
+        limit: Duration,
+        mut attempt: impl FnMut(&mut Self, &[ClusterReport]) -> Result<T, String>,
+    ) -> Result<T, String> {
+        let (began, mut printed) = (Instant::now(), None::<Instant>);
+        loop {
+            self.check_interrupts()?;
+            let why = match self.clusters().and_then(|it| attempt(self, &it)) {
+                Ok(result) => return Ok(result),
+                Err(why) if began.elapsed() >= limit => return Err(why),
+                Err(why) => why,
+            };
+            if printed.is_none_or(|it| it.elapsed() >= PROGRESS_INTERVAL) {
+                printed = Some(Instant::now());
+                print(&format!("Waiting. {why}\n"));
+            }
+            self.locks.renew();
+            std::thread::sleep(POLL_INTERVAL);
+        }
+    }
+
+    fn clusters(&self) -> Result<Vec<ClusterReport>, String> {
+        query::reports(&self.status_port).map_err(|why| format!("The status is unknown: {why}."))
+    }
+
+    fn run(&mut self, words: &[&str]) -> Result<(), String> {
+        process::run(words, |_| self.locks.renew())
+    }
+
+    fn check_interrupts(&self) -> Result<(), String> {
+        match self.interrupts.have_arrived() {
+            true => Err("A signal has interrupted the maintenance.".into()),
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Runs other commands so that they outlive the operator's terminal.
+
+use std::ffi::OsStr;
+use std::io::{self, Read, Write};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{env, thread};
+
+use rustix::process::{Pid, Signal, kill_process_group};
+use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
+
+use crate::reactor::Instant;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The time for copying the last output. A daemon that the command has started can keep the pipe open.
+const OUTPUT_TIME: Duration = Duration::from_secs(1);
+
+/// The requests to stop. A hangup is none.
+pub(super) struct Interrupts {
+    requested: Arc<AtomicBool>,
+    /// Set by a Ctrl-C that has not been passed on.
+    keyboard: Arc<AtomicBool>,
+}
+
+impl Interrupts {
+    pub(super) fn listen() -> io::Result<Self> {
+        let (requested, keyboard) = (Arc::default(), Arc::default());
+        for (signal, flag) in [
+            (SIGHUP, &Arc::default()),
+            (SIGTERM, &requested),
+            (SIGINT, &requested),
+            (SIGINT, &keyboard),
+        ] {
+            signal_hook::flag::register(signal, Arc::clone(flag))?;
+        }
+        Ok(Self {
+            requested,
+            keyboard,
+        })
+    }
+
+    /// Returns `true` if SIGINT or SIGTERM has arrived.
+    pub(super) fn have_arrived(&self) -> bool {
+        self.requested.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn forget(&self) {
+        self.requested.store(false, Ordering::Relaxed);
+    }
+
+    /// Sends a Ctrl-C on to the process group of a command.
+    pub(super) fn pass_on(&self, group: Pid) {
+        if self.keyboard.swap(false, Ordering::Relaxed) {
+            let _ = kill_process_group(group, Signal::INT);
+        }
+    }
+}
+
+/// Runs a command in its own session, which no signal from the terminal or to our process group reaches.
+/// Its output passes through this process, so a closed terminal fails none of its writes. `meanwhile` is
+/// called repeatedly with its process group.
+pub(super) fn run(
+    words: &[impl AsRef<OsStr>],
+    mut meanwhile: impl FnMut(Pid),
+) -> Result<(), String> {
+    let name = words
+        .first()
+        .map(AsRef::as_ref)
+        .unwrap_or_default()
+        .display();
+    let failed = |error| format!("cannot run {name} with setsid: {error}");
+    let mut command = Command::new("setsid");
+    command.arg("--").args(words);
+    let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut child = command.spawn().map_err(failed)?;
+    let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+    let copies = [
+        thread::spawn(|| stdout.map(|it| copy(it, io::stdout()))),
+        thread::spawn(|| stderr.map(|it| copy(it, io::stderr()))),
+    ];
+    let status = loop {
+        if let Some(status) = child.try_wait().map_err(failed)? {
+            break status;
+        }
+        meanwhile(Pid::from_child(&child));
+        thread::sleep(POLL_INTERVAL);
+    };
+    let ended = Instant::now();
+    while !copies.iter().all(thread::JoinHandle::is_finished) && ended.elapsed() < OUTPUT_TIME {
+        thread::sleep(POLL_INTERVAL);
+    }
+    let result = status.success().then_some(());
+    result.ok_or_else(|| format!("{name} has failed ({status})"))
+}
+
+/// Reads to the end, also if nothing can be written.
+fn copy(mut from: impl Read, mut to: impl Write) {
+    let mut buffer = [0; 4096];
+    while let Ok(length @ 1..) = from.read(&mut buffer) {
+        let _ = to.write_all(buffer.get(..length).unwrap_or_default());
+        let _ = to.flush();
+    }
+}
+
+/// Returns the answer of `systemctl` to a question such as `is-active`. It is no without systemd.
+pub(super) fn unit_is(question: &str, unit: &str) -> bool {
+    let mut command = Command::new("systemctl");
+    let answer = command.args([question, "--quiet", unit]).output();
+    answer.is_ok_and(|it| it.status.success())
+}
+
+/// Returns `true` if a shell would find an executable of this name.
+pub(super) fn exists(name: &OsStr) -> bool {
+    let is_executable = |file: &Path| {
+        let found = file.metadata();
+        found.is_ok_and(|it| it.is_file() && it.permissions().mode() & 0o111 != 0)
+    };
+    if name.as_encoded_bytes().contains(&b'/') {
+        return is_executable(Path::new(name));
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    env::split_paths(&path).any(|it| is_executable(&it.join(name)))
+}

@@ -1,0 +1,139 @@
+//! Decides when the clusters can spare this host, and when it has returned to them. Pure. Each error
+//! is the reason to wait, as a sentence.
+
+use crate::cli::query::report::{ClusterReport, ServerReport, ServerState};
+use crate::config::PatroniServer;
+
+/// The time within which the running members connect to a pg-witness that has just started.
+const CONNECT_TIME_S: u64 = 15;
+
+/// The next step of a host that the clusters can spare.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Step {
+    /// This host has the primary, and the standby of that name takes over.
+    SwitchOver(String),
+    Leave,
+}
+
+/// Returns the next step. `server` is the Patroni that will be stopped, if any.
+pub(super) fn next_step(
+    clusters: &[ClusterReport],
+    server: Option<&PatroniServer>,
+) -> Result<Step, String> {
+    let step = match server {
+        Some(server) => step_of_server(clusters, server)?,
+        None => Step::Leave,
+    };
+    check_quorums(clusters)?;
+    Ok(step)
+}
+
+/// Fails if a cluster would lose its quorum without this host. One that has none is no obstacle, so
+/// that a site without power does not block the updates of its witness.
+pub(super) fn check_quorums(clusters: &[ClusterReport]) -> Result<(), String> {
+    clusters.iter().try_for_each(|cluster| {
+        let ClusterReport { name, vote, .. } = cluster;
+        if vote.has_quorum && vote.votes && !vote.has_spare {
+            Err(format!("{name} would lose its quorum without this host."))
+        } else if !vote.has_quorum && cluster.uptime_s < CONNECT_TIME_S {
+            Err(format!("pg-witness has not connected to {name} yet."))
+        } else {
+            Ok(())
+        }
+    })
+}
+
+/// Fails until this host serves each cluster as it did `before`. A witness thus needs no Yes from a
+/// cluster that is paused.
+pub(super) fn check_return(
+    before: &[ClusterReport],
+    clusters: &[ClusterReport],
+    server: Option<&PatroniServer>,
+) -> Result<(), String> {
+    if let Some(server) = server {
+        running_server(clusters, server)?;
+    }
+    clusters.iter().try_for_each(|cluster| {
+        let name = &cluster.name;
+        match before.iter().find(|it| it.name == *name) {
+            Some(before) if before.has_vote() && !cluster.has_vote() => {
+                Err(format!("This host does not vote in a quorum of {name}."))
+            }
+            Some(before) if before.check_redundancy().is_ok() => cluster.check_redundancy(),
+            _ => Ok(()),
+        }
+    })
+}
+
+/// Returns a server on this host that is not `server`. Nothing would hand over its role.
+pub(super) fn other_local_server<'a>(
+    clusters: &'a [ClusterReport],
+    server: Option<&PatroniServer>,
+) -> Option<&'a ServerReport> {
+    let mut all = clusters.iter().flat_map(|it| &it.servers);
+    all.find(|it| it.is_local && server.is_none_or(|server| !it.is(server)))
+}
+
+fn step_of_server(clusters: &[ClusterReport], server: &PatroniServer) -> Result<Step, String> {
+    let (cluster, own) = running_server(clusters, server)?;
+    let name = &cluster.name;
+    if own.has_switchover {
+        return Err(format!("A switchover of {name} is requested or scheduled."));
+    }
+    if own.state != ServerState::Primary {
+        return Ok(Step::Leave);
+    }
+    // Only a member that has a login knows which server the alarm concerns.
+    let is_unattributed =
+        cluster.has_library_alarm && !cluster.servers.iter().any(|it| it.has_library_error);
+    let standbys = cluster.servers.iter().filter(|it| it.scope == own.scope);
+    let mut candidates = standbys.filter(|it| it.state == ServerState::Candidate);
+    let candidate = candidates.find(|it| !it.has_library_error && !is_unattributed);
+    match candidate {
+        Some(candidate) => Ok(Step::SwitchOver(candidate.name.clone())),
+        None if cluster.has_library_alarm => Err(format!(
+            "{name} has the alarm library-unloadable. Run pg-witness maintain on the standby first."
+        )),
+        None => Err(format!("No standby of {name} can take over.")),
+    }
+}
+
+/// Returns `server` and its cluster, if the server runs and the cluster is redundant.
+fn running_server<'a>(
+    clusters: &'a [ClusterReport],
+    server: &PatroniServer,
+) -> Result<(&'a ClusterReport, &'a ServerReport), String> {
+    let not_running = || format!("Patroni does not report that {} runs.", server.name);
+    let of_scope = clusters.iter().filter_map(|cluster| {
+        let own = cluster.servers.iter().find(|it| it.is(server));
+        let has_scope = cluster.servers.iter().any(|it| it.scope == server.scope);
+        has_scope.then_some((cluster, own))
+    });
+    // A cluster for which this host is only the witness can use the same names.
+    let found = of_scope.max_by_key(|(_, own)| own.map(|it| it.is_local));
+    let (cluster, own) = found.ok_or_else(not_running)?;
+    cluster.check_redundancy()?;
+    let own = own.filter(|it| it.state != ServerState::Down);
+    Ok((cluster, own.ok_or_else(not_running)?))
+}
+
+impl ClusterReport {
+    fn has_vote(&self) -> bool {
+        self.vote.votes && self.vote.has_quorum
+    }
+
+    fn check_redundancy(&self) -> Result<(), String> {
+        let no_writes = self.no_writes.as_ref().filter(|_| !self.is_standby_cluster);
+        match (&self.no_failover, no_writes) {
+            (Some(verdict), _) => Err(format!("Failover of {}: {verdict}", self.name)),
+            (None, Some(writes)) => Err(format!("Writes to {}: {writes}", self.name)),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+impl ServerReport {
+    fn is(&self, server: &PatroniServer) -> bool {
+        self.scope == server.scope && self.name == server.name
+    }
+}

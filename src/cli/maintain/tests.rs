@@ -1,0 +1,137 @@
+use super::rule::{self, Step};
+use crate::cli::query::report::{ClusterReport, ServerReport, ServerState, VoteReport};
+use crate::config::PatroniServer;
+
+type Change = fn(&mut ClusterReport);
+
+fn healthy() -> ClusterReport {
+    let server = |name: &str, state| ServerReport {
+        scope: "orders".into(),
+        name: name.into(),
+        state,
+        ..ServerReport::default()
+    };
+    ClusterReport {
+        name: "orders".into(),
+        uptime_s: 60,
+        vote: VoteReport {
+            votes: true,
+            has_quorum: true,
+            has_spare: true,
+        },
+        servers: vec![
+            server("pg1", ServerState::Primary),
+            server("pg2", ServerState::Candidate),
+        ],
+        ..ClusterReport::default()
+    }
+}
+
+fn changed(change: Change) -> [ClusterReport; 1] {
+    let mut cluster = healthy();
+    change(&mut cluster);
+    [cluster]
+}
+
+fn patroni(name: &str) -> PatroniServer {
+    PatroniServer {
+        scope: "orders".into(),
+        name: name.into(),
+        data_dir: None,
+    }
+}
+
+fn pause(cluster: &mut ClusterReport) {
+    cluster.no_failover = Some("No. Paused.".into());
+}
+
+fn darken(cluster: &mut ClusterReport) {
+    cluster.no_failover = Some("Unknown. Isolated.".into());
+    (cluster.vote.has_quorum, cluster.vote.has_spare) = (false, false);
+}
+
+#[test]
+fn each_host_waits_only_for_its_own_obstacles() {
+    // The outcomes for the primary, the standby and the witness.
+    let cases: [(Change, [&str; 3]); 12] = [
+        (|_| (), ["to pg2", "leave", "leave"]),
+        (pause, ["Paused", "Paused", "leave"]),
+        (darken, ["Isolated", "Isolated", "leave"]),
+        (
+            |it| (it.vote.has_quorum, it.uptime_s) = (false, 2),
+            ["not connected"; 3],
+        ),
+        (|it| it.vote.has_spare = false, ["lose its quorum"; 3]),
+        (
+            |it| it.no_writes = Some("No. Full.".into()),
+            ["Full", "Full", "leave"],
+        ),
+        (
+            |it| (it.no_writes, it.is_standby_cluster) = (Some("No.".into()), true),
+            ["to pg2", "leave", "leave"],
+        ),
+        (
+            |it| {
+                it.servers
+                    .iter_mut()
+                    .for_each(|it| it.has_switchover = true)
+            },
+            ["scheduled", "scheduled", "leave"],
+        ),
+        (
+            |it| it.servers[1].state = ServerState::Down,
+            ["No standby", "does not report", "leave"],
+        ),
+        (
+            |it| (it.has_library_alarm, it.servers[0].has_library_error) = (true, true),
+            ["to pg2", "leave", "leave"],
+        ),
+        (
+            |it| (it.has_library_alarm, it.servers[1].has_library_error) = (true, true),
+            ["library-unloadable", "leave", "leave"],
+        ),
+        (
+            |it| it.has_library_alarm = true,
+            ["library-unloadable", "leave", "leave"],
+        ),
+    ];
+    let hosts = [Some(patroni("pg1")), Some(patroni("pg2")), None];
+    for (row, (change, expected)) in cases.into_iter().enumerate() {
+        for (host, expected) in hosts.iter().zip(expected) {
+            let found = match rule::next_step(&changed(change), host.as_ref()) {
+                Ok(Step::Leave) => "leave".into(),
+                Ok(Step::SwitchOver(name)) => format!("to {name}"),
+                Err(why) => why,
+            };
+            assert!(found.contains(expected), "row {row}, {host:?}: {found}");
+        }
+    }
+}
+
+#[test]
+fn host_is_back_when_it_serves_each_cluster_as_before() {
+    let cases: [(Change, Change, bool); 6] = [
+        (|_| (), |_| (), true),
+        (|_| (), pause, false),
+        (pause, pause, true),
+        (darken, darken, true),
+        (pause, darken, false),
+        (pause, |it| it.vote.votes = false, false),
+    ];
+    for (row, (before, now, is_back)) in cases.into_iter().enumerate() {
+        let found = rule::check_return(&changed(before), &changed(now), None);
+        assert_eq!(found.is_ok(), is_back, "row {row}");
+    }
+    // With a third server, the verdict is Yes before this one runs.
+    let now = changed(|it| it.servers[1].state = ServerState::Down);
+    assert!(rule::check_return(&[healthy()], &now, Some(&patroni("pg2"))).is_err());
+}
+
+#[test]
+fn server_under_another_configuration_is_noticed() {
+    let clusters = changed(|it| it.servers[0].is_local = true);
+    for (server, is_noticed) in [(None, true), (Some("pg2"), true), (Some("pg1"), false)] {
+        let found = rule::other_local_server(&clusters, server.map(patroni).as_ref());
+        assert_eq!(found.is_some(), is_noticed, "{server:?}");
+    }
+}

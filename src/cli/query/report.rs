@@ -1,0 +1,181 @@
+//! Reads the fields of `/status.json` on which a command waits. Pure. The running pg-witness can be of
+//! another version than the command.
+
+use crate::failover::{FailoverAnswer, Topic, WritesAnswer, WritesReason};
+use crate::util::json::{Object, elements};
+
+/// The state of one cluster, as the pg-witness on this host reports it.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ClusterReport {
+    pub name: String,
+    /// The age of the reporting process.
+    pub uptime_s: u64,
+    /// The verdict, unless it is Yes.
+    pub no_failover: Option<String>,
+    /// The sentence about writes, unless they are accepted.
+    pub no_writes: Option<String>,
+    /// True for a cluster that follows another one, and so never accepts writes.
+    pub is_standby_cluster: bool,
+    /// True if the alarm `library-unloadable` is raised, for whichever server.
+    pub has_library_alarm: bool,
+    pub vote: VoteReport,
+    /// The servers of all of its Patroni scopes.
+    pub servers: Vec<ServerReport>,
+}
+
+/// The place of this host's member in its Raft group.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct VoteReport {
+    pub votes: bool,
+    pub has_quorum: bool,
+    /// True if the quorum survives the loss of any one member.
+    pub has_spare: bool,
+}
+
+/// One PostgreSQL server.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ServerReport {
+    pub scope: String,
+    pub name: String,
+    pub state: ServerState,
+    /// True if it shares its host with the reporting member.
+    pub is_local: bool,
+    /// True if a switchover of its scope is requested or scheduled.
+    pub has_switchover: bool,
+    pub has_library_error: bool,
+}
+
+/// The part that a server can play.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ServerState {
+    /// Its Patroni does not report, or PostgreSQL does not run.
+    #[default]
+    Down,
+    /// It runs as a standby that would not be promoted.
+    Standby,
+    /// It could take over now.
+    Candidate,
+    /// It holds the leader key.
+    Primary,
+}
+
+impl ClusterReport {
+    /// Returns the clusters of a status, or `None` if there are none or one is unreadable.
+    pub fn all_in(status: &str) -> Option<Vec<Self>> {
+        // With many clusters, the whole document exceeds the size limit of an `Object`.
+        let (head, clusters) = status.split_once(r#""clusters":"#)?;
+        let head = format!(r#"{head}"clusters":[]}}}}"#);
+        let uptime_s = Object::parse(&head)?.get(&["status", "watcher", "uptime-s"])?;
+        let read = |cluster| Self::read(&Object::parse(cluster)?, uptime_s);
+        elements(clusters).map(read).collect()
+    }
+
+    fn read(cluster: &Object<'_>, uptime_s: u64) -> Option<Self> {
+        let raft = cluster.object("raft")?;
+        let unless = |field, answer: &str| {
+            let found = cluster.object(field).unwrap_or_default();
+            (text(&found, "answer") != answer).then(|| text(&found, "sentence"))
+        };
+        let mut notes = cluster.objects("notes");
+        let scopes = cluster.objects("postgresql");
+        let scopes = scopes.filter(|it| !flag(it, "abandoned"));
+        Some(Self {
+            name: cluster.get(&["cluster"])?,
+            uptime_s,
+            no_failover: unless("failover", FailoverAnswer::Yes.as_str()),
+            no_writes: unless("writes", WritesAnswer::Yes.as_str()),
+            is_standby_cluster: text(&cluster.object("writes")?, "reason")
+                == WritesReason::StandbyCluster.as_str(),
+            has_library_alarm: notes
+                .any(|it| text(&it, "reason") == Topic::LibraryUnloadable.as_str()),
+            vote: VoteReport {
+                votes: flag(&raft, "votes"),
+                has_quorum: flag(&raft, "quorum"),
+                has_spare: flag(&raft, "survives-one-more-loss"),
+            },
+            servers: scopes.flat_map(|it| servers(&it, &raft)).collect(),
+        })
+    }
+
+    /// Returns `true` if a failover would work, and writes are accepted.
+    pub fn is_ready(&self) -> bool {
+        self.no_failover.is_none() && self.no_writes.is_none()
+    }
+}
+
+fn servers(scope: &Object<'_>, raft: &Object<'_>) -> Vec<ServerReport> {
+    let own = raft.objects("members").find(|it| flag(it, "this"));
+    let own_name = own.and_then(|it| it.get::<String>(&["name"]));
+    let own_address = text(raft, "self-addr");
+    let server = |server: Object<'_>| {
+        let name = text(&server, "name");
+        let runs = matches!(&*text(&server, "state"), "running" | "streaming");
+        ServerReport {
+            scope: text(scope, "scope"),
+            state: match server.get(&["candidacy", "ready"]) {
+                _ if text(scope, "primary") == name => ServerState::Primary,
+                _ if !runs || flag(&server, "stale") => ServerState::Down,
+                Some(true) => ServerState::Candidate,
+                _ => ServerState::Standby,
+            },
+            is_local: own_name.as_ref() == Some(&name)
+                || own_address.starts_with(&(text(&server, "host") + ":")),
+            has_switchover: scope.object("requested").is_some(),
+            has_library_error: server.get::<String>(&["probe", "library-error"]).is_some(),
+            name,
+        }
+    };
+    scope.objects("members").map(server).collect()
+}
+
+fn text(object: &Object<'_>, field: &str) -> String {
+    object.get(&[field]).unwrap_or_default()
+}
+
+fn flag(object: &Object<'_>, field: &str) -> bool {
+    object.get(&[field]).unwrap_or(false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const STATUS: &str = r#"{"success":true,"status":{"watcher":{"uptime-s":7,"notes":["\"clusters\":["]},
+        "clusters":[{"cluster":"orders","failover":{"answer":"yes"},
+        "writes":{"answer":"no","reason":"read-only","sentence":"No. Read-only."},
+        "raft":{"self-addr":"10.0.2.1:2222","votes":true,"quorum":true,"members":[{"this":true,"name":null}]},
+        "notes":[{"reason":null},{"reason":"library-unloadable"}],
+        "postgresql":[{"scope":"old","abandoned":true,"members":[{"name":"x"}]},
+            {"scope":"orders","primary":"pg1","requested":null,"members":[
+            {"name":"pg1","host":"10.0.2.11","state":"running","probe":{"library-error":null}},
+            {"name":"pg2","host":"10.0.2.1","state":"streaming","candidacy":{"ready":true},"probe":{"library-error":"x"}},
+            {"name":"pg3","host":null,"state":"streaming","stale":true,"probe":null}]}]}]}}"#;
+
+    #[test]
+    fn status_is_read_despite_null_and_missing_fields() {
+        let [cluster] = &*ClusterReport::all_in(STATUS).unwrap() else {
+            panic!("one cluster");
+        };
+        assert_eq!((cluster.uptime_s, &cluster.no_failover), (7, &None));
+        assert_eq!(cluster.no_writes.as_deref(), Some("No. Read-only."));
+        assert!(cluster.has_library_alarm && !cluster.is_ready() && !cluster.vote.has_spare);
+        let servers = cluster.servers.iter();
+        assert_eq!(
+            Vec::from_iter(servers.map(|it| (it.state, it.is_local, it.has_library_error))),
+            [
+                (ServerState::Primary, false, false),
+                (ServerState::Candidate, true, true),
+                (ServerState::Down, false, false)
+            ]
+        );
+    }
+
+    #[test]
+    fn status_without_a_readable_cluster_gives_no_report() {
+        let (head, _) = STATUS.split_once(r#"[{"cluster""#).unwrap();
+        for rest in ["[]}}", r#"[{"error":"too large to show"}]}}"#] {
+            assert_eq!(ClusterReport::all_in(&format!("{head}{rest}")), None);
+        }
+        assert_eq!(ClusterReport::all_in("too busy"), None);
+    }
+}

@@ -1,0 +1,154 @@
+"""`pg-witness maintain` on the README's cluster. `tests/release/packages/test_maintenance.py` runs it under systemd."""
+
+import os
+import pty
+import subprocess
+from itertools import pairwise
+
+from framework import clock
+from framework.patroni import services
+from framework.patroni.administration import await_redundancy
+from framework.patroni.options import LIGHT
+from framework.patroni.scenario import ANY_ROLE, scenario
+
+RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
+LOCK = "/pg-witness/updating"
+
+
+def lock(member):
+    return member.host.shell(f"pg-witness dcs get --if-exists {LOCK}").stdout.strip()
+
+
+def interruptions(s, since):
+    s.proxied.await_writes(3)
+    ends = [write.end for write in s.proxied.acknowledged() if write.end > since]
+    return [round(later - earlier, 1) for earlier, later in pairwise(ends) if later - earlier > 1.5]
+
+
+def await_file(s, name):
+    services.await_served(s, (s.folder / name).exists, 120, name)
+
+
+def until(name):
+    """Returns a command that waits for the test to create a file."""
+    return f"touch began; until [ -e {name} ]; do sleep 0.1; done"
+
+
+@scenario(**RECOMMENDED, raft_leader=ANY_ROLE)
+def test_all_hosts_at_once_take_turns(s):
+    await_redundancy(s)
+    began, hosts = clock.now(), list(s.members.values())
+    work = "echo $0 >> turns; systemctl restart pg-witness; pg-witness status --wait 3 >/dev/null; echo $0 >> turns"
+    results = services.finish(
+        s, *(services.begin(s, it, f"pg-witness maintain -- sh -c '{work}' {it}") for it in hosts)
+    )
+    assert all(it.returncode == 0 for it in results), results
+    turns = (s.folder / "turns").read_text().split()
+    assert turns[::2] == turns[1::2] and len(set(turns)) == 3
+    gaps = interruptions(s, began)
+    assert len(gaps) <= sum("Switching over" in it.stdout for it in results) <= 2 and all(it < 8 for it in gaps), gaps
+    assert not lock(s.witness)
+    s.seen = {"turns": turns[::2], "interruptions_s": gaps}
+
+
+@scenario(**RECOMMENDED)
+def test_lock_lasts_until_a_rebooted_host_is_back(s):
+    await_redundancy(s)
+    standby, began = s.standby(), clock.now()
+    services.run(s, standby, "pg-witness maintain --reboot")
+    assert not standby.store.running
+    s.endure(s.timing["ttl"] + 5)
+    standby.store.start()
+    services.await_served(s, standby.votes, 60, s.describe)
+    # The witness is not needed for the quorum now, but Patroni has not returned.
+    refused = services.attempt(s, s.witness, "pg-witness maintain --wait 25 -- touch ran")
+    assert refused.returncode == 3 and f"{standby.raft_address} holds the lock" in refused.stderr, refused
+    standby.patroni.start()
+    services.run(s, s.witness, "pg-witness maintain --wait 90 --reboot")
+    assert lock(standby) == f"{s.witness.raft_address} rebooting"
+    s.witness.start()
+    services.await_served(s, lambda: not lock(standby), 60, s.describe)
+    assert not interruptions(s, began) and not (s.folder / "ran").exists()
+
+
+@scenario(**RECOMMENDED)
+def test_host_returns_without_a_reboot_after_a_failure(s):
+    await_redundancy(s)
+    primary, standby = s.primary(), s.standby()
+    mistyped = services.attempt(s, primary, "pg-witness maintain -- apt-gte upgrade")
+    assert mistyped.returncode == 1 and "apt-gte: command not found" in mistyped.stderr and s.primary() is primary
+
+    failed = services.attempt(s, standby, "pg-witness maintain --reboot -- sh -c 'systemctl stop pg-witness; exit 7'")
+    assert failed.returncode == 1 and "exit status: 7" in failed.stderr and "is back" in failed.stdout, failed
+    assert s.await_well() is primary and not lock(primary)
+
+    # The witness fails during the command, so a reboot would end the quorum.
+    running = services.begin(s, standby, f"pg-witness maintain --reboot -- sh -c '{until('lost')}'")
+    await_file(s, "began")
+    s.witness.stop()
+    (s.folder / "lost").touch()
+    services.await_served(s, lambda: standby.patroni.running, 90, s.describe)
+    s.witness.start()
+    (done,) = services.finish(s, running)
+    assert done.returncode == 1 and "not rebooted. stereo would lose its quorum" in done.stderr, done
+    assert not s.was_demoted()
+
+
+@scenario(**RECOMMENDED)
+def test_command_survives_a_hangup_and_a_time_limit(s):
+    await_redundancy(s)
+    standby = s.standby()
+    services.install(standby)
+    work = f"set -e; {until('continue')}; echo output; echo errors >&2; touch ended"
+    for prefix, end in (("setsid --ctty --wait", os.close), ("timeout 1000", None)):
+        terminal, child = pty.openpty()
+        line = f"cd {s.folder}; rm -f began continue ended; exec {prefix} pg-witness maintain -- sh -c '{work}'"
+        process = subprocess.Popen(
+            [*standby.machine.enter, "env", "PATH=/usr/local/bin:/usr/bin:/bin", "sh", "-c", line],
+            stdin=child,
+            stdout=child,
+            stderr=child,
+        )
+        os.close(child)
+        services.await_served(s, lambda: not standby.patroni.running and (s.folder / "began").exists(), 90, line)
+        # At its limit, timeout sends the same signal to its process group.
+        end(terminal) if end else process.terminate()
+        s.endure(2)
+        (s.folder / "continue").touch()
+        services.await_served(s, lambda process=process: process.poll() is not None, 120, line)
+        assert (s.folder / "ended").exists() and standby.patroni.running and not lock(standby)
+        if not end:
+            os.close(terminal)
+
+
+@scenario(**RECOMMENDED)
+def test_only_the_witness_proceeds_beside_a_pause_or_a_dark_site(s):
+    await_redundancy(s)
+    primary, standby = s.primary(), s.standby()
+
+    def assert_refused(member, why):
+        done = services.attempt(s, member, "pg-witness maintain --wait 3 --reboot -- touch ran")
+        assert done.returncode == 3 and "nothing was changed" in done.stderr and why in done.stderr, done
+        assert not (s.folder / "ran").exists() and not lock(primary)
+
+    restart = "pg-witness maintain --wait 60 -- systemctl restart pg-witness"
+    s.patronictl("pause", "--wait")
+    for server in (primary, standby):
+        assert_refused(server, "paused")
+    services.run(s, s.witness, restart)
+    s.patronictl("resume", "--wait")
+
+    s.witness.stop()
+    for server in (primary, standby):
+        assert_refused(server, "No. ")
+    s.witness.start()
+    services.run(s, s.witness, "pg-witness status --wait 60")
+    standby.stop()
+    assert_refused(s.witness, "would lose its quorum")
+    assert not s.was_demoted()
+
+    primary.stop()
+    services.run(s, s.witness, restart)
+    primary.start()
+    standby.start()
+    services.run(s, s.witness, "pg-witness status --wait 120")
