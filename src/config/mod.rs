@@ -30,6 +30,7 @@ mod patroni;
 mod probe;
 mod reload;
 mod remedy_commands;
+pub mod replaced;
 mod schema;
 mod source;
 mod syntax;
@@ -120,6 +121,8 @@ pub struct ClusterConfig {
     pub password: Option<Secret>,
     /// The file that contains the password, if there is one.
     pub password_file: Option<PathBuf>,
+    /// The digest of the Raft password that a replaced host knows; see [`replaced`].
+    pub replaced_password: Option<String>,
     /// How the member starts without Raft state; see S7 (voter eligibility).
     pub bootstrap: Bootstrap,
     /// How eagerly to start elections.

@@ -105,6 +105,7 @@ pub(super) fn is_our_file(name: &str) -> bool {
         "notified-protections",
         "notified-writes",
         "repair-code",
+        "replacement",
     ];
     let mut files = records.iter().chain(&SEGMENTS).chain(&[HARD_STATE, LOCK]);
     files.any(|ours| name == *ours) || is_set_aside(name)

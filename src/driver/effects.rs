@@ -57,6 +57,7 @@ impl Driver {
             }
             BackgroundTask::WatchDuplicate => Box::pin(self.watch_duplicate()),
             BackgroundTask::SaveFailovers => Box::pin(self.save_failovers()),
+            BackgroundTask::FinishReplacement(digest) => Box::pin(self.finish_replacement(digest)),
         }
     }
 

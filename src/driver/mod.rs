@@ -44,6 +44,7 @@ mod probing;
 mod rebuild;
 pub mod recover;
 pub(crate) mod repair_requests;
+mod replacement;
 mod run;
 mod self_addr;
 mod sockets;

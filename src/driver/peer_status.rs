@@ -47,6 +47,7 @@ impl Driver {
             self.tell(|it| it.note_peer_certificates(peer, status.certificates.as_deref()));
             self.tell(|it| it.compare_groups(peer, &status));
             self.tell(|it| it.note_latencies(peer, asked, status.latencies));
+            self.tell(|it| it.note_password_report(peer, status.password));
             status.reply
         });
         self.tell(|it| it.record_request_result(peer, asked, reply.as_ref().err()));

@@ -107,6 +107,7 @@ impl Driver {
             driver.read_members(&leader, &reply).await;
             driver.save_initial_state().await;
         }
+        driver.recall_replacement().await;
         driver.tell(Member::compare_partners);
         // Sharing a zone with a PostgreSQL server can forbid this witness to vote, so check the
         // zones before openraft can cast a vote.

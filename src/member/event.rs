@@ -105,6 +105,8 @@ pub enum BackgroundTask {
     WatchDuplicate,
     /// Persists the failover history entries that are not on disk yet.
     SaveFailovers,
+    /// Persists that the password with this digest is no longer in use.
+    FinishReplacement(String),
 }
 
 /// Identifies an engine call, so that its result can be matched to it.

@@ -98,6 +98,7 @@ impl Setup<'_> {
             data_dir: format!("/data/{name}").into(),
             password: None,
             password_file: None,
+            replaced_password: None,
             bootstrap: Bootstrap::New,
             election: match self.reluctant {
                 true => Election::Reluctant,

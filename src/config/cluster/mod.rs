@@ -79,6 +79,7 @@ pub fn read(
         data_dir,
         password,
         password_file: cluster.path("password_file").map(|said| said.value),
+        replaced_password: None,
         bootstrap,
         election,
         timing: Timing::read(cluster)?,

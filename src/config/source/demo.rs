@@ -42,6 +42,7 @@ pub(in crate::config) fn cluster(env: &Env) -> Result<ClusterConfig, ConfigError
         data_dir: state.join("pg-witness").join("demo"),
         password: None,
         password_file: None,
+        replaced_password: None,
         bootstrap: Bootstrap::New,
         election: Election::Reluctant,
         timing: Timing::default(),

@@ -65,6 +65,10 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     for cluster in &mut config.clusters {
         cluster.commands = Commands::new(cluster, &config.source, env, &process);
         config.warnings.extend(raft_conflict::warning(cluster));
+        if let Source::Own(file) = &config.source {
+            cluster.replaced_password =
+                crate::config::replaced::read(file, &cluster.name, &mut config.warnings);
+        }
     }
     Ok(config)
 }

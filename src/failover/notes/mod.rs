@@ -41,6 +41,8 @@ codes! {
         ClockNotSet = "clock-not-set",
         /// Another member reports a fault of its disk.
         MemberDisk = "member-disk",
+        /// A replaced host could still join, because a member has not restarted with a new Raft password.
+        UnfinishedReplacement = "unfinished-replacement",
         /// A member's PySyncObj forgets its vote at a restart.
         OldPysyncobj = "old-pysyncobj",
         /// A server's Patroni can lose synchronous commits.

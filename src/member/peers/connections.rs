@@ -295,6 +295,7 @@ impl Member {
     /// Adds the encryption keys of a new password ahead of the existing keys, and returns the
     /// existing keys.
     pub(crate) fn add_keys(&mut self, keys: Vec<Arc<Key>>) -> Keys {
+        self.password.is_reloaded = true;
         let old = mem::take(&mut self.keys);
         let all = keys.into_iter().chain(old.iter().cloned());
         self.keys = all.take(limits::PASSWORDS_MAX).collect();

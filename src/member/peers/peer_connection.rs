@@ -7,6 +7,7 @@ use std::time::Duration;
 use pysyncobj::ids::{EntryId, Term};
 use pysyncobj::message::{Append, NextNodeIdx};
 use pysyncobj::snapshot::Snapshot;
+use pysyncobj::utility::PasswordReport;
 
 use super::latency::PeerLatency;
 use crate::member::event::Ticket;
@@ -177,6 +178,8 @@ pub struct Reported {
     pub is_unresolved: bool,
     /// The peer's latest failed handshake.
     pub failed_hello: Option<FailedHello>,
+    /// The state of the peer's password, from its latest `status` reply.
+    pub password: PasswordReport,
 }
 
 /// A connection that closed before its handshake succeeded.

@@ -45,6 +45,7 @@ impl Member {
             certificates: self.own_certificates().and_then(|it| it.encode()),
             primaries: self.primaries_report(),
             latencies: self.latencies(&self.me),
+            password: self.password_report(),
         }
     }
 

@@ -10,6 +10,7 @@
 //! * `concern_note`: formats such a problem as a status note or a log message.
 //! * `store_port`, `store_use`: detect problems between Patroni and the `etcd3` service.
 //! * `store_certificates`: keeps the certificates at the `etcd3` ports.
+//! * `replacement`: raises an alarm until a replaced host is shut out.
 //! * `verdict_log`: logs the changes of the verdict.
 //! * `names`: maps Raft addresses to Patroni member names.
 //! * `server_list`: caches the PostgreSQL servers in the key-value store.
@@ -27,6 +28,7 @@ mod no_vote;
 mod overview;
 mod recovery_step;
 pub(crate) mod release_records;
+pub(super) mod replacement;
 pub(crate) mod server_list;
 mod shared_findings;
 pub(crate) mod store_certificates;

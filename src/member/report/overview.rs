@@ -31,6 +31,7 @@ impl Member {
         fresh: Duration,
         requires_sync_check: bool,
     ) -> Assessment {
+        self.finish_replacement();
         let facts = Facts {
             cluster: self.name.to_string(),
             raft: self.raft(),
@@ -105,14 +106,16 @@ impl Member {
         })
     }
 
-    /// Returns the warnings about this witness's zone and about its `partner_addrs` setting.
+    /// Returns the notes about this member's zone, its `partner_addrs` setting, and a replacement.
     fn advice(&self) -> Vec<Note> {
         let placement = &self.servers.placement;
         let advice = self.with_remedy_context(None, |context| placement.advice(context));
         let each = advice.into_iter().map(|Advice { text, remedy }| {
             Note::new(Level::Warning, format!("{}.", capital(&text))).with_remedy(remedy)
         });
-        each.chain(self.partners_note()).collect()
+        each.chain(self.partners_note())
+            .chain(self.replacement_notes())
+            .collect()
     }
 
     /// Returns `true` if the local key-value store is not keeping up with the group's changes.

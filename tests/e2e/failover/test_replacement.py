@@ -3,7 +3,7 @@
 import re
 
 from framework import clock
-from framework.patroni import replacement
+from framework.patroni import replacement, services
 from framework.patroni.administration import await_status
 from framework.patroni.cluster import await_that
 from framework.patroni.failover_time import first_commit
@@ -48,6 +48,8 @@ def test_old_host_stays_out(s, role, address):
     )
     new, directory = replacement.replace(s, old, is_moved=address == "new")
     began = clock.now()
+    assert all(map(replacement.is_reported, s.members.values()))
+    assert "WARNING" in survivor.host.shell("pg-witness status --nagios", check=False).stdout
     replacement.change_password(s, directory)
     replacement.assert_only_the_new_password_works(s, directory)
     assert s.await_well() is survivor and s.proxied.longest_silence_s(began) < 3
@@ -93,7 +95,7 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
 
     def assert_refused(member, option, words):
         before = member.host.path(WITNESS_CONFIG).read_text()
-        done = replacement.attempt(s, member, f"{script} {option}")
+        done = services.attempt(s, member, f"{script} {option}")
         assert (
             done.returncode == 1 and words in done.stderr and member.host.path(WITNESS_CONFIG).read_text() == before
         ), done
@@ -106,11 +108,11 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
     assert_refused(standby, "--restart", "without an option")
     trace = s.folder / "trace.log"
     # The final checks find a password in this list of all commands.
-    replacement.run(s, standby, f"strace -fqq -s 9999 -e trace=execve -o {trace} {script}")
+    services.run(s, standby, f"strace -Dfqq -s 9999 -e trace=execve -o {trace} {script}")
     assert_refused(s.witness, "", f"{primary.raft_address} still has the old")
     assert_refused(standby, "--restart", "still has the old")
     if changed == "both servers":
-        replacement.run(s, primary, script)
+        services.run(s, primary, script)
     for node in [standby] if changed == "standby" else [standby, primary]:
         end_the_overlap(s, node, pytestconfig.getoption("--soak-minutes") >= 60)
     await_that(
@@ -124,3 +126,33 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
     replacement.change_password(s, directory)
     replacement.assert_only_the_new_password_works(s, directory)
     assert s.await_well() is primary and not s.was_demoted() and s.proxied.longest_silence_s(began) < 3
+
+
+@scenario(**RECOMMENDED)
+def test_alarm_ends_only_with_the_last_restart_by_hand(s):
+    primary, old = s.primary(), s.standby()
+    old.crash()
+    new, _ = replacement.replace(s, old, is_moved=False)
+    hosts = (new, primary, s.witness)
+    assert "run password.sh on the standby" in " ".join(services.run(s, primary, "pg-witness status").split())
+    for member in hosts:
+        file = member.host.path(WITNESS_CONFIG)
+        file.write_text(file.read_text().replace(s.password, 'with \\" and \\\\ in it'))
+        services.run(s, member, "systemctl reload pg-witness")
+        await_that(lambda it=member: "Raft password changed" in it.store.log.read_text(), 60, s.describe)
+    s.secrets.add(s.password)
+    s.password = 'with " and \\ in it'
+    for member in hosts:
+        assert all(map(replacement.is_reported, hosts))
+        services.run(s, member, "pg-witness maintain --keep-patroni -- systemctl restart pg-witness")
+    replacement.await_finished(s)
+
+    # The end is permanent, although the successor now starts without a member.
+    s.witness.crash()
+    new.store.restart()
+    await_that(new.votes, 60, s.describe)
+    assert not replacement.is_reported(new)
+    # The script finds a password that JSON escapes.
+    _, directory = replacement.replace(s, s.witness, is_moved=False)
+    replacement.change_password(s, directory)
+    replacement.assert_only_the_new_password_works(s, directory)

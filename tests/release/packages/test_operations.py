@@ -186,12 +186,18 @@ def replace(d, survivor, old, address=None):
 def complete_replacement(d, old):
     """Runs the remaining commands that `replace-host` has printed."""
     primary, standby = d.await_redundancy()
-    change, restart, *switchover = d.last_steps
+    change, *switchover = d.last_steps
+
+    def alarms():
+        statuses = (it("pg-witness", "status", "--json", check=False).stdout for it in d.members)
+        return [not it or "unfinished-replacement" in it for it in statuses]
+
+    assert all(alarms())
     with uninterrupted_writes(d, primary):
-        for line in (change, restart):
-            for host in (standby, primary, d.witness):
-                host.put(d.folder / f"orders-{old.name}", "/root/")
-                host.type(line)
+        for host in (standby, primary, d.witness):
+            host.put(d.folder / f"orders-{old.name}", "/root/")
+            host.type(change)
+        wait(d.members, lambda: not any(alarms()))
     for line in switchover:
         assert d.await_redundancy()[0] is primary and "Successfully" in primary.type(line)
 

@@ -29,6 +29,10 @@ Only the old witness knew its notifications, its status page's settings, its zon
 clusters, and an appliance's WireGuard and update keys. Add them to witness/pg-witness.json.
 ";
 
+const LAST_RESTARTS: &str = "
+The hosts then restart pg-witness by themselves, one at a time, and the alarm ends. Delete the script afterwards.
+";
+
 const APPLIANCE_UPDATE: &str = "
 If the witness is an appliance, correct partner_addrs in your copy of its directory instead, and send that with
 pg-witness appliance configure.
@@ -50,10 +54,10 @@ impl Replacement {
         steps.extend(self.installation());
         steps.extend(self.new_address());
         steps.push(block(
-            "Here, repeat this until it reports Yes",
-            &[Commands::status_of_the_package()],
+            "Here, wait for a Yes. The alarm about the replacement remains until the end of the next step",
+            &[Commands::status_of_the_package() + " --wait 3600"],
         ));
-        steps.extend(self.new_password());
+        steps.push(self.new_password());
         if self.is_of_server() {
             steps.extend(self.completion_of_server());
         }
@@ -132,7 +136,7 @@ impl Replacement {
         block(&heading, &[edit, "systemctl reload haproxy".into()])
     }
 
-    fn new_password(&self) -> [String; 2] {
+    fn new_password(&self) -> String {
         let (directory, run) = (self.cluster.directory(), format!("sh {PASSWORD_SCRIPT}"));
         let (hosts, order) = if self.is_of_appliance() {
             ("both servers", "on the standby, and then on the primary")
@@ -158,10 +162,7 @@ impl Replacement {
                 "\nFor an appliance, run {run} --appliance DIRECTORY where you keep its directory. It needs no restart.\n"
             );
         }
-        let heading = format!(
-            "On {hosts}, one at a time, stop accepting the old password. Then delete the script"
-        );
-        [change, block(&heading, &[format!("{run} --restart")])]
+        change + LAST_RESTARTS
     }
 
     fn completion_of_server(&self) -> Vec<String> {

@@ -12,7 +12,8 @@ use super::files::{self, File, file};
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
-use crate::config::{Commands, shown};
+use crate::config::{Commands, replaced, shown};
+use crate::util::json;
 
 pub mod args;
 mod copies;
@@ -136,6 +137,12 @@ impl Replacement {
             files::pg_witness(cluster, new, &survivor.secrets)
         };
         files.push(file(new, "pg-witness.json", copies::joining(&json.into())?));
+        let digest = replaced::digest(survivor.raft_password().as_bytes());
+        files.push(file(
+            new,
+            &replaced::file_name(&cluster.name),
+            digest + "\n",
+        ));
         if let Some(ca) = &survivor.ca {
             files.push(file(new, "ca.crt", ca));
             files.push(file(new, "token", survivor.secrets.status_token.as_str()));
@@ -152,6 +159,11 @@ impl Replacement {
 }
 
 impl Survivor {
+    fn raft_password(&self) -> Zeroizing<String> {
+        let quoted = Zeroizing::new(format!("\"{}\"", *self.secrets.raft));
+        json::string(&quoted).unwrap_or_default().into()
+    }
+
     /// Tells the partners apart. A lost server's key has expired, but its `pg_hba` record remains.
     fn server_and_witness(&self) -> Result<[NewHost; 2], String> {
         let replicates = |host: &NewHost| {

@@ -1,6 +1,9 @@
 # After a reload, a member accepts both passwords for an hour. If the change is interrupted for longer, the order
 # of the hosts keeps the primary in the majority: the standby, the primary, and then the witness.
 
+job=pg-witness-password-$scope
+copy=/etc/pg-witness/$job.sh
+
 # accepts ADDRESS PASSWORD. Other accounts can see a command's arguments, but not its environment.
 accepts() (
     export PATRONI_RAFT_PASSWORD="$2"
@@ -28,11 +31,38 @@ has_new_password() { printf '"%s"\n' "$new" | grep -qFf - "$1"; }
 # replace_password FILE
 replace_password() {
     ! has_new_password "$1" || return 0
-    [ "$(printf '"%s"\n' "$old" | grep -oFf - "$1" | wc -l)" = 1 ] ||
+    [ "$(printf '"%s"\n' "$old_in_json" | grep -oFf - "$1" | wc -l)" = 1 ] ||
         refuse "$1 does not contain the old Raft password exactly once; see pg-witness help raft-password"
     text=$(cat "$1")
-    printf '%s"%s"%s\n' "${text%%\""$old"\"*}" "$new" "${text#*\""$old"\"}" |
-        create "$(realpath "$1")" install -o "$(stat -Lc %u "$1")" -g "$(stat -Lc %g "$1")" -m "$(stat -Lc %a "$1")" /dev/stdin
+    printf '%s"%s"%s\n' "${text%%\""$old_in_json"\"*}" "$new" "${text#*\""$old_in_json"\"}" |
+        create "$(realpath "$1")" write_like "$1"
+}
+
+# write_like MODEL FILE: writes the input to FILE, with the owner and mode of MODEL.
+write_like() {
+    (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
+}
+
+all_have_changed() { accepts "$first" "$new" && accepts "$second" "$new" && accepts "$third" "$new"; }
+
+# The job runs a private copy of this script, so that the operator can delete the original.
+start_job() {
+    can_lock || return
+    ! systemctl -q is-active "$job" || return 0
+    install -m 600 "$0" "$copy" && systemd-run --quiet --collect --unit="$job" sh "$copy" --finish && return
+    rm -f "$copy"
+    false
+}
+
+# An earlier restart would cut off a member that has only the old password.
+finish() {
+    rm -f "$copy"
+    end=$(($(date +%s) + 86400))
+    until all_have_changed; do
+        [ "$(date +%s)" -lt "$end" ] || refuse 'a member does not accept the new password; see pg-witness status'
+        sleep 5
+    done
+    restart_and_rejoin
 }
 
 change_member() {
@@ -43,7 +73,16 @@ change_member() {
     fi
     accepts "$own" "$new" || reload
     await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'
-    echo 'This host has the new Raft password. Continue on the next one within an hour.'
+    if all_have_changed || [ "$own" = "$third" ]; then
+        echo 'This host has the new Raft password, and was the last one.'
+    else
+        echo 'This host has the new Raft password. Continue on the next one within an hour.'
+    fi
+    if start_job; then
+        echo "When all hosts have it, pg-witness restarts here by itself; see journalctl -u $job."
+    else
+        echo "When all hosts have it, run this here: sh $0 --restart"
+    fi
 }
 
 # Only a restart also closes the connections that were opened with the old password.
@@ -75,5 +114,6 @@ find_own "$first" "$second" "$third" || refuse "run this script on the hosts of 
 case $* in
     '') change_member ;;
     --restart) restart_member ;;
+    --finish) finish ;;
     *) refuse "$*: the options are --restart, and --appliance DIRECTORY" ;;
 esac

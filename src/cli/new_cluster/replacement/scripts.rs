@@ -4,7 +4,6 @@
 use super::Replacement;
 use crate::cli::new_cluster::args::NewHost;
 use crate::cli::new_cluster::script;
-use crate::util::json;
 use crate::util::text::shell_word;
 
 /// The script for the two other hosts, if the address changes.
@@ -44,7 +43,6 @@ impl Replacement {
 
     pub(super) fn password_script(&self, new: &str) -> String {
         let [first, second, third] = self.cluster.hosts().map(NewHost::raft_address);
-        let old = json::string(&format!("\"{}\"", *self.survivor.secrets.raft));
         format!(
             "#!/bin/sh\n\
              # Written by pg-witness replace-host. Changes the Raft password, which shuts out the old host, and can be run again.\n\
@@ -52,9 +50,10 @@ impl Replacement {
              {}\n\
              # The two servers, the witness, and the passwords.\n\
              first={first} second={second} third={third}\n\
-             old={} new={new}\n\n{}",
+             old={} old_in_json={} new={new}\n\n{}",
             self.functions(),
-            shell_word(&old.unwrap_or_default()),
+            shell_word(&self.survivor.raft_password()),
+            shell_word(&self.survivor.secrets.raft),
             include_str!("password.sh"),
         )
     }

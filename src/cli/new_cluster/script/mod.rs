@@ -5,7 +5,7 @@ use super::address::HostAddress;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
-use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE};
+use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE, replaced};
 
 mod container;
 mod existing;
@@ -178,6 +178,11 @@ pub(super) fn port_list(cluster: &NewCluster, ports: &[u16]) -> String {
 fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -> Vec<String> {
     // This file comes first, because it marks the others as this cluster's.
     let mut commands = vec![format!("add {owner} pg-witness.json {DEFAULT_FILE}")];
+    if cluster.replaced.is_some() {
+        let file = replaced::file_name(&cluster.name);
+        commands.push(format!("rm -f {CONFIG_DIRECTORY}/{file}"));
+        commands.push(format!("add {owner} {file} {CONFIG_DIRECTORY}/{file}"));
+    }
     if cluster.tls {
         let files = CERTIFICATES.join(" ");
         commands.push(format!(

@@ -18,13 +18,17 @@ find_engine() {
 
 if find_engine; then
     witness() { $engine exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+    pid() { $engine inspect -f '{{.State.Pid}}' pg-witness; }
     # After docker kill, some engines no longer start the container at a boot.
-    reload() { kill -HUP "$($engine inspect -f '{{.State.Pid}}' pg-witness)"; }
-    restart() { $engine restart pg-witness; }
+    reload() { kill -HUP "$(pid)"; }
+    # The container's binary runs on the host, so that it outlasts the restart.
+    maintain() { "/proc/$(pid)/exe" maintain "$@"; }
+    restarter=$engine
 else
     witness() { pg-witness "$@"; }
     reload() { systemctl reload pg-witness; }
-    restart() { systemctl restart pg-witness; }
+    maintain() { pg-witness maintain "$@"; }
+    restarter=systemctl
 fi
 
 # find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
@@ -34,20 +38,28 @@ find_own() {
     false
 }
 
-is_complete() { witness status --verbose --cluster "$scope" | grep '3 of 3 members, one may fail'; }
+is_complete() {
+    witness status --json --cluster "$scope" | grep '"reachable":3,' | grep -q '"survives-one-more-loss":true'
+}
+
+# Version 0.7.0 lacks that command.
+can_lock() { maintain --help >/dev/null 2>&1; }
 
 # With three votes, the quorum survives the restart of this member.
 restart_and_rejoin() {
-    restart
+    if can_lock; then maintain --keep-patroni -- $restarter restart pg-witness; else $restarter restart pg-witness; fi
     await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
 }
 
 # The two servers, the witness, and the passwords.
 first=10.0.1.1:2222 second=10.0.4.1:2222 third=10.0.3.9:2222
-old='' new=NEW_PASSWORD
+old='' old_in_json='' new=NEW_PASSWORD
 
 # After a reload, a member accepts both passwords for an hour. If the change is interrupted for longer, the order
 # of the hosts keeps the primary in the majority: the standby, the primary, and then the witness.
+
+job=pg-witness-password-$scope
+copy=/etc/pg-witness/$job.sh
 
 # accepts ADDRESS PASSWORD. Other accounts can see a command's arguments, but not its environment.
 accepts() (
@@ -76,11 +88,38 @@ has_new_password() { printf '"%s"\n' "$new" | grep -qFf - "$1"; }
 # replace_password FILE
 replace_password() {
     ! has_new_password "$1" || return 0
-    [ "$(printf '"%s"\n' "$old" | grep -oFf - "$1" | wc -l)" = 1 ] ||
+    [ "$(printf '"%s"\n' "$old_in_json" | grep -oFf - "$1" | wc -l)" = 1 ] ||
         refuse "$1 does not contain the old Raft password exactly once; see pg-witness help raft-password"
     text=$(cat "$1")
-    printf '%s"%s"%s\n' "${text%%\""$old"\"*}" "$new" "${text#*\""$old"\"}" |
-        create "$(realpath "$1")" install -o "$(stat -Lc %u "$1")" -g "$(stat -Lc %g "$1")" -m "$(stat -Lc %a "$1")" /dev/stdin
+    printf '%s"%s"%s\n' "${text%%\""$old_in_json"\"*}" "$new" "${text#*\""$old_in_json"\"}" |
+        create "$(realpath "$1")" write_like "$1"
+}
+
+# write_like MODEL FILE: writes the input to FILE, with the owner and mode of MODEL.
+write_like() {
+    (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
+}
+
+all_have_changed() { accepts "$first" "$new" && accepts "$second" "$new" && accepts "$third" "$new"; }
+
+# The job runs a private copy of this script, so that the operator can delete the original.
+start_job() {
+    can_lock || return
+    ! systemctl -q is-active "$job" || return 0
+    install -m 600 "$0" "$copy" && systemd-run --quiet --collect --unit="$job" sh "$copy" --finish && return
+    rm -f "$copy"
+    false
+}
+
+# An earlier restart would cut off a member that has only the old password.
+finish() {
+    rm -f "$copy"
+    end=$(($(date +%s) + 86400))
+    until all_have_changed; do
+        [ "$(date +%s)" -lt "$end" ] || refuse 'a member does not accept the new password; see pg-witness status'
+        sleep 5
+    done
+    restart_and_rejoin
 }
 
 change_member() {
@@ -91,7 +130,16 @@ change_member() {
     fi
     accepts "$own" "$new" || reload
     await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'
-    echo 'This host has the new Raft password. Continue on the next one within an hour.'
+    if all_have_changed || [ "$own" = "$third" ]; then
+        echo 'This host has the new Raft password, and was the last one.'
+    else
+        echo 'This host has the new Raft password. Continue on the next one within an hour.'
+    fi
+    if start_job; then
+        echo "When all hosts have it, pg-witness restarts here by itself; see journalctl -u $job."
+    else
+        echo "When all hosts have it, run this here: sh $0 --restart"
+    fi
 }
 
 # Only a restart also closes the connections that were opened with the old password.
@@ -123,5 +171,6 @@ find_own "$first" "$second" "$third" || refuse "run this script on the hosts of 
 case $* in
     '') change_member ;;
     --restart) restart_member ;;
+    --finish) finish ;;
     *) refuse "$*: the options are --restart, and --appliance DIRECTORY" ;;
 esac

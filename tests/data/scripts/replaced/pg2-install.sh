@@ -61,6 +61,8 @@ is_installed || require_absent 'A tablespace must be empty here' /srv/fast/*
 
 # Start the DCS.
 add pg-witness pg-witness.json /etc/pg-witness/config
+rm -f /etc/pg-witness/orders.replaced
+add pg-witness orders.replaced /etc/pg-witness/orders.replaced
 admit 10.0.1.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
 systemctl enable --now pg-witness

@@ -265,6 +265,38 @@ impl Latencies {
     }
 }
 
+/// The progress of a change of the password. Only pg-witness reports it, from 0.8.0 on.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct PasswordReport {
+    /// True if the node's password has changed since it started, so that it may have older connections.
+    pub is_reloaded: bool,
+    /// The code of the step that remains, if the node has replaced a host.
+    pub remaining_step: Option<Box<str>>,
+}
+
+impl PasswordReport {
+    fn decode(status: &Value) -> Self {
+        let step = text(status.get("replacement_step")).filter(|it| it.len() <= CODE_BYTES_MAX);
+        Self {
+            is_reloaded: status.get("password_reloaded").is_some_and(Value::truthy),
+            remaining_step: step.map(Into::into),
+        }
+    }
+
+    fn encode_entries(&self, w: &mut PickleWriter<'_>) {
+        if self.is_reloaded {
+            w.str("password_reloaded");
+            w.bool(true);
+        }
+        if let Some(step) = &self.remaining_step {
+            w.str("replacement_step");
+            w.str(step);
+        }
+    }
+}
+
+const CODE_BYTES_MAX: usize = 32;
+
 /// The reply to `status` with the reports that only pg-witness sends and reads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ExtendedStatus {
@@ -276,6 +308,8 @@ pub struct ExtendedStatus {
     pub primaries: Option<String>,
     /// The speed of the node's disk and links.
     pub latencies: Latencies,
+    /// The state of the node's password.
+    pub password: PasswordReport,
 }
 
 impl ExtendedStatus {
@@ -287,6 +321,7 @@ impl ExtendedStatus {
         let reply = StatusReply::decode(value)?;
         Ok(Self {
             latencies: Latencies::decode(value, &reply.partners),
+            password: PasswordReport::decode(value),
             reply,
             certificates: text(value.get("etcd3_certificates")).map(Into::into),
             primaries: text(value.get("primaries")).map(Into::into),
@@ -299,6 +334,7 @@ impl Encode for ExtendedStatus {
         w.dict();
         self.reply.encode_entries(w);
         self.latencies.encode_entries(w);
+        self.password.encode_entries(w);
         if let Some(certificates) = &self.certificates {
             w.str("etcd3_certificates");
             w.str(certificates);
