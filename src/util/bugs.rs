@@ -80,6 +80,8 @@ bugs! {
     WipedPeerIsVoter = "wiped-peer-is-voter",
     /// A snapshot that arrived while the disk was unusable is not requested again (S14).
     MissedSnapshotForgotten = "missed-snapshot-forgotten",
+    /// The witness keeps getting batches although a commit waits for it (S32).
+    BatchDelaysCommit = "batch-delays-commit",
     /// An address remains the leader's after a different member has replied there (S3).
     MisidentifiedLeaderKept = "misidentified-leader-kept",
     /// An outgoing connection is trusted although the peer reports us as disconnected (S3).

@@ -168,6 +168,12 @@ fn witness_returns_the_leadership_to_the_primarys_member() {
     play(Script::HandBack, [0], |_| {});
 }
 
+/// S32: the other server loses its power, and the Raft leader does.
+#[test]
+fn batches_are_few_and_delay_no_commit() {
+    play(Script::Batches, [0, 3], |_| {});
+}
+
 /// The longest scripts, and further rows of the others, for `tests/run --long`.
 mod long {
     use super::*;

@@ -81,6 +81,7 @@ SIMULATIONS = {
     "release-without-settling": ["--script=release-race"],
     "old-primary-retakes-key": ["--script=old-primary"],
     "memory-acknowledges": ["--script=store-without-disk"],
+    "batch-delays-commit": ["--script=batches"],
     "old-member-admitted": ["--script=forced-recovery"],
     "recovery-keeps-sync": ["--script=forced-recovery"],
 }

@@ -65,7 +65,12 @@ impl Plan {
     pub fn kind(&self) -> Option<Kind> {
         if matches!(
             self.script,
-            Some(Script::StoreLeaderDies | Script::ForcedRecovery | Script::LostQuorum)
+            Some(
+                Script::StoreLeaderDies
+                    | Script::Batches
+                    | Script::ForcedRecovery
+                    | Script::LostQuorum
+            )
         ) {
             return Some(Kind::Stores);
         }
@@ -85,7 +90,13 @@ impl Plan {
 
     /// Returns `true` if the third of three stores is a witness, which serves no `etcd3`.
     pub fn has_plain_witness(&self) -> bool {
-        self.has_sync_pair() || matches!(self.script, Some(Script::CutLine | Script::FlappingLine))
+        use Script::*;
+        match self.script {
+            Some(CutLine | FlappingLine | Batches) => true,
+            // Only such a witness gets batches (S32).
+            None | Some(UplinkFails | Twin) => self.seed % 2 == 1,
+            Some(_) => self.has_sync_pair(),
+        }
     }
 
     /// Returns `true` if its script is played by two stores with a `sync_pair`, and a witness.

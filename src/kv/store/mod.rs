@@ -13,6 +13,7 @@ use pysyncobj::value::Value;
 use super::age::{Age, CountedClock, is_over_for_python};
 use super::call::Call;
 use super::poison::Poison;
+use super::record::Record;
 use super::rules::{Effect, decide, same_write};
 use super::table::{RowNumber, Table};
 use crate::patroni::Key;
@@ -29,6 +30,10 @@ pub struct Store {
     clock: Cell<CountedClock>,
     bytes: u64,
     replaying: bool,
+    /// See [`Store::delayed_by`].
+    delay: Duration,
+    /// See [`Store::events`].
+    events: u64,
     /// See [`Store::servers_mark`].
     servers_mark: Arc<()>,
 }
@@ -112,6 +117,8 @@ impl Store {
             clock: Cell::new(CountedClock::new(now)),
             bytes: 0,
             replaying: true,
+            delay: Duration::ZERO,
+            events: 0,
             servers_mark: Arc::default(),
         };
         for (key, stored) in pairs {
@@ -125,6 +132,17 @@ impl Store {
     /// does not show when they were written.
     pub fn replaying(&mut self, yes: bool) {
         self.replaying = yes;
+    }
+
+    /// Declares for how long the following entries are known to have been committed. Their values begin
+    /// with that age.
+    pub fn delayed_by(&mut self, delay: Duration) {
+        self.delay = delay;
+    }
+
+    /// Returns the number of changes so far, except renewals and the servers' regular reports.
+    pub fn events(&self) -> u64 {
+        self.events
     }
 
     /// Applies committed entry `index`. Calls on which Python raises change nothing
@@ -167,12 +185,14 @@ impl Store {
         let old = found.and_then(|place| Some((place, self.table.at(place)?)));
         // Client retries write an identical value again. That neither resets its age
         // nor counts as another write.
-        let new = || Age::new(&stored, self.clock.get(), now, !self.replaying);
+        let new = || Age::new(&stored, self.clock.get(), now, !self.replaying).older_by(self.delay);
         let age = match old {
             Some((_, old)) if same_write(&old.stored, &stored) => old.meta.age.clone(),
             Some((_, old)) => new().after(&stored, (&old.stored, &old.meta.age)),
             None => new(),
         };
+        let is_routine = old.is_some_and(|(_, old)| is_routine(key, &old.stored, &stored));
+        self.events += u64::from(!is_routine);
         if let Some((place, old)) = old {
             self.bytes -= old.meta.bytes;
             if let Some(old) = expiring_write(place, &old.meta.age) {
@@ -198,6 +218,7 @@ impl Store {
                 self.expiring.remove(&old);
             }
             self.mark_servers(&row.key);
+            self.events += 1;
             keys.push(row.key);
         }
         keys
@@ -318,6 +339,15 @@ impl Store {
     pub(super) fn without_ages(&self) -> Table<()> {
         self.table.without_ages()
     }
+}
+
+/// Returns `true` if an existing key is renewed, or is one that Patroni rewrites with each WAL position.
+fn is_routine(key: &Value, old: &Value, new: &Value) -> bool {
+    let key = key.as_str().and_then(Key::parse);
+    matches!(
+        key,
+        Some((_, Key::Member(_) | Key::Status | Key::LeaderOptime))
+    ) || Record(old).value() == Record(new).value()
 }
 
 /// The write at `place`, if it expires.

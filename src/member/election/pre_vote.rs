@@ -17,6 +17,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use pysyncobj::address::Address;
+use pysyncobj::ids::LogIndex;
 use pysyncobj::ids::{Term, majority_of};
 use pysyncobj::utility::StatusReply;
 
@@ -161,6 +162,9 @@ impl Member {
         status: &StatusReply,
     ) -> bool {
         attempt.responsive.insert(peer.clone());
+        if let Some(link) = self.links.get_mut(peer) {
+            link.report.commit_at_pre_vote = LogIndex::new(status.commit_idx);
+        }
         self.seek_pending_member(peer, status);
         self.suspect_duplicate(peer, status);
         self.renew_silent_link(peer, status);

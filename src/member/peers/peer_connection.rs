@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
-use pysyncobj::ids::{EntryId, Term};
+use pysyncobj::ids::{EntryId, LogIndex, Term};
 use pysyncobj::message::{Append, NextNodeIdx};
 use pysyncobj::snapshot::Snapshot;
 use pysyncobj::utility::PasswordReport;
@@ -14,6 +14,7 @@ use crate::member::event::Ticket;
 use crate::member::replication::reassembly::Reassembler;
 use crate::raft::epoch::EpochId;
 use crate::raft::follower::EngineVote;
+use crate::raft::leader::ConnId;
 use crate::reactor::Instant;
 use crate::transport::connection::Connection;
 use crate::util::histogram::DurationHistogram;
@@ -180,6 +181,10 @@ pub struct Reported {
     pub failed_hello: Option<FailedHello>,
     /// The state of the peer's password, from its latest `status` reply.
     pub password: PasswordReport,
+    /// The connection during which the peer announced that it takes batches.
+    pub takes_batches_on: Option<ConnId>,
+    /// The peer's commit index during our latest pre-vote.
+    pub commit_at_pre_vote: Option<LogIndex>,
 }
 
 /// A connection that closed before its handshake succeeded.

@@ -46,6 +46,7 @@ impl Member {
             primaries: self.primaries_report(),
             latencies: self.latencies(&self.me),
             password: self.password_report(),
+            takes_batches: self.takes_batches(),
         }
     }
 

@@ -75,6 +75,7 @@ impl Member {
         let applied = self.local.borrow().applied;
         self.apply_lag
             .record_commit(append.commit, applied, self.now);
+        self.note_withheld(peer, append.commit);
         if planted(Bug::NeverCatchesUp) {
             self.accepted = self.now;
             self.reply_without_ack(peer, connection);

@@ -34,7 +34,14 @@ impl Member {
             if self.may_lead(&address) {
                 self.peers.lead_now(&address);
                 let fence = self.peers.fence(&address, id, term);
-                leader.connected(Peer::Member(address), id, fence, now);
+                let link = self.links.get_mut(&address);
+                let commit = link.and_then(|it| it.report.commit_at_pre_vote.take());
+                let commit = commit.filter(|_| self.peer_takes_batches(&address));
+                let peer = Peer::Member(address);
+                leader.connected(peer.clone(), id, fence, now);
+                if let Some(commit) = commit {
+                    leader.probe_from(&peer, commit, &self.local.borrow().log);
+                }
             } else {
                 self.peers.lead_later(&address);
             }

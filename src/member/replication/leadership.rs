@@ -41,6 +41,8 @@ pub struct Leadership {
     pub read_only_snapshot: Option<EncodedSnapshot>,
     /// The state of the attempts to transfer leadership to a data node.
     pub leadership_transfer: LeadershipTransfer,
+    /// The store's count of events at the last check.
+    pub store_events: u64,
     /// The latest transfer that was begun.
     pub requested_transfer: Option<RequestedTransfer>,
 }
@@ -59,6 +61,7 @@ impl Leadership {
             snapshots: BTreeMap::new(),
             read_only_snapshot: None,
             leadership_transfer: LeadershipTransfer::default(),
+            store_events: 0,
             requested_transfer: None,
         }
     }

@@ -7,6 +7,7 @@
 //! * `reassembly`: joins entry fragments and snapshot chunks.
 //! * `replies`: sends the replies in order, once the entries are durable.
 //! * `heartbeat`: records contact with the leader; the fast path for repeated heartbeats.
+//! * `batches`: selects the witness that gets its entries in batches.
 //! * `apply_lag`: measures how long committed entries wait to be applied.
 //! * `quota`: limits the size of the key-value store and of the unapplied log.
 //!
@@ -24,6 +25,7 @@
 //! * `client`: gives the `etcd3` service and `interventions` read access to the store.
 
 pub(super) mod apply_lag;
+mod batches;
 pub(crate) mod client;
 pub(super) mod expiry;
 mod follower;

@@ -43,6 +43,7 @@ impl Member {
         let accepted = leads.then(|| self.accepts_proposals());
         if let Some(member) = member.filter(|_| leads) {
             self.note_primary(member, &command);
+            self.note_forwarder(member);
         }
         // H3: send the command's result only on the connection that requested it. On a new
         // connection it could arrive after the command's log entry, which stops the Raft thread of

@@ -52,6 +52,8 @@ impl Member {
     /// Sends all replication messages that are due. Returns the time of the next call, if one is
     /// needed.
     pub(crate) fn pump(&mut self) -> Option<Instant> {
+        self.leadership.as_ref()?;
+        self.update_batching();
         let sending = self.leadership.as_ref()?.snapshots.keys();
         let windows = sending.filter_map(|peer| {
             let connection = self.connection_of(peer)?;
@@ -152,10 +154,14 @@ impl Member {
     }
 
     /// Selects compression for a member's backlog, which would occupy a slow link for longer than an
-    /// election timeout. A read-only client must not cause that work: S16 (connection budgets).
+    /// election timeout, and for a batch. A read-only client must not cause that work: S16 (connection budgets).
     fn zlib_writer(&self, peer: &Peer) -> ZlibWriter {
         match (peer, &self.leadership) {
-            (Peer::Member(_), Some(it)) if it.leader.sends_backlog(peer) => frame::compress,
+            (Peer::Member(_), Some(it))
+                if it.leader.sends_backlog(peer) || it.leader.sends_batches(peer) =>
+            {
+                frame::compress
+            }
             _ => frame::store,
         }
     }

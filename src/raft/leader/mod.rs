@@ -17,10 +17,12 @@
 //!
 //! * `peer`, `log_view`, `action`: the inputs and outputs.
 //! * `link`: the replication state machine of one connection.
+//! * `batching`: when a witness gets its entries in batches.
 //! * `inflights`: the requests that await a reply.
 //! * `snapshot`: the state of a snapshot transfer.
 
 mod action;
+mod batching;
 mod inflights;
 mod link;
 mod log_view;
@@ -33,6 +35,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 pub use action::{Action, CloseReason};
+use batching::Batching;
+pub use batching::{BATCH_INTERVAL, BATCHED_SILENCE_MAX};
 pub use link::LeadershipTiming;
 use link::replies::{Bound, ReplyMeaning};
 use link::{Beat, Link, Outgoing, PriorEntries};
@@ -75,6 +79,7 @@ pub struct Leader {
     closes: Vec<(Peer, ConnId, CloseReason)>,
     /// A peer was removed in this term, so a peer that looks new may already have our entries.
     has_removed_peer: bool,
+    batching: Batching,
 }
 
 /// The replication progress of one peer, which survives reconnections.
@@ -104,6 +109,7 @@ impl Leader {
             peers: BTreeMap::new(),
             closes: Vec::new(),
             has_removed_peer: false,
+            batching: Batching::new(now),
         }
     }
 
@@ -136,6 +142,30 @@ impl Leader {
             PriorEntries::NothingOf(self.term)
         };
         progress.link = Some(Link::new(conn, holds, now));
+    }
+
+    /// Starts the search for a new connection's match index at `commit`, which the peer has reported.
+    /// That saves a round trip if it lacks a batch. Only a pg-witness keeps the entries after `prev`
+    /// (S3, no follower truncation).
+    pub fn probe_from(&mut self, peer: &Peer, commit: LogIndex, log: &impl LogView) {
+        let link = self.peers.get_mut(peer).and_then(|it| it.link.as_mut());
+        if let Some(link) = link.filter(|_| log.term_at(commit).is_some()) {
+            link.probe_from(commit);
+        }
+    }
+
+    /// Names the witness that no commit needs. With `None`, every member gets its entries at once for the
+    /// next seconds.
+    pub fn allow_batches(&mut self, witness: Option<Peer>, now: Instant) {
+        if witness.is_none() {
+            self.batching.disturb(now);
+        }
+        self.batching.witness = witness;
+    }
+
+    /// Returns `true` if the peer got batches at the last poll.
+    pub fn sends_batches(&self, peer: &Peer) -> bool {
+        self.batching.applies_to(peer, self.polled_at)
     }
 
     /// Handles a closed connection. A member's match index is retained; a read-only client is
@@ -257,6 +287,8 @@ impl Leader {
     pub fn poll(&mut self, log: &impl LogView, now: Instant, emit: &mut impl FnMut(Action)) {
         let beat = self.beat(now);
         self.notice_stall(now);
+        let are_steady = self.batching.witness.is_some() && self.are_members_steady(log, now);
+        self.batching.observe(log, are_steady, now);
         for (peer, progress) in &mut self.peers {
             let Some(link) = &mut progress.link else {
                 continue;
@@ -269,13 +301,26 @@ impl Leader {
                 self.closes.push((peer.clone(), conn, reason));
                 continue;
             }
-            link.poll(log, now, beat, &mut |send| {
-                emit(action(peer, conn, send, log))
-            });
+            let mut emit = |send| emit(action(peer, conn, send, log));
+            if self.batching.applies_to(peer, now) {
+                link.poll_batched(log, now, beat.slowed(&self.timing, now), &mut emit);
+            } else {
+                link.poll(log, now, beat, &mut emit);
+            }
         }
         for (peer, conn, reason) in self.closes.drain(..) {
             emit(Action::Close { peer, conn, reason });
         }
+    }
+
+    /// Returns `true` if every member acknowledges our log, and no reply of a data node is late.
+    fn are_members_steady(&self, log: &impl LogView, now: Instant) -> bool {
+        self.peers.iter().all(|(peer, progress)| {
+            let may_be_slow = self.batching.witness.as_ref() == Some(peer);
+            let is_steady =
+                |link: &Link| link.is_steady(log) && (may_be_slow || !link.is_late(now));
+            matches!(peer, Peer::ReadOnly(_)) || progress.link.as_ref().is_some_and(is_steady)
+        })
     }
 
     /// Advances the heartbeat timer. All peers share it, so an idle leader wakes once per interval.
@@ -314,6 +359,7 @@ impl Leader {
                         .map(|at| at.max(self.grace_until)),
                     link.retry_at(),
                     Some(self.next_beat),
+                    self.batching.deadline(self.polled_at),
                 ]
             })
             .flatten()
@@ -360,10 +406,11 @@ impl Leader {
     }
 
     /// Returns `true` if at least one member is connected and each has entries in flight. No
-    /// further entries can be sent until one of them replies.
+    /// further entries can be sent until one of them replies. A witness that gets batches is ignored.
     pub fn is_busy(&self) -> bool {
         let peers = self.peers.iter();
-        let members = peers.filter(|(peer, _)| matches!(peer, Peer::Member(_)));
+        let members =
+            peers.filter(|(peer, _)| matches!(peer, Peer::Member(_)) && !self.sends_batches(peer));
         let mut links = members.filter_map(|(_, progress)| progress.link.as_ref());
         links.next().is_some_and(Link::is_busy) && links.all(Link::is_busy)
     }

@@ -28,6 +28,7 @@ use super::log::{Log, id_of};
 use super::proposals::StateView;
 use super::reservation::TermReservation;
 use super::types::{LogId, Members, StoredMembership, log_id, membership};
+use super::withheld::WithheldEntries;
 use crate::disk::{
     Disk, DiskError, Diverged, PeerEvidence, Recovered, StoredEntry, VoterStatus, Worker,
 };
@@ -89,6 +90,8 @@ pub struct LocalState {
     pub leaders_freed: Vec<(Rc<str>, Freed)>,
     /// Recent expiries of Patroni's member keys.
     pub server_expiries: ServerExpiries,
+    /// The commit times of the entries that the leader keeps for its next batch.
+    pub withheld: WithheldEntries,
     /// The last log index recovered from disk. Applying entries up to this index again after a
     /// restart updates no event counters and produces no log messages.
     replayed_to: LogIndex,
@@ -171,6 +174,7 @@ impl LocalState {
             counters: Counters::default(),
             leaders_freed: Vec::new(),
             server_expiries: ServerExpiries::default(),
+            withheld: WithheldEntries::default(),
             replayed_to,
             waiters: BTreeMap::new(),
             decoded: VecDeque::new(),
@@ -231,6 +235,7 @@ impl LocalState {
         let (term, command) = (entry.entry.id.term, entry.entry.command.clone());
         let replayed = index <= self.replayed_to;
         self.store.replaying(replayed);
+        self.store.delayed_by(self.withheld.take_delay(index, now));
         let decoded = self.take_decoded(&command).map(Ok);
         let applied = match decoded.or_else(|| call_of(&command)) {
             Some(Ok(call)) => self.store.apply(index, &call, now),

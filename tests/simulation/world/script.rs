@@ -7,12 +7,14 @@
 //! * `disks`: slow and unwritable disks;
 //! * `answers`, `troubles`: the failover verdict, and the faults under which it is tested;
 //! * `elections`: election time;
+//! * `batches`: a witness that gets its entries in batches;
 //! * `releases`, `races`: fast failover;
 //! * `old_primary`: the return of a former primary;
 //! * `recovery`: a lost quorum;
 //! * `machines`: returning hosts, clock skew and duplicate addresses.
 
 mod answers;
+mod batches;
 mod disks;
 mod elections;
 mod hand_back;
@@ -105,12 +107,14 @@ pub enum Script {
     HandBack,
     /// The link between the servers of such a pair keeps failing.
     FlappingPair,
+    /// A commit needs a witness that has been getting batches.
+    Batches,
 }
 
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 25] = [
+    pub const ALL: [Self; 26] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -136,6 +140,7 @@ impl Script {
         Self::ThinLine,
         Self::HandBack,
         Self::FlappingPair,
+        Self::Batches,
     ];
 }
 
@@ -206,6 +211,7 @@ impl World {
             Script::ThinLine => self.thin_line(rows),
             Script::HandBack => self.hand_back(rows),
             Script::FlappingPair => self.flapping_pair(rows),
+            Script::Batches => self.batches(rows),
         }
     }
 

@@ -25,12 +25,15 @@ use std::time::Duration;
 
 use pysyncobj::ids::{EntryId, LogIndex, Term};
 
+use super::batching::{BATCH_INTERVAL, BATCHED_SILENCE_MAX, LATE_TIME};
 use super::inflights::{Inflights, Request};
 use super::log_view::LogView;
 use super::snapshot::{Chunk, Sending, Transfer};
 use super::{CloseReason, ConnId};
 use crate::reactor::Instant;
-use crate::util::limits::{APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN};
+use crate::util::limits::{
+    APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN, LOG_ENTRIES_KEPT,
+};
 
 /// The leader's heartbeat interval and reply timeout.
 #[derive(Debug, Clone, Copy)]
@@ -112,6 +115,19 @@ pub(super) enum Beat {
     },
 }
 
+impl Beat {
+    /// Omits a heartbeat if the next one still follows the last message within [`BATCHED_SILENCE_MAX`].
+    pub(super) fn slowed(self, timing: &LeadershipTiming, now: Instant) -> Self {
+        let earlier = now.checked_sub(BATCHED_SILENCE_MAX.saturating_sub(timing.heartbeat));
+        match (self, earlier) {
+            (Self::Due { quiet_since }, Some(earlier)) => Self::Due {
+                quiet_since: quiet_since.min(earlier),
+            },
+            _ => self,
+        }
+    }
+}
+
 /// A message for the follower, or a request to prepare a snapshot for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outgoing {
@@ -144,6 +160,10 @@ pub(super) struct Link {
     pub(super) sends_backlog: bool,
     /// The commit index in the most recent append.
     commit_sent: Option<LogIndex>,
+    /// The follower's last reply has acknowledged an append. A recovering witness acknowledges none.
+    acknowledges: bool,
+    /// The time of the last append that carried entries up to the end of our log.
+    completed_at: Instant,
     sent_at: Option<Instant>,
     heard_at: Instant,
 }
@@ -162,6 +182,8 @@ impl Link {
             has_caught_up: false,
             sends_backlog: false,
             commit_sent: None,
+            acknowledges: false,
+            completed_at: now,
             sent_at: None,
             heard_at: now,
         }
@@ -174,6 +196,44 @@ impl Link {
     /// Returns `true` if an append with entries is in flight.
     pub(super) fn is_busy(&self) -> bool {
         self.inflights.carry_entries()
+    }
+
+    /// Returns `true` if the follower acknowledges our log, and lacks far fewer entries than we keep.
+    pub(super) fn is_steady(&self, log: &impl LogView) -> bool {
+        let State::Replicate { sent } = self.state else {
+            return false;
+        };
+        let unsent = log.last().index.get().saturating_sub(sent.get());
+        self.acknowledges && self.has_caught_up && !self.restore && unsent < LOG_ENTRIES_KEPT / 4
+    }
+
+    /// Returns `true` if a request has waited for its reply for [`LATE_TIME`].
+    pub(super) fn is_late(&self, now: Instant) -> bool {
+        let oldest = self.inflights.oldest();
+        oldest.is_some_and(|it| now >= it.sent_at + LATE_TIME)
+    }
+
+    pub(super) fn probe_from(&mut self, index: LogIndex) {
+        if matches!(self.state, State::Fresh(_)) {
+            self.state = State::Probe(Probe::at(index));
+        }
+    }
+
+    /// Emits a heartbeat if one is due, which carries the new entries every [`BATCH_INTERVAL`].
+    pub(super) fn poll_batched(
+        &mut self,
+        log: &impl LogView,
+        now: Instant,
+        beat: Beat,
+        emit: &mut impl FnMut(Outgoing),
+    ) {
+        match self.state {
+            _ if !self.beat_is_due(beat) => {}
+            State::Replicate { sent } if now < self.completed_at + BATCH_INTERVAL => {
+                self.append_empty(sent, log, now, emit);
+            }
+            _ => self.poll(log, now, beat, emit),
+        }
     }
 
     /// Starts sending the prepared snapshot. Returns `false` if it is no longer needed, or if it
@@ -389,6 +449,9 @@ impl Link {
         }
         if request.carries_entries() {
             self.sends_backlog = !self.has_caught_up && is_large(log, prev.index, end);
+            if end == log.last().index {
+                self.completed_at = now;
+            }
         }
         self.has_caught_up |=
             end == log.last().index && matches!(self.state, State::Replicate { .. });

@@ -48,6 +48,7 @@ impl Link {
         let Ok(held) = held else {
             return ReplyMeaning::OutOfStep;
         };
+        self.acknowledges = held.is_some();
         let bound = self.settle_refusal(now);
         ReplyMeaning::Counted {
             sent_at: inflight.sent_at,

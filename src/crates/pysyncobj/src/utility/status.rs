@@ -310,6 +310,8 @@ pub struct ExtendedStatus {
     pub latencies: Latencies,
     /// The state of the node's password.
     pub password: PasswordReport,
+    /// True if the node is a witness to which a leader may send its entries in batches.
+    pub takes_batches: bool,
 }
 
 impl ExtendedStatus {
@@ -322,6 +324,7 @@ impl ExtendedStatus {
         Ok(Self {
             latencies: Latencies::decode(value, &reply.partners),
             password: PasswordReport::decode(value),
+            takes_batches: value.get("takes_batches").is_some_and(Value::truthy),
             reply,
             certificates: text(value.get("etcd3_certificates")).map(Into::into),
             primaries: text(value.get("primaries")).map(Into::into),
@@ -335,6 +338,10 @@ impl Encode for ExtendedStatus {
         self.reply.encode_entries(w);
         self.latencies.encode_entries(w);
         self.password.encode_entries(w);
+        if self.takes_batches {
+            w.str("takes_batches");
+            w.bool(true);
+        }
         if let Some(certificates) = &self.certificates {
             w.str("etcd3_certificates");
             w.str(certificates);
