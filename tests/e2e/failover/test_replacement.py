@@ -41,7 +41,7 @@ def test_old_host_stays_out(s, role, address):
     await_status(s, "Yes")
     old.isolate("unplug")
     await_that(
-        lambda: "replace-host" in survivor.host.shell("pg-witness status", check=False).stdout,
+        lambda: "replace-a-host" in survivor.host.shell("pg-witness status", check=False).stdout,
         90,
         s.describe,
         every_s=1,
@@ -108,7 +108,7 @@ def test_interrupted_change_costs_only_redundancy(s, changed, pytestconfig):
     assert_refused(standby, "--restart", "without an option")
     trace = s.folder / "trace.log"
     # The final checks find a password in this list of all commands.
-    services.run(s, standby, f"strace -Dfqq -s 9999 -e trace=execve -o {trace} {script}")
+    services.run(s, standby, f"strace -Dfqq -s 9999 -e trace=execve -o {trace} {script} >/dev/null 2>&1")
     assert_refused(s.witness, "", f"{primary.raft_address} still has the old")
     assert_refused(standby, "--restart", "still has the old")
     if changed == "both servers":

@@ -15,8 +15,9 @@ def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
     """Replaces an unreachable host, up to the change of the password. Returns the new host and the generated directory."""
     survivor, directory = s.other(old) if isinstance(old, Node) else s.primary(), s.folder / f"{SCOPE}-{old.name}"
     last_byte = 14 if is_moved else int(old.machine.address.rpartition(".")[2])
+    name = "new" if isinstance(old, Node) else "new3"
     new: Host = (
-        s.add_server("new", last_byte, replaces=old) if isinstance(old, Node) else s.add_witness("new", last_byte)
+        s.add_server(name, last_byte, replaces=old) if isinstance(old, Node) else s.add_witness(name, last_byte)
     )
     command = f"pg-witness replace-host {old.name}={new.machine.address}"
     printed = await_that(
