@@ -66,6 +66,9 @@ fn slow_witness_is_elected_if_the_survivor_lacks_a_write() {
 #[test]
 fn witness_restart_deposes_no_leader() {
     play(Script::WitnessReturns, [11], |_| {});
+    play(Script::WitnessReturns, [49], |plan| {
+        plan.kind = Some(Kind::Stores)
+    });
 }
 
 /// S14

@@ -94,7 +94,7 @@ impl Plan {
         match self.script {
             Some(CutLine | FlappingLine | Batches) => true,
             // Only such a witness gets batches (S32).
-            None | Some(UplinkFails | Twin) => self.seed % 2 == 1,
+            None | Some(UplinkFails | WitnessReturns | Twin) => self.seed % 2 == 1,
             Some(_) => self.has_sync_pair(),
         }
     }

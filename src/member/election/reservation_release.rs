@@ -94,6 +94,8 @@ impl Member {
     pub(crate) fn lower_term_to(&mut self, leader: &Address, term: Term) -> bool {
         let has_gone_back = self.local.borrow_mut().lower_term_to(term);
         if has_gone_back {
+            // A pre-vote must count this leader again, although we have just ignored its appends.
+            self.peers.heed(leader);
             log::info!(
                 "{}: following the Raft leader {leader} again after an unclean shutdown (no action is needed); term {term}",
                 self.name

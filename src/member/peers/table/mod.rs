@@ -403,6 +403,11 @@ impl PeerTable {
         self.record(peer).ignored = Some(now);
     }
 
+    /// Forgets that we have ignored the peer's claim to be leader.
+    pub fn heed(&mut self, peer: &Address) {
+        self.record(peer).ignored = None;
+    }
+
     /// Returns `true` if we ignored the peer's claim to be leader at most `within` ago.
     pub fn is_ignored(&self, peer: &Address, within: Duration, now: Instant) -> bool {
         let ignored = self.get(peer).and_then(|record| record.ignored);
