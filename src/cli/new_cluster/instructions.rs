@@ -38,6 +38,10 @@ A server's script excludes PostgreSQL from automatic updates, which would break 
 Install its security updates with pg-witness maintain. For a weekly timer, see pg-witness help minor-upgrades.
 ";
 
+const NO_TLS: &str = "
+Only --tls encrypts Patroni's REST API with its password, and lets the hosts verify each other's certificates.
+";
+
 const NO_CLIENTS: &str = "
 No application is admitted, because --clients is absent. To admit one later, see pg-witness help admitting-a-client.
 ";
@@ -111,6 +115,7 @@ fn caveats(cluster: &NewCluster) -> String {
         } else {
             STALL_FAILOVER_GAIN
         },
+        only_if(!cluster.tls, NO_TLS),
         UPDATES,
         only_if(
             cluster.clients.is_empty() && cluster.existing.is_none(),

@@ -98,6 +98,12 @@ fn tls_and_fast_failover_are_off_unless_requested() {
         assert!(!generated("").contains(effect), "{effect}");
     }
     assert!(!generated("--tls").contains("- host "));
+    for without in [
+        "Only --tls",
+        "\nturn_ssl_on patroni.yml\nprovide_certificate ",
+    ] {
+        assert!(generated("").contains(without) && !generated("--tls").contains(without));
+    }
     // Only the two servers get the password.
     assert_eq!(generated("").matches("\"sync_check\": true").count(), 2);
     assert_eq!(

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from .cluster import Cluster, await_that
 from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
+from .installation import encrypt
 from .node import Node
 from .services import Host, attempt, await_served, run
 
@@ -28,6 +29,7 @@ def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
     marker = f"{SCOPE}.replaced"
     new.host.install(f"/etc/pg-witness/{marker}", (directory / old.name / marker).read_text(), new.account)
     if isinstance(new, Node):
+        encrypt(new, directory / old.name)
         new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
     forget_neighbours(s)
     new.start()

@@ -164,6 +164,21 @@ impl Survivor {
         json::string(&quoted).unwrap_or_default().into()
     }
 
+    /// Returns `true` if the successor's script creates this file, which the survivor uses.
+    fn is_installed_by_script(&self, path: &str) -> bool {
+        match path.rsplit_once('/') {
+            Some(("/etc/patroni", "config.yml" | "pg_basebackup")) => true,
+            Some(("/etc/patroni", "self-signed.crt" | "self-signed.key")) => {
+                self.patroni_yml.contains(path)
+            }
+            Some((
+                "/etc/patroni" | "/etc/pg-witness",
+                "ca.crt" | "server.crt" | "server.key" | "token",
+            )) => self.ca.is_some(),
+            _ => false,
+        }
+    }
+
     /// Tells the partners apart. A lost server's key has expired, but its `pg_hba` record remains.
     fn server_and_witness(&self) -> Result<[NewHost; 2], String> {
         let replicates = |host: &NewHost| {

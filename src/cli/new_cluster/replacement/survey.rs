@@ -184,7 +184,7 @@ fn database(survivor: &Survivor, patroni: &PatroniAccess) -> Result<ExistingServ
     let mut server =
         ExistingServer::describe(&inspect::facts(&[("PGHOST", socket), ("PGPORT", &port)])?);
     server.unit = disabled_unit();
-    let is_installed = |path: &str| is_installed_by_script(path, survivor.ca.is_some());
+    let is_installed = |path: &str| survivor.is_installed_by_script(path);
     server.required_paths.retain(|it, _| !is_installed(it));
     let lines = survivor
         .patroni_yml
@@ -198,17 +198,6 @@ fn database(survivor: &Survivor, patroni: &PatroniAccess) -> Result<ExistingServ
     });
     server.cluster_files = files.map(String::from).collect();
     Ok(server)
-}
-
-fn is_installed_by_script(path: &str, has_tls: bool) -> bool {
-    match path.rsplit_once('/') {
-        Some(("/etc/patroni", "config.yml" | "pg_basebackup")) => true,
-        Some((
-            "/etc/patroni" | "/etc/pg-witness",
-            "ca.crt" | "server.crt" | "server.key" | "token",
-        )) => has_tls,
-        _ => false,
-    }
 }
 
 /// Returns the unit of PostgreSQL that a conversion has disabled.

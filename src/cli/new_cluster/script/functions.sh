@@ -166,6 +166,33 @@ wrap_base_backup() {
     grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
 }
 
+# pg_rewind and a base backup would copy a key in the data directory to the other server.
+self_signed=/etc/patroni/self-signed
+
+as_private_file_of_postgres() (
+    umask 077
+    "$@" || exit
+    shift $(($# - 1))
+    chown postgres "$1"
+)
+
+# provide_certificate FILE: creates the self-signed certificate if Patroni's FILE names it, and this host lacks it.
+provide_certificate() {
+    grep -qF $self_signed. "$1" || return 0
+    if [ ! -e $self_signed.key ]; then
+        rm -f $self_signed.crt
+        create $self_signed.key as_private_file_of_postgres openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out
+    fi
+    [ -e $self_signed.crt ] || create $self_signed.crt as_private_file_of_postgres \
+        openssl req -x509 -key $self_signed.key -days 36525 -subj "/CN=$(printf %.64s "$(uname -n)")" -out
+}
+
+# turn_ssl_on FILE: selects that certificate in Patroni's FILE, unless the file has settings of its own for TLS.
+turn_ssl_on() {
+    grep -qE '^ +ssl(_[a-z_]+)?:' "$1" || sed -Ei "/^postgresql:/,/^[a-z]/s|^( +)unix_socket_directories:|\
+\\1ssl: \"on\"\\n\\1ssl_cert_file: $self_signed.crt\\n\\1ssl_key_file: $self_signed.key\\n&|" "$1"
+}
+
 apt_exclusion=/etc/apt/apt.conf.d/52patroni
 dnf_automatic=/etc/dnf/automatic.conf
 

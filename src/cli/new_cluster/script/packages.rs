@@ -120,7 +120,7 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         ],
     };
     let mut commands = Vec::from_iter(unless_present(cluster, host, &server));
-    commands.push("dnf install -y python3 tar diffutils \"$package\"".into());
+    commands.push("dnf install -y python3 tar diffutils openssl \"$package\"".into());
     // The package replaces this file, which holds any custom locale.
     commands
         .push("[ -e /usr/lib/locale/locale-archive ] || dnf install -y glibc-all-langpacks".into());

@@ -94,6 +94,14 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         ));
     }
     let existing = cluster.existing.as_ref();
+    let is_new_without_tls = existing.is_none() && !cluster.tls;
+    if is_new_without_tls {
+        commands.push("turn_ssl_on patroni.yml".into());
+    }
+    // A successor's file is a copy of the survivor's.
+    if is_new_without_tls || cluster.replaced.is_some() {
+        commands.push("provide_certificate patroni.yml".into());
+    }
     if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
         let directory = existing.map_or(cluster.os.postgres_home(), |it| &it.data_dir);
         commands.extend([

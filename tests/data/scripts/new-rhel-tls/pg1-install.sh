@@ -29,7 +29,7 @@ fi
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 dnf install -y "https://download.postgresql.org/pub/repos/yum/reporpms/EL-10-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm"
 dnf install -y postgresql17-server postgresql17-contrib --setopt='*appstream*.excludepkgs=postgresql*'
-dnf install -y python3 tar diffutils "$package"
+dnf install -y python3 tar diffutils openssl "$package"
 [ -e /usr/lib/locale/locale-archive ] || dnf install -y glibc-all-langpacks
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv /opt/patroni

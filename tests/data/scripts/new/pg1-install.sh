@@ -51,6 +51,8 @@ admit 10.0.4.0/24 5432 8008
 systemctl enable --now pg-witness
 
 # Start Patroni.
+turn_ssl_on patroni.yml
+provide_certificate patroni.yml
 quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates

@@ -81,6 +81,7 @@ systemctl daemon-reload
 [ "$*" != --prepare ] || { echo 'pg2 is prepared. To start the standby, run this script again without --prepare.'; exit; }
 
 # Start Patroni.
+provide_certificate patroni.yml
 quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
