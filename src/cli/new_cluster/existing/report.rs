@@ -107,7 +107,7 @@ fn omissions(server: &ExistingServer) -> Vec<String> {
     let mut lines = vec![
         "Extensions, libraries, custom locales, and the files, directories and programs that settings name. Its script reports those that it lacks.".into(),
         "Scheduled jobs, backup tools, mounts, system accounts, and the rows of unlogged tables.".into(),
-        format!("Firewall rules. Admit your applications and proxies to ports {} and {REST_API_PORT} of both servers; with firewalld, --clients does that.", server.port),
+        format!("Firewall rules. Admit your applications and proxies to ports {} and {REST_API_PORT} of both servers; with ufw or firewalld, --clients does that.", server.port),
         "Changes to the configuration files from now on, and slots that are created later.".into(),
     ];
     if server.setting("archive_mode") != "off" {

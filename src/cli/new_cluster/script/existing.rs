@@ -49,7 +49,7 @@ pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> (Vec<Step>, Vec<Ste
 fn hand_over(server: &ExistingServer, advice: &str) -> Vec<Step> {
     let quorum = vec![format!(
         "await {QUORUM_WAIT_S} pg-witness dcs list ||\n    \
-         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again. {advice}'"
+         refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, check that no firewall blocks the Raft port, and run this script again. {advice}'"
     )];
     let mut commands = vec![
         "if $is_first_run; then".into(),

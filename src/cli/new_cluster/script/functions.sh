@@ -262,15 +262,20 @@ await_patroni() {
     if await 10 pg-witness dcs list; then
         await 90 is_patroni_member "$1" || refuse 'Patroni does not run; see journalctl -u patroni, and run this script again'
     else
-        echo 'Note: Patroni cannot start yet, because the DCS has no quorum until a second host is installed.'
+        echo 'Note: Patroni cannot start yet, because the DCS has no quorum. A new cluster forms when all three hosts are' \
+            'installed, unless a firewall blocks the Raft port between them.'
     fi
 }
 
-# admit SOURCE PORT...: opens ports if firewalld runs.
+# admit SOURCE PORT...: opens ports in ufw or firewalld, if that is active.
 admit() {
-    systemctl -q is-active firewalld 2>/dev/null || return 0
-    case $1 in *:*) rule="rule family=ipv6 source address=$1" ;; *) rule="rule family=ipv4 source address=$1" ;; esac
+    origin=$1
     shift
+    if LC_ALL=C ufw status 2>/dev/null | grep -qx 'Status: active'; then
+        for port; do ufw allow proto tcp from "$origin" to any port "$port"; done
+    fi
+    systemctl -q is-active firewalld 2>/dev/null || return 0
+    case $origin in *:*) rule="rule family=ipv6 source address=$origin" ;; *) rule="rule family=ipv4 source address=$origin" ;; esac
     for port; do firewall-cmd --permanent --add-rich-rule="$rule port port=$port protocol=tcp accept"; done
     firewall-cmd --reload
 }

@@ -41,7 +41,7 @@ fn firewall_admits_only_the_other_hosts_and_the_clients() {
     let bin = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/bin/echo", bin.path().join("firewall-cmd")).unwrap();
     let prelude = format!(
-        "PATH={}:$PATH; systemctl() {{ :; }}; getent() {{ echo 10.0.0.2 STREAM; }}",
+        "PATH={}:$PATH; ufw() {{ false; }}; systemctl() {{ :; }}; getent() {{ echo 10.0.0.2 STREAM; }}",
         bin.path().display()
     );
     for (hosts, family, [second, witness, clients]) in [

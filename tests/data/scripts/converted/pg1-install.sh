@@ -62,7 +62,7 @@ systemctl enable --now pg-witness
 
 # Patroni could not start PostgreSQL without a quorum.
 await 60 pg-witness dcs list ||
-    refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, and run this script again. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+    refuse 'the DCS has no quorum. PostgreSQL is unchanged; install the other hosts, check that no firewall blocks the Raft port, and run this script again. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 
 # Save the configuration, create the roles, and leave the running server to Patroni.
 if $is_first_run; then
