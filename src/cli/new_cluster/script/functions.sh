@@ -19,6 +19,24 @@ await() {
     done
 }
 
+# await_apt COMMAND...: repeats COMMAND while another process, such as unattended-upgrades, has one of apt's locks.
+# DPkg::Lock::Timeout would cover only those of dpkg.
+await_apt() {
+    apt_deadline=
+    until { apt_errors=$(LANGUAGE=en "$@" 2>&1 >&3 3>&-); } 3>&1; do
+        case $apt_errors in
+            *'Could not get lock'* | *'lock was locked by another process'*)
+                [ -n "$apt_deadline" ] || echo 'Waiting up to 30 minutes for another package manager to finish.' >&2
+                [ "$(date +%s)" -ge "${apt_deadline:=$(($(date +%s) + 1800))}" ] || { sleep 2; continue; } ;;
+        esac
+        printf '%s\n' "$apt_errors" >&2
+        return 1
+    done
+    [ -z "$apt_errors" ] || printf '%s\n' "$apt_errors" >&2
+}
+
+apt_install() { await_apt apt-get install -y --no-install-recommends "$@"; }
+
 # is_system ID VERSION
 is_system() (
     . /etc/os-release
@@ -227,7 +245,7 @@ install_all_locales() {
         ls /usr/local/share/i18n/locales 2>/dev/null || true
     )
     if [ -z "$custom" ]; then
-        apt-get install -y --no-install-recommends locales-all
+        apt_install locales-all
     else
         printf '%s\n' 'Note: Keep the locales of both servers equal. This script omits locales-all, which would delete:' "$custom"
     fi

@@ -4,8 +4,6 @@ use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::os::{Family, PINNED_PATRONI};
 use crate::util::text::shell_word;
 
-const APT: &str = "apt-get install -y --no-install-recommends";
-
 const UNIT: &str = "/etc/systemd/system/patroni.service";
 
 /// The witness can have another operating system than the servers.
@@ -15,8 +13,8 @@ pub(super) fn for_witness() -> Vec<String> {
         "if command -v apt-get >/dev/null; then".into(),
         "    # The package rarely needs the archive, which apt rejects while the clock is behind."
             .into(),
-        "    apt-get update || true".into(),
-        format!("    {APT} \"$package\""),
+        "    await_apt apt-get update || true".into(),
+        "    apt_install \"$package\"".into(),
         "else".into(),
         "    dnf install -y \"$package\"".into(),
         "fi".into(),
@@ -64,16 +62,16 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
             .into(),
         "write /etc/needrestart/conf.d/patroni.conf '$nrconf{override_rc}{qr(^patroni)} = 0;'"
             .into(),
-        "apt-get update".into(),
+        "await_apt apt-get update".into(),
     ];
     let version = cluster.postgresql;
     let server = [
         format!("if [ -z \"$(apt-cache search --names-only '^postgresql-{version}$')\" ]; then"),
-        format!("    {APT} postgresql-common ca-certificates gnupg"),
-        "    /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y".into(),
+        "    apt_install postgresql-common ca-certificates gnupg".into(),
+        "    await_apt /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y".into(),
         "fi".into(),
         // On a second run, an upgrade would restart PostgreSQL.
-        format!("{APT} --no-upgrade postgresql-{version}"),
+        format!("apt_install --no-upgrade postgresql-{version}"),
     ];
     commands.extend(unless_present(cluster, host, &server));
     let patroni = if cluster.has_packaged_patroni() {
@@ -82,11 +80,11 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         // With these C extensions from apt, pip needs no compiler on any architecture.
         "python3-venv python3-psycopg2 python3-psutil python3-yaml"
     };
-    commands.push(format!("{APT} --no-upgrade {patroni} python3-etcd"));
+    commands.push(format!("apt_install --no-upgrade {patroni} python3-etcd"));
     let required = cluster.existing.iter().flat_map(|it| &it.locales);
     let required = String::from_iter(required.map(|it| format!(" {}", shell_word(it))));
     commands.push(format!("install_all_locales{required}"));
-    commands.push(format!("{APT} \"$package\""));
+    commands.push("apt_install \"$package\"".into());
     commands
 }
 

@@ -20,8 +20,8 @@ fi
 find_package
 if command -v apt-get >/dev/null; then
     # The package rarely needs the archive, which apt rejects while the clock is behind.
-    apt-get update || true
-    apt-get install -y --no-install-recommends "$package"
+    await_apt apt-get update || true
+    apt_install "$package"
 else
     dnf install -y "$package"
 fi

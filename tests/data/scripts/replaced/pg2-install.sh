@@ -27,17 +27,17 @@ fi
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'
 write /etc/needrestart/conf.d/patroni.conf '$nrconf{override_rc}{qr(^patroni)} = 0;'
-apt-get update
+await_apt apt-get update
 if [ ! -x /usr/bin/postgres ]; then
     if [ -z "$(apt-cache search --names-only '^postgresql-15$')" ]; then
-        apt-get install -y --no-install-recommends postgresql-common ca-certificates gnupg
-        /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
+        apt_install postgresql-common ca-certificates gnupg
+        await_apt /usr/share/postgresql-common/pgdg/apt.postgresql.org.sh -y
     fi
-    apt-get install -y --no-install-recommends --no-upgrade postgresql-15
+    apt_install --no-upgrade postgresql-15
 fi
-apt-get install -y --no-install-recommends --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
+apt_install --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
 install_all_locales
-apt-get install -y --no-install-recommends "$package"
+apt_install "$package"
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv --system-site-packages /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3]==4.1.6'
