@@ -2,7 +2,7 @@
 # Instead of the script in the directory `witness`, run as root:
 #
 #     docker load -i pg-witness-0.7.0-oci.tar
-#     install -D -o 65532 -m 600 -t /etc/pg-witness witness/*
+#     install -D -m 600 -t /etc/pg-witness witness/* && (cd witness && for it in *; do chown 65532 "/etc/pg-witness/$it"; done)
 #     mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config
 #     docker compose -f compose-new-cluster.yml up -d
 #
@@ -20,7 +20,6 @@ services:
     restart: ${PG_WITNESS_RESTART:-unless-stopped}
     read_only: true
     cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
     mem_limit: 256m
     pids_limit: 600
     stop_grace_period: 15s

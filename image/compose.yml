@@ -23,7 +23,6 @@ services:
     restart: ${PG_WITNESS_RESTART:-unless-stopped}
     read_only: true
     cap_drop: [ALL]
-    security_opt: ["no-new-privileges:true"]
     mem_limit: 256m
     pids_limit: 600
     stop_grace_period: 15s

@@ -117,10 +117,13 @@ def test_compose_file(tmp_path, engine, image):
         lead_lose_and_return(cluster.start())
         log = engine("inspect", witness.process.name, "--format", "{{json .HostConfig.LogConfig.Config}}").stdout
         assert json.loads(log) == {"max-file": "3", "max-size": "10m"}
-        held = ("{{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}} "
+        held = ("{{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} "
                 "{{.HostConfig.NetworkMode}} {{.HostConfig.RestartPolicy.Name}}")
         told = engine("inspect", witness.process.name, "--format", held).stdout
-        assert told.split() == ["true", "[ALL]", "[no-new-privileges:true]", "host", "unless-stopped"]
+        assert told.split() == ["true", "[ALL]", "host", "unless-stopped"]
+        pid = engine("inspect", witness.process.name, "--format", "{{.State.Pid}}").stdout.strip()
+        with open(f"/proc/{pid}/status") as status:
+            assert "NoNewPrivs:\t1\n" in status.read()
     engine("volume", "rm", "composed_state")
 
 

@@ -47,10 +47,10 @@ END
     systemctl enable --now pg-witness-podman
 }
 
-# start_container IMAGE
+# start_container IMAGE: Docker's snap rejects the option no-new-privileges, and the binary sets that flag itself.
 start_container() {
     $engine start pg-witness 2>/dev/null || $engine run -d --name pg-witness --restart unless-stopped \
-        --network host --read-only --cap-drop ALL --security-opt no-new-privileges \
+        --network host --read-only --cap-drop ALL \
         --log-opt max-size=10m --log-opt max-file=3 \
         -v pg-witness:/var/lib/pg-witness -v /etc/pg-witness:/etc/pg-witness:ro "$1"
     [ $engine = docker ] || enable_podman_unit || echo 'Note: make this host run "podman start pg-witness" at each boot.'

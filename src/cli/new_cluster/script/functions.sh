@@ -154,7 +154,10 @@ create() {
 }
 
 # add OWNER FILE TARGET: installs a private file. An existing one may have been edited, so it is kept.
-add() { [ -e "$3" ] || create "$3" install -o "$1" -m 600 "$2"; }
+add() { [ -e "$3" ] || create "$3" install_private "$1" "$2"; }
+
+# The Rust coreutils reject install -o with a uid that has no name.
+install_private() { install -m 600 "$2" "$3" && chown "$1" "$3"; }
 
 # write TARGET LINE...: creates or replaces a public file.
 write() {
