@@ -2,7 +2,7 @@
 # Instead of the script in the directory `witness`, run as root:
 #
 #     docker load -i pg-witness-0.7.0-oci.tar
-#     install -D -m 600 -t /etc/pg-witness witness/* && (cd witness && for it in *; do chown 65532 "/etc/pg-witness/$it"; done)
+#     install -D -m 600 -t /etc/pg-witness witness/* && chown 65532 /etc/pg-witness/*
 #     mv /etc/pg-witness/pg-witness.json /etc/pg-witness/config
 #     docker compose -f compose-new-cluster.yml up -d
 #

@@ -1,6 +1,5 @@
 """Servers under systemd with different default locales, automatic updates, and a volume that is not mounted."""
 
-import shlex
 
 import pytest
 from framework.paths import ROOT
@@ -96,23 +95,3 @@ def test_patroni_does_not_start_without_its_volume(d):
         f"echo '/srv/volume {HOME} none bind 0 0' > /etc/fstab && systemctl daemon-reload && systemctl start patroni"
     )
     d.await_redundancy()
-
-
-def test_dnf_automatic_reads_the_exclusion(d):
-    """The configuration is absent, is the package's, or has an exclusion of its own."""
-    read = (
-        "import dnf, dnf.automatic.main as it; conf = dnf.conf.Conf(); conf.excludepkgs = ['own']; "
-        "it.AutomaticConfig().update_baseconf(conf); print(*sorted(conf.excludepkgs))"
-    )
-    d.outside.type(f"apt update && {APT} python3-dnf")
-    d.outside.put(ROOT / "src/cli/new_cluster/script/functions.sh", "/root/")
-    exclude = ". ./functions.sh; command() { false; }; exclude_from_automatic_updates"
-    for text, kept in (
-        (None, "own"),
-        ("[base]\ndebuglevel = 1\n", "own"),
-        ("[base]\nexcludepkgs=kernel*\n", "kernel* own"),
-    ):
-        d.outside.type("mkdir -p /etc/dnf; rm -f /etc/dnf/automatic.conf")
-        if text:
-            d.outside.write("/etc/dnf/automatic.conf", text)
-        assert d.outside.type(f"{exclude}; {exclude}; python3 -c {shlex.quote(read)}").strip() == f"{kept} postgresql*"

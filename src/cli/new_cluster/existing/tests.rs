@@ -205,9 +205,9 @@ fn second_server_gets_postgresql_from_the_same_source_on_rhel() {
         (
             "rhel-9",
             "/usr/pgsql-15/bin",
-            "dnf install -y postgresql15-server",
+            "dnf_install postgresql15-server",
         ),
-        ("rhel-10", "/usr/bin", "dnf install -y postgresql15-server"),
+        ("rhel-10", "/usr/bin", "dnf_install postgresql15-server"),
         ("rhel-10", "/usr/pgsql-15/bin", "/EL-10-"),
     ] {
         let cluster = NewCluster {
@@ -218,7 +218,9 @@ fn second_server_gets_postgresql_from_the_same_source_on_rhel() {
         assert!(script.contains(command), "{script}");
         assert_eq!(script.contains("dnf module"), os == "rhel-9");
         assert_eq!(script.contains("pgdg"), bin_dir != "/usr/bin");
-        assert!(!file(&cluster, "pg1/install.sh").contains(command));
+        let first = file(&cluster, "pg1/install.sh");
+        assert!(!first.contains(command));
+        assert_eq!(first.contains("exclude_from_red_hat"), bin_dir != "/usr/bin");
     }
 }
 

@@ -37,6 +37,17 @@ await_apt() {
 
 apt_install() { await_apt apt-get install -y --no-install-recommends "$@"; }
 
+# dnf_install [OPTION]... PACKAGE...: unlike dnf install, this upgrades no package that is installed.
+dnf_install() {
+    is_missing=false
+    for word; do
+        shift
+        case $word in -*) ;; *) if rpm -q --quiet --whatprovides "$word"; then continue; else is_missing=true; fi ;; esac
+        set -- "$@" "$word"
+    done
+    ! $is_missing || dnf install -y "$@"
+}
+
 # is_system ID VERSION
 is_system() (
     . /etc/os-release
@@ -216,18 +227,41 @@ turn_ssl_on() {
 
 apt_exclusion=/etc/apt/apt.conf.d/52patroni
 dnf_automatic=/etc/dnf/automatic.conf
+dnf_configuration=/etc/dnf/dnf.conf
+
+# exclude_packages FILE SECTION PATTERN: adds PATTERN to the section's excludepkgs. dnf removes only the quotes around a
+# whole value.
+exclude_packages() {
+    section="/^\[$2]/,/^\[/"
+    grep -qs "^\[$2]" "$1" || printf '\n[%s]\n' "$2" >> "$1"
+    excluded=$(sed -n "$section{/^excludepkgs/p}" "$1")
+    ! printf '%s\n' "$excluded" | tr -s " ,=\"'" '\n' | grep -qxF "$3" || return 0
+    if [ -z "$excluded" ]; then
+        sed -i --follow-symlinks "/^\[$2]/a excludepkgs = $3" "$1"
+    else
+        sed -Ei --follow-symlinks "${section}s/^excludepkgs *= *([\"']?)/excludepkgs = \1$3 /" "$1"
+    fi
+}
 
 # A running server cannot load the libraries of a newer release, and no package restarts Patroni's server.
-# These settings affect only unattended-upgrades and dnf-automatic, also if they are installed later.
+# These settings affect only unattended-upgrades and dnf-automatic, also if they are enabled later.
 exclude_from_automatic_updates() {
     if command -v apt-get >/dev/null; then
         write $apt_exclusion 'Unattended-Upgrade::Package-Blacklist { ".*postgresql-.*[0-9]"; };'
-    elif ! grep -qs '^excludepkgs.* postgresql\*' $dnf_automatic; then
-        grep -qs '^\[base]' $dnf_automatic || printf '\n[base]\n' >> $dnf_automatic
-        grep -q ^excludepkgs $dnf_automatic || sed -i '/^\[base]/a excludepkgs =' $dnf_automatic
-        sed -i 's/^excludepkgs *= */excludepkgs = postgresql* /' $dnf_automatic
+        return
     fi
+    # The package enables no timer. Over an existing file, it installs its own settings only as .rpmnew.
+    dnf_install dnf-automatic || echo "Note: if you install dnf-automatic later, add its $dnf_automatic.rpmnew to that file."
+    if [ -e $dnf_automatic.rpmnew ] && [ "$(tr -d ' \n' < $dnf_automatic)" = '[base]excludepkgs=postgresql*' ]; then
+        exclude_packages $dnf_automatic.rpmnew base 'postgresql*'
+        mv $dnf_automatic.rpmnew $dnf_automatic
+    fi
+    exclude_packages $dnf_automatic base 'postgresql*'
 }
+
+# Red Hat's packages can have the same names as PGDG's, but other paths, so an upgrade to them would remove Patroni's
+# bin_dir. Their releases have the form 1.el10, and PGDG's the form 1PGDG.rhel10.
+exclude_from_red_hat() { exclude_packages $dnf_configuration main 'postgresql[0-9]*-*-*.el*'; }
 
 # Prints a pattern for each name of Debian's own locales. Hyphens are optional, because glibc writes UTF-8 as utf8.
 standard_locales() {

@@ -99,11 +99,11 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
          EL-{}-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm\"",
         cluster.os.version()
     );
-    let install = format!("dnf install -y postgresql{version}-server postgresql{version}-contrib");
+    let install = format!("dnf_install postgresql{version}-server postgresql{version}-contrib");
     let server = match (is_red_hats, cluster.os.has_modules()) {
         (true, true) => vec![
             format!("dnf module enable -y postgresql:{version}"),
-            "dnf install -y postgresql-server postgresql-contrib".into(),
+            "dnf_install postgresql-server postgresql-contrib".into(),
         ],
         (true, false) => vec![install],
         (false, true) => vec![
@@ -111,17 +111,19 @@ fn with_dnf(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
             "dnf module disable -y postgresql".into(),
             install,
         ],
-        // Red Hat's packages have the same names as PGDG's, but other paths.
+        // Red Hat's default version has no number in its names, and can provide those with one.
         (false, false) => vec![
             repository,
             format!("{install} --setopt='*appstream*.excludepkgs=postgresql*'"),
         ],
     };
-    let mut commands = Vec::from_iter(unless_present(cluster, host, &server));
-    commands.push("dnf install -y python3 tar diffutils openssl \"$package\"".into());
+    let mut commands = Vec::from_iter((!is_red_hats).then(|| "exclude_from_red_hat".to_owned()));
+    commands.extend(unless_present(cluster, host, &server));
+    commands.push("dnf_install python3 tar diffutils openssl".into());
+    commands.push("dnf install -y \"$package\"".into());
     // The package replaces this file, which holds any custom locale.
     commands
-        .push("[ -e /usr/lib/locale/locale-archive ] || dnf install -y glibc-all-langpacks".into());
+        .push("[ -e /usr/lib/locale/locale-archive ] || dnf_install glibc-all-langpacks".into());
     commands
 }
 

@@ -40,7 +40,7 @@ withdraw_patroni() {
 restore_own_unit() {
     tar -xPf $backup
     rm -f "$config_dir/postgresql.base.conf" $config.failed $backup "$apt_exclusion"
-    [ ! -e "$dnf_automatic" ] || sed -i '/^excludepkgs/s/ postgresql\*//' "$dnf_automatic"
+    [ ! -e "$dnf_automatic" ] || sed -Ei '/^excludepkgs/s/postgresql\*( |$)//; /^excludepkgs = *$/d' "$dnf_automatic"
     if [ -n "$unit" ]; then
         rm "/etc/systemd/system/$unit.d/patroni.conf"
         systemctl daemon-reload

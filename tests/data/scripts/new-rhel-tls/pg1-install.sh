@@ -27,10 +27,12 @@ if ! is_installed; then
 fi
 
 # Install the software. Neither a package nor needrestart may start or restart PostgreSQL.
+exclude_from_red_hat
 dnf install -y "https://download.postgresql.org/pub/repos/yum/reporpms/EL-10-$(uname -m)/pgdg-redhat-repo-latest.noarch.rpm"
-dnf install -y postgresql17-server postgresql17-contrib --setopt='*appstream*.excludepkgs=postgresql*'
-dnf install -y python3 tar diffutils openssl "$package"
-[ -e /usr/lib/locale/locale-archive ] || dnf install -y glibc-all-langpacks
+dnf_install postgresql17-server postgresql17-contrib --setopt='*appstream*.excludepkgs=postgresql*'
+dnf_install python3 tar diffutils openssl
+dnf install -y "$package"
+[ -e /usr/lib/locale/locale-archive ] || dnf_install glibc-all-langpacks
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3,psycopg3]==4.1.6'

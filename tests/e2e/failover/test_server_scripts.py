@@ -1,0 +1,214 @@
+"""The generated scripts' lines for a firewall and a package manager, with the real ufw, apt and dnf on a private host.
+The packages are empty, but have the names, releases and paths of the real ones."""
+
+import fcntl
+import re
+import shlex
+import socket
+
+import pytest
+from framework.network import Network
+from framework.paths import ROOT
+from framework.patroni.host import Host
+from framework.patroni.options import NEWEST
+from framework.process import Process, await_that
+
+pytestmark = pytest.mark.long
+
+ORDERS = "/var/lib/orders"
+AUTOMATIC = "/etc/dnf/automatic.conf"
+
+
+@pytest.fixture
+def network():
+    with Network("f") as made:
+        yield made
+
+
+@pytest.fixture
+def host(network, tmp_path):
+    machine = network.machine("pg1", 11)
+    made = Host(machine, tmp_path, NEWEST)
+    made.machine = machine
+    made.shell("""set -e; umask 022; mkdir /var/lib/upper /var/lib/work
+        mount -t overlay -o lowerdir=/usr,upperdir=/var/lib/upper,workdir=/var/lib/work overlay /mnt
+        mount --bind /usr/local/bin /mnt/local/bin; mount --rbind /mnt /usr
+        for it in /run /var/cache /var/log /root; do mount -t tmpfs tmpfs $it; done""")
+    yield made
+    made.close()
+
+
+def lines_of(host, options, pattern, name="pg1"):
+    """Returns a command that runs the matching lines of a generated script."""
+    subnet = host.machine.address.rpartition(".")[0]
+    hosts = f"pg1={subnet}.11 pg2={subnet}.12 witness={subnet}.13"
+    host.shell(f"cd /var/lib; rm -rf orders; pg-witness new-cluster orders {hosts} {options}")
+    lines = [it for it in host.path(f"{ORDERS}/{name}/install.sh").read_text().splitlines() if re.search(pattern, it)]
+    assert lines
+    return "\n".join(["set -eu", f"cd {ORDERS}/{name}", ". ./functions.sh", *lines])
+
+
+def run(host, script):
+    done = host.shell(script, check=False)
+    assert done.returncode == 0, done
+    return done.stdout
+
+
+def test_active_ufw_admits_only_the_other_hosts_and_the_clients(host, network):
+    others = {name: network.machine(name, byte) for name, byte in {"pg2": 12, "client": 20, "stranger": 40}.items()}
+    script = lines_of(host, f"--clients {network.subnet}.16/28", "^admit ")
+    listeners = {port: host.machine.do(lambda port=port: socket.create_server(("", port))) for port in (2222, 5432)}
+
+    def open_ports():
+        def connects(port):
+            with socket.socket() as client:
+                client.settimeout(1)
+                return client.connect_ex((host.machine.address, port)) == 0
+
+        return {name: it.do(lambda: list(filter(connects, listeners))) for name, it in others.items()}
+
+    run(host, script)
+    assert "ufw allow" not in run(host, "ufw show added"), "an inactive firewall has been changed"
+    # Enabling ufw also loads modules and sets kernel parameters, which are not those of this namespace alone.
+    run(host, "sed -i '/^IPT_\\(SYSCTL\\|MODULES\\)/d' /etc/default/ufw; ufw logging off; ufw --force enable")
+    assert open_ports() == {"pg2": [], "client": [], "stranger": []}
+    for _ in range(2):
+        run(host, script)
+        assert open_ports() == {"pg2": [2222, 5432], "client": [5432], "stranger": []}
+
+
+def setups_apt_get():
+    (function,) = re.findall(r"(?ms)^locking_apt_get\(\) \(.*?^\)", (ROOT / "tests/setup").read_text())
+    return f"set -e; cd {ROOT}/tests\n{function}\nlocking_apt_get update; locking_apt_get install -y /var/lib/mock.deb"
+
+
+@pytest.mark.parametrize("user", ["script", "setup"])
+@pytest.mark.parametrize("lock", ["lib/apt/lists/lock", "lib/dpkg/lock-frontend", "cache/apt/archives/lock"])
+def test_busy_apt_is_awaited(host, tmp_path, lock, user):
+    control = "Package: mock\nVersion: 1\nArchitecture: all\nMaintainer: a\nDescription: a\n"
+    run(
+        host,
+        f"""set -e; umask 022; rm -rf /etc/apt/sources.list* /etc/apt/apt.conf.d/*; touch /etc/apt/sources.list
+        cd /var/lib; mkdir -p apt/lists/partial dpkg/updates dpkg/info /var/cache/apt/archives/partial mock/DEBIAN
+        touch dpkg/status; printf {shlex.quote(control)} > mock/DEBIAN/control; dpkg-deb -b mock""",
+    )
+    script = "package=/var/lib/mock.deb\n" + lines_of(host, "", r'apt-get update|apt.* "\$package"')
+    log = tmp_path / "apt.log"
+    with host.path(f"/var/{lock}").open("w") as held:
+        fcntl.lockf(held, fcntl.LOCK_EX)
+        waiting = Process(["bash", "-c", script if user == "script" else setups_apt_get()], log, host.machine)
+        await_that(lambda: "Waiting up to" in log.read_text() or not waiting.alive(), 60, log.read_text)
+        assert waiting.alive(), log.read_text()
+    await_that(lambda: not waiting.alive(), 60, log.read_text)
+    assert waiting.exit_status == 0 and "installed" in run(host, "dpkg -s mock"), log.read_text()
+    failed = host.shell(script.replace("mock.deb", "absent.deb"), check=False)
+    assert failed.returncode == 1 and "absent.deb" in failed.stderr, failed
+
+
+def test_container_gets_its_files_if_install_rejects_a_uid_without_a_name(host):
+    """The Rust coreutils 0.8 do that."""
+    strict = '#!/bin/sh\ncase " $* " in *" -o "[0-9]*) exit 1 ;; esac\nexec /usr/bin/install "$@"\n'
+    host.install("/usr/local/bin/install", strict, mode="755")
+    commands = [lines_of(host, "--witness container", "^add ", "witness")]
+    for file in ("src/manual/installing.md", "image/compose-new-cluster.yml"):
+        commands += re.findall(r"install -D .*65532.*", (ROOT / file).read_text())
+    assert len(commands) == 3
+    for command in commands:
+        run(host, f"rm -r /etc/pg-witness; cd {ORDERS}; cp witness/pg-witness.json witness.yml\n{command}")
+        assert set(run(host, "stat -c %u:%a /etc/pg-witness/*").split()) == {"65532:600"}, command
+
+
+class Rhel:
+    """Makes a host use dnf, with the repositories `pgdg` and `appstream`."""
+
+    def __init__(self, host):
+        self.host = host
+        run(
+            host,
+            f"""set -e; umask 022; rm -f /usr/bin/apt-get {AUTOMATIC}; mkdir -p /etc/yum.repos.d /etc/dnf/vars
+            echo 10 > /etc/dnf/vars/releasever
+            printf '%s\\n' '[main]' best=True gpgcheck=0 plugins=0 metadata_expire=0 > /etc/dnf/dnf.conf""",
+        )
+
+    def publish(self, repository, name, version, release="1.el10", path=None, configuration=None):
+        path = path or f"/usr/share/{name}/file"
+        spec = [
+            *(f"Name: {name}", f"Version: {version}", f"Release: {release}"),
+            *("Summary: a", "License: a", "BuildArch: noarch", "AutoReqProv: no", "%description", "%install"),
+            f"printf '{configuration or version}' | install -D -m 644 /dev/stdin %{{buildroot}}{path}",
+            *("%files", f"%config(noreplace) {path}" if configuration else path),
+        ]
+        self.host.install("/var/lib/mock.spec", "\n".join(spec) + "\n")
+        directory = f"/var/lib/{repository}"
+        run(
+            self.host,
+            f"""set -e; rpmbuild --quiet -bb -D '_rpmdir {directory}' -D '__os_install_post %nil' /var/lib/mock.spec
+            createrepo_c -q {directory}
+            printf '%s\\n' [{repository}] name=a baseurl=file://{directory} > /etc/yum.repos.d/{repository}.repo""",
+        )
+
+    def publish_postgresql(self, version, red_hats_release=None):
+        for part in ("server", "contrib"):
+            name = f"postgresql18-{part}"
+            if red_hats_release:
+                self.publish("appstream", name, version, red_hats_release, f"/usr/bin/postgres-{part}")
+            else:
+                self.publish("pgdg", name, version, "1PGDG.rhel10.2", f"/usr/pgsql-18/bin/{part}")
+
+    def publish_dnf_automatic(self):
+        text = r"[commands]\napply_updates = no\n[emitters]\nemit_via = stdio\n[base]\ndebuglevel = 1\n"
+        self.publish("appstream", "dnf-automatic", "4", path=AUTOMATIC, configuration=text)
+
+    def installed(self, name="postgresql18-server"):
+        return run(self.host, f"rpm -q --qf '%{{VERSION}}-%{{RELEASE}}' {name}")
+
+    def excluded_from_automatic_updates(self):
+        program = (
+            "import dnf, dnf.automatic.main as it; conf = dnf.conf.Conf(); conf.excludepkgs = ['own']; "
+            "it.AutomaticConfig().update_baseconf(conf); print(*sorted(conf.excludepkgs))"
+        )
+        return run(self.host, f"/usr/bin/python3 -c {shlex.quote(program)}").strip()
+
+
+def dnf_lines(host):
+    return lines_of(host, "--os rhel-10 --postgresql 18", r"^dnf.* postgresql|^exclude_from")
+
+
+def test_only_a_manual_upgrade_replaces_postgresql_and_only_by_pgdgs(host):
+    rhel, script = Rhel(host), dnf_lines(host)
+    rhel.publish_postgresql("18.3")
+    rhel.publish_postgresql("18.3", "1.el10_2")
+    rhel.publish_dnf_automatic()
+    rhel.publish("appstream", "other", "1")
+    run(host, f"{script}\ndnf install -y other dnf-automatic")
+    assert "apply_updates" in host.path(AUTOMATIC).read_text() and not host.path(f"{AUTOMATIC}.rpmnew").exists()
+
+    rhel.publish_postgresql("18.4")
+    rhel.publish_postgresql("18.5", "2.el10_2")
+    rhel.publish("appstream", "other", "2")
+    run(host, script)
+    run(host, "/usr/bin/python3 -c 'import dnf.automatic.main as it; exit(it.main([\"--installupdates\"]))'")
+    assert (rhel.installed(), rhel.installed("other")) == ("18.3-1PGDG.rhel10.2", "2-1.el10")
+    run(host, "dnf upgrade -y")
+    assert rhel.installed() == "18.4-1PGDG.rhel10.2"
+
+
+@pytest.mark.parametrize(
+    ("text", "kept"),
+    [
+        (None, "own"),
+        ("[base]\ndebuglevel = 1", "own"),
+        ("[base]\nexcludepkgs=kernel*\n", "kernel* own"),
+        ('[base]\nexcludepkgs = "kernel* grub*"\n', "grub* kernel* own"),
+        ("[base]\nexclude = kernel*\n", "kernel* own"),
+        ("[base]\nexcludepkgs = postgresql*-devel\n", "own"),
+    ],
+)
+def test_dnf_automatic_reads_the_exclusion_beside_the_operators(host, text, kept):
+    """No repository has dnf-automatic here, which must not prevent the exclusion."""
+    rhel, script = Rhel(host), lines_of(host, "--os rhel-9", "^exclude_from_automatic")
+    if text:
+        host.install(AUTOMATIC, text)
+    for _ in range(2):
+        run(host, script)
+        assert rhel.excluded_from_automatic_updates().removesuffix(" postgresql*-devel") == f"{kept} postgresql*"
