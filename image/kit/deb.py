@@ -32,6 +32,13 @@ COMPLETIONS = {
         "#compdef pg-witness\nsource <(pg-witness completions zsh)\n_pg_witness \"$@\"\n",
 }
 
+#: The sources of the catch-up script and of the files that it reads, which are in /usr/share/pg-witness.
+CATCH_UP = {
+    "src/cli/new_cluster/script/catch-up.sh": 0o755,
+    "src/cli/new_cluster/script/functions.sh": 0o644,
+    "src/probe/audit/privileges.sql": 0o644,
+}
+
 #: A compressor's level is part of the bytes.
 COMPRESSION = ("-Zxz", "-z9", "-Sextreme")
 
@@ -97,6 +104,8 @@ def lay(root, program, version, licences, debian_changelog):
     place(root / f"{doc}/examples/config.yml", (IMAGE / "debian/config.yml").read_bytes())
     for file in sorted((IMAGE / "monitoring").iterdir()):
         place(root / "usr/share/pg-witness/monitoring" / file.name, file.read_bytes())
+    for source, mode in CATCH_UP.items():
+        place(root / "usr/share/pg-witness" / Path(source).name, (ROOT / source).read_bytes(), mode)
     for name, page in manual.pages(version).items():
         place(root / f"usr/share/man/man{name[-1]}/{name}.gz", compressed(page.encode()))
     for alias, name in manual.aliases().items():

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::MemberKey;
 use super::release::{PatroniRelease, has};
+use super::settings::catch_up::CatchUpRuns;
 use super::settings::values::{integer, is_on, truth};
 use super::settings::{
     FastFailoverSetting, PRIMARY_PARAMETERS, PostgresSettings, RecoverySettings, StallTimeout,
@@ -65,6 +66,8 @@ pub struct Config {
     pub later_setting: Option<&'static str>,
     /// Whether `pre_promote` ends the readers that would delay a promotion.
     pub ends_readers: bool,
+    /// The runs of the catch-up script, if the cluster needs it.
+    pub catch_up: Option<CatchUpRuns>,
     /// The PostgreSQL settings.
     pub postgresql: PostgresSettings,
     /// The settings for the return of a failed server.
@@ -120,6 +123,7 @@ impl Config {
             ttl_s: timers.ttl_s,
             loop_wait_s: timers.loop_wait_s,
             ends_readers: pre_promote::ends_readers(&postgresql),
+            catch_up: CatchUpRuns::read(config, &postgresql),
             postgresql: PostgresSettings::read(config),
             recovery: RecoverySettings::read(config),
             fast_failover: FastFailoverSetting::read(config),

@@ -6,7 +6,7 @@ use super::ports::REST_API_PORT;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::config::Etcd3Section;
-use crate::patroni::settings::{IDENT_MAP, pre_promote};
+use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
 use crate::probe::audit::privileges_sql;
 
 /// The user name for Patroni's REST API.
@@ -134,6 +134,8 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         initdb = only_if(existing.is_none(), &initdb),
         failover_options = failover_options(cluster),
         slots = existing.map(ExistingServer::slots_yaml).unwrap_or_default(),
+        catch_up_section = catch_up::SECTION,
+        revision = catch_up::REVISION,
         pre_promote = pre_promote::generated(),
         wal_keep_size = size(existing.map(|it| it.wal_keep_mb), "1GB"),
         slot_limit = size(existing.and_then(ExistingServer::slot_limit_mb), "4GB"),

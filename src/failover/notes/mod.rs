@@ -114,6 +114,8 @@ codes! {
         PrimaryStartTimeout = "primary-start-timeout",
         /// `before_stop` does not run `watch-shutdown`.
         NoShutdownWatch = "no-shutdown-watch",
+        /// The package's catch-up script has not run on a server.
+        CatchUpDue = "catch-up-due",
         /// A promotion needs the password of the replication role.
         PromotionNeedsPassword = "promotion-needs-password",
         /// `pg_hba` or `pg_ident` rejects the login that Patroni needs for a promotion.

@@ -3,9 +3,11 @@
 
 use std::time::Duration;
 
+use crate::config::ActionKind;
 use crate::failover::{Level, Note, Raft, Remedy, Scope, Topic};
+use crate::patroni::Name;
 use crate::patroni::release::{PatroniRelease, has};
-use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin};
+use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, catch_up};
 use crate::util::format;
 
 /// Up to this `wal_sender_timeout`, a network partition stops writes for no longer than a failover.
@@ -33,7 +35,7 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
     ];
     let is_known = !scope.config.is_unreadable;
     let rules = rules.into_iter().filter(move |_| is_known);
-    let with_etcd3 = [shutdown_watch, promotion_password].into_iter();
+    let with_etcd3 = [shutdown_watch, promotion_password, catch_up_due].into_iter();
     let with_etcd3 = with_etcd3.filter(move |_| is_known && raft.serves_etcd3());
     rules.chain(with_etcd3).filter_map(|rule| rule(scope))
 }
@@ -183,6 +185,38 @@ fn promotion_password(scope: &Scope) -> Option<Note> {
                       For the commands, see version 0.6.0 in pg-witness help catching-up";
         note(Topic::PromotionNeedsPassword, text, advice.into())
     })
+}
+
+/// A read replica need not have pg-witness's package.
+fn catch_up_due(scope: &Scope) -> Option<Note> {
+    let runs = scope.config.catch_up.as_ref()?;
+    let servers = scope
+        .members
+        .iter()
+        .filter(|it| !it.gone && !it.key.nofailover);
+    let mut due = servers
+        .filter(|it| runs.is_due(it.name.raw(), scope.is_primary(it)))
+        .peekable();
+    due.peek()?;
+    let names = Name::join(due.map(|it| &it.name), " and ");
+    let text = format!(
+        "The catch-up script, which adds the newer settings of new-cluster, has yet to run on {names}."
+    );
+    let kind = ActionKind([
+        "catch-up",
+        "An earlier version has generated the cluster.",
+        "Patroni reloads its configuration. Some of the settings take effect at PostgreSQL's next restart.",
+    ]);
+    let action = kind.action(
+        &[&scope.name().to_string()],
+        format!("sh {}", catch_up::SCRIPT),
+    );
+    let advice = "See pg-witness help the-catch-up-script. With this version of pg-witness's package, run there";
+    Some(note(
+        Topic::CatchUpDue,
+        text,
+        Remedy::running(advice, action),
+    ))
 }
 
 /// This is no part of the verdict, because Patroni's own file can override both lists.

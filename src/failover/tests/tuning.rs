@@ -162,3 +162,29 @@ fn only_logical_slots_that_patroni_copies_are_noted() {
         assert_eq!(advice(case).contains("logical-slots"), is_noted, "{config}");
     }
 }
+
+#[test]
+fn catch_up_script_is_named_until_it_has_run_on_each_server_and_on_a_primary() {
+    const MAP: &str = "patroni_local postgres replicator";
+    for (map, record, expected) in [
+        (MAP, "null", "a and b."),
+        (MAP, r#"{"generated": 0, "servers": [1]}"#, "a and b."),
+        (MAP, r#"{"servers": {"b": 1}}"#, "a."),
+        (MAP, r#"{"primary": 1, "servers": {"a": 1, "b": 0}}"#, "b."),
+        (MAP, r#"{"servers": {"a": 1, "b": 1}}"#, "a."),
+        (MAP, r#"{"primary": 1, "servers": {"a": 1, "b": 2}}"#, ""),
+        (MAP, r#"{"generated": 1}"#, ""),
+        ("admins root postgres", "null", ""),
+    ] {
+        let mut case = Case::healthy();
+        case.raft.members[0].version = Some("pg-witness 0.7.0 (etcd3)".into());
+        let config = format!(
+            r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
+        );
+        case.set("config", &config);
+        let notes = case.judged().notes;
+        let note = notes.iter().find(|it| it.is_about(Topic::CatchUpDue));
+        let names = note.map(|it| it.text.split_once(" run on ").unwrap().1);
+        assert_eq!(names.unwrap_or_default(), expected, "{config}");
+    }
+}

@@ -1,5 +1,6 @@
 //! Settings that affect a failover, from Patroni's dynamic configuration or from a server.
 
+pub mod catch_up;
 mod fast_failover;
 mod local_login;
 mod postgresql;

@@ -57,7 +57,12 @@ def test_own_certificate_replaces_the_self_signed_one(s):
     for node in s.nodes.values():
         identity = authority.issue(node.name, node.machine.address)
         shell(node, f"cp {identity.cert} /var/lib/server.crt; cp {identity.key} /var/lib/server.key")
-    book = Runbook(s, "security.md", "Using your own certificate", words={"server.crt": "/var/lib/server.crt", "server.key": "/var/lib/server.key"})
+    book = Runbook(
+        s,
+        "security.md",
+        "Using your own certificate",
+        words={"server.crt": "/var/lib/server.crt", "server.key": "/var/lib/server.key"},
+    )
     book.run()
     verified = f"sslmode=verify-full sslrootcert={authority.cert}"
     await_that(lambda: all(is_encrypted(it, verified) == "t" for it in s.nodes.values()), 30, "the new certificates")

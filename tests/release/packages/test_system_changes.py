@@ -1,6 +1,5 @@
 """Servers under systemd with different default locales, automatic updates, and a volume that is not mounted."""
 
-
 import pytest
 from framework.paths import ROOT
 from framework.patroni.runbook import CATCHING_UP

@@ -220,7 +220,10 @@ fn second_server_gets_postgresql_from_the_same_source_on_rhel() {
         assert_eq!(script.contains("pgdg"), bin_dir != "/usr/bin");
         let first = file(&cluster, "pg1/install.sh");
         assert!(!first.contains(command));
-        assert_eq!(first.contains("exclude_from_red_hat"), bin_dir != "/usr/bin");
+        assert_eq!(
+            first.contains("exclude_from_red_hat"),
+            bin_dir != "/usr/bin"
+        );
     }
 }
 

@@ -1,4 +1,4 @@
-# Written by pg-witness new-cluster. The functions of install.sh.
+# The functions of the install.sh that pg-witness new-cluster writes, and of the package's catch-up.sh.
 export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l
 umask 022
 
@@ -208,9 +208,8 @@ as_private_file_of_postgres() (
     chown postgres "$1"
 )
 
-# provide_certificate FILE: creates the self-signed certificate if Patroni's FILE names it, and this host lacks it.
-provide_certificate() {
-    grep -qF $self_signed. "$1" || return 0
+# Creates the self-signed certificate, unless this host has it.
+create_certificate() {
     if [ ! -e $self_signed.key ]; then
         rm -f $self_signed.crt
         create $self_signed.key as_private_file_of_postgres openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out
@@ -218,6 +217,9 @@ provide_certificate() {
     [ -e $self_signed.crt ] || create $self_signed.crt as_private_file_of_postgres \
         openssl req -x509 -key $self_signed.key -days 36525 -subj "/CN=$(printf %.64s "$(uname -n)")" -out
 }
+
+# provide_certificate FILE: creates that certificate if Patroni's FILE names it.
+provide_certificate() { ! grep -qF $self_signed. "$1" || create_certificate; }
 
 # turn_ssl_on FILE: selects that certificate in Patroni's FILE, unless the file has settings of its own for TLS.
 turn_ssl_on() {

@@ -3,7 +3,8 @@ use std::fs;
 use super::snapshots::assert_snapshots;
 use super::{FUNCTIONS, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
-use crate::cli::new_cluster::{ClusterSecrets, files, write};
+use crate::cli::new_cluster::{ClusterSecrets, files, patroni, write};
+use crate::patroni::settings::{catch_up, pre_promote};
 
 /// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
 /// their output.
@@ -184,4 +185,32 @@ fn script_names_the_hosts_that_only_dns_resolves() {
             None => assert_eq!(output, ""),
         }
     }
+}
+
+#[test]
+fn catch_up_script_has_the_values_of_new_cluster() {
+    let script = include_str!("catch-up.sh");
+    let value = |name: &str| {
+        let (_, rest) = script.split_once(&format!("{name}=")).unwrap();
+        rest.split_whitespace()
+            .next()
+            .unwrap()
+            .parse::<u64>()
+            .unwrap()
+    };
+    let generated = |version| {
+        let cluster = ordered(&format!("{ORDERS} --postgresql {version}")).unwrap();
+        patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default())
+    };
+    let version = value("doubled_locks_version");
+    let locks = format!("max_locks_per_transaction: {}\n", value("doubled_locks"));
+    assert!(generated(version).contains(&locks) && !generated(version - 1).contains(&locks));
+    let record = format!(
+        "{}: {{generated: {}}}",
+        catch_up::SECTION,
+        value("revision")
+    );
+    assert!(generated(version).contains(&record));
+    assert!(script.contains(&format!("\"{}: {{", catch_up::SECTION)));
+    assert!(script.contains(&format!("pre_promote=\"{}\"\n", pre_promote::generated())));
 }
