@@ -143,7 +143,7 @@ class Rhel:
         run(
             self.host,
             f"""set -e; rpmbuild --quiet -bb -D '_rpmdir {directory}' -D '__os_install_post %nil' /var/lib/mock.spec
-            createrepo_c -q {directory}
+            createrepo_c -q {directory}; rm -rf /var/cache/dnf
             printf '%s\\n' [{repository}] name=a baseurl=file://{directory} > /etc/yum.repos.d/{repository}.repo""",
         )
 

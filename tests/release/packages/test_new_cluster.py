@@ -85,7 +85,6 @@ def check_second_runs(case: Case, hosts: list[Machine], directory: Path) -> None
 
 
 def check_tls(case: Case, primary: Machine) -> None:
-    assert primary.sql("SELECT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)") == "t"
     assert "orders: Yes" in primary.type(
         case.addressed(
             f"pg-witness status --url https://{THIRD}:8272 --ca-file /etc/pg-witness/ca.crt "
@@ -130,6 +129,9 @@ def test_printed_commands_create_a_cluster_that_fails_over(
     check_second_runs(case, hosts, tmp_path)
     *servers, client = hosts
     primary, standby = sorted(servers, key=lambda server: server.sql("SELECT pg_is_in_recovery()"))
+    assert primary.sql("SELECT ssl FROM pg_stat_replication JOIN pg_stat_ssl USING (pid)") == "t"
+    for server in servers:
+        assert "needed no change" in server.type("sh /usr/share/pg-witness/catch-up.sh")
     if case.tls:
         check_tls(case, primary)
 
