@@ -108,6 +108,13 @@ groups:
         annotations:
           summary: "{{ $labels.scope }} has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
 
+      - alert: PgWitnessConfigurationRefused
+        expr: pg_witness_configuration_alarms > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "pg-witness on {{ $labels.instance }} has refused a reload or skipped a file; pg-witness status has the error"
+
       - alert: PgWitnessLinkDown
         expr: pg_witness_raft_member_connected == 0
         for: 5m

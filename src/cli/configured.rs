@@ -3,15 +3,27 @@
 use super::failure::Failure;
 use super::output::complain;
 use crate::config::{
-    self, ClusterConfig, Config, ConfigSource, DEFAULT_FILE, Env, Source, nearest, shown,
+    self, ClusterConfig, Config, ConfigError, ConfigSource, DEFAULT_FILE, Env, SelectionRules,
+    Source, nearest, shown,
 };
 use crate::disk::{Owner, Worker, relocation};
+use crate::driver::state_claim;
 use crate::reactor;
 use crate::util::logging;
 
+/// Loads the clusters that a start would serve, so that one unusable file of `conf.d` disables no command
+/// for the others.
+pub(super) fn usable(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+    let rules = SelectionRules {
+        claim: Some(state_claim),
+        ..SelectionRules::default()
+    };
+    config::load_usable(source, env, rules)
+}
+
 /// Loads the configuration, starts logging and says what is odd.
 pub(super) fn configured(source: &ConfigSource, env: &Env) -> Result<Config, Failure> {
-    let config = config::load(source, env)?;
+    let config = usable(source, env)?;
     logging::start(config.log.level);
     logging::set_format(config.log.format, config.cluster_names());
     for warning in &config.warnings {
@@ -37,7 +49,7 @@ pub(super) fn configured_if_possible(
     source: &ConfigSource,
     env: &Env,
 ) -> Result<Option<Config>, Failure> {
-    match config::load(source, env) {
+    match usable(source, env) {
         Ok(config) => Ok(Some(config)),
         Err(error) if source.file.is_some() => Err(error.into()),
         Err(error) => {
@@ -86,6 +98,11 @@ pub(super) fn cluster_named<'a>(
     name: &str,
 ) -> Result<&'a ClusterConfig, Failure> {
     let Some(cluster) = config.clusters.iter().find(|cluster| cluster.name == name) else {
+        // A file that cannot be read may contain any name.
+        let named = config.skipped.iter().find(|it| it.name == name);
+        if let Some(skipped) = named.or(config.skipped.first()) {
+            return Err(skipped.error.clone().into());
+        }
         let names: Vec<&str> = config.clusters.iter().map(|c| c.name.as_str()).collect();
         let nearest = nearest(name, &names).unwrap_or(names.first().copied().unwrap_or_default());
         return Err(Failure::Failed(format!(

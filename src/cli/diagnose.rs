@@ -8,6 +8,7 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use super::check_config;
+use super::configured::usable;
 use super::failure::Failure;
 use super::output::{print, write_private};
 use super::query::{self, QueryArgs};
@@ -101,7 +102,7 @@ fn answer(place: &PagePlace, path: &str) -> String {
 
 /// What [`about`] would tell of a witness on this machine, which does not answer.
 fn here(look: &QueryArgs, env: &Env) -> String {
-    let unknown = match config::load(&look.config, env) {
+    let unknown = match usable(&look.config, env) {
         Ok(config) if config.source != Source::Demo => return about(&config),
         Ok(_) => "the witness's configuration was not found; specify it with --config FILE".into(),
         Err(error) => error.to_string(),

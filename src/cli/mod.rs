@@ -174,7 +174,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Look(view, look) => return query::main(view, &look, env),
         Invocation::Diagnose { look, file } => diagnose::main(&look, file.as_deref(), env),
         Invocation::Notify { target, config } => {
-            return notify::main(config::load(&config, env)?, target.as_deref());
+            return notify::main(configured::usable(&config, env)?, target.as_deref());
         }
         Invocation::Migrate(order) => return migrate::main(&order, env),
         Invocation::Maintain(args) => return maintain::main(&args, env),

@@ -9,7 +9,7 @@ use pysyncobj::address::Address;
 use zeroize::Zeroizing;
 
 use super::arguments::Arguments;
-use super::configured::configured_if_possible;
+use super::configured::{configured_if_possible, usable};
 use super::failure::{Failure, UsageError};
 use super::options;
 use crate::config::{self, ConfigSource, Env, Source};
@@ -56,7 +56,7 @@ impl PasswordSource {
         let patronis = ConfigSource::named(Some(config::DEFAULT_PATRONI_FILE.into()));
         let has_file = self.config.is_some() || fs::symlink_metadata(config::DEFAULT_FILE).is_ok();
         let is_unconfigured =
-            !has_file && !config::load(&own, env).is_ok_and(|it| it.source != Source::Demo);
+            !has_file && !usable(&own, env).is_ok_and(|it| it.source != Source::Demo);
         if is_unconfigured && config::load(&patronis, env).is_ok() {
             patronis
         } else {

@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use super::error::{ConfigError, Place};
-use super::schema::section::Section;
+use super::schema::section::{Section, Written};
 use super::source::env::Env;
 use super::source::{file, variables};
 use super::values::list::each;
@@ -161,6 +161,21 @@ fn host(name: &str) -> Result<String, &'static str> {
         None => Ok(name.to_ascii_lowercase()),
         Some(_) => Err("write a host name without a port, such as witness.example.org"),
     }
+}
+
+/// Returns the address that no cluster may use, or `None` if it is invalid or yields to a cluster.
+/// `card` contains the defaults of an appliance.
+pub(super) fn reserved_address(
+    top: &mut Section,
+    card: Option<HttpConfig>,
+    env: &Env,
+) -> Option<Bind> {
+    let mut http = top.take("http");
+    // `beside_clusters` reports the errors.
+    let _ = variables::overlay(&mut http, env);
+    let written = http.text("listen").map(|it| address::bind(it).ok());
+    top.set("http", Some(Written::Sections(vec![http])));
+    written.unwrap_or(card.map(|it| it.listen))
 }
 
 /// Reads the section `http` and checks its address against the clusters' ports. A conflict is an

@@ -12,6 +12,7 @@
 //! `patroni` reads and edits Patroni's configuration, `reload` decides what a new configuration changes,
 //! and `remedy_commands` writes the commands that fit the way in which the witness was started.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::PathBuf;
 
@@ -45,8 +46,10 @@ pub use appliance::mistakes::CardMistake;
 pub use appliance::update::UpdateConfig;
 pub use appliance::wireguard::{WireguardConfig, WireguardPeer, key as wireguard_key};
 pub use appliance::{ApplianceConfig, Ntp};
+pub use cluster::conflicts::SharedPartner;
 pub use cluster::etcd3::Etcd3Config;
 pub use cluster::placement::{PlacementConfig, VotePolicy, ZonePolicy};
+pub use cluster::selection::{SelectionRules, SkippedFile, StateClaim};
 pub use cluster::timing::Timing;
 pub use error::{ConfigError, Place, shown};
 pub use http::{FormerPort, HttpConfig, file_token};
@@ -65,7 +68,7 @@ pub use schema::suggest::nearest;
 pub use source::demo::DEMO_CLUSTER;
 pub use source::env::Env;
 pub use source::file::{is_configuration, read_password};
-pub use source::load::{DEMO, appliance_alone, load, load_unwritten};
+pub use source::load::{DEMO, appliance_alone, load, load_unwritten, load_usable};
 pub use source::variables::ON_A_BOARD;
 pub use values::network::Subnet;
 pub use values::remote::{HttpUrl, endpoint};
@@ -78,6 +81,10 @@ pub use self::remedy_commands::{Commands, RemedyStep};
 pub struct Config {
     /// The clusters to vote in, at least one.
     pub clusters: Vec<ClusterConfig>,
+    /// The file of each cluster that is in `conf.d`, by the cluster's name.
+    pub files: BTreeMap<String, PathBuf>,
+    /// The files that are not applied. Only [`load_usable`] skips any.
+    pub skipped: Vec<SkippedFile>,
     /// How to log.
     pub log: LogConfig,
     /// The settings of the status server, or `None` if it is disabled.

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::time::UNIX_EPOCH;
 
+use super::Refusal;
 use crate::config::{Config, PortChange, PortFiles, TlsListener, port_change};
 use crate::net::tls::{self, HandshakeQueue, TlsServer};
 use crate::reactor;
@@ -31,7 +32,7 @@ impl Certificates {
     ///
     /// # Errors
     /// A port's new settings need a file that is unusable. Nothing has changed.
-    pub async fn load(&self, old: &Config, new: &Config) -> Result<(), String> {
+    pub(super) async fn load(&self, old: &Config, new: &Config) -> Result<(), Refusal> {
         let mut planned = Vec::new();
         for listener in new.tls_listeners() {
             let queue = listener
@@ -51,7 +52,10 @@ impl Certificates {
                 PortChange::Replace => fresh(),
                 PortChange::Refuse => {
                     let error = error.unwrap_or_default();
-                    return Err(format!("{error}. The port's new settings need this file."));
+                    return Err(Refusal {
+                        cluster: listener.cluster.map(Into::into),
+                        why: format!("{error}. The port's new settings need this file."),
+                    });
                 }
             };
             planned.push((listener, server, renewal, error));

@@ -3,10 +3,13 @@
 //! `config/reload/mod.rs` decides which.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_channel::oneshot;
+use pysyncobj::Key;
 
 use super::certificates::Certificates;
 use crate::api::etcd3;
@@ -15,13 +18,12 @@ use crate::disk::Worker;
 use crate::driver::Driver;
 use crate::driver::error::StartError;
 use crate::driver::liveness::{ClusterProgress, ProgressWatch};
-use crate::driver::{derive_keys, repair_requests};
-use crate::failover::VoteState;
+use crate::driver::{derive_keys, derive_keys_first, repair_requests};
+use crate::failover::{ConfigurationFindings, VoteState};
 use crate::interventions::Interventions;
 use crate::net::tls::TlsServer;
 use crate::probe::Prober;
-use crate::reactor::{self, Timer};
-use crate::util::secret::Secret;
+use crate::reactor::{self, Timer, within};
 
 /// How long the old password is still accepted after a reload. The protocol has no negotiation, so
 /// the nodes are changed one after the other.
@@ -30,10 +32,19 @@ const PASSWORD_WINDOW: Duration = Duration::from_secs(3600);
 /// Pause before a cluster that could not start is tried again.
 const RESTART_PAUSE: Duration = Duration::from_secs(10);
 
+/// How long the start waits for the other clusters once one runs. Their keys are derived one at a time,
+/// which can outlast the start timeout of systemd or of an appliance's watchdog.
+const START_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// The key of a cluster's password; empty without a password.
+type Keys = Vec<Arc<Key>>;
+
 /// The running and starting clusters, and their shared services. Clones refer to the same clusters.
 #[derive(Clone)]
 pub struct RunningClusters {
     running: Rc<RefCell<Vec<Running>>>,
+    /// The problems of the configuration, by the name of the cluster that reports them.
+    findings: Rc<RefCell<BTreeMap<String, ConfigurationFindings>>>,
     worker: Worker,
     /// Probes the PostgreSQL servers of all clusters.
     pub prober: Prober,
@@ -69,6 +80,7 @@ impl RunningClusters {
     pub fn new(worker: Worker, prober: Prober, certificates: Rc<Certificates>) -> Self {
         Self {
             running: Rc::default(),
+            findings: Rc::default(),
             worker,
             prober,
             certificates,
@@ -102,24 +114,37 @@ impl RunningClusters {
         (worst.vote_state() < VoteState::Following).then(|| worst.main_obstacle())?
     }
 
+    /// Replaces the problems of the configuration that the clusters report.
+    pub fn report(&self, findings: BTreeMap<String, ConfigurationFindings>) {
+        self.findings.replace(findings);
+        self.members().iter().for_each(|it| self.inform(it));
+    }
+
+    fn inform(&self, member: &Driver) {
+        let findings = self.findings.borrow().get(&*member.name).cloned();
+        member.set_configuration_findings(findings.unwrap_or_default());
+    }
+
     /// Starts every cluster. One that cannot start does not hold up the others.
     ///
     /// # Errors
     /// None could start; this is the first error.
     pub async fn start(&self, clusters: Vec<ClusterConfig>) -> Result<(), String> {
-        let starts: Vec<_> = clusters.into_iter().map(|c| self.add(c)).collect();
-        let mut first_error = None;
-        let mut has_started = false;
-        for start in starts {
-            match start.await {
-                Ok(Err(error)) => drop(first_error.get_or_insert(error)),
-                _ => has_started = true,
-            }
+        let starts: Vec<_> = clusters.into_iter().map(|c| self.add(c, None)).collect();
+        let (mut starts, mut first_error) = (starts.into_iter(), None);
+        while let Some(start) = starts.next() {
+            let Ok(Err(error)) = start.await else {
+                let others = async {
+                    for start in starts {
+                        drop(start.await);
+                    }
+                };
+                within(START_WAIT_MAX, others).await;
+                return Ok(());
+            };
+            first_error.get_or_insert(error);
         }
-        match first_error {
-            Some(error) if !has_started => Err(error),
-            _ => Ok(()),
-        }
+        first_error.map_or(Ok(()), Err)
     }
 
     /// Applies the changes of a reload; the other clusters keep running. Returns after the old
@@ -131,7 +156,7 @@ impl RunningClusters {
             match change {
                 ClusterChange::Add(cluster) => {
                     log::info!("{}: cluster added", cluster.name);
-                    new.push(cluster);
+                    new.push((cluster, None));
                 }
                 ClusterChange::Remove { name } => {
                     log::info!(
@@ -140,22 +165,33 @@ impl RunningClusters {
                     ended.extend(self.take(&name));
                     removed.push(name);
                 }
-                ClusterChange::Restart { cluster, changed } => {
+                ClusterChange::Restart {
+                    cluster,
+                    changed,
+                    keeps_password,
+                } => {
+                    // A running cluster must not stop to wait for its key.
+                    let keys = match self.member(&cluster.name) {
+                        Some(member) if keeps_password => Some(member.current_keys()),
+                        Some(_) => Some(derive_keys_first(cluster.password.clone()).await),
+                        None => None,
+                    };
                     let changed = changed.join(", ");
                     log::info!(
                         "{}: restarting the Raft member of this cluster, because its settings changed: {changed}",
                         cluster.name
                     );
                     ended.extend(self.take(&cluster.name));
-                    new.push(cluster);
+                    new.push((cluster, keys));
                 }
                 ClusterChange::Password { cluster, password } => {
                     if let Some(member) = self.member(&cluster.name) {
-                        change_password(member, password).await;
+                        let keys = derive_keys_first(Some(password)).await;
+                        member.change_keys(keys, PASSWORD_WINDOW);
                     } else {
                         // The cluster is still trying to start, with the old password.
                         ended.extend(self.take(&cluster.name));
-                        new.push(cluster);
+                        new.push((cluster, None));
                     }
                 }
             }
@@ -174,8 +210,8 @@ impl RunningClusters {
         for name in removed {
             self.prober.set_targets(&name, Vec::new());
         }
-        for cluster in new {
-            drop(self.add(cluster));
+        for (cluster, keys) in new {
+            drop(self.add(cluster, keys));
         }
         let position = |one: &Running| names.iter().position(|name| *name == one.name);
         self.running.borrow_mut().sort_by_cached_key(position);
@@ -204,8 +240,13 @@ impl RunningClusters {
         Some(running.remove(at))
     }
 
-    /// Spawns a cluster's task. The receiver gets the result of the first start attempt.
-    fn add(&self, cluster: ClusterConfig) -> oneshot::Receiver<Result<(), String>> {
+    /// Spawns a cluster's task. The receiver gets the result of the first start attempt. `keys` is
+    /// `None` if they have yet to be derived.
+    fn add(
+        &self,
+        cluster: ClusterConfig,
+        keys: Option<Keys>,
+    ) -> oneshot::Receiver<Result<(), String>> {
         let (started, first_start) = oneshot::channel();
         let member = Rc::default();
         // Taken now, because a later reload may replace it with that of other settings.
@@ -213,7 +254,10 @@ impl RunningClusters {
         let running = Running {
             name: cluster.name.clone(),
             member: Rc::clone(&member),
-            life: reactor::spawn(self.clone().live(Box::new(cluster), tls, member, started)),
+            life: reactor::spawn(
+                self.clone()
+                    .live(Box::new(cluster), keys, tls, member, started),
+            ),
         };
         self.running.borrow_mut().push(running);
         first_start
@@ -223,6 +267,7 @@ impl RunningClusters {
     async fn live(
         self,
         cluster: Box<ClusterConfig>,
+        keys: Option<Keys>,
         tls: Option<Rc<TlsServer>>,
         slot: Rc<RefCell<Option<Rc<Driver>>>>,
         started: oneshot::Sender<Result<(), String>>,
@@ -230,7 +275,8 @@ impl RunningClusters {
         let etcd3 = cluster.etcd3.clone();
         // Boxed, like the configuration: otherwise this long-lived task would keep the memory of
         // the start.
-        let member = Box::pin(self.start_member(*cluster, started)).await;
+        let member = Box::pin(self.start_member(*cluster, keys, started)).await;
+        self.inform(&member);
         *slot.borrow_mut() = Some(member.clone());
         let interventions = Interventions::new(member.clone());
         let _probing = reactor::spawn(interventions.clone().run(self.prober.clone()));
@@ -246,10 +292,21 @@ impl RunningClusters {
     async fn start_member(
         &self,
         cluster: ClusterConfig,
+        keys: Option<Keys>,
         started: oneshot::Sender<Result<(), String>>,
     ) -> Rc<Driver> {
+        // Derived while the disk is opened, and once for all attempts.
+        let password = cluster.password.clone();
+        let mut derivation = reactor::spawn(async {
+            match keys {
+                Some(keys) => keys,
+                None => derive_keys(password).await,
+            }
+        });
+        let mut derived = None;
+        let keys = async { derived.insert((&mut derivation).await).clone() };
         // After a reload there is no receiver, so a failed send is expected.
-        match start(cluster.clone(), self.worker.clone()).await {
+        match start(cluster.clone(), keys, self.worker.clone()).await {
             Ok(member) => {
                 let _ = started.send(Ok(()));
                 return member;
@@ -259,13 +316,18 @@ impl RunningClusters {
                 let _ = started.send(Err(error));
             }
         }
+        let keys = match derived {
+            Some(keys) => keys,
+            None => derivation.await,
+        };
         // A failed attempt counts as progress; an attempt that hangs does not.
         let progress = Rc::new(ClusterProgress::new(cluster.name.as_str().into()));
         self.progress.watch(&progress);
         loop {
             Timer::after(RESTART_PAUSE).await;
             progress.note();
-            if let Ok(member) = start(cluster.clone(), self.worker.clone()).await {
+            let keys = std::future::ready(keys.clone());
+            if let Ok(member) = start(cluster.clone(), keys, self.worker.clone()).await {
                 return member;
             }
         }
@@ -273,20 +335,17 @@ impl RunningClusters {
 }
 
 /// Starts a cluster's member. An error is returned as text, with its remedy.
-async fn start(mut cluster: ClusterConfig, worker: Worker) -> Result<Rc<Driver>, String> {
-    // Derived while the disk is opened.
-    let keys = derive_keys(cluster.password.clone());
+async fn start(
+    mut cluster: ClusterConfig,
+    keys: impl Future<Output = Keys>,
+    worker: Worker,
+) -> Result<Rc<Driver>, String> {
     let commands = cluster.commands.clone();
     let told = |error: StartError| error.with_remedy(&commands);
     repair_requests::carry_out(&mut cluster, &worker)
         .await
         .map_err(told)?;
     Driver::start(cluster, keys, &worker).await.map_err(told)
-}
-
-async fn change_password(member: Rc<Driver>, password: Secret) {
-    let keys = derive_keys(Some(password)).await;
-    member.change_keys(keys, PASSWORD_WINDOW);
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 //! * `updates`: downloads an appliance's updates, and decides when they may be installed.
 
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::time::Duration;
@@ -21,8 +22,12 @@ use crate::api::http;
 use crate::api::http::site::{ConfiguredCluster, Site};
 use crate::api::notify::{ClusterNotifier, NotifierSources};
 use crate::appliance::host;
-use crate::config::{self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, Source, reload};
+use crate::config::{
+    self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, SelectionRules, Source, reload,
+};
 use crate::disk::Worker;
+use crate::driver::state_claim;
+use crate::failover::{ConfigurationReport, Note};
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
 use crate::util::container;
@@ -54,6 +59,7 @@ pub fn run(config: Config, source: &ConfigSource, describe: Describe) -> Result<
         env!("CARGO_PKG_VERSION"),
         config.source
     );
+    log_skipped(&config);
     if let Source::Demo = config.source {
         introduce(&config);
     }
@@ -64,6 +70,17 @@ pub fn run(config: Config, source: &ConfigSource, describe: Describe) -> Result<
     }
     // A separate task, because `block_on` polls its own future after every event.
     reactor::block_on(reactor::spawn(serve(config, source.clone(), describe)))
+}
+
+fn log_skipped(config: &Config) {
+    for skipped in &config.skipped {
+        let (kept, error) = (skipped.kept.join(", "), &skipped.error);
+        if kept.is_empty() {
+            log::error!("configuration file skipped: {error}");
+        } else {
+            log::error!("{kept}: configuration not reloaded: {error}");
+        }
+    }
 }
 
 /// Explains the demonstration cluster that runs if there is no configuration.
@@ -92,8 +109,10 @@ async fn serve(config: Config, source: ConfigSource, describe: Describe) -> Resu
         .map_err(|error| format!("cannot start the thread for disk writes: {error}"))?;
     let notify = Rc::new(ServiceNotifier::new(&Env::of_process()));
     let certificates = Rc::new(Certificates::default());
-    certificates.load(&config, &config).await?;
+    let loaded = certificates.load(&config, &config).await;
+    loaded.map_err(|refusal| refusal.why)?;
     let mut witness = Witness::new(config, worker, sandbox, certificates, describe);
+    witness.review(None);
     witness.serve_http();
     // Before the start, which takes seconds if a key is derived: an unhandled signal would
     // terminate the process.
@@ -213,8 +232,30 @@ async fn stop_engines_when_told(clusters: RunningClusters) {
     }
 }
 
+/// Reads the configuration for a reload, without the `refused` files.
+async fn read_again(
+    source: ConfigSource,
+    running: Config,
+    refused: Vec<(PathBuf, String)>,
+) -> Result<Config, String> {
+    // Reading may block on a disk or a name server, which must not delay Raft on this thread.
+    let read = smol::unblock(move || {
+        let rules = SelectionRules {
+            claim: Some(state_claim),
+            running: Some(&running),
+            refused: &refused,
+        };
+        config::load_usable(&source, &Env::of_process(), rules)
+    });
+    read.await.map_err(|error| error.to_string())
+}
+
 /// Notifies the configured targets of what happens to the clusters.
-fn notifier(config: &Rc<RefCell<Config>>, clusters: &RunningClusters) -> ClusterNotifier {
+fn notifier(
+    config: &Rc<RefCell<Config>>,
+    clusters: &RunningClusters,
+    alarms: &Rc<RefCell<Vec<Note>>>,
+) -> ClusterNotifier {
     let (running, shared) = (clusters.clone(), config.clone());
     let config = config.borrow();
     let sources = NotifierSources {
@@ -226,10 +267,19 @@ fn notifier(config: &Rc<RefCell<Config>>, clusters: &RunningClusters) -> Cluster
                 .collect()
         }),
         members: Box::new(move || running.members()),
+        alarms: alarms.clone(),
         progress: clusters.progress.clone(),
         prober: clusters.prober.clone(),
     };
     ClusterNotifier::new(&config.notify, sources)
+}
+
+/// A setting that the running process cannot apply.
+#[derive(Debug)]
+struct Refusal {
+    /// The cluster that has the setting, unless it concerns the whole process.
+    cluster: Option<String>,
+    why: String,
 }
 
 struct Witness {
@@ -241,8 +291,8 @@ struct Witness {
     /// Serves the status page and the API, unless they are disabled.
     http: Option<smol::Task<()>>,
     started: Instant,
-    /// The error of the last reload, if it was rejected, for `status`.
-    notes: Rc<RefCell<Vec<String>>>,
+    /// The alarms about the configuration, for the status and the notifications.
+    alarms: Rc<RefCell<Vec<Note>>>,
     describe: Describe,
 }
 
@@ -256,14 +306,15 @@ impl Witness {
     ) -> Self {
         let clusters = RunningClusters::new(worker, Prober::new(&config.probe), certificates);
         let config = Rc::new(RefCell::new(config));
+        let alarms = Rc::default();
         Self {
-            notifier: Rc::new(notifier(&config, &clusters)),
+            notifier: Rc::new(notifier(&config, &clusters, &alarms)),
             sandbox,
             clusters,
             config,
             http: None,
             started: Instant::now(),
-            notes: Rc::default(),
+            alarms,
             describe,
         }
     }
@@ -305,7 +356,7 @@ impl Witness {
             self.clusters.progress.clone(),
         );
         site.about = Box::new(about);
-        site.notes = self.notes.clone();
+        site.alarms = self.alarms.clone();
         site.notifications = Box::new(move || notifier.overview());
         let certificates = self.clusters.certificates.clone();
         site.tls = certificates.server(None);
@@ -345,17 +396,36 @@ impl Witness {
         }
     }
 
-    /// Reads the configuration, and installs its certificates if it is accepted.
+    /// Publishes the problems of the configuration in effect, and the `refusal` of the last reload.
+    fn review(&self, refusal: Option<&str>) {
+        let report = ConfigurationReport::new(&self.config.borrow(), refusal);
+        self.alarms.replace(report.alarms);
+        self.clusters.report(report.clusters);
+    }
+
+    /// Reads the configuration, and installs its certificates if it is accepted. A file of `conf.d` that
+    /// this process cannot apply is skipped like an invalid one.
     async fn accept_reload(&self, source: &ConfigSource) -> Result<(Config, ReloadPlan), String> {
-        // Reading may block on a disk or a name server, which must not delay Raft on this thread.
-        let source = source.clone();
-        let read = smol::unblock(move || config::load(&source, &Env::of_process())).await;
-        let new = read.map_err(|error| error.to_string())?;
-        self.sandbox.allows(&new)?;
         let old = self.config.borrow().clone();
-        let plan = reload(&old, &new)?;
-        self.clusters.certificates.load(&old, &new).await?;
-        Ok((new, plan))
+        let mut refused: Vec<(PathBuf, String)> = Vec::new();
+        loop {
+            let new = read_again(source.clone(), old.clone(), refused.clone()).await?;
+            let plan = reload(&old, &new)?;
+            let mut refusals = self.sandbox.refusals(&new);
+            if refusals.is_empty() {
+                match self.clusters.certificates.load(&old, &new).await {
+                    Ok(()) => return Ok((new, plan)),
+                    Err(refusal) => refusals.push(refusal),
+                }
+            }
+            for Refusal { cluster, why } in refusals {
+                let file = cluster.and_then(|name| new.files.get(&name));
+                match file.filter(|file| refused.iter().all(|(known, _)| known != *file)) {
+                    Some(file) => refused.push((file.clone(), why)),
+                    None => return Err(why),
+                }
+            }
+        }
     }
 
     /// Handles SIGHUP: applies a new configuration. A rejected configuration changes nothing.
@@ -364,12 +434,9 @@ impl Witness {
             Ok(planned) => planned,
             Err(error) => {
                 log::error!("configuration not reloaded: {error}");
-                let note = format!("The configuration was not reloaded: {error}");
-                *self.notes.borrow_mut() = vec![note];
-                return;
+                return self.review(Some(&error));
             }
         };
-        self.notes.borrow_mut().clear();
         logging::set_level(new.log.level);
         logging::set_format(new.log.format, new.cluster_names());
         for warning in &new.warnings {
@@ -377,6 +444,7 @@ impl Witness {
                 log::warn!("configuration: {warning}");
             }
         }
+        log_skipped(&new);
         memory::check(&new);
         descriptors::raise(&new);
         if let Some(probe) = &plan.probe {
@@ -388,6 +456,7 @@ impl Witness {
         let summary = plan.summary();
         let names: Vec<String> = new.cluster_names().collect();
         *self.config.borrow_mut() = new;
+        self.review(None);
         self.clusters.change(plan.clusters, &names).await;
         if plan.http_changed {
             self.serve_http();

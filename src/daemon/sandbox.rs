@@ -9,7 +9,7 @@
 //!   because a C library that uses a new call must not make the witness lose its vote.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use landlock::{
     ABI, AccessFs, Ruleset, RulesetAttr as _, RulesetCreatedAttr as _, RulesetError, RulesetStatus,
@@ -20,8 +20,9 @@ use rustix::process::{DumpableBehavior, set_dumpable_behavior};
 use rustix::thread::set_no_new_privs;
 use seccompiler::{apply_filter_all_threads, sock_filter};
 
+use super::Refusal;
 use crate::appliance::host;
-use crate::config::{Channel, Config, Source, appliance};
+use crate::config::{Channel, ClusterConfig, Config, Source, appliance};
 use crate::disk::create_folder;
 
 /// System calls that execute a binary. The witness needs them only for `on_change`.
@@ -106,27 +107,27 @@ impl Sandbox {
         sandbox
     }
 
-    /// Whether a new configuration can be served without a restart.
-    ///
-    /// # Errors
-    /// The configuration needs a permission that the process has dropped.
-    pub fn allows(&self, config: &Config) -> Result<(), String> {
-        if runs_programs(config) && !self.runs_programs {
-            return Err(
-                "notify.on_change cannot be enabled by a reload; restart pg-witness".into(),
-            );
+    /// Returns the settings of a new configuration that need a permission which the process has dropped.
+    pub(super) fn refusals(&self, config: &Config) -> Vec<Refusal> {
+        if self.runs_programs {
+            return Vec::new();
         }
-        let is_writable = |folder: &Path| self.writable.iter().any(|w| folder.starts_with(w));
-        let new = state_folders(config)
-            .into_iter()
-            .find(|folder| !is_writable(folder));
-        match new.filter(|_| !self.runs_programs) {
-            Some(folder) => Err(format!(
-                "the new data directory {} cannot be used after a reload; restart pg-witness",
-                folder.display()
-            )),
-            None => Ok(()),
+        if runs_programs(config) {
+            let why = "notify.on_change cannot be enabled by a reload; restart pg-witness".into();
+            return vec![Refusal { cluster: None, why }];
         }
+        let refusal = |cluster: &ClusterConfig| {
+            let folder = state_folder(config, cluster);
+            let is_writable = self.writable.iter().any(|it| folder.starts_with(it));
+            (!is_writable).then(|| Refusal {
+                cluster: Some(cluster.name.clone()),
+                why: format!(
+                    "the new data directory {} cannot be used after a reload; restart pg-witness",
+                    folder.display()
+                ),
+            })
+        };
+        config.clusters.iter().filter_map(refusal).collect()
     }
 
     /// Applies Landlock, unless `on_change` runs commands, which may need to write any file.
@@ -148,17 +149,19 @@ impl Sandbox {
     }
 }
 
-/// Returns the clusters' data directories. With pg-witness's own configuration format, returns
-/// their parents, because a reload may add a cluster there.
-fn state_folders(config: &Config) -> Vec<PathBuf> {
+/// Returns a cluster's data directory. With pg-witness's own configuration format, returns its parent,
+/// because a reload may add a cluster there.
+fn state_folder(config: &Config, cluster: &ClusterConfig) -> PathBuf {
     let is_own = matches!(config.source, Source::Own(_));
-    let folders = config.clusters.iter().map(|cluster| {
-        // The parent of `orders` is an empty path.
-        let folder = std::path::absolute(&cluster.data_dir);
-        let folder = folder.unwrap_or_else(|_| cluster.data_dir.clone());
-        let parent = folder.parent().filter(|_| is_own);
-        parent.unwrap_or(&folder).to_path_buf()
-    });
+    // The parent of `orders` is an empty path.
+    let folder = std::path::absolute(&cluster.data_dir);
+    let folder = folder.unwrap_or_else(|_| cluster.data_dir.clone());
+    let parent = folder.parent().filter(|_| is_own);
+    parent.unwrap_or(&folder).to_path_buf()
+}
+
+fn state_folders(config: &Config) -> Vec<PathBuf> {
+    let folders = config.clusters.iter().map(|it| state_folder(config, it));
     let mut folders: Vec<PathBuf> = folders.collect();
     folders.sort();
     folders.dedup();
@@ -357,9 +360,9 @@ mod tests {
             runs_programs: false,
         };
         for known in ["/var/lib/pg-witness", "/var/lib/pg-witness/more"] {
-            assert_eq!(sandbox.allows(&config(known)), Ok(()));
+            assert!(sandbox.refusals(&config(known)).is_empty());
         }
-        let refused = sandbox.allows(&config("/srv")).unwrap_err();
+        let refused = sandbox.refusals(&config("/srv")).remove(0).why;
         assert!(
             refused.starts_with("the new data directory /srv cannot"),
             "{refused}"

@@ -48,6 +48,12 @@ pub fn is_in_use(dir: &Path) -> bool {
     })
 }
 
+/// Returns `true` if `directory` contains a log or a vote.
+pub fn has_state(directory: &Path) -> bool {
+    let mut names = SEGMENTS.into_iter().chain([HARD_STATE]);
+    names.any(|name| directory.join(name).exists())
+}
+
 /// The parent of `dir`; `.` for a bare name.
 fn parent(dir: &Path) -> Option<&Path> {
     match dir.parent()? {

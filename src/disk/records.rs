@@ -11,7 +11,7 @@ use futures_channel::oneshot;
 
 use super::directory::at;
 use super::format::{BLOCK, record_block, record_in};
-use super::storage::Storage;
+use super::storage::{RealStorage, Storage};
 use super::worker::Job;
 use super::{Completion, DiskError, Worker};
 
@@ -59,6 +59,14 @@ impl Worker {
         })));
         async move { read.await.unwrap_or(Err(DiskError::Stopped)) }
     }
+}
+
+/// Reads like [`Worker::read_records`], but blocks the calling thread.
+///
+/// # Errors
+/// The file exists and cannot be opened.
+pub fn read_records(file: &Path, slots: usize) -> Result<Records, DiskError> {
+    read_all(&RealStorage, file, slots)
 }
 
 fn write(storage: &dyn Storage, path: &Path, slot: usize, block: &[u8]) -> Result<(), DiskError> {

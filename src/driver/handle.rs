@@ -7,7 +7,7 @@ use pysyncobj::ids::Term;
 
 use super::Driver;
 use super::liveness::ClusterProgress;
-use crate::failover::{Assessment, Failover, Reason, VoteState};
+use crate::failover::{Assessment, ConfigurationFindings, Failover, Reason, VoteState};
 use crate::member::Member;
 use crate::probe::MemberReport;
 
@@ -17,6 +17,11 @@ impl Driver {
     pub fn assess(&self, reports: &[MemberReport], fresh: Duration) -> Assessment {
         let requires_sync_check = self.prober().is_some_and(|it| it.requires_sync_check());
         self.tell(|it| it.assess(reports, fresh, requires_sync_check))
+    }
+
+    /// Replaces the problems of the configuration that this cluster's status reports.
+    pub fn set_configuration_findings(&self, findings: ConfigurationFindings) {
+        self.tell(|it| it.set_configuration_findings(findings));
     }
 
     /// Returns the one-word summary of this member's voting state.

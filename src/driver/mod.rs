@@ -36,6 +36,7 @@ mod handle;
 mod history;
 mod initial_state;
 mod joining;
+mod keys;
 pub mod liveness;
 pub mod offline;
 mod peer_status;
@@ -60,8 +61,9 @@ use event_listener::Event;
 use pysyncobj::address::Address;
 use smol::lock::Semaphore;
 
+pub use self::keys::{derive_keys, derive_keys_first};
 use self::liveness::ClusterProgress;
-pub use self::run::derive_keys;
+pub use self::self_addr::state_claim;
 use self::sockets::Sockets;
 use crate::config::ClusterConfig;
 use crate::disk::Worker;

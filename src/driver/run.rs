@@ -21,26 +21,9 @@ use crate::raft::types::Members;
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits;
 use crate::util::logging::throttle::LogThrottles;
-use crate::util::secret::Secret;
 
 /// Timeout of each `members` request at startup, when no membership is known from disk (spec 8.3).
 const MEMBERS_WAIT: Duration = Duration::from_millis(1500);
-
-/// Derives the encryption key from `password`. The result is empty if there is no password.
-///
-/// Derivation takes seconds on slow hardware, so it starts immediately on the thread pool, never on
-/// the Raft thread. The task returns an `Arc`, because a key returned by value would leave a copy
-/// in the task's memory that is never zeroed (S11, secret redaction).
-pub fn derive_keys(password: Option<Secret>) -> impl Future<Output = Vec<Arc<Key>>> {
-    let derive = |password: Secret| smol::unblock(move || Arc::new(Key::derive(password.expose())));
-    let key = password.map(derive);
-    async {
-        match key {
-            Some(key) => vec![key.await],
-            None => Vec::new(),
-        }
-    }
-}
 
 impl Driver {
     /// Opens the cluster's state and starts the engine (openraft).
@@ -145,6 +128,11 @@ impl Driver {
     /// Requests shutdown, which makes [`Driver::run`] return.
     pub fn stop(&self) {
         self.tell(Member::stop);
+    }
+
+    /// Returns the key of the current password, so that a restart of the member need not derive it.
+    pub fn current_keys(&self) -> Vec<Arc<Key>> {
+        self.ask(Member::keys).iter().take(1).cloned().collect()
     }
 
     /// Switches to the keys of a new password, which outgoing connections use from now on. For

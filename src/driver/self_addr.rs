@@ -12,8 +12,9 @@ use pysyncobj::address::Address;
 
 use super::Driver;
 use super::error::StartError;
-use crate::config::ClusterConfig;
-use crate::disk::Worker;
+use crate::appliance::host;
+use crate::config::{ClusterConfig, StateClaim};
+use crate::disk::{self, Records, Worker, relocation};
 use crate::failover::Remedy;
 use crate::member::eligibility::identity;
 use crate::raft::generation::Generation;
@@ -24,6 +25,29 @@ use crate::util::limits;
 /// Name of the file that lists the Raft addresses this witness has used, one per line. It stays in
 /// place when the Raft state is archived, because a witness without state overwrites it.
 const FILE: &str = "addresses";
+
+/// Returns the addresses in [`FILE`], the latest last.
+fn addresses(records: &Records) -> Vec<Address> {
+    let record = records.whole.concat();
+    let lines = record.split(|byte| *byte == b'\n');
+    let parse = |line| std::str::from_utf8(line).ok()?.parse().ok();
+    lines.filter_map(parse).collect()
+}
+
+/// Returns the state that a cluster has on disk, which decides between two files that conflict. It blocks.
+pub fn state_claim(config: &ClusterConfig) -> StateClaim {
+    let relocated = relocation::location_on_appliance(&config.data_dir);
+    let relocated = relocated.filter(|it| host::is_board() && it.exists());
+    let directory = relocated.as_ref().unwrap_or(&config.data_dir);
+    let records = disk::read_records(&directory.join(FILE), 1).unwrap_or_default();
+    if addresses(&records).last() == Some(&config.self_addr) {
+        StateClaim::ThisAddress
+    } else if disk::has_state(directory) {
+        StateClaim::OtherAddress
+    } else {
+        StateClaim::Absent
+    }
+}
 
 /// Checks that the Raft state on disk would not vote as another member under `self_addr`, and
 /// records the address (S7, voter eligibility).
@@ -39,11 +63,7 @@ pub(super) async fn admit(
     // The list of our earlier addresses only guards against misconfiguration, so a failure to read
     // it does not prevent startup.
     let records = worker.read_records(&file, 1).await.unwrap_or_default();
-    let record = records.whole.concat();
-    let known: Vec<Address> = record
-        .split(|byte| *byte == b'\n')
-        .filter_map(|line| std::str::from_utf8(line).ok()?.parse().ok())
-        .collect();
+    let known = addresses(&records);
     let mut members = local.log.members().clone();
     // `self_addr` looks like another member's address. But if it is on this host and its port is
     // free, this witness has moved there, and the group has already added the new address.

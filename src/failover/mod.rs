@@ -50,6 +50,7 @@ pub use self::facts::{
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};
+pub use self::notes::configuration::{ConfigurationFindings, ConfigurationReport};
 pub use self::notes::{Level, Note, NoteReason, Topic};
 pub use self::observations::{Receiving, Replaying, Replication, SenderView};
 pub use self::remedy::{Diagnosis, Patronictl, Remedy};

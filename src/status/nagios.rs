@@ -1,7 +1,7 @@
 //! The status as the one line of a Nagios plugin: state, sentence and performance data.
 
-use super::Overview;
 use super::summary::Summary;
+use super::{Overview, Watcher};
 use crate::failover::{CheckState, FailoverAnswer, Level, Verdict, Writes};
 use crate::util::format::seconds;
 
@@ -36,6 +36,7 @@ pub fn status(overview: &Overview) -> String {
         .clusters
         .iter()
         .find_map(|it| Some((&*it.cluster, &*it.alarm()?.text)));
+    let alarm = alarm.or(of_host(&overview.watcher));
     let mut line = line(&overview.worst(), alarm, &answers.collect::<Vec<_>>());
     if let [only] = &overview.clusters[..] {
         let members = only.raft.members.len();
@@ -61,8 +62,14 @@ pub fn summary(summary: &Summary) -> String {
     let clusters = || summary.clusters.iter();
     let answers = clusters().map(|it| (&*it.cluster, &it.failover, &it.writes));
     let alarm = clusters().find_map(|it| Some((&*it.cluster, it.alarm.as_deref()?)));
+    let alarm = alarm.or(of_host(&summary.watcher));
     line(&summary.worst(), alarm, &answers.collect::<Vec<_>>())
         + &additions(clusters().map(|it| (&it.failover, &it.writes)))
+}
+
+/// Returns the first alarm of the process, which may concern no running cluster.
+fn of_host(watcher: &Watcher) -> Option<(&str, &str)> {
+    Some(("this host", &watcher.alarms.first()?.text))
 }
 
 /// An outage is WARNING until the deadline for a failover, and CRITICAL after it.
@@ -154,9 +161,8 @@ fn text(sentence: &str) -> String {
 mod tests {
     use super::*;
     use crate::failover::{
-        Assessment, Raft, Replication, Scope, ScopeAssessment, Server, VerdictReason,
+        Assessment, Note, Raft, Replication, Scope, ScopeAssessment, Server, VerdictReason,
     };
-    use crate::status::Watcher;
     use crate::status::summary::ClusterSummary;
 
     #[test]
@@ -184,6 +190,24 @@ mod tests {
             assert_eq!(exit_status(&expected), status);
         }
         assert_eq!(exit_status("perhaps"), 3);
+    }
+
+    #[test]
+    fn alarm_of_the_process_turns_ok_into_warning() {
+        let cluster = Assessment {
+            failover: Verdict::new(FailoverAnswer::Yes, VerdictReason::Ready, "Yes."),
+            ..Assessment::default()
+        };
+        let mut overview = Overview {
+            watcher: Watcher::default(),
+            clusters: vec![cluster.clone()],
+        };
+        overview.watcher.alarms = vec![Note::new(Level::Alarm, "A file was skipped.")];
+        let list = Summary::new(overview.watcher.clone(), vec![cluster.into()]);
+        for line in [status(&overview), summary(&list)] {
+            let expected = "PG-WITNESS WARNING - Yes. Alarm for this host: A file was skipped. |";
+            assert!(line.starts_with(expected), "{line}");
+        }
     }
 
     #[test]

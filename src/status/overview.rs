@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use super::CertificateOverview;
 use crate::appliance::host::start::StartCause;
-use crate::failover::{Assessment, Server};
+use crate::failover::{Assessment, Note, Server};
 
 /// All that is known, when somebody asked.
 #[derive(Debug, Clone)]
@@ -42,6 +42,8 @@ pub struct Watcher {
     pub start_cause: Option<StartCause>,
     /// What makes no progress, if something does not.
     pub stalled: Option<String>,
+    /// The alarms about the configuration: a refused reload, and each skipped file.
+    pub alarms: Vec<Note>,
     /// What an operator should know of the process and its machine: sentences.
     pub notes: Vec<String>,
     /// Resident memory, in bytes.
@@ -56,6 +58,14 @@ pub struct Watcher {
     pub notifications: Vec<NotificationOverview>,
     /// The certificates of the ports that use TLS.
     pub certificates: Vec<CertificateOverview>,
+}
+
+impl Watcher {
+    /// Returns the alarms that are listed. There can be one for each file of `conf.d`.
+    pub fn listed_alarms(&self) -> impl Iterator<Item = &Note> {
+        const LISTED_MAX: usize = 20;
+        self.alarms.iter().take(LISTED_MAX)
+    }
 }
 
 /// The results of the notifications of one target.

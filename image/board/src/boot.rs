@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use pg_witness::appliance::host::start::StartCause;
-use pg_witness::config::{self, Config, ConfigSource};
+use pg_witness::config::{self, Config, ConfigSource, SelectionRules};
+use pg_witness::driver::state_claim;
 use pg_witness::util::logging;
 
 use super::notes::{self, Topic};
@@ -51,7 +52,7 @@ impl Machine {
                 .notes
                 .clear(Topic::Misnamed, "the misnamed file on the card is gone"),
         }
-        match self.configuration(&file) {
+        match self.configuration(&file, SelectionRules::default()) {
             // Reboot: that is simpler than undoing the setup for the invalid
             // configuration.
             Ok(_) if before => {
@@ -111,10 +112,28 @@ impl Machine {
     }
 
     /// Reads the configuration. Errors name the file as it is called on the card.
-    fn configuration(&self, file: &Path) -> Result<Config, String> {
+    fn configuration(&self, file: &Path, rules: SelectionRules<'_>) -> Result<Config, String> {
         let source = ConfigSource::named(Some(PathBuf::from(file)));
-        let config = config::load(&source, &self.env);
+        let config = config::load_usable(&source, &self.env, rules);
         config.map_err(|error| error.to_string().replace(&file.display().to_string(), FILE))
+    }
+
+    /// Returns the card's configuration with the clusters that the witness will serve. Between two files
+    /// that conflict, only the state on the data partition decides.
+    fn with_served_clusters(&mut self, card: Config) -> Config {
+        if card.skipped.is_empty() {
+            return card;
+        }
+        let rules = SelectionRules {
+            claim: Some(state_claim),
+            ..SelectionRules::default()
+        };
+        let file = Path::new(mounts::BOOT).join(FILE);
+        self.configuration(&file, rules).unwrap_or_else(|error| {
+            self.notes
+                .say(Topic::Configuration, notes::none_usable(&error));
+            card
+        })
     }
 
     pub(super) fn attach_data(&mut self) {
@@ -131,6 +150,7 @@ impl Machine {
                 }
                 self.last_end.read(Path::new(mounts::DATA));
                 if let (None, Some(card)) = (&self.updates, self.config.take()) {
+                    let card = self.with_served_clusters(card);
                     let config = self.choose_configuration(card);
                     let tunnel = config
                         .appliance

@@ -105,6 +105,14 @@ pub fn refused(error: &str) -> String {
     )
 }
 
+/// The note if every cluster on the card conflicts with another. The card is mounted by then, so it is
+/// not read again.
+pub fn none_usable(error: &str) -> String {
+    format!(
+        "{error}. The witness is not running. Turn the appliance off, and correct the file on the card."
+    )
+}
+
 /// The note for a file that may be meant as the configuration.
 pub fn misnamed(name: &str) -> String {
     format!(

@@ -54,7 +54,11 @@ pub(super) async fn answer(
     if request.path == HEALTH_CHECK {
         site.probe(&asked.running).await;
     }
-    let overview = site.overview(&asked).await;
+    let mut overview = site.overview(&asked).await;
+    // The check of one cluster must not fail for another's file. Its own alarms are among its notes.
+    if cluster.is_some() && request.parameter("format").as_deref() == Some("nagios") {
+        overview.watcher.alarms.clear();
+    }
     let mut more = format!("{VERDICT_HEADER}: {}\r\n", overview.worst().answer);
     if request.path == HEALTH_CHECK {
         let (healthy, total) = overview.healthy_of_all();

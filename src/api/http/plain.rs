@@ -5,7 +5,7 @@ use std::iter::once;
 
 use super::page;
 use super::request::encoded;
-use crate::failover::{Assessment, FailoverAnswer, Risks, Scope, Verdict, WhatIf, what_if};
+use crate::failover::{Assessment, FailoverAnswer, Note, Risks, Scope, Verdict, WhatIf, what_if};
 use crate::status::summary::{ClusterSummary, Summary};
 use crate::status::{Overview, table};
 use crate::util::format::seconds;
@@ -16,7 +16,9 @@ pub(super) fn list(summary: &Summary) -> impl Iterator<Item = String> {
     let answer = answers.max().unwrap_or(FailoverAnswer::No);
     let head = head(&summary.sentence(), tone(answer), &summary.sentence(), &[]);
     let rows = summary.clusters.iter().map(row);
-    once(head + "<ul id=\"list\">")
+    let alarm = |it: &Note| format!("<p>Alarm: {}</p>\n", escaped(&it.with_next_step()));
+    let alarms: String = summary.watcher.listed_alarms().map(alarm).collect();
+    once(head + &alarms + "<ul id=\"list\">")
         .chain(rows)
         .chain(once(format!("</ul>{END}")))
 }

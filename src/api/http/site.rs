@@ -14,7 +14,7 @@ use crate::appliance::host::start::StartCause;
 use crate::config::{Bind, HttpConfig};
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
-use crate::failover::Assessment;
+use crate::failover::{Assessment, Note};
 use crate::net::tls::TlsServer;
 use crate::probe::Prober;
 use crate::reactor::{self, Instant};
@@ -62,8 +62,8 @@ pub struct Site {
     pub started: Instant,
     /// The last reported start time by the wall clock, in seconds since the epoch.
     started_at_s: Cell<u64>,
-    /// Sentences about the process, which may change.
-    pub notes: Rc<RefCell<Vec<String>>>,
+    /// The alarms about the configuration, which change at a reload.
+    pub alarms: Rc<RefCell<Vec<Note>>>,
     /// The sentence about the former default port, if that is not served.
     port_note: RefCell<Option<String>>,
     /// The results of the notifications.
@@ -89,7 +89,7 @@ impl Site {
             members: Box::new(members),
             about: Box::new(|| Box::pin(smol::unblock(host::system))),
             configured: Box::new(configured),
-            notes: Rc::default(),
+            alarms: Rc::default(),
             port_note: RefCell::default(),
             notifications: Box::new(Vec::new),
             tls: None,
@@ -228,7 +228,7 @@ impl Site {
             .ok()
             .and_then(|now| now.checked_sub(self.started.elapsed()));
         let (certificates, tls_notes) = (self.certificates)();
-        let mut notes = [host::notes(), self.notes.borrow().clone(), tls_notes].concat();
+        let mut notes = [host::notes(), tls_notes].concat();
         notes.extend(self.port_note.borrow().clone());
         Watcher {
             start_time_s: started.map(|started| self.started_at(started.as_secs())),
@@ -237,6 +237,7 @@ impl Site {
             uptime_s: self.started.elapsed().as_secs(),
             start_cause: StartCause::of_this_board(),
             stalled: self.stalled(),
+            alarms: self.alarms.borrow().clone(),
             notes,
             memory_bytes: usage.memory_bytes,
             cpu_ms: usage.cpu_ms,

@@ -29,6 +29,10 @@ pub enum NotificationEvent {
     AuditAlarm,
     /// The audit has no alarm any more.
     AuditCleared,
+    /// A reload was refused, or a file of `conf.d` was skipped.
+    ConfigurationRefused,
+    /// The whole configuration is in effect again.
+    ConfigurationAccepted,
     /// Another server has become the primary.
     Failover,
     /// The Raft leader lacks committed entries.
@@ -57,6 +61,8 @@ impl NotificationEvent {
         Self::ProtectionRestored,
         Self::AuditAlarm,
         Self::AuditCleared,
+        Self::ConfigurationRefused,
+        Self::ConfigurationAccepted,
         Self::Failover,
         Self::Diverged,
         Self::UpdateOffered,
@@ -70,6 +76,7 @@ impl NotificationEvent {
     const PROBLEMS: &[(Self, Self)] = &[
         (Self::FailoverImpossible, Self::FailoverPossible),
         (Self::WritesDown, Self::WritesResumed),
+        (Self::ConfigurationRefused, Self::ConfigurationAccepted),
         (Self::CertificateExpiring, Self::CertificateRenewed),
         (Self::ProtectionLapsed, Self::ProtectionRestored),
         (Self::AuditAlarm, Self::AuditCleared),
@@ -93,6 +100,8 @@ impl NotificationEvent {
             Self::ProtectionRestored => "protection-restored",
             Self::AuditAlarm => "audit-alarm",
             Self::AuditCleared => "audit-cleared",
+            Self::ConfigurationRefused => "configuration-refused",
+            Self::ConfigurationAccepted => "configuration-accepted",
             Self::Failover => "failover",
             Self::Diverged => "diverged",
             Self::UpdateOffered => "update-offered",
@@ -128,6 +137,7 @@ impl NotificationEvent {
             self,
             Self::FailoverImpossible
                 | Self::WritesDown
+                | Self::ConfigurationRefused
                 | Self::CertificateExpiring
                 | Self::ProtectionLapsed
                 | Self::AuditAlarm

@@ -18,7 +18,7 @@ use crate::appliance::update::events::UpdateEvent;
 use crate::config::{HttpUrl, NotifyConfig};
 use crate::driver::Driver;
 use crate::driver::liveness::ProgressWatch;
-use crate::failover::Assessment;
+use crate::failover::{Assessment, Note};
 use crate::probe::Prober;
 use crate::reactor::{self, Instant, Timer};
 use crate::status::NotificationOverview;
@@ -44,6 +44,8 @@ pub struct NotifierSources {
     pub configured: Box<dyn Fn() -> Vec<(String, PathBuf)>>,
     /// The members that run.
     pub members: Box<dyn Fn() -> Vec<Rc<Driver>>>,
+    /// The alarms about the configuration.
+    pub alarms: Rc<RefCell<Vec<Note>>>,
     /// Whether every cluster makes progress.
     pub progress: Rc<ProgressWatch>,
     /// The results of the probes.
@@ -188,7 +190,22 @@ impl NotifierState {
             // Yield, so that voting is not delayed.
             smol::future::yield_now().await;
         }
+        // Last, because the clusters' files have the problem that an earlier process has reported.
+        self.check_configuration();
         longest
+    }
+
+    fn check_configuration(&self) {
+        let (alarms, mut watch) = (self.sources.alarms.borrow(), self.watch.borrow_mut());
+        let moment = BothClocks {
+            now: Instant::now(),
+            wall: reactor::wall_clock(),
+        };
+        let due = watch.observe_configuration(&alarms, moment);
+        self.dispatcher.report_host(due.into_iter().collect());
+        if let Some(lasting) = watch.refresh_configuration(&alarms, moment) {
+            self.dispatcher.refresh(&Rc::new(lasting));
+        }
     }
 
     /// Restores a cluster's reported problems from before this process started, or before

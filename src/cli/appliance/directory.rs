@@ -75,6 +75,29 @@ impl Directory {
         keys_of(self.current_password.as_ref().or(cluster.password.as_ref()))
     }
 
+    /// Returns the name and the port of each cluster but `asked`, which the appliance serves at `current`.
+    /// If that has another host than `self_addr`, so have the other clusters on the same host.
+    pub fn other_ports(&self, asked: &ClusterConfig, current: &Address) -> Vec<(String, Port)> {
+        let former_keys = keys_of(self.current_password.as_ref());
+        let port = |cluster: &ClusterConfig| {
+            let own = &cluster.self_addr;
+            let moved = format!("{}:{}", current.host(), own.port()).parse().ok();
+            let moved = moved.filter(|_| own.host() == asked.self_addr.host());
+            let mut keys = keys_of(cluster.password.as_ref());
+            if !keys.is_empty() {
+                keys.extend(former_keys.iter().cloned());
+            }
+            let address = moved.unwrap_or_else(|| own.clone());
+            (cluster.name.clone(), Port { address, keys })
+        };
+        let others = self
+            .config
+            .clusters
+            .iter()
+            .filter(|it| it.name != asked.name);
+        others.map(port).collect()
+    }
+
     /// Returns where the appliance must answer with this configuration: at its new `self_addr`, or
     /// at the `current` address if `self_addr` stays as `status` reports it.
     pub fn new_port(

@@ -3,6 +3,7 @@
 //!
 //! * `directory`: the operator's copy of the appliance's files, and the keys;
 //! * `exchange`: one request and its receipt;
+//! * `quorum`: the check of each cluster before the reboot;
 //! * `trial`: the confirmation of a new configuration after the reboot.
 
 use std::path::PathBuf;
@@ -27,6 +28,7 @@ use crate::reactor;
 
 pub(super) mod directory;
 mod exchange;
+mod quorum;
 mod trial;
 
 const USAGE: &str = "usage: pg-witness appliance configure|adopt|reset|new-key DIRECTORY";
@@ -120,15 +122,13 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
     let name = cluster.name.clone();
     match args.action {
         Action::Configure {
-            is_forced: false, ..
-        } if is_needed_for_quorum(&status) => Err(format!(
-            "{}: another member is down, so the cluster would lose its quorum during the appliance's reboot; start that member, or add --force",
-            port.address
-        )),
-        Action::Configure {
             trial_time,
             is_forced,
         } => {
+            if !is_forced {
+                let others = directory.other_ports(cluster, &port.address);
+                quorum::check_reboot((&port.address, &status), others).await?;
+            }
             let operation = Operation::Configure(trial_time, directory.files()?);
             let request = exchange.upload(&port, operation).await?;
             let trial = trial::Trial {
@@ -159,7 +159,7 @@ async fn send(args: &ApplianceArgs, directory: &Directory) -> Result<String, Str
 
 /// Returns the harm of resetting the member that has reported `status`, if there is any.
 async fn harm_of_reset(status: &StatusReply, port: &Port) -> Option<&'static str> {
-    if is_needed_for_quorum(status) {
+    if quorum::is_needed(status) {
         return Some(
             "the Raft group has no quorum without this appliance, so Patroni may demote the primary",
         );
@@ -182,11 +182,4 @@ async fn has_other_voter(status: &StatusReply, port: &Port) -> bool {
         }
     }
     false
-}
-
-/// Returns `true` if the group has a quorum with this voter, but none without it.
-fn is_needed_for_quorum(status: &StatusReply) -> bool {
-    let others = status.partners.iter().filter(|it| it.connected).count();
-    let members = status.partners.len().saturating_add(1);
-    status.has_vote && status.has_quorum && others <= members / 2
 }

@@ -16,6 +16,7 @@ use crate::failover::Concern;
 use crate::net::tls::{CertificateCheck, TlsClient, TlsServerFiles};
 use crate::{disk, reactor};
 
+mod access;
 pub(super) mod check;
 pub(super) mod online;
 mod path_mtu;
@@ -26,7 +27,7 @@ mod tls;
 /// `raft`, so its leftovers from etcd are printed before the error is returned.
 ///
 /// # Errors
-/// The configuration is invalid.
+/// The configuration is invalid, or the service could not read it.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     let is_for_appliance = env.path(config::ON_A_BOARD).is_some() && !host::is_board();
     let file = source.file.as_deref().filter(|_| is_for_appliance);
@@ -35,7 +36,7 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         Some(card) => &env.clone().with_card(card),
         None => env,
     };
-    config::load(source, env).inspect_err(|_| {
+    let config = config::load(source, env).inspect_err(|_| {
         let file = source.file.as_deref();
         for warning in file
             .map(etcd_leftovers::warnings_of_file)
@@ -43,7 +44,9 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         {
             print(&format!("warning: {warning}\n"));
         }
-    })
+    })?;
+    access::check(&config)?;
+    Ok(config)
 }
 
 /// Prints the report, an appliance's mistakes and the state of the certificate files, and then tests online if that is wanted.
@@ -100,6 +103,9 @@ fn write(config: &Config, text: &mut String) -> std::fmt::Result {
     write_notify(&config.notify, text)?;
     for cluster in &config.clusters {
         write_cluster(cluster, text)?;
+    }
+    for skipped in &config.skipped {
+        writeln!(text, "\nskipped: {}", skipped.error)?;
     }
     for warning in &config.warnings {
         writeln!(text, "\nwarning: {warning}")?;

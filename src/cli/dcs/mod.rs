@@ -9,7 +9,7 @@ use pysyncobj::{Value, command};
 
 use self::show::{ShownKey, ShownKeys};
 use super::arguments::Arguments;
-use super::configured::cluster_named;
+use super::configured::{cluster_named, usable};
 use super::failure::{Failure, UsageError};
 use super::group::Group;
 use super::output::{complain, print};
@@ -93,7 +93,13 @@ fn run(args: &DcsArgs, env: &Env) -> Result<ShownKeys, Failure> {
     let (first, partners, scope) = match &args.address {
         Some(address) => (address.clone(), Vec::new(), args.cluster.clone()),
         None => {
-            let config = config::load(&args.password.config(env), env)?;
+            // Without a name, a skipped file must not make another cluster the only one.
+            let load = if args.cluster.is_some() {
+                usable
+            } else {
+                config::load
+            };
+            let config = load(&args.password.config(env), env)?;
             let cluster = match (&args.cluster, config.clusters.as_slice()) {
                 (Some(name), _) => cluster_named(&config, name)?,
                 (None, [only]) => only,

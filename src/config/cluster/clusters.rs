@@ -1,23 +1,24 @@
-//! Validates the list of clusters in pg-witness's JSON file: their number, the environment
-//! variables that override them, and the settings that must be unique.
+//! Validates the list of clusters in pg-witness's JSON file and in `conf.d`: their number, the
+//! environment variables that override them, and each cluster's settings.
 
-use std::collections::HashMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use super::conflicts::Resources;
+use super::selection::{Candidate, Selection, SkippedFile};
 use crate::config::appliance::{self, ApplianceConfig};
 use crate::config::cluster::{self, Dialect};
-use crate::config::error::{ConfigError, Place, shown};
+use crate::config::error::{ConfigError, Place};
 use crate::config::patroni::value_lints;
 use crate::config::schema::section::Section;
 use crate::config::source::env::Env;
 use crate::config::source::variables;
-use crate::config::{Bind, ClusterConfig, patroni, warnings};
+use crate::config::{patroni, warnings};
 use crate::util::limits;
 
 /// Rejects an empty list, and more clusters than one process may serve.
-pub fn check_count(clusters: &[Section], place: &Place) -> Result<(), ConfigError> {
+pub fn check_count(count: usize, place: &Place) -> Result<(), ConfigError> {
     let place = place.key("clusters");
-    match clusters.len() {
+    match count {
         0 => {
             let example = "\"clusters\": [{\"name\": \"main\", ...}]";
             Err(place.missing(&format!("list at least one cluster: {example}")))
@@ -30,91 +31,79 @@ pub fn check_count(clusters: &[Section], place: &Place) -> Result<(), ConfigErro
     }
 }
 
+/// A cluster as it is written, and its file in `conf.d` unless it is in the main file.
+pub type WrittenCluster = (Section, Option<PathBuf>);
+
 /// Applies the environment variables to the only cluster of a file. With several clusters, the
-/// variables for a single cluster are ambiguous and are rejected.
+/// variables for a single cluster are ambiguous and are rejected. `count` includes the skipped files.
 pub fn overlay(
-    clusters: &mut [Section],
+    clusters: &mut [WrittenCluster],
+    count: usize,
     path: &Path,
     env: &Env,
     warnings: &mut Vec<String>,
 ) -> Result<(), ConfigError> {
-    match clusters {
-        [cluster] => patroni::overlay(cluster, env, warnings),
-        clusters if patroni::configured(env) => {
-            Err(Place::variable("PATRONI_RAFT_*").refuse(format!(
-                "these variables configure a single cluster, but {} has {} clusters; unset the \
-                 variables and write their values in the file",
-                path.display(),
-                clusters.len()
-            )))
-        }
+    match (clusters, count) {
+        ([(cluster, _)], 1) => patroni::overlay(cluster, env, warnings),
+        (_, 1) => Ok(()),
+        _ if patroni::configured(env) => Err(Place::variable("PATRONI_RAFT_*").refuse(format!(
+            "these variables configure a single cluster, but {} has {count} clusters; unset the \
+             variables and write their values in the file",
+            path.display()
+        ))),
         _ => variables::refuse_those_of_one(env),
     }
 }
 
-/// Validates the clusters of the JSON file, individually and against each other.
+/// Validates each cluster, and adds it to `selection` as a candidate or as a skipped file.
+///
+/// # Errors
+/// A cluster of the main file is invalid, or conflicts with another one there.
 pub fn read(
-    written: &mut [Section],
+    written: Vec<WrittenCluster>,
     top: &Section,
     card: Option<&ApplianceConfig>,
     env: &Env,
+    selection: &mut Selection<'_>,
     warnings: &mut Vec<String>,
-) -> Result<Vec<ClusterConfig>, ConfigError> {
+) -> Result<(), ConfigError> {
     let folder = top.text("data_dir");
     warnings.extend(folder.and_then(|said| value_lints::of_value(&said.value, &said.place)));
     let folder = folder.map(|said| said.value.as_str());
     let folder = folder.or(card.map(|_| appliance::DATA)).map(Path::new);
-    let mut clusters = Vec::new();
-    for written in written.iter_mut() {
-        let mut cluster = cluster::read(written, top, Dialect::Own(folder), env)?;
-        if let Some(tunnel) = card.and_then(|card| card.wireguard.as_ref()) {
-            cluster.stay_within(tunnel.address);
+    for (mut section, file) in written {
+        let read = cluster::read(&mut section, top, Dialect::Own(folder), env);
+        let candidate = read.and_then(|mut cluster| {
+            if let Some(tunnel) = card.and_then(|card| card.wireguard.as_ref()) {
+                cluster.stay_within(tunnel.address);
+            }
+            let (resources, place) = (Resources::of(&cluster), section.place.clone());
+            let mut same_file = selection.candidates.iter().filter(|_| file.is_none());
+            let conflict = same_file.find_map(|it| resources.conflict(&place, &it.resources));
+            if let Some(error) = conflict.or_else(|| resources.own_collision(&place)) {
+                return Err(error);
+            }
+            warnings.extend(warnings::of_cluster(&section, &cluster));
+            Ok(Candidate {
+                cluster,
+                resources,
+                place,
+                file: file.clone(),
+            })
+        });
+        match (candidate, file) {
+            (Ok(candidate), _) => selection.candidates.push(candidate),
+            (Err(error), None) => return Err(error),
+            (Err(error), Some(file)) => {
+                let name = section.text("name").map_or("", |it| &it.value);
+                selection.skipped.push(SkippedFile::new(&file, name, error));
+            }
         }
-        warnings.extend(warnings::of_cluster(written, &cluster));
-        clusters.push(cluster);
     }
-    let placed = || clusters.iter().zip(written.iter().map(|it| &it.place));
     if let Some(card) = card {
-        warnings.extend(warnings::of_card(card, placed()));
-    }
-    check_distinct(placed())?;
-    Ok(clusters)
-}
-
-/// Verifies that each cluster has its own name, address, data directory and ports.
-fn check_distinct<'a>(
-    clusters: impl Iterator<Item = (&'a ClusterConfig, &'a Place)>,
-) -> Result<(), ConfigError> {
-    let mut seen: HashMap<(&str, String), &str> = HashMap::new();
-    let mut listens: HashMap<u16, Vec<(Bind, &str)>> = HashMap::new();
-    for (cluster, place) in clusters {
-        let unique = [
-            ("name", cluster.name.clone()),
-            ("self_addr", cluster.self_addr.to_string()),
-            ("data_dir", cluster.data_dir.display().to_string()),
-        ];
-        for (key, value) in unique {
-            if let Some(other) = seen.insert((key, value.clone()), &cluster.name) {
-                let value = shown(&value);
-                let why = format!(
-                    "{value} is already used by cluster {other}; each cluster needs its own"
-                );
-                return Err(place.key(key).refuse(why));
-            }
-        }
-        let etcd3 = cluster.etcd3.as_ref();
-        let etcd3 = etcd3.map(|etcd3| (place.key("etcd3").key("listen"), etcd3.listen.clone()));
-        for (place, bind) in [Some((place.key("bind_addr"), cluster.bind())), etcd3]
-            .into_iter()
-            .flatten()
-        {
-            let taken = listens.entry(bind.port).or_default();
-            if let Some((_, other)) = taken.iter().find(|(other, _)| other.collides(&bind)) {
-                let why = format!("{bind} is already used by cluster {other}; choose another port");
-                return Err(place.refuse(why));
-            }
-            taken.push((bind, &cluster.name));
-        }
+        let placed = selection.candidates.iter();
+        let placed = placed.map(|it| (&it.cluster, &it.place));
+        warnings.extend(warnings::of_card(card, placed));
     }
     Ok(())
 }

@@ -16,8 +16,10 @@ use crate::util::limits::{CLUSTER_NAME_BYTES_MAX, PARTNERS_MAX};
 use crate::util::secret::Secret;
 
 pub(super) mod clusters;
+pub(super) mod conflicts;
 pub(super) mod etcd3;
 pub(super) mod placement;
+pub(super) mod selection;
 pub(super) mod timing;
 
 /// Linux's `PATH_MAX`.

@@ -38,6 +38,8 @@ pub enum ClusterChange {
         cluster: ClusterConfig,
         /// The settings that changed.
         changed: Vec<&'static str>,
+        /// Whether the password is unchanged, so that its key stays valid.
+        keeps_password: bool,
     },
     /// Only the password changed. Connections stay open, and the old password is accepted for a
     /// while.
@@ -125,7 +127,11 @@ fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
     let changed: Vec<&'static str> = changed.map(|(setting, _)| *setting).collect();
     let cluster = new.clone();
     if !changed.is_empty() {
-        return Some(ClusterChange::Restart { cluster, changed });
+        return Some(ClusterChange::Restart {
+            cluster,
+            changed,
+            keeps_password: old.password == new.password,
+        });
     }
     let password = new.password.clone()?;
     (old.password.as_ref() != Some(&password))
@@ -166,7 +172,9 @@ mod tests {
         let one = |change: &ClusterChange| match change {
             ClusterChange::Remove { name } => format!("remove {name}"),
             ClusterChange::Add(cluster) => format!("add {}", cluster.name),
-            ClusterChange::Restart { cluster, changed } => {
+            ClusterChange::Restart {
+                cluster, changed, ..
+            } => {
                 format!("restart {}: {}", cluster.name, changed.join(", "))
             }
             ClusterChange::Password { cluster, .. } => format!("password {}", cluster.name),

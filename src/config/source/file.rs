@@ -127,7 +127,7 @@ pub fn yaml_files(folder: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     // Unlike `is_yaml`, this also matches a file that is named only `.yml`.
     let is_read = |path: &Path| {
         let name = path.to_string_lossy();
-        name.ends_with(".yml") || name.ends_with(".yaml")
+        (name.ends_with(".yml") || name.ends_with(".yaml")) && path.is_file()
     };
     let files = files(folder, is_read, CONFIG_FILES_MAX)?;
     if files.is_empty() {
@@ -147,12 +147,31 @@ pub fn cluster_files(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
     // Editors and Ansible write hidden files first.
     let is_json = |path: &Path| {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        name.ends_with(".json") && !name.starts_with('.')
+        // A file that this account may not inspect is reported when it is read.
+        let is_file = || {
+            path.metadata()
+                .map_or_else(|it| is_denied(&it), |it| it.is_file())
+        };
+        name.ends_with(".json") && !name.starts_with('.') && is_file()
     };
     match folder.is_dir() {
         true => files(&folder, is_json, CLUSTERS_MAX),
         false => Ok(Vec::new()),
     }
+}
+
+/// Returns [`cluster_files`], or `conf.d` itself if this account may not list it, so that it is reported
+/// like one unreadable file.
+pub fn cluster_files_or_directory(path: &Path) -> Result<Vec<PathBuf>, ConfigError> {
+    let folder = path.with_file_name(CLUSTERS_FOLDER);
+    if folder.is_dir() && fs::read_dir(&folder).is_err_and(|it| is_denied(&it)) {
+        return Ok(vec![folder]);
+    }
+    cluster_files(path)
+}
+
+fn is_denied(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::PermissionDenied
 }
 
 /// Returns `true` if the file at `path` exists, or `conf.d` next to it contains clusters.
@@ -161,7 +180,7 @@ pub fn is_given(path: &Path) -> bool {
         || cluster_files(path).is_ok_and(|files| !files.is_empty())
 }
 
-/// Returns the files of a directory that satisfy `fits`, sorted by name.
+/// Returns the entries of a directory that satisfy `fits`, sorted by name.
 fn files(
     folder: &Path,
     fits: impl Fn(&Path) -> bool,
@@ -172,7 +191,7 @@ fn files(
     let mut files = Vec::new();
     for entry in entries {
         let path = entry.map_err(|error| unreadable(&place, &error))?.path();
-        if fits(&path) && path.is_file() {
+        if fits(&path) {
             files.push(path);
         }
         if files.len() > count_max {

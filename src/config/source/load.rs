@@ -11,6 +11,8 @@ use super::{demo, dialect, file, service, variables};
 use crate::config::appliance::{self, ApplianceConfig};
 use crate::config::appliance::{card, salvage};
 use crate::config::cluster::clusters;
+use crate::config::cluster::conflicts::SharedPartner;
+use crate::config::cluster::selection::{Selection, SelectionRules, SkippedFile};
 use crate::config::cluster::{self, Dialect};
 use crate::config::error::{ConfigError, Place};
 use crate::config::patroni::{self, Patroni};
@@ -39,13 +41,33 @@ pub const DEMO: &str = "PG_WITNESS_DEMO";
 /// file is read together with the service's environment file, and a JSON file together with the
 /// clusters in `conf.d` next to it.
 pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+    load_usable(source, env, SelectionRules::default()).and_then(complete)
+}
+
+/// Refuses a configuration that has a skipped file.
+fn complete(config: Config) -> Result<Config, ConfigError> {
+    match config.skipped.first() {
+        Some(skipped) => Err(skipped.error.clone()),
+        None => Ok(config),
+    }
+}
+
+/// Reads the configuration like [`load`], but skips the unusable files of `conf.d`.
+///
+/// # Errors
+/// The main file or the environment is invalid, or no cluster is usable.
+pub fn load_usable(
+    source: &ConfigSource,
+    env: &Env,
+    rules: SelectionRules<'_>,
+) -> Result<Config, ConfigError> {
     let env = &card::of_received(source, service::with_credentials(source, env)?);
     let service = service::of_command(source, env)?;
     let (source, in_effect) = match &service {
         Some(service) => (&service.source, &service.env),
         None => (source, env),
     };
-    let mut config = read(source, in_effect)?;
+    let mut config = read(source, in_effect, rules)?;
     let format = source.log_format.or(level::format_variable(in_effect)?);
     config.log.format = format.unwrap_or(config.log.format);
     for cluster in &config.clusters {
@@ -84,10 +106,15 @@ pub fn load_unwritten(path: &Path, text: &str, env: &Env) -> Result<Config, Conf
     let service = service.transpose()?.flatten();
     let env = service.as_ref().map_or(env, |service| &service.env);
     let more = file::cluster_files(path)?;
-    load_file(&unwritten(path, text), &more, path, env, Vec::new())
+    let (file, rules) = (unwritten(path, text), SelectionRules::default());
+    load_file(&file, &more, path, env, rules, Vec::new()).and_then(complete)
 }
 
-fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
+fn read(
+    source: &ConfigSource,
+    env: &Env,
+    rules: SelectionRules<'_>,
+) -> Result<Config, ConfigError> {
     let mut warnings = Vec::new();
     if let Some(path) = &source.file {
         if !source.as_controller || path.exists() {
@@ -97,7 +124,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
                      was specified"
                 ));
             }
-            return load_path(path, env, warnings);
+            return load_path(path, env, rules, warnings);
         }
         warnings.push(format!(
             "{}: no such file; the environment is used instead, as Patroni does",
@@ -122,7 +149,7 @@ fn read(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
     let default_file = source.default_file.as_deref();
     let default_file = default_file.filter(|file| file::is_given(file));
     if let Some(path) = default_file.filter(|_| !patroni::names_a_member(env)) {
-        return load_path(path, env, warnings);
+        return load_path(path, env, rules, warnings);
     }
     if patroni::configured(env) {
         let read = Patroni::of_variables();
@@ -184,16 +211,21 @@ fn unwritten(path: &Path, text: &str) -> file::Text {
     }
 }
 
-fn load_path(path: &Path, env: &Env, warnings: Vec<String>) -> Result<Config, ConfigError> {
+fn load_path(
+    path: &Path,
+    env: &Env,
+    rules: SelectionRules<'_>,
+    warnings: Vec<String>,
+) -> Result<Config, ConfigError> {
     if path.is_dir() {
         return load_directory(path, env, warnings);
     }
-    let more = file::cluster_files(path)?;
+    let more = file::cluster_files_or_directory(path)?;
     let file = match file::read(path) {
         Err(_) if !more.is_empty() && !path.exists() => unwritten(path, WITHOUT_FILE),
         read => read?,
     };
-    load_file(&file, &more, path, env, warnings)
+    load_file(&file, &more, path, env, rules, warnings)
 }
 
 /// Reads Patroni's directory. A value is checked only if no later file replaces it.
@@ -230,10 +262,11 @@ fn load_file(
     more: &[PathBuf],
     path: &Path,
     env: &Env,
+    rules: SelectionRules<'_>,
     warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
     if dialect::suggests_json(file, path) {
-        let loaded = load_json(file, more, path, env, warnings.clone());
+        let loaded = load_json(file, more, path, env, rules, warnings.clone());
         if loaded.is_ok() || !dialect::is_patronis(file) {
             return loaded;
         }
@@ -357,6 +390,8 @@ fn whole(
         probe: ProbeConfig::read(top.take("probe"), env)?,
         notify: NotifyConfig::read(top.take("notify"), appliance.is_some(), env, &mut warnings)?,
         clusters,
+        files: BTreeMap::new(),
+        skipped: Vec::new(),
         log,
         appliance,
         source,
@@ -386,10 +421,16 @@ fn cluster_file(
     refuse_empty_password(&cluster)?;
     check_privacy(&cluster, &file, path, env, warnings);
     if !cluster.has("name") {
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        cluster.set("name", Some(Written::Text(file.place.with(stem.into()))));
+        cluster.set("name", Some(Written::Text(file.place.with(stem(path)))));
     }
     Ok(cluster)
+}
+
+fn stem(path: &Path) -> String {
+    path.file_stem()
+        .unwrap_or_default()
+        .to_string_lossy()
+        .into()
 }
 
 fn load_json(
@@ -397,11 +438,12 @@ fn load_json(
     more: &[PathBuf],
     path: &Path,
     env: &Env,
+    rules: SelectionRules<'_>,
     mut warnings: Vec<String>,
 ) -> Result<Config, ConfigError> {
     let mut top = json::read(&file.text, &file.place, keys::FILE)?;
     card::translate(&mut top, env)?;
-    let mut written = top.take_all("clusters");
+    let written = top.take_all("clusters");
     for cluster in &written {
         refuse_empty_password(cluster)?;
         check_privacy(cluster, file, path, env, &mut warnings);
@@ -411,15 +453,38 @@ fn load_json(
     let logging = top.take("log");
     let level = logging.text("level").map(level::level).transpose()?;
     let format = level::format(&logging)?;
+    let count = written.len().saturating_add(more.len());
+    clusters::check_count(count, &file.place)?;
+    let mut written: Vec<_> = written.into_iter().map(|it| (it, None)).collect();
+    let mut selection = Selection {
+        main_file: path,
+        candidates: Vec::new(),
+        skipped: Vec::new(),
+    };
     for path in more {
-        written.push(cluster_file(path, env, &mut warnings)?);
+        match cluster_file(path, env, &mut warnings) {
+            Ok(cluster) => written.push((cluster, Some(path.clone()))),
+            Err(error) => (selection.skipped).push(SkippedFile::new(path, &stem(path), error)),
+        }
     }
-    clusters::check_count(&written, &file.place)?;
-    clusters::overlay(&mut written, path, env, &mut warnings)?;
+    clusters::overlay(&mut written, count, path, env, &mut warnings)?;
     variables::overlay(&mut top, env)?;
     let appliance = appliance::read(&mut top, env)?;
-    let clusters = clusters::read(&mut written, &top, appliance.as_ref(), env, &mut warnings)?;
+    let card = appliance.as_ref();
+    clusters::read(written, &top, card, env, &mut selection, &mut warnings)?;
+    let status_port = http::reserved_address(&mut top, card.map(|_| appliance::page()), env);
+    let selected = selection.settle(rules, status_port.as_ref())?;
     let log = log(patroni::level_variable(env)?.or(level), format);
-    let source = Source::Own(path.into());
-    whole(top, clusters, log, appliance, source, env, warnings)
+    let (clusters, source) = (selected.clusters, Source::Own(path.into()));
+    let mut config = whole(top, clusters, log, appliance, source, env, warnings)?;
+    (config.files, config.skipped) = (selected.files, selected.skipped);
+    for shared in config.shared_partners() {
+        let warning = format!(
+            "partner_addrs: {}. {}",
+            shared.sentence(),
+            SharedPartner::REMEDY
+        );
+        config.warnings.push(warning);
+    }
+    Ok(config)
 }

@@ -17,6 +17,7 @@ use crate::util::limits;
 mod card;
 mod files;
 mod manual;
+mod selection;
 mod table;
 mod yaml_syntax;
 

@@ -17,9 +17,9 @@ use std::os::unix::fs::symlink;
 use std::path::{Component, Path, PathBuf};
 
 use self::plan::{Found, Step};
-use super::directory::{HARD_STATE, SEGMENTS, is_our_file};
+use super::directory::is_our_file;
 use super::persistence::is_volatile;
-use super::{create_folder, is_in_use, set_aside};
+use super::{create_folder, has_state, is_in_use, set_aside};
 use crate::appliance::{host, update};
 use crate::config::ClusterConfig;
 use crate::config::appliance::DATA;
@@ -261,11 +261,6 @@ impl<'a> Relocation<'a> {
         let path = path.as_ref();
         self.root.join(path.strip_prefix("/").unwrap_or(path))
     }
-}
-
-fn has_state(directory: &Path) -> bool {
-    let mut names = SEGMENTS.into_iter().chain([HARD_STATE]);
-    names.any(|name| directory.join(name).exists())
 }
 
 /// Lists the witness's files and archives in `directory`, which may be shared or missing.

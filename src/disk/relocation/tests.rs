@@ -1,5 +1,6 @@
 use super::*;
 use crate::config::{self, Env};
+use crate::disk::directory::HARD_STATE;
 
 const GENERATED: &str = "/var/lib/pg-witness/orders";
 

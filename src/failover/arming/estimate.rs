@@ -78,6 +78,22 @@ impl<'a> DecidingMember<'a> {
     }
 }
 
+/// Returns a sentence to append if the witness's test of the primary's host may reach another site, which
+/// responds although the primary has failed.
+fn unconfirmable(raft: &Raft, scope: &Scope) -> Option<String> {
+    let places = raft.members_of(scope, scope.primary_member()?).into_iter();
+    let mut on_primary = places.filter_map(|at| raft.members.get(at));
+    let address = &on_primary
+        .find(|primary| {
+            let mut reported = raft.members.iter().flat_map(|it| &it.latencies.ambiguous);
+            reported.any(|it| it.as_str() == primary.address)
+        })?
+        .address;
+    Some(format!(
+        " However, the leader key may have to expire: the witness has another cluster with the address {address}, and this cluster's member does not reply there."
+    ))
+}
+
 /// The last reported delay by slow links and disks.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Estimate {
@@ -85,7 +101,7 @@ pub(super) struct Estimate {
 }
 
 impl Estimate {
-    /// Returns the expected time, and a sentence to append if a slow member adds to it. `armed` is the
+    /// Returns the expected time, and a sentence to append if the witness adds to it. `armed` is the
     /// `failure_timeout` while fast failover is armed.
     pub(super) fn update(
         &mut self,
@@ -93,6 +109,8 @@ impl Estimate {
         scope: &Scope,
         armed: Option<Duration>,
     ) -> (Duration, String) {
+        let unconfirmable = armed.and_then(|_| unconfirmable(raft, scope));
+        let armed = armed.filter(|_| unconfirmable.is_none());
         let (config, deciding) = (&scope.config, DecidingMember::find(raft, scope));
         let (confirmation_ms, write_ms) = deciding.as_ref().map_or((0, 0), |it| {
             (CONFIRMATION_ROUND_TRIPS * it.round_trip_ms, it.write_ms)
@@ -115,10 +133,8 @@ impl Estimate {
             + QUORUM_MODE_TIME * u32::from(config.synchronous_mode == SyncMode::Quorum)
             + self.delay;
         let slow = deciding.filter(|_| !self.delay.is_zero());
-        (
-            expected,
-            slow.map(|it| it.describe(self.delay)).unwrap_or_default(),
-        )
+        let slow = slow.map(|it| it.describe(self.delay));
+        (expected, unconfirmable.into_iter().chain(slow).collect())
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod audit;
 pub(super) mod cluster;
+pub(super) mod configuration;
 mod tuning;
 pub(super) mod zones;
 
@@ -43,6 +44,12 @@ codes! {
         MemberDisk = "member-disk",
         /// A replaced host could still join, because a member has not restarted with a new Raft password.
         UnfinishedReplacement = "unfinished-replacement",
+        /// A reload could not apply the configuration, so the previous settings stay in effect.
+        ReloadRefused = "reload-refused",
+        /// A file of `conf.d` is unusable, so its cluster is not served.
+        FileSkipped = "file-skipped",
+        /// Several clusters have the same host and port in `partner_addrs`.
+        SharedPartner = "shared-partner",
         /// A member's PySyncObj forgets its vote at a restart.
         OldPysyncobj = "old-pysyncobj",
         /// A server's Patroni can lose synchronous commits.

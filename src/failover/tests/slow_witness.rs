@@ -94,3 +94,21 @@ fn witness_that_replies_late_is_slow_and_not_unreachable() {
         assert!(remedy.unwrap().to_string().contains("congested"));
     }
 }
+
+#[test]
+fn primary_whose_address_leads_the_witness_to_another_site_costs_the_ttl() {
+    for this in [0, STANDBY, WITNESS] {
+        let with = |ambiguous: usize| {
+            let cluster = Timeline::armed(this).assess(31, |case| {
+                let members = &mut case.raft.members;
+                members[WITNESS].latencies.ambiguous =
+                    vec![members[ambiguous].address.parse().unwrap()];
+            });
+            cluster.postgresql[0].fast_failover.clone()
+        };
+        assert_eq!(with(STANDBY).expected_ms, 5_000);
+        let found = with(0);
+        assert_eq!((found.expected_ms, found.armed), (33_000, true));
+        assert!(found.sentence.contains("the witness has another cluster"));
+    }
+}

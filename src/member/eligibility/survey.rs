@@ -85,6 +85,19 @@ pub fn quorum(own: &HostState, peers: &[HostState]) -> Option<Vec<Address>> {
     quorums.find(|voters| voters.iter().any(|it| *it != own.address))
 }
 
+/// Returns `true` if the state of `witness` is that of another group, such as a former cluster of the
+/// same name: none of its other members is `configured`, or is known to one of the `servers`. After a move
+/// to new addresses, the servers' states have the same old members.
+pub fn is_foreign(witness: &HostState, configured: &[Address], servers: &[&HostState]) -> bool {
+    let is_ours = |member: &Address| {
+        configured.contains(member) || servers.iter().any(|it| it.members.contains(member))
+    };
+    let others = || witness.members.iter().filter(|it| **it != witness.address);
+    // After a crash, a voter can report a commit index that is far behind its log.
+    let has_state = witness.has_data() || witness.is_voter;
+    has_state && others().next().is_some() && !others().any(is_ours)
+}
+
 /// The harm that a `reset` does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ResetCost {
@@ -124,6 +137,23 @@ mod tests {
             index,
             is_voter: index > 1,
             led_with: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn state_is_foreign_unless_a_configured_member_or_a_server_connects_it() {
+        let configured = ["a", "b", "w"].map(address);
+        for (members, index, server, expected) in [
+            ("x y w", 9, host("a", "a b w", 1), true),
+            ("x y w", 9, host("a", "a b w", 5), true),
+            // The hosts have moved.
+            ("x y w", 9, host("a", "x y v", 5), false),
+            ("x b w", 9, host("a", "a b w", 1), false),
+            ("x y w", 1, host("a", "a b w", 1), false),
+            ("w", 9, host("a", "a b w", 1), false),
+        ] {
+            let found = is_foreign(&host("w", members, index), &configured, &[&server]);
+            assert_eq!(found, expected, "{members}, {server:?}");
         }
     }
 

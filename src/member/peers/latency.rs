@@ -57,7 +57,14 @@ impl Member {
             .links
             .iter()
             .filter_map(|(peer, link)| Some((peer.clone(), link.latency.round_trip.ms()?)));
+        // With the same password, the member of another site replies, but does not list this one.
+        let replies = |peer: &Address| {
+            let last = self.peers.last_status(peer);
+            last.is_some_and(|it| it.lists_us) && !self.peers.is_silent(peer)
+        };
+        let shared = self.configuration.shared_partners.iter();
         Latencies {
+            ambiguous: shared.filter(|it| !replies(it)).cloned().collect(),
             sync_ms: self.local.borrow().disk.median_write_ms(),
             round_trips_ms: measured.collect(),
         }

@@ -4,7 +4,7 @@
 //! key. The step is therefore a recovery, on the server that is to be the primary.
 
 use pysyncobj::address::Address;
-use pysyncobj::utility::SERVES_ETCD3;
+use pysyncobj::utility::{SERVES_ETCD3, is_of_witness};
 
 use super::no_vote::SETTLING_TIME;
 use crate::disk::VoterStatus;
@@ -12,7 +12,7 @@ use crate::failover::{Reason, Remedy};
 use crate::kv::Setup;
 use crate::member::Member;
 use crate::member::eligibility::recovery::AddressList;
-use crate::member::eligibility::survey::{HostState, quorum};
+use crate::member::eligibility::survey::{HostState, is_foreign, quorum};
 use crate::member::peers::table::LastStatus;
 
 impl Member {
@@ -34,6 +34,9 @@ impl Member {
         let peers: Vec<HostState> = reports.iter().map(|it| it.host.clone()).collect();
         if quorum(&own, &peers).is_some() {
             return None;
+        }
+        if let Some(witness) = self.foreign_witness(&own, &reports) {
+            return self.remedy_for_foreign_state(&witness, &own, &peers);
         }
         let is_sole_voter = reason.is_none() && own.members.len() == 1;
         if is_sole_voter || self.eligibility.looks_like_first_deployment() || !self.uses_etcd3() {
@@ -63,6 +66,45 @@ impl Member {
             ),
             None => format!("{advice}, never on the witness").into(),
         })
+    }
+
+    /// Returns a witness with the state of another group, which `recover` could copy to this cluster.
+    fn foreign_witness(&self, own: &HostState, reports: &[&LastStatus]) -> Option<Address> {
+        let peers = reports
+            .iter()
+            .map(|it| (&it.host, is_of_witness(&it.version)));
+        let hosts = peers.chain([(own, self.config.etcd3.is_none())]);
+        let servers = hosts.clone().filter(|(_, is_witness)| !is_witness);
+        let servers: Vec<_> = servers.map(|(host, _)| host).collect();
+        let configured = [&self.config.partner_addrs, std::slice::from_ref(&self.me)].concat();
+        let mut witnesses = hosts.filter(|(_, is_witness)| *is_witness);
+        let (found, _) = witnesses.find(|(host, _)| is_foreign(host, &configured, &servers))?;
+        Some(found.address.clone())
+    }
+
+    /// Returns the remedy for the state of that `witness`, or `None` if that of `other-group` suffices.
+    /// An empty server that has seen the state remembers that the cluster is not new, until its own reset.
+    fn remedy_for_foreign_state(
+        &self,
+        witness: &Address,
+        own: &HostState,
+        peers: &[HostState],
+    ) -> Option<Remedy> {
+        let mut others = peers
+            .iter()
+            .chain([own])
+            .filter(|it| it.address != *witness);
+        let is_new = !peers.is_empty() && !others.any(|it| it.has_data() || it.is_voter);
+        let cases = format!(
+            "The witness at {witness} has the state of another Raft group. If this cluster has moved, follow pg-witness help moving-to-new-addresses. If that state is left from a former cluster,"
+        );
+        if is_new {
+            let advice = format!(
+                "{cases} stop pg-witness on both servers and on the witness, and reset all three before you start any. Here, "
+            );
+            return Some(Remedy::new(&advice, Some(self.config.commands.reset())));
+        }
+        (*witness != self.me).then(|| format!("{cases} reset the witness").into())
     }
 
     /// Returns the advice that precedes a recovery, up to the words that introduce it.

@@ -9,8 +9,8 @@ use pysyncobj::utility::NodeState;
 use super::{release_records, shared_findings, sync_results};
 use crate::failover::arming::{KeyVersions, ReleasePlan};
 use crate::failover::{
-    Assessment, Concern, Counters, Disk, DiskFault, Facts, Level, LogState, Note, Outlook, Probe,
-    Raft, RaftMember, RaftState, Reason, Scope, VoteState, evaluate,
+    Assessment, Concern, ConfigurationFindings, Counters, Disk, DiskFault, Facts, Level, LogState,
+    Note, Outlook, Probe, Raft, RaftMember, RaftState, Reason, Scope, VoteState, evaluate,
 };
 use crate::kv::Record;
 use crate::member::Member;
@@ -49,6 +49,11 @@ impl Member {
         self.servers.has_stall_failover = scopes.any(|it| it.stall_failover.enabled);
         self.postpone_transfer_if_unhealthy(&assessment);
         assessment
+    }
+
+    /// Replaces the problems of the configuration that the status reports.
+    pub(crate) fn set_configuration_findings(&mut self, findings: ConfigurationFindings) {
+        self.configuration = findings;
     }
 
     /// Returns the parameters of fast failover if its preconditions were met at the last assessment,
@@ -106,14 +111,16 @@ impl Member {
         })
     }
 
-    /// Returns the notes about this member's zone, its `partner_addrs` setting, and a replacement.
+    /// Returns the notes about this member's zone, its configuration, and a replacement.
     fn advice(&self) -> Vec<Note> {
         let placement = &self.servers.placement;
         let advice = self.with_remedy_context(None, |context| placement.advice(context));
         let each = advice.into_iter().map(|Advice { text, remedy }| {
             Note::new(Level::Warning, format!("{}.", capital(&text))).with_remedy(remedy)
         });
+        let of_configuration = self.configuration.notes.iter().cloned();
         each.chain(self.partners_note())
+            .chain(of_configuration)
             .chain(self.replacement_notes())
             .collect()
     }

@@ -23,7 +23,8 @@ pub(super) struct WatcherJson<'a> {
     uptime_s: u64,
     start_cause: Option<StartCause>,
     stalled: Option<&'a str>,
-    notes: &'a [String],
+    alarms: Vec<NoteJson<'a>>,
+    notes: Vec<&'a String>,
     memory_bytes: Option<u64>,
     cpu_ms: Option<u64>,
     open_files: Option<u64>,
@@ -33,13 +34,16 @@ pub(super) struct WatcherJson<'a> {
 
 impl<'a> WatcherJson<'a> {
     pub(super) fn of(watcher: &'a Watcher) -> Self {
+        // `notes` has had the refusal of a reload since before `alarms` existed.
+        let texts = watcher.listed_alarms().map(|it| &it.text);
         Self {
             version: watcher.version,
             time: &watcher.time,
             uptime_s: watcher.uptime_s,
             start_cause: watcher.start_cause,
             stalled: watcher.stalled.as_deref(),
-            notes: &watcher.notes,
+            alarms: watcher.listed_alarms().map(NoteJson::of).collect(),
+            notes: texts.chain(&watcher.notes).collect(),
             memory_bytes: watcher.memory_bytes,
             cpu_ms: watcher.cpu_ms,
             open_files: watcher.open_files,

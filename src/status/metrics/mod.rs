@@ -76,6 +76,12 @@ fn process(overview: &Overview, out: &mut Families) {
         "Whether everything makes progress.",
     );
     out.truth(&[], watcher.stalled.is_none());
+    out.family(
+        "pg_witness_configuration_alarms",
+        "gauge",
+        "The number of skipped files, plus one if the last reload was refused.",
+    );
+    out.sample(&[], watcher.alarms.len());
     if let Some(memory) = watcher.memory_bytes {
         out.family("process_resident_memory_bytes", "gauge", "Resident memory.");
         out.sample(&[], memory);

@@ -23,12 +23,16 @@ pub fn summary(summary: &Summary, detail: Detail, style: Style) -> impl Iterator
     let width = names.max().unwrap_or(0).min(NAME_WIDTH);
     let first = std::iter::once_with(move || {
         if is_short {
-            short(summary, style)
+            let line = short(summary, style);
+            let alarm = summary.watcher.alarms.first();
+            let alarm = alarm.filter(|it| !line.contains(&it.text));
+            process::with_alarm(line, alarm, style)
         } else {
             format!("{}\n\n", summary.sentence())
         }
     });
-    let last = (!is_short).then_some(summary).into_iter().map(footer);
+    let last = (!is_short).then_some(summary).into_iter();
+    let last = last.map(move |it| footer(it, style));
     first
         .chain(clusters.iter().map(move |line| row(line, width, style)))
         .chain(last)
@@ -84,7 +88,7 @@ pub fn listed_answer(line: &ClusterSummary) -> FailoverAnswer {
     with_outage(answer, line.writes.level)
 }
 
-fn footer(summary: &Summary) -> String {
+fn footer(summary: &Summary, style: Style) -> String {
     let mut out = String::from("\n");
     if let Some(first) = summary.clusters.first() {
         let name = &first.cluster;
@@ -93,5 +97,5 @@ fn footer(summary: &Summary) -> String {
             "For the details of one cluster, add: --cluster {name}\n"
         );
     }
-    out + &process::below_list(&summary.watcher)
+    out + &process::below_list(&summary.watcher, style)
 }

@@ -49,18 +49,19 @@ pub fn status(overview: &Overview, detail: Detail, style: Style) -> impl Iterato
     clusters
         .map(move |(at, cluster)| {
             if detail == Detail::Short {
-                return verdict::short(cluster, style);
+                let alarm = process::further_alarms(overview).next();
+                return process::with_alarm(verdict::short(cluster, style), alarm, style);
             }
             let mut sections = sections(cluster, detail, style);
             if at + 1 == overview.clusters.len() {
-                sections.push(process::text(overview, detail));
+                sections.push(process::text(overview, detail, style));
             }
             let separator = if at == 0 { "" } else { "\n" };
             format!("{separator}{}", joined(sections))
         })
         .chain(std::iter::once_with(move || {
             if overview.clusters.is_empty() {
-                format!("{}\n", overview.worst().sentence) + &process::text(overview, detail)
+                format!("{}\n", overview.worst().sentence) + &process::text(overview, detail, style)
             } else {
                 String::new()
             }

@@ -1,24 +1,43 @@
 //! The process and its host.
 
-use super::Detail;
-use super::layout::wrap;
+use super::layout::{Style, wrap};
+use super::{Detail, notes};
+use crate::failover::Note;
 use crate::status::{Overview, Watcher};
 use crate::util::format::seconds;
 
 /// Returns the last section of `status`. The resource figures appear only with `--verbose`, or if the
 /// process is stalled.
-pub(super) fn text(overview: &Overview, detail: Detail) -> String {
+pub(super) fn text(overview: &Overview, detail: Detail, style: Style) -> String {
     let watcher = &overview.watcher;
     let has_figures = detail == Detail::Verbose || watcher.stalled.is_some();
-    lines(
-        watcher,
-        has_figures.then(|| figures(watcher, &disk(overview))),
-    )
+    let alarms: Vec<Note> = further_alarms(overview).cloned().collect();
+    notes::warnings(&alarms, style)
+        + &lines(
+            watcher,
+            has_figures.then(|| figures(watcher, &disk(overview))),
+        )
 }
 
 /// Returns the last section of the list of clusters.
-pub(super) fn below_list(watcher: &Watcher) -> String {
-    lines(watcher, Some(figures(watcher, "")))
+pub(super) fn below_list(watcher: &Watcher, style: Style) -> String {
+    let alarms: Vec<Note> = watcher.listed_alarms().cloned().collect();
+    notes::warnings(&alarms, style) + &lines(watcher, Some(figures(watcher, "")))
+}
+
+/// Returns the alarms of the process that are not among the notes of a cluster.
+pub(super) fn further_alarms(overview: &Overview) -> impl Iterator<Item = &Note> {
+    overview.watcher.listed_alarms().filter(|alarm| {
+        let mut notes = overview.clusters.iter().flat_map(|it| &it.notes);
+        !notes.any(|note| note.text == alarm.text)
+    })
+}
+
+/// Appends an alarm of the process to the line of `status --short`.
+pub(super) fn with_alarm(line: String, alarm: Option<&Note>, style: Style) -> String {
+    let Some(alarm) = alarm else { return line };
+    let text = style.level(Some(alarm.level), &format!("Alarm: {}", alarm.text));
+    format!("{} {text}\n", line.trim_end())
 }
 
 fn lines(watcher: &Watcher, figures: Option<String>) -> String {

@@ -145,6 +145,20 @@ tests:
               summary: "orders has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
       - {eval_time: 2m, alertname: PgWitnessAuditAlarm}
 
+  - name: a file of conf.d is skipped, and corrected
+    interval: 1m
+    input_series:
+      - {series: 'pg_witness_configuration_alarms{instance="w:8272"}', values: "0 1x4 0"}
+    alert_rule_test:
+      - {eval_time: 3m, alertname: PgWitnessConfigurationRefused}
+      - eval_time: 4m
+        alertname: PgWitnessConfigurationRefused
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: "w:8272"}
+            exp_annotations:
+              summary: "pg-witness on w:8272 has refused a reload or skipped a file; pg-witness status has the error"
+      - {eval_time: 6m, alertname: PgWitnessConfigurationRefused}
+
   - name: the certificate of a Patroni expires, and is renewed
     interval: 1m
     input_series:

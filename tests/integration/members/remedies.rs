@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use pg_witness::config::{Bind, ClusterConfig, Etcd3Config, LoginHost, ProbeConfig};
 use pg_witness::driver::offline;
-use pg_witness::failover::Assessment;
+use pg_witness::failover::{Assessment, ConfigurationFindings};
 use pg_witness::probe::{Prober, Target};
 use pg_witness::reactor::{self, Instant, TcpListener, Timer};
 use pg_witness::util::limits::{PROBES_AT_ONCE, REST_API_TIME_MAX};
 use pysyncobj::Value;
 use pysyncobj::address::Address;
-use pysyncobj::utility::PartnerStatus;
+use pysyncobj::utility::{ExtendedStatus, PartnerStatus, UtilityRequest};
 
 use crate::members::fake::{Fake, set, set_to};
 use crate::members::quorum::leading_with;
@@ -174,6 +174,30 @@ fn partitioned_members_are_called_by_their_patroni_names() {
             notes.iter().any(|note| note.text.starts_with(&expected))
         })
         .await;
+    });
+}
+
+#[test]
+fn shared_partner_is_reported_to_the_peers_unless_it_replies_as_a_member() {
+    run(async {
+        let (rig, all) = (Rig::new(), addresses());
+        let (witness, [a, b]) = leading_with(&rig, &all, |config| config).await;
+        witness
+            .member
+            .set_configuration_findings(ConfigurationFindings {
+                shared_partners: vec![a.address.clone(), b.address.clone()],
+                ..Default::default()
+            });
+        let reports = async |expected: &[Address]| {
+            look(&witness).await;
+            let reply = witness.ask(UtilityRequest::Status).await.unwrap();
+            ExtendedStatus::decode(&reply).unwrap().latencies.ambiguous == expected
+        };
+        until("no report", async || reports(&[]).await).await;
+        // The member of another site with the same password lists another port of the witness.
+        a.status.borrow_mut().as_mut().unwrap().partners.clear();
+        let expected = [a.address.clone()];
+        until("the report", async || reports(&expected).await).await;
     });
 }
 

@@ -90,6 +90,9 @@ pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'st
         NotificationEvent::AuditAlarm | NotificationEvent::AuditCleared => {
             ("PgWitnessAuditAlarm", "warning")
         }
+        NotificationEvent::ConfigurationRefused | NotificationEvent::ConfigurationAccepted => {
+            ("PgWitnessConfigurationRefused", "warning")
+        }
         NotificationEvent::Failover => ("PgWitnessFailover", "warning"),
         NotificationEvent::Diverged => ("PgWitnessDiverged", "warning"),
         NotificationEvent::UpdateOffered => ("PgWitnessUpdateOffered", "info"),

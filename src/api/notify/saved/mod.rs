@@ -24,9 +24,13 @@ const FILE: &str = "notifications";
 const NEW_FILE: &str = "notifications.new";
 
 /// The marker file of each kind of problem.
-const MARKERS: [(NotificationEvent, &str); 5] = [
+const MARKERS: [(NotificationEvent, &str); 6] = [
     (NotificationEvent::FailoverImpossible, "notified"),
     (NotificationEvent::WritesDown, "notified-writes"),
+    (
+        NotificationEvent::ConfigurationRefused,
+        "notified-configuration",
+    ),
     (NotificationEvent::ProtectionLapsed, "notified-protections"),
     (NotificationEvent::AuditAlarm, "notified-audit"),
     (

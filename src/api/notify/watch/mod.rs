@@ -7,6 +7,7 @@
 //! entries is reported at once, because the witness may recover from it sooner (S13).
 
 mod certificates;
+mod configuration;
 mod problem;
 mod tracks;
 mod wording;
@@ -14,6 +15,7 @@ mod wording;
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
+use self::configuration::ConfigurationWatch;
 use self::problem::{ProblemState, ProblemWatch};
 use self::tracks::Tracks;
 use self::wording::Wording;
@@ -89,6 +91,7 @@ pub struct ClustersWatch {
     witness: String,
     after: Duration,
     clusters: BTreeMap<String, ClusterWatch>,
+    configuration: ConfigurationWatch,
     /// The uptime of the last known step of an update; earlier ones are not reported.
     last_update: Duration,
 }
@@ -120,6 +123,7 @@ impl ClustersWatch {
             witness,
             after,
             clusters: BTreeMap::new(),
+            configuration: ConfigurationWatch::default(),
             last_update: uptime.saturating_sub(UPDATE_TIME),
         }
     }
@@ -153,10 +157,11 @@ impl ClustersWatch {
 
     /// Returns `true` if every cluster has been ready for a failover at least once, and no verdict
     /// or outage is reported as a problem. The first condition keeps a witness that restarts
-    /// repeatedly from appearing healthy.
+    /// repeatedly from appearing healthy. The cluster of a skipped file is never ready.
     pub fn is_well(&self) -> bool {
         let mut clusters = self.clusters.values();
         !self.clusters.is_empty()
+            && !self.configuration.lacks_cluster
             && clusters.all(|it| {
                 it.was_ready
                     && it
@@ -185,6 +190,8 @@ impl ClustersWatch {
             .writes
             .recall(since(NotificationEvent::WritesDown), now);
         watch.tracks.recall(&reported.open, now);
+        let of_host = &mut self.configuration.problem;
+        of_host.recall(since(configuration::EVENT), now);
         if reported.last_failover.is_some() {
             (watch.last_failover, watch.is_recalled) = (reported.last_failover, true);
         }
@@ -198,6 +205,7 @@ impl ClustersWatch {
         let problems = [
             (NotificationEvent::FailoverImpossible, &watch.failover),
             (NotificationEvent::WritesDown, &watch.writes),
+            (configuration::EVENT, &self.configuration.problem),
         ];
         let open = problems
             .iter()

@@ -162,6 +162,7 @@ const PARTNER: &str = "partner_node_status_server_";
 const READONLY: &str = "readonly_node_status_server_";
 const NEXT: &str = "next_node_idx_server_";
 const ROUND_TRIP: &str = "round_trip_ms_server_";
+const AMBIGUOUS: &str = "ambiguous_server_";
 const MATCH: &str = "match_idx_server_";
 
 impl StatusReply {
@@ -239,6 +240,8 @@ pub struct Latencies {
     pub sync_ms: Option<u16>,
     /// The round trip to each of its partners.
     pub round_trips_ms: Vec<(Address, u16)>,
+    /// The partners that do not reply to it, and whose address another of its clusters uses too.
+    pub ambiguous: Vec<Address>,
 }
 
 impl Latencies {
@@ -247,7 +250,10 @@ impl Latencies {
         let round_trip = |PartnerStatus { address, .. }: &PartnerStatus| {
             Some((address.clone(), ms(&format!("{ROUND_TRIP}{address}"))?))
         };
+        let addresses = partners.iter().map(|it| it.address.clone());
+        let is_ambiguous = |address: &Address| ms(&format!("{AMBIGUOUS}{address}")) == Some(1);
         Self {
+            ambiguous: addresses.filter(is_ambiguous).collect(),
             sync_ms: ms("sync_ms"),
             round_trips_ms: partners.iter().filter_map(round_trip).collect(),
         }
@@ -261,6 +267,10 @@ impl Latencies {
         for (partner, ms) in &self.round_trips_ms {
             w.str(&format!("{ROUND_TRIP}{partner}"));
             w.uint((*ms).into());
+        }
+        for partner in &self.ambiguous {
+            w.str(&format!("{AMBIGUOUS}{partner}"));
+            w.uint(1);
         }
     }
 }
