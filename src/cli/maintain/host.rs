@@ -94,3 +94,10 @@ impl LocalHost {
 pub(super) fn unknown_server(name: &str, file: &str) -> String {
     format!("the server {name} runs on this host, but {file} does not describe it; {BY_HAND}")
 }
+
+/// Returns the refusal of a host that runs a cluster whose file is now missing or unusable.
+pub(super) fn unknown_cluster(name: &str) -> String {
+    format!(
+        "a restart would stop serving the cluster {name}; correct what pg-witness check-config reports, and reload pg-witness"
+    )
+}

@@ -57,6 +57,10 @@ impl Locks {
         }
     }
 
+    pub(super) fn is_configured(&self, cluster: &ClusterReport) -> bool {
+        self.locks.iter().any(|it| it.cluster.name == cluster.name)
+    }
+
     /// Acquires the locks of the clusters that have a quorum.
     pub(super) fn acquire(&mut self, clusters: &[ClusterReport]) -> Result<(), String> {
         self.renewed = Instant::now();

@@ -11,13 +11,14 @@ use self::process::Interrupts;
 use self::rule::Step;
 use super::arguments::Arguments;
 use super::commands::EXIT_NO;
+use super::configured::usable;
 use super::failure::{Failure, UsageError};
 use super::options;
 use super::output::{complain, print};
 use super::query::report::ClusterReport;
 use super::query::{self, QueryArgs};
 use crate::api::http::client::PagePlace;
-use crate::config::{self, ConfigSource, Env};
+use crate::config::{ConfigSource, Env};
 use crate::reactor::Instant;
 
 mod host;
@@ -73,7 +74,7 @@ pub(super) fn parse(arguments: &mut Arguments) -> Result<MaintainArgs, UsageErro
 }
 
 pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> {
-    let config = config::load(&args.config, env)?;
+    let config = usable(&args.config, env)?;
     let host = LocalHost::inspect(args, &config).map_err(Failure::Failed)?;
     let status = QueryArgs {
         config: args.config.clone(),
@@ -116,6 +117,9 @@ impl Maintenance<'_> {
     fn take_turn(&mut self) -> Result<Result<Turn, String>, Failure> {
         let turn = self.wait(self.args.wait, |this, clusters| {
             this.host.check()?;
+            if let Some(cluster) = clusters.iter().find(|it| !this.locks.is_configured(it)) {
+                return Ok(Err(host::unknown_cluster(&cluster.name)));
+            }
             let server = this.host.server.as_ref();
             let other = rule::other_local_server(clusters, server);
             if let Some(other) = other.filter(|_| !this.args.keeps_patroni) {
