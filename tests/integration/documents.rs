@@ -108,6 +108,7 @@ const IMPURE: &[&str] = &[
     "src/cli/new_cluster/script/snapshots.rs",
     "src/cli/new_cluster/this_host.rs",
     "src/config/appliance/card.rs",
+    "src/config/replaced.rs",
     "src/config/source/file.rs",
     "src/config/patroni/migration.rs",
     "src/config/source/service.rs",

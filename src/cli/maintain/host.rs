@@ -98,6 +98,6 @@ pub(super) fn unknown_server(name: &str, file: &str) -> String {
 /// Returns the refusal of a host that runs a cluster whose file is now missing or unusable.
 pub(super) fn unknown_cluster(name: &str) -> String {
     format!(
-        "a restart would stop serving the cluster {name}; correct what pg-witness check-config reports, and reload pg-witness"
+        "a restart would stop serving the cluster {name}; correct its file, and reload pg-witness. See pg-witness help an-unusable-file"
     )
 }

@@ -178,6 +178,7 @@ impl Rig {
             data_dir: self.folder.path().join(me.host()),
             password: None,
             password_file: None,
+            replaced_password: None,
             bootstrap: Bootstrap::Unset,
             election: Election::Equal,
             timing: quick(),
