@@ -124,7 +124,7 @@ pub const CLUSTER: CommandOption =
 /// `--url`
 pub const URL: CommandOption = flag(
     "--url",
-    "Query the witness at URL, such as http://10.0.0.9:8272.",
+    "Query the pg-witness at URL, such as http://10.0.0.9:8272.",
 )
 .takes(OptionValue::Text("URL"));
 
@@ -138,7 +138,7 @@ pub const TOKEN_FILE: CommandOption = flag(
 /// `--ca-file`
 pub const CA_FILE: CommandOption = flag(
     "--ca-file",
-    "Verify the witness's certificate with these CAs instead of the system's.",
+    "Verify the status port's certificate with these CAs instead of the system's.",
 )
 .takes(OptionValue::File);
 

@@ -59,7 +59,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         summary: "Check the configuration and print the settings in effect.",
         forms: &[("[FILE]", "")],
         details: &[
-            "The command changes nothing, prints no secrets, and can be used while the witness is \
+            "The command changes nothing, prints no secrets, and can be used while pg-witness is \
              running. With --online, it fails if any test fails.",
             FILE,
         ],
@@ -74,7 +74,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "The command notifies every configured target and requests alive_url, and fails if \
              any delivery fails. TARGET selects one target by the name that check-config prints, \
              such as http-1.",
-            "The witness does not need to be running.",
+            "The service does not need to be running.",
         ],
         options: &[TEST, CONFIG],
         exit_codes: &[],

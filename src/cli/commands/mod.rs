@@ -71,7 +71,7 @@ const PASSWORD: &str = "By default, the Raft password comes from PATRONI_RAFT_PA
                         /etc/patroni/config.yml.";
 
 /// Explains which process a query contacts.
-const ASKS: &str = "The command queries the running witness over HTTP, at the configured address \
+const ASKS: &str = "The command queries the running pg-witness over HTTP, at the configured address \
                     or 127.0.0.1:8272.";
 
 /// Explains the argument of a query.

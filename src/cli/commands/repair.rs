@@ -36,19 +36,19 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         summary: "Force a witness that lost its Raft state to vote.",
         forms: &[("--accept-loss CLUSTER", "")],
         details: &[
-            "Use this command only if a server is also permanently lost; otherwise the witness \
+            "Use this command only if a server is also permanently lost; otherwise the member \
              recovers automatically. DCS writes that the surviving node never received are lost. \
-             Stop the witness first. The command fails if another member uses the same self_addr.",
+             Stop pg-witness first. The command fails if another member uses the same self_addr.",
         ],
         options: &[ACCEPT_LOSS, CONFIG],
         exit_codes: &[],
     },
     CliCommand {
         name: "reset",
-        summary: "Archive the witness's Raft state for a cluster.",
+        summary: "Archive this member's Raft state for a cluster.",
         forms: &[("CLUSTER", "")],
         details: &[
-            "Stop the witness first. The command prints the archive directory. The witness then \
+            "Stop pg-witness first. The command prints the archive directory. The member then \
              starts empty, and votes after catching up with the servers.",
             "If that ends a quorum, or no other member that replies has a Raft state, a warning shows \
              how to undo it.",

@@ -9,10 +9,10 @@ use crate::cli::options::{
 pub(super) const COMMANDS: &[CliCommand] = &[
     CliCommand {
         name: "run",
-        summary: "Run the witness. This is the default command.",
+        summary: "Run the service. This is the default command.",
         forms: &[("[FILE]", "")],
         details: &[
-            "The witness runs in the foreground until SIGTERM or SIGINT. SIGHUP reloads the \
+            "The service runs in the foreground until SIGTERM or SIGINT. SIGHUP reloads the \
              configuration.",
             FILE,
         ],
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[CliCommand] = &[
     },
     CliCommand {
         name: "alive",
-        summary: "Check that the witness process is not hung.",
+        summary: "Check that the running pg-witness is not hung.",
         forms: &[("[FILE|CLUSTER]", "")],
         details: &[
             "Use this command as a container's liveness check. It succeeds even without a quorum, \

@@ -66,7 +66,9 @@ const REFERENCE: &[ManualPage] = pages![
     "reasons",
     "security",
     "guarantees",
-    "limits"
+    "limits",
+    "internals",
+    "older-versions"
 ];
 
 /// The parts of the manual, each with its pages in reading order.

@@ -105,7 +105,12 @@ pub fn find(name: &str) -> Option<&'static Topic> {
     let (page, heading) = target.split_once(' ').unwrap_or((target, ""));
     let mut of_page = topics().filter(|it| it.page.name == page);
     if !anchor.is_empty() {
-        return of_page.find(|it| it.anchor == anchor);
+        // A section that has moved keeps the name that has its former page.
+        let mut of_page = of_page.peekable();
+        of_page.peek()?;
+        return of_page
+            .find(|it| it.anchor == anchor)
+            .or_else(|| find(anchor));
     }
     let named = of_page.find(|it| heading.is_empty() || it.heading == heading);
     if named.is_some() || commands::find(name).is_some() {
@@ -143,6 +148,22 @@ mod tests {
                 "{link}"
             );
         }
+    }
+
+    /// Each line of the file has a page of a released version, and the anchors of its sections.
+    #[test]
+    fn every_released_name_still_opens() {
+        for line in include_str!("released_sections.txt").lines() {
+            let mut words = line.split(' ');
+            let page = words.next().unwrap();
+            for anchor in words.chain([""]) {
+                assert!(
+                    find(&format!("{page}/{anchor}")).is_some(),
+                    "{page}/{anchor}"
+                );
+            }
+        }
+        assert_eq!(find("no-such-page/haproxy"), None);
     }
 
     #[test]

@@ -64,7 +64,7 @@ fn every_os_and_the_manual_have_the_same_unit_settings() {
         let text = generated(&format!("--os {os}"));
         assert_eq!(text.matches(files::UNIT_SETTINGS).count(), 2, "{os}");
     }
-    let manual = crate::cli::manual::find("upgrading").unwrap().text();
+    let manual = crate::cli::manual::find("older-versions").unwrap().text();
     let lines = files::UNIT_SETTINGS.lines();
     for setting in lines.filter(|it| it.contains('=')) {
         assert!(

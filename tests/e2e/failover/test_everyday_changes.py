@@ -109,7 +109,7 @@ class GeneratedByRelease(Addon):
 @scenario(**LIGHT, addons=(GeneratedByRelease,))
 def test_older_cluster_catches_up_and_keeps_the_ident_maps(s):
     def book(after):
-        made = Runbook(s, "upgrading.md", CATCHING_UP, words={"runuser": "yes REWIND_PASSWORD | runuser"})
+        made = Runbook(s, "older-versions.md", CATCHING_UP, words={"runuser": "yes REWIND_PASSWORD | runuser"})
         made.skip(through=after)
         return made
 

@@ -139,9 +139,9 @@ def test_runbook_update_generated_cluster(s: Cluster) -> None:
     for name, node in s.nodes.items():
         # The test has reformatted the file in order to change its bootstrap section.
         node.config.write_text((s.generated / name / "patroni.yml").read_text())
-    runbook = Runbook(s, "upgrading.md", "Updating a cluster that version 0.3.0 generated")
+    runbook = Runbook(s, "older-versions.md", "Updating a cluster that version 0.3.0 generated")
     runbook.run()
-    runbook.follow_link("upgrading.md", "Updating a cluster that version 0.5.0 or earlier generated")
+    runbook.follow_link("older-versions.md", "Updating a cluster that version 0.5.0 or earlier generated")
     assert runbook.report()["writes_s"] == 0
     await_that(lambda: not offers(cluster(s), advice=True), NOTICE_S, lambda: page(s, "status.txt?verbose"), every_s=1)
     test_local_user_changes_nothing(s)

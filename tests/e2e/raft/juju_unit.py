@@ -52,8 +52,7 @@ class Unit:
         for name in TOOLS:
             (tools / name).symlink_to("tool")
 
-        page = (paths.ROOT / "src/manual/monitoring.md").read_text()
-        section = page.split("## Canonical's watcher charm")[1].split("\n## ")[0]
+        section = (paths.ROOT / "image/juju/README.md").read_text()
         (hook,) = re.findall(r"`(image/\S+)`", section)
         shutil.copy(paths.ROOT / hook, charm)
         lines = re.findall(r"^    (.*)", section, re.MULTILINE)

@@ -13,6 +13,8 @@ from framework.process import Process, await_that
 PATRONI_CONFIG, WITNESS_CONFIG = "/etc/patroni/config.yml", "/etc/pg-witness/config"
 DATABASE_DISK, ARCHIVE = "/var/lib/postgresql", "/var/lib/wal-archive"
 SCOPE = "stereo"
+#: It has the default file of patronictl, which a server's script creates.
+ROOT_HOME = "/etc/root-home"
 DATA_DIR, STORE_DIR, RAFT_DIR = f"{DATABASE_DISK}/patroni/{SCOPE}", "/var/lib/pg-witness", f"{DATABASE_DISK}/raft"
 
 #: Makes /etc writable in memory. $1: an empty directory.
@@ -35,6 +37,7 @@ mkdir -p /etc/patroni /etc/pg-witness /run/postgresql {DATABASE_DISK} {ARCHIVE}
 mount -t tmpfs -o mode=755,size=8g tmpfs {DATABASE_DISK}
 mount -t tmpfs -o mode=755 tmpfs /run/postgresql
 chown postgres: {DATABASE_DISK} /run/postgresql
+mkdir -p {ROOT_HOME}/.config/patroni; ln -s {PATRONI_CONFIG} {ROOT_HOME}/.config/patroni/patronictl.yaml
 echo mounted; exec sleep infinity"""
 
 
@@ -86,11 +89,12 @@ class Host:
         self._machine.run("install", "-o", owner, "-m", mode, "/dev/stdin", path, input=text, text=True)
 
     def shell(self, command: str, check: bool = True, limit_s: float = 120) -> subprocess.CompletedProcess[str]:
-        """Runs `command` as root, with no environment variable except PATH and with no input."""
+        """Runs `command` as root, with no environment variable except PATH and HOME, and with no input."""
         return self._machine.run(
             "env",
             "-i",
             "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+            f"HOME={ROOT_HOME}",
             "sh",
             "-c",
             command,

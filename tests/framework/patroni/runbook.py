@@ -28,7 +28,7 @@ EXAMPLE_ADDRESSES = {"pg1": "10.0.1.1", "pg2": "10.0.2.1", "witness": "10.0.3.9"
 #: The roles by which a runbook may name those hosts instead.
 ROLES = {"PRIMARY": "pg1", "SURVIVOR": "pg1", "STANDBY": "pg2", "OTHER_SERVER": "pg2", "WITNESS": "witness"}
 LIMIT_S = 150
-#: The heading in upgrading.md of the steps that give a cluster of the previous release the present settings.
+#: The heading in older-versions.md of the steps that give a cluster of version 0.6.0 the present settings.
 CATCHING_UP = "Updating a cluster that version 0.6.0 or earlier generated"
 
 

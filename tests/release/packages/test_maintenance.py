@@ -48,7 +48,7 @@ def update(d: Deployment) -> None:
     d.follow(
         "Updating a cluster that version 0.4.0 or earlier generated",
         {"PRIMARY": primary, "STANDBY": standby, "APPLICATION_HOST": d.outside},
-        page="upgrading.md",
+        page="older-versions.md",
     )
     wait(d.members, lambda: query(d.outside, PRIMARY, "SHOW tcp_keepalives_idle") == "10")
 

@@ -273,7 +273,7 @@ def test_each_password_of_patroni_changes(d):
 
 def test_quorum_is_recovered_and_the_old_members_return(d):
     hosts = roles(d)
-    d.follow("Updating a cluster that version 0.5.0 or earlier generated", hosts, page="upgrading.md")
+    d.follow("Updating a cluster that version 0.5.0 or earlier generated", hosts, page="older-versions.md")
     survivor, lost = hosts["SURVIVOR"], (hosts["OTHER_SERVER"], d.witness)
     assert d.follow("Choosing the primary", hosts, page=RECOVERY).count("timeline: 0") == 2
     for host in lost:

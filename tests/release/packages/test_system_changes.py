@@ -31,7 +31,7 @@ def d(request, engine, today, tmp_path_factory):
                 CATCHING_UP,
                 {"PRIMARY": primary, "STANDBY": standby},
                 {"runuser": "yes REWIND_PASSWORD | runuser"},
-                page="upgrading.md",
+                page="older-versions.md",
             )
             assert standby.type("grep -c 'sslmode: verify-full' /etc/patroni/config.yml").strip() == "3"
         yield made
