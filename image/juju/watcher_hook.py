@@ -234,7 +234,7 @@ def port_of(relation: Relation, relations: list[Relation]) -> int:
 
 
 def configure(relation: Relation, port: int) -> ClusterFile:
-    """Writes the relation's file. One refused file would block the reload for all clusters."""
+    """Writes the relation's file. Checks it first, so that an invalid file never replaces a valid one."""
     cluster, file = relation.cluster(port), file_of(relation.id)
     if not cluster["partner_addrs"]:
         raise ValueError("raft-partner-addrs is empty")

@@ -15,6 +15,9 @@ use crate::util::text::shell_word;
 /// The account of the packaged service.
 const SERVICE_ACCOUNT: &str = "pg-witness";
 
+/// The owner on disk (`nobody`) of a state directory that systemd maps to the service's account.
+const MAPPED_OWNER: u32 = 65_534;
+
 #[derive(Debug, PartialEq, Eq)]
 struct Account {
     name: String,
@@ -98,7 +101,9 @@ pub(super) fn check(config: &Config) -> Result<(), ConfigError> {
     }
     let mut clusters = config.clusters.iter();
     let state = clusters.find_map(|it| it.data_dir.metadata().ok());
-    if state.is_none() && directory != Path::new(CONFIG_DIRECTORY) {
+    let is_packaged = directory == Path::new(CONFIG_DIRECTORY);
+    let state = state.filter(|it| !(is_packaged && it.uid() == MAPPED_OWNER));
+    if state.is_none() && !is_packaged {
         return Ok(());
     }
     let read = |file| fs::read_to_string(file).unwrap_or_default();

@@ -188,6 +188,14 @@ fn shared_partner_is_reported_to_the_peers_unless_it_replies_as_a_member() {
                 shared_partners: vec![a.address.clone(), b.address.clone()],
                 ..Default::default()
             });
+        for node in [&a, &b] {
+            node.status.borrow_mut().as_mut().unwrap().partners = vec![PartnerStatus {
+                address: witness.address.clone(),
+                connected: true,
+                next: None,
+                matched: None,
+            }];
+        }
         let reports = async |expected: &[Address]| {
             look(&witness).await;
             let reply = witness.ask(UtilityRequest::Status).await.unwrap();
