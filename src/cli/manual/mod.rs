@@ -38,7 +38,8 @@ const START: &[ManualPage] = pages![
     "concepts",
     "installing",
     "clients",
-    "distant-witness"
+    "distant-witness",
+    "many-sites"
 ];
 
 const ADOPT: &[ManualPage] = pages!["existing-server", "migrating", "raft-setup"];

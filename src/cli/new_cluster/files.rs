@@ -52,8 +52,11 @@ pub(super) fn file(host: &NewHost, name: &str, text: impl Into<String>) -> File 
 /// Returns the install script of `host`, its functions, and Patroni's unit.
 pub(super) fn installer(cluster: &NewCluster, host: &NewHost) -> Vec<File> {
     let mut files = vec![file(host, script::NAME, script::text(cluster, host))];
-    if cluster.is_server(host) || !matches!(cluster.platform, Platform::Appliance(_)) {
+    if cluster.is_server(host) {
         files.push(file(host, "functions.sh", script::FUNCTIONS));
+    } else if !matches!(cluster.platform, Platform::Appliance(_)) {
+        files.push(file(host, "functions.sh", script::FUNCTIONS));
+        files.push(file(host, "site.sh", script::SITE));
     }
     if cluster.has_database(host) {
         files.push(file(host, "takeover.sh", script::TAKEOVER));

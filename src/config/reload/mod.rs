@@ -108,6 +108,7 @@ fn change(old: &ClusterConfig, new: &ClusterConfig) -> Option<ClusterChange> {
     let settings = [
         ("self_addr", old.self_addr != new.self_addr),
         ("bind_addr", old.bind_addr != new.bind_addr),
+        // The order counts: a replacement's `password.sh` changes it to restart one member.
         ("partner_addrs", old.partner_addrs != new.partner_addrs),
         ("data_dir", old.data_dir != new.data_dir),
         ("bootstrap", old.bootstrap != new.bootstrap),

@@ -3,6 +3,7 @@
 These hosts lack apt and systemd. The test therefore installs the new host's files itself."""
 
 import re
+from collections.abc import Callable
 from pathlib import Path
 
 from .cluster import Cluster, await_that
@@ -12,27 +13,32 @@ from .node import Node
 from .services import Host, attempt, await_served, run
 
 
-def replace(s: Cluster, old: Host, is_moved: bool) -> tuple[Host, Path]:
+def install_files(new: Host, directory: Path) -> None:
+    new.host.install(WITNESS_CONFIG, (directory / "pg-witness.json").read_text(), new.account)
+    marker = f"{SCOPE}.replaced"
+    new.host.install(f"/etc/pg-witness/{marker}", (directory / marker).read_text(), new.account)
+    if isinstance(new, Node):
+        encrypt(new, directory)
+        new.host.install(PATRONI_CONFIG, (directory / "patroni.yml").read_text(), "postgres")
+
+
+def replace(
+    s: Cluster, old: Host, is_moved: bool, install: Callable[[Host, Path], None] = install_files
+) -> tuple[Host, Path]:
     """Replaces an unreachable host, up to the change of the password. Returns the new host and the generated directory."""
     survivor, directory = s.other(old) if isinstance(old, Node) else s.primary(), s.folder / f"{SCOPE}-{old.name}"
     last_byte = 14 if is_moved else int(old.machine.address.rpartition(".")[2])
     name = "new" if isinstance(old, Node) else "new3"
-    new: Host = (
-        s.add_server(name, last_byte, replaces=old) if isinstance(old, Node) else s.add_witness(name, last_byte)
-    )
+    new: Host = s.add_server(name, last_byte, replaces=old) if isinstance(old, Node) else s.add_witness(name, last_byte)
     command = f"pg-witness replace-host {old.name}={new.machine.address}"
     printed = await_that(
         lambda: attempt(s, survivor, command).stdout, 90, lambda: attempt(s, survivor, command).stderr, every_s=1
     )
     print(printed)
-    new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
-    marker = f"{SCOPE}.replaced"
-    new.host.install(f"/etc/pg-witness/{marker}", (directory / old.name / marker).read_text(), new.account)
-    if isinstance(new, Node):
-        encrypt(new, directory / old.name)
-        new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
+    install(new, directory / old.name)
     forget_neighbours(s)
-    new.start()
+    if not new.running:
+        new.start()
     s.watch()
     if is_moved:
         for member in (survivor, *(it for it in s.members.values() if it not in (survivor, new))):

@@ -25,8 +25,9 @@ mounts, other scheduled jobs, applications, tunnels, and firewall rules for clie
 ";
 
 const LOST_WITH_THE_WITNESS: &str = "
-Only the old witness knew its notifications, its status page's settings, its zone and Raft timers, any other
-clusters, and an appliance's WireGuard and update keys. Add them to witness/pg-witness.json.
+Only the old witness knew its notifications, its status page's settings, its zone and Raft timers, and an
+appliance's other clusters, WireGuard and update keys. Add them to witness/pg-witness.json. If the witness served
+several clusters, repeat this command in each; see pg-witness help many-sites.
 ";
 
 const LAST_RESTARTS: &str = "

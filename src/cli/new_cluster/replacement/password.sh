@@ -43,11 +43,18 @@ write_like() {
     (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
 }
 
-all_have_changed() { accepts "$first" "$new" && accepts "$second" "$new" && accepts "$third" "$new"; }
+servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
+
+all_have_changed() { servers_have_changed && accepts "$third" "$new"; }
+
+# A reload restarts a member whose partner_addrs have changed, even if only in their order.
+swap_partners() {
+    sed -i --follow-symlinks "s,\"$first\",@FIRST@,; s,\"$second\",\"$first\",; s,@FIRST@,\"$second\"," "$config"
+}
 
 # The job runs a private copy of this script, so that the operator can delete the original.
 start_job() {
-    can_lock || return
+    can_lock && ! is_shared || return
     ! systemctl -q is-active "$job" || return 0
     install -m 600 "$0" "$copy" && systemd-run --quiet --collect --unit="$job" sh "$copy" --finish && return
     rm -f "$copy"
@@ -65,14 +72,24 @@ finish() {
     restart_and_rejoin
 }
 
+await_new_password() { await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'; }
+
 change_member() {
-    if ! has_new_password $config; then
+    if ! has_new_password "$config"; then
         await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
         is_standby || require_changed "$first" "$second"
-        replace_password $config
+        replace_password "$config"
+    fi
+    # This restart needs no lock, because the servers begin theirs only when the witness accepts the new password.
+    if is_shared && servers_have_changed; then
+        swap_partners
+        reload
+        await_new_password
+        echo 'This host has the new Raft password, and was the last one. Only the member of this cluster has restarted.'
+        return
     fi
     accepts "$own" "$new" || reload
-    await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'
+    await_new_password
     if all_have_changed || [ "$own" = "$third" ]; then
         echo 'This host has the new Raft password, and was the last one.'
     else
@@ -87,9 +104,10 @@ change_member() {
 
 # Only a restart also closes the connections that were opened with the old password.
 restart_member() {
-    has_new_password $config || refuse 'first run this script without an option, on all three hosts'
+    has_new_password "$config" || refuse 'first run this script without an option, on all three hosts'
     require_changed "$first" "$second" "$third"
     await 30 is_complete || refuse 'the Raft group must have three of three votes; see pg-witness status'
+    ! is_shared || swap_partners
     restart_and_rejoin
     echo 'This host no longer accepts the old Raft password.'
 }

@@ -1,6 +1,6 @@
 //! The script of a witness that runs in a container of Docker or Podman. Pure.
 
-use super::{Step, check_witness, configure};
+use super::{Step, begin_witness, configure};
 use crate::cli::new_cluster::args::NewCluster;
 
 /// The user of the container image.
@@ -13,10 +13,11 @@ pub(super) fn steps(cluster: &NewCluster) -> Vec<Step> {
     let load = format!("load_image ../pg-witness-{version}-oci.tar pg-witness:{version}");
     let mut start = configure(cluster, &cluster.witness, CONTAINER_USER, &[]);
     start.push(format!("start_container pg-witness:{version}"));
-    vec![
-        check_witness(cluster),
+    let mut steps = begin_witness(cluster);
+    steps.extend([
         Step("Select the engine.", engine.map(Into::into).collect()),
         Step("Load the image.", vec![load]),
         Step("Start the witness.", start),
-    ]
+    ]);
+    steps
 }

@@ -116,8 +116,44 @@ find_package() {
     [ -x /usr/bin/pg-witness ] || refuse "the package is missing; copy it to $(dirname "$PWD")/${1#../}"
 }
 
+has_password_in() { grep -o '"password": "[^"]*"' pg-witness.json | grep -qsFf - "$1"; }
+
 # Succeeds if an earlier run has installed this cluster's configuration.
-is_installed() { grep -o '"password": "[^"]*"' pg-witness.json | grep -qsFf - /etc/pg-witness/config; }
+is_installed() { has_password_in /etc/pg-witness/config; }
+
+# files_with PATTERN: prints the configuration files of pg-witness that match.
+files_with() { grep -slE "$1" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json || true; }
+
+find_engine() {
+    for engine in docker podman; do
+        [ "$($engine inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" != true ] || return 0
+    done
+    false
+}
+
+# Defines the functions that control pg-witness on this host, in a running container or else as the package's service.
+find_service() {
+    if find_engine; then
+        witness() { $engine exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
+        pid() { $engine inspect -f '{{.State.Pid}}' pg-witness; }
+        is_running() { true; }
+        service_root() { echo "/proc/$(pid)/root"; }
+        service_account() { awk '/^Uid:/ {print $2}' "/proc/$(pid)/status"; }
+        # After docker kill, some engines no longer start the container at a boot.
+        reload() { kill -HUP "$(pid)"; }
+        # The container's binary runs on the host, so that it outlasts the restart.
+        maintain() { "/proc/$(pid)/exe" maintain "$@"; }
+        restarter=$engine
+    else
+        witness() { pg-witness "$@"; }
+        is_running() { systemctl -q is-active pg-witness; }
+        service_root() { :; }
+        service_account() { echo pg-witness; }
+        reload() { systemctl reload pg-witness; }
+        maintain() { pg-witness maintain "$@"; }
+        restarter=systemctl
+    fi
+}
 
 # require_absent REMEDY PATH...
 require_absent() {

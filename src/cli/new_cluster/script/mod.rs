@@ -23,6 +23,9 @@ pub(super) const FUNCTIONS: &str = include_str!("functions.sh");
 /// The further functions for the server that has the database.
 pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
 
+/// The further functions for a witness that already serves other clusters.
+pub(super) const SITE: &str = include_str!("site.sh");
+
 /// The argument with which the second server's script does everything except start Patroni.
 pub(super) const PREPARE: &str = "--prepare";
 
@@ -57,19 +60,24 @@ pub(super) fn text(cluster: &NewCluster, host: &NewHost) -> String {
     for Step(comment, commands) in steps.iter().filter(|it| !it.1.is_empty()) {
         text += &format!("\n# {comment}\n{}\n", commands.join("\n"));
     }
+    text.extend(report_dns(cluster, host).map(|it| format!("\n{it}\n")));
+    text + &format!("\n{}\n", conclusion(cluster, host))
+}
+
+fn report_dns(cluster: &NewCluster, host: &NewHost) -> Option<String> {
     let named = cluster.partners(host).filter(|it| it.address.is_name());
     let names = String::from_iter(named.map(|it| format!(" {}", it.address)));
-    if !names.is_empty() {
-        text += &format!("\nreport_dns{names}\n");
-    }
+    (!names.is_empty()).then(|| format!("report_dns{names}"))
+}
+
+fn conclusion(cluster: &NewCluster, NewHost { name, .. }: &NewHost) -> String {
     if cluster.moved().is_some() {
-        return text
-            + &format!(
-                "\necho '{name} is installed. It joins when you run update.sh on the two other hosts.'\n"
-            );
+        return format!(
+            "echo '{name} is installed. It joins when you run update.sh on the two other hosts.'"
+        );
     }
     let status = Commands::status_of_the_package();
-    text + &format!("\necho '{name} is installed. When all hosts are, run on a server: {status}'\n")
+    format!("echo '{name} is installed. When all hosts are, run on a server: {status}'")
 }
 
 fn check_arguments(cluster: &NewCluster, host: &NewHost) -> String {
@@ -103,14 +111,16 @@ fn package_witness(cluster: &NewCluster) -> Vec<Step> {
     let host = &cluster.witness;
     let mut start = configure(cluster, host, "pg-witness", &[]);
     start.push("systemctl enable --now pg-witness".into());
-    vec![
-        check_witness(cluster),
+    let mut steps = begin_witness(cluster);
+    steps.extend([
         Step("Install the package.", packages::for_witness()),
         Step("Start the witness.", start),
-    ]
+    ]);
+    steps
 }
 
-fn check_witness(cluster: &NewCluster) -> Step {
+/// Returns the first steps for the package and the container. On a running witness, the script ends with them.
+fn begin_witness(cluster: &NewCluster) -> Vec<Step> {
     let NewHost {
         address, raft_port, ..
     } = &cluster.witness;
@@ -124,10 +134,44 @@ fn check_witness(cluster: &NewCluster) -> Step {
     checks.push(format!(
         "has_address {address} || echo 'Note: this host lacks the address {address}, at which the servers must reach it.'"
     ));
-    let remedy =
-        "To serve several clusters from one witness, see pg-witness help options-of-new-cluster";
-    checks.extend(check_first_run(cluster, remedy, &[], &[*raft_port]));
-    Step("Check the host.", checks)
+    let remedy = "It belongs to another installation, which this script never replaces";
+    vec![
+        Step("Check the host.", checks),
+        add_site(cluster),
+        Step(
+            "Check that nothing remains of another installation.",
+            check_first_run(cluster, remedy, &[], &[*raft_port]),
+        ),
+    ]
+}
+
+fn add_site(cluster: &NewCluster) -> Step {
+    let (host, advice) = (&cluster.witness, after_a_mistake(cluster));
+    let (name, port) = (&cluster.name, host.raft_port);
+    let mut site = require_lasting_entries(cluster);
+    site.push(format!("add_site {name} {port} '{advice}'"));
+    // The status page shows every cluster, so its port stays closed.
+    let servers = cluster.partners(host);
+    site.extend(servers.map(|it| format!("admit {} {port}", ip_word(&it.address))));
+    site.push(format!("report_shared_tls {}", cluster.tls));
+    site.extend(report_dns(cluster, host));
+    site.extend([conclusion(cluster, host), "exit".into()]);
+    let mut commands = vec![
+        ". ./site.sh".into(),
+        "if has_other_configuration; then".into(),
+    ];
+    commands.extend(site.iter().map(|it| format!("    {it}")));
+    commands.push("fi".into());
+    Step(
+        "If this host is already a witness, only add the cluster to conf.d.",
+        commands,
+    )
+}
+
+fn require_lasting_entries(cluster: &NewCluster) -> Vec<String> {
+    let hosts = cluster.hosts().into_iter();
+    let named = hosts.filter(|it| it.address.is_name());
+    Vec::from_iter(named.map(|it| format!("require_lasting_entry {}", it.address)))
 }
 
 /// Returns the checks that nothing else on the host has the files or ports of this cluster. `more`
@@ -154,12 +198,8 @@ fn check_first_run(
     checks.push(format!(
         "    require_absent '{remedy}. {advice}' \\\n        {own}"
     ));
-    let named = cluster
-        .hosts()
-        .into_iter()
-        .filter(|it| it.address.is_name());
-    checks.extend(named.map(|it| format!("    require_lasting_entry {}", it.address)));
-    checks.extend(more.iter().map(|it| format!("    {it}")));
+    let entries = require_lasting_entries(cluster);
+    checks.extend(entries.iter().chain(more).map(|it| format!("    {it}")));
     checks.push(format!(
         "    require_free_ports {}",
         port_list(cluster, ports)

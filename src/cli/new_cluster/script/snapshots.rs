@@ -4,14 +4,14 @@
 use std::path::Path;
 use std::{env, fs};
 
-use super::{FUNCTIONS, TAKEOVER};
+use super::{FUNCTIONS, SITE, TAKEOVER};
 use crate::cli::new_cluster::files::File;
 
 /// Checks the scripts among `files`. The shared functions are source files, and have no copy.
 pub(in crate::cli::new_cluster) fn assert_snapshots(name: &str, files: &[File]) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/scripts");
     let scripts = Vec::from_iter(files.iter().filter(|(file, text)| {
-        file.ends_with(".sh") && ![FUNCTIONS, TAKEOVER].contains(&text.as_str())
+        file.ends_with(".sh") && ![FUNCTIONS, SITE, TAKEOVER].contains(&text.as_str())
     }));
     assert!(!scripts.is_empty());
     for (file, text) in scripts {

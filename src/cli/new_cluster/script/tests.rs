@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::snapshots::assert_snapshots;
-use super::{FUNCTIONS, TAKEOVER, text};
+use super::{FUNCTIONS, SITE, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
 use crate::cli::new_cluster::{ClusterSecrets, files, patroni, write};
 use crate::patroni::settings::{catch_up, pre_promote};
@@ -213,4 +213,23 @@ fn catch_up_script_has_the_values_of_new_cluster() {
     assert!(generated(version).contains(&record));
     assert!(script.contains(&format!("\"{}: {{", catch_up::SECTION)));
     assert!(script.contains(&format!("pre_promote=\"{}\"\n", pre_promote::generated())));
+}
+
+#[test]
+fn added_site_reports_tls_that_differs_from_the_shared_settings() {
+    let here = tempfile::tempdir().unwrap();
+    let prelude = format!(
+        r#"cd '{}'; mkdir pg-witness; {}
+        report() {{ report_shared_tls "$1" | cut -d ' ' -f 4-6 | grep . || echo same; }}
+        echo '{{}}' > pg-witness/config; report false; report true
+        echo '{{"sslrootcert": "shared.crt"}}' > pg-witness/config; report false
+        echo first > shared.crt; echo second > ca.crt; report true
+        cat ca.crt >> shared.crt; report true"#,
+        here.path().display(),
+        SITE.replace("/etc/", "./")
+    );
+    assert_eq!(
+        run_script(ORDERS, "no line", &prelude),
+        "same\nhas --tls, but\nlacks --tls, but\nhas a CA\nsame\n"
+    );
 }

@@ -10,9 +10,26 @@ cd "$(dirname "$0")"
 ! has_address pg1.example.org || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 ! has_address pg2.example.org || refuse 'this host is pg2; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 has_address witness.example.org || echo 'Note: this host lacks the address witness.example.org, at which the servers must reach it.'
+
+# If this host is already a witness, only add the cluster to conf.d.
+. ./site.sh
+if has_other_configuration; then
+    require_lasting_entry pg1.example.org
+    require_lasting_entry pg2.example.org
+    require_lasting_entry witness.example.org
+    add_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+    admit "$(lookup pg1.example.org)" 2222
+    admit "$(lookup pg2.example.org)" 2222
+    report_shared_tls true
+    report_dns pg1.example.org pg2.example.org
+    echo 'witness is installed. When all hosts are, run on a server: pg-witness status'
+    exit
+fi
+
+# Check that nothing remains of another installation.
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
-    require_absent 'To serve several clusters from one witness, see pg-witness help options-of-new-cluster. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org

@@ -10,8 +10,21 @@ cd "$(dirname "$0")"
 ! has_address 10.0.1.1 || refuse 'this host is pg1; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 ! has_address 10.0.2.1 || refuse 'this host is pg2; run the script of that name. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 has_address 10.0.3.9 || echo 'Note: this host lacks the address 10.0.3.9, at which the servers must reach it.'
+
+# If this host is already a witness, only add the cluster to conf.d.
+. ./site.sh
+if has_other_configuration; then
+    add_site orders 2222 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
+    admit 10.0.1.1 2222
+    admit 10.0.2.1 2222
+    report_shared_tls false
+    echo 'witness is installed. When all hosts are, run on a server: pg-witness status'
+    exit
+fi
+
+# Check that nothing remains of another installation.
 if ! is_installed; then
-    require_absent 'To serve several clusters from one witness, see pg-witness help options-of-new-cluster. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
+    require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
     require_free_ports 2222
 fi

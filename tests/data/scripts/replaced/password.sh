@@ -7,35 +7,21 @@ set -eu
 scope=orders
 
 # The functions for a host that is a member of the cluster $scope.
-config=/etc/pg-witness/config
+find_service
 
-find_engine() {
-    for engine in docker podman; do
-        [ "$($engine inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" != true ] || return 0
+# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these, and $config to the cluster's file.
+find_own() {
+    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
+    for config in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        for own; do ! grep -qs "\"self_addr\": *\"$own\"" "$config" || return 0; done
     done
     false
 }
 
-if find_engine; then
-    witness() { $engine exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
-    pid() { $engine inspect -f '{{.State.Pid}}' pg-witness; }
-    # After docker kill, some engines no longer start the container at a boot.
-    reload() { kill -HUP "$(pid)"; }
-    # The container's binary runs on the host, so that it outlasts the restart.
-    maintain() { "/proc/$(pid)/exe" maintain "$@"; }
-    restarter=$engine
-else
-    witness() { pg-witness "$@"; }
-    reload() { systemctl reload pg-witness; }
-    maintain() { pg-witness maintain "$@"; }
-    restarter=systemctl
-fi
-
-# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
-find_own() {
-    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-    for own; do ! grep -qs "\"self_addr\": *\"$own\"" $config || return 0; done
-    false
+# Succeeds on a witness of several clusters. A restart of its process would need all of them to be healthy.
+is_shared() {
+    [ ! -e /etc/patroni/config.yml ] &&
+        [ "$(grep -sho '"self_addr"' /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
 }
 
 is_complete() {
@@ -45,9 +31,16 @@ is_complete() {
 # Version 0.7.0 lacks that command.
 can_lock() { maintain --help >/dev/null 2>&1; }
 
-# With three votes, the quorum survives the restart of this member.
+# With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed
+# partner_addrs, so a reload restarts only this member.
 restart_and_rejoin() {
-    if can_lock; then maintain --keep-patroni -- $restarter restart pg-witness; else $restarter restart pg-witness; fi
+    if is_shared; then
+        reload
+    elif can_lock; then
+        maintain --keep-patroni -- "$restarter" restart pg-witness
+    else
+        "$restarter" restart pg-witness
+    fi
     await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
 }
 
@@ -100,11 +93,18 @@ write_like() {
     (umask 077 && cat > "$2") && chown "$(stat -Lc %u:%g "$1")" "$2" && chmod "$(stat -Lc %a "$1")" "$2"
 }
 
-all_have_changed() { accepts "$first" "$new" && accepts "$second" "$new" && accepts "$third" "$new"; }
+servers_have_changed() { accepts "$first" "$new" && accepts "$second" "$new"; }
+
+all_have_changed() { servers_have_changed && accepts "$third" "$new"; }
+
+# A reload restarts a member whose partner_addrs have changed, even if only in their order.
+swap_partners() {
+    sed -i --follow-symlinks "s,\"$first\",@FIRST@,; s,\"$second\",\"$first\",; s,@FIRST@,\"$second\"," "$config"
+}
 
 # The job runs a private copy of this script, so that the operator can delete the original.
 start_job() {
-    can_lock || return
+    can_lock && ! is_shared || return
     ! systemctl -q is-active "$job" || return 0
     install -m 600 "$0" "$copy" && systemd-run --quiet --collect --unit="$job" sh "$copy" --finish && return
     rm -f "$copy"
@@ -122,14 +122,24 @@ finish() {
     restart_and_rejoin
 }
 
+await_new_password() { await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'; }
+
 change_member() {
-    if ! has_new_password $config; then
+    if ! has_new_password "$config"; then
         await 10 is_complete || has_begun || refuse 'the Raft group must have three of three votes; see pg-witness status'
         is_standby || require_changed "$first" "$second"
-        replace_password $config
+        replace_password "$config"
+    fi
+    # This restart needs no lock, because the servers begin theirs only when the witness accepts the new password.
+    if is_shared && servers_have_changed; then
+        swap_partners
+        reload
+        await_new_password
+        echo 'This host has the new Raft password, and was the last one. Only the member of this cluster has restarted.'
+        return
     fi
     accepts "$own" "$new" || reload
-    await 60 accepts "$own" "$new" || refuse 'pg-witness has not read the new password; see its log'
+    await_new_password
     if all_have_changed || [ "$own" = "$third" ]; then
         echo 'This host has the new Raft password, and was the last one.'
     else
@@ -144,9 +154,10 @@ change_member() {
 
 # Only a restart also closes the connections that were opened with the old password.
 restart_member() {
-    has_new_password $config || refuse 'first run this script without an option, on all three hosts'
+    has_new_password "$config" || refuse 'first run this script without an option, on all three hosts'
     require_changed "$first" "$second" "$third"
     await 30 is_complete || refuse 'the Raft group must have three of three votes; see pg-witness status'
+    ! is_shared || swap_partners
     restart_and_rejoin
     echo 'This host no longer accepts the old Raft password.'
 }

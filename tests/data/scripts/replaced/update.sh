@@ -8,35 +8,21 @@ set -eu
 scope=orders
 
 # The functions for a host that is a member of the cluster $scope.
-config=/etc/pg-witness/config
+find_service
 
-find_engine() {
-    for engine in docker podman; do
-        [ "$($engine inspect -f '{{.State.Running}}' pg-witness 2>/dev/null)" != true ] || return 0
+# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these, and $config to the cluster's file.
+find_own() {
+    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
+    for config in "/etc/pg-witness/conf.d/$scope.json" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json; do
+        for own; do ! grep -qs "\"self_addr\": *\"$own\"" "$config" || return 0; done
     done
     false
 }
 
-if find_engine; then
-    witness() { $engine exec -e PATRONI_RAFT_PASSWORD pg-witness /pg-witness "$@"; }
-    pid() { $engine inspect -f '{{.State.Pid}}' pg-witness; }
-    # After docker kill, some engines no longer start the container at a boot.
-    reload() { kill -HUP "$(pid)"; }
-    # The container's binary runs on the host, so that it outlasts the restart.
-    maintain() { "/proc/$(pid)/exe" maintain "$@"; }
-    restarter=$engine
-else
-    witness() { pg-witness "$@"; }
-    reload() { systemctl reload pg-witness; }
-    maintain() { pg-witness maintain "$@"; }
-    restarter=systemctl
-fi
-
-# find_own ADDRESS...: sets $own to the Raft address of this host, if it is one of these.
-find_own() {
-    [ "$(id -u)" = 0 ] || refuse 'run this script as root'
-    for own; do ! grep -qs "\"self_addr\": *\"$own\"" $config || return 0; done
-    false
+# Succeeds on a witness of several clusters. A restart of its process would need all of them to be healthy.
+is_shared() {
+    [ ! -e /etc/patroni/config.yml ] &&
+        [ "$(grep -sho '"self_addr"' /etc/pg-witness/config /etc/pg-witness/conf.d/*.json | wc -l)" -gt 1 ]
 }
 
 is_complete() {
@@ -46,9 +32,16 @@ is_complete() {
 # Version 0.7.0 lacks that command.
 can_lock() { maintain --help >/dev/null 2>&1; }
 
-# With three votes, the quorum survives the restart of this member.
+# With three votes, the quorum survives the restart of this member. On a shared witness, the caller has changed
+# partner_addrs, so a reload restarts only this member.
 restart_and_rejoin() {
-    if can_lock; then maintain --keep-patroni -- $restarter restart pg-witness; else $restarter restart pg-witness; fi
+    if is_shared; then
+        reload
+    elif can_lock; then
+        maintain --keep-patroni -- "$restarter" restart pg-witness
+    else
+        "$restarter" restart pg-witness
+    fi
     await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
 }
 
@@ -79,7 +72,7 @@ await 120 is_complete || witness status --cluster orders || true
 await 5 is_complete || refuse "$new has not joined. Install that host, run this script on the other surviving host," \
     'and then run it here again'
 
-sed -i --follow-symlinks "s,\"$old\",\"$new\"," $config
+sed -i --follow-symlinks "s,\"$old\",\"$new\"," "$config"
 restart_and_rejoin
 ! true || await 90 witness dcs get --cluster orders members/pg2 ||
     refuse 'Patroni does not run on pg2; see journalctl -u patroni there'
