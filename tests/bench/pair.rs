@@ -1,6 +1,5 @@
 //! The two other nodes of a witness's cluster, for benchmarks: one leads, the other answers
 //! `status` and `members`.
-#![allow(dead_code)] // Each benchmark uses its part.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -56,7 +55,6 @@ pub struct Pair {
     promised: Cell<i64>,
     success: Cell<bool>,
     replies: Cell<u64>,
-    vote: Cell<u64>,
     arrived: Event,
     /// Whether the witness has closed the connection.
     over: Cell<bool>,
@@ -96,7 +94,6 @@ impl Pair {
             promised: Cell::new(0),
             success: Cell::new(false),
             replies: Cell::new(0),
-            vote: Cell::new(0),
             arrived: Event::new(),
             over: Cell::new(false),
             group,
@@ -109,20 +106,16 @@ impl Pair {
 
     async fn read(self: Rc<Self>) {
         let serve = self.link.serve(|value| {
-            match Message::decode(&value) {
-                Ok(Message::NextNodeIdx(reply)) => {
-                    self.replies.set(self.replies.get() + 1);
-                    self.success.set(reply.success);
-                    if reply.success {
-                        self.promised.set(reply.next - 1);
-                    } else if reply.reset {
-                        // The witness lacks earlier entries.
-                        let sent = usize::try_from(reply.next - 1).unwrap();
-                        self.sent.set(sent.clamp(1, self.held.log.borrow().len()));
-                    }
+            if let Ok(Message::NextNodeIdx(reply)) = Message::decode(&value) {
+                self.replies.set(self.replies.get() + 1);
+                self.success.set(reply.success);
+                if reply.success {
+                    self.promised.set(reply.next - 1);
+                } else if reply.reset {
+                    // The witness lacks earlier entries.
+                    let sent = usize::try_from(reply.next - 1).unwrap();
+                    self.sent.set(sent.clamp(1, self.held.log.borrow().len()));
                 }
-                Ok(Message::ResponseVote { term }) => self.vote.set(term.get()),
-                _ => {}
             }
             self.arrived.notify(usize::MAX);
             std::future::ready(())
@@ -234,19 +227,6 @@ impl Pair {
         let begun = Instant::now();
         let wanted = self.propose().get().cast_signed();
         self.wait("an acknowledgement", || self.promised.get() >= wanted)
-            .await;
-        begun.elapsed()
-    }
-
-    /// How long a vote takes; the leader is the same again, in the next term.
-    pub async fn elect(&self) -> Duration {
-        let begun = Instant::now();
-        self.held.term.set(self.held.term.get() + 1);
-        self.link.send(&Message::RequestVote {
-            term: term(self.held.term.get()),
-            last: self.last(),
-        });
-        self.wait("a vote", || self.vote.get() == self.held.term.get())
             .await;
         begun.elapsed()
     }
