@@ -2,8 +2,8 @@
 //!
 //! Python compresses at level 3. We normally write stored blocks: the largest message, a
 //! snapshot, is already gzipped, and a compressor needs 319 KB of memory and
-//! takes longer than all other work on a message. Measured on x86-64 by
-//! `tests/bench/wire.rs` (ours against level 3 of miniz_oxide, with reused state):
+//! takes longer than all other work on a message. Measured on x86-64, against level 3
+//! of miniz_oxide with reused state:
 //!
 //! | message         | pickle   | stored   | write, read       | level 3  | write, read       |
 //! |-----------------|----------|----------|-------------------|----------|-------------------|
