@@ -24,22 +24,28 @@ def pickled(data):
         seed("session", bytes([mode | 0xF8]) + data)
 
 
-for folder in vectors.glob("pysyncobj-*"):
-    for m in json.load(open(folder / "messages.json"))["messages"]:
-        pickled(bytes.fromhex(m["pickle_hex"]))
-        for field, mode in (("frame_plain_hex", 0), ("frame_enc_hex", 1)):
-            seed("session", bytes([mode]) + bytes.fromhex(m[field]))
-            seed("session", bytes([mode | 2]) + bytes.fromhex(m[field]))
-    for u in json.load(open(folder / "utility.json"))["utility"]:
-        if u.get("reply_pickle_hex"):
-            pickled(bytes.fromhex(u["reply_pickle_hex"]))
-    for c in json.load(open(folder / "command_types.json"))["commands"]:
-        seed("command", bytes.fromhex(c["hex"]))
-        seed("pickle", bytes.fromhex(c["hex"])[1:])
-    for c in json.load(open(folder / "dcs_commands.json"))["ops"]:
-        if c.get("command_hex"):
-            seed("command", bytes.fromhex(c["command_hex"]))
-    dump = (folder / "node.dump").read_bytes()
+def recorded(name, key):
+    """Yields the vectors of each file with this name, whether versions share it or not."""
+    for file in vectors.rglob(name):
+        yield from json.loads(file.read_text())[key]
+
+
+for m in recorded("messages.json", "messages"):
+    pickled(bytes.fromhex(m["pickle_hex"]))
+    for field, mode in (("frame_plain_hex", 0), ("frame_enc_hex", 1)):
+        seed("session", bytes([mode]) + bytes.fromhex(m[field]))
+        seed("session", bytes([mode | 2]) + bytes.fromhex(m[field]))
+for u in recorded("utility.json", "utility"):
+    if u.get("reply_pickle_hex"):
+        pickled(bytes.fromhex(u["reply_pickle_hex"]))
+for c in recorded("command_types.json", "commands"):
+    seed("command", bytes.fromhex(c["hex"]))
+    seed("pickle", bytes.fromhex(c["hex"])[1:])
+for c in recorded("dcs_commands.json", "ops"):
+    if c.get("command_hex"):
+        seed("command", bytes.fromhex(c["command_hex"]))
+for file in vectors.glob("pysyncobj-*/node.dump"):
+    dump = file.read_bytes()
     seed("snapshot", dump)
     seed("snapshot", gzip.decompress(dump))
     seed("pickle", gzip.decompress(dump))

@@ -283,11 +283,12 @@ fn vectors() -> &'static [Vec<u8>] {
     static VECTORS: std::sync::OnceLock<Vec<Vec<u8>>> = std::sync::OnceLock::new();
     VECTORS.get_or_init(|| {
         let mut all = Vec::new();
-        for folder in common::versions() {
-            let messages = common::json(&folder.join("messages.json"));
+        for messages in common::recordings("messages.json") {
             for vector in messages["messages"].as_array().unwrap() {
                 all.push(common::hex_field(vector, "pickle_hex"));
             }
+        }
+        for folder in common::versions() {
             all.push(common::hex_field(
                 &common::json(&folder.join("disk.json")),
                 "dump_pickle_hex",

@@ -14,7 +14,7 @@ use pysyncobj::utility::{MembersReply, StatusReply, UtilityRequest};
 use pysyncobj::{Codec, Key, Message, Session, Snapshot, Value, command, pickle};
 use serde_json::json;
 
-use crate::common::{self, hex_field, json, repr, versions};
+use crate::common::{self, hex_field, recordings, repr, versions};
 use crate::kv::oracle::spawn;
 
 /// The random key of the Python end; `decode_ours.py` knows both.
@@ -39,9 +39,8 @@ fn pysyncobj_reads_what_we_encode() {
 fn all_that_we_encode() -> String {
     let key = Arc::new(Key::derive(b"secret"));
     let mut emitter = Emitter::new(&key);
-    for folder in versions() {
-        let file = |name: &str| json(&folder.join(name));
-        for vector in file("messages.json")["messages"].as_array().unwrap() {
+    for file in recordings("messages.json") {
+        for vector in file["messages"].as_array().unwrap() {
             let value = pickle::decode(&hex_field(vector, "pickle_hex")).unwrap();
             let meaning = vector["python"].as_str().unwrap();
             emitter.frames(&value, meaning);
@@ -55,7 +54,9 @@ fn all_that_we_encode() -> String {
                 emitter.frames(&hello, meaning);
             }
         }
-        for vector in file("utility.json")["utility"].as_array().unwrap() {
+    }
+    for file in recordings("utility.json") {
+        for vector in file["utility"].as_array().unwrap() {
             let Some(reply) = vector["reply_pickle_hex"].as_str().map(common::hex) else {
                 continue;
             };
@@ -69,7 +70,9 @@ fn all_that_we_encode() -> String {
                 emitter.frames(&members, &repr(&reply));
             }
         }
-        for vector in file("dcs_commands.json")["ops"].as_array().unwrap() {
+    }
+    for file in recordings("dcs_commands.json") {
+        for vector in file["ops"].as_array().unwrap() {
             // Some operations propose nothing.
             let Some(bytes) = vector["command_hex"].as_str().map(common::hex) else {
                 continue;
@@ -93,6 +96,8 @@ fn all_that_we_encode() -> String {
             };
             emitter.emit("command", &ours, vector["decoded"].as_str().unwrap());
         }
+    }
+    for folder in versions() {
         let dump = fs::read(folder.join("node.dump")).unwrap();
         let snapshot = Snapshot::decode(&dump).unwrap();
         emitter.emit("snapshot", &snapshot.encode(), &snapshot_repr(&snapshot));

@@ -14,7 +14,7 @@ use pysyncobj::utility::{
 };
 use pysyncobj::{Codec, Command, Key, Message, Session, Snapshot, Value, command, pickle};
 
-use crate::common::{hex, hex_field, json, repr, to_json, vectors, versions};
+use crate::common::{hex, hex_field, json, recordings, repr, to_json, vectors, versions};
 
 const RANDOM: [u8; 32] = {
     let mut key = [0; 32];
@@ -50,8 +50,7 @@ fn unframe(frame: &[u8], key: Option<&Key>) -> Value {
 
 #[test]
 fn keys_and_tokens_match_python() {
-    for folder in versions() {
-        let vector = json(&folder.join("kdf.json"));
+    for vector in recordings("kdf.json") {
         let derived = Key::derive(vector["password"].as_str().unwrap().as_bytes());
         let bytes: [u8; 32] = hex_field(&vector, "derived_key_hex").try_into().unwrap();
         let sample = &vector["sample_token"];
@@ -72,8 +71,7 @@ fn keys_and_tokens_match_python() {
 fn plain_and_encrypted_messages_decode() {
     let key = key();
     let mut count = 0;
-    for folder in versions() {
-        let vectors = json(&folder.join("messages.json"));
+    for vectors in recordings("messages.json") {
         for vector in vectors["messages"].as_array().unwrap() {
             let name = vector["name"].as_str().unwrap();
             let meaning = vector["python"].as_str().unwrap();
@@ -97,7 +95,7 @@ fn plain_and_encrypted_messages_decode() {
             count += 1;
         }
     }
-    assert!(count >= 4 * 30, "{count}");
+    assert!(count >= 30, "{count}");
 }
 
 /// Asserts the type and the fields of a recorded message.
@@ -226,8 +224,7 @@ fn called(command: &Command) -> Call {
 
 #[test]
 fn command_types() {
-    for folder in versions() {
-        let vectors = json(&folder.join("command_types.json"));
+    for vectors in recordings("command_types.json") {
         let mut seen = 0;
         for vector in vectors["commands"].as_array().unwrap() {
             let parsed = Command::parse(&hex_field(vector, "hex"));
@@ -263,8 +260,7 @@ fn command_types() {
 #[test]
 fn dcs_commands() {
     let mut count = 0;
-    for folder in versions() {
-        let vectors = json(&folder.join("dcs_commands.json"));
+    for vectors in recordings("dcs_commands.json") {
         for vector in vectors["ops"].as_array().unwrap() {
             let Some(command) = vector["command_hex"].as_str() else {
                 continue;
@@ -297,13 +293,12 @@ fn dcs_commands() {
             count += 1;
         }
     }
-    assert!(count >= 4 * 20, "{count}");
+    assert!(count >= 2 * 20, "{count}");
 }
 
 #[test]
 fn utility_replies() {
-    for folder in versions() {
-        let vectors = json(&folder.join("utility.json"));
+    for vectors in recordings("utility.json") {
         let this = vectors["self"].as_str().unwrap().parse().unwrap();
         let mut seen = 0;
         for vector in vectors["utility"].as_array().unwrap() {

@@ -23,6 +23,21 @@ pub fn versions() -> Vec<PathBuf> {
     folders
 }
 
+/// Returns each distinct recording of a JSON file. The file that several versions share is in
+/// [`vectors`], and its `meta` lists them. A version that differs has its own in its directory.
+pub fn recordings(name: &str) -> Vec<Json> {
+    let own = versions().into_iter().map(|directory| directory.join(name));
+    let mut all: Vec<Json> = own.filter(|it| it.exists()).map(|it| json(&it)).collect();
+    let mut covered = all.len();
+    if covered < versions().len() {
+        let shared = json(&vectors().join(name));
+        covered += shared["meta"]["pysyncobj"].as_array().unwrap().len();
+        all.push(shared);
+    }
+    assert_eq!(covered, versions().len(), "{name}");
+    all
+}
+
 /// A JSON file of vectors.
 pub fn json(path: &Path) -> Json {
     serde_json::from_slice(&fs::read(path).unwrap()).unwrap()

@@ -90,7 +90,7 @@ def main():
         got = decode(case["kind"], bytes.fromhex(case["hex"]))
         assert same(got, means), "%s: %r is not %s" % (case["kind"], got, case["means"][:500])
         count[case["kind"]] += 1
-    assert count["plain"] > 100 and count["sealed"] > 100 and count["command"] > 50, count
+    assert count["plain"] > 90 and count["sealed"] > 90 and count["command"] > 50, count
     print("pysyncobj %s reads all of it: %s" % (VERSION, dict(count)))
 
 
