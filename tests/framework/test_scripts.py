@@ -1,7 +1,6 @@
 """The scripts that a newcomer runs first install nothing before they have checked their arguments and rights."""
 
 import os
-import re
 import shutil
 import subprocess
 import tempfile
@@ -23,7 +22,7 @@ def bare():
         root.chmod(0o755)
         (root / "home").mkdir()
         (root / "home").chmod(0o777)
-        for script in [*SCRIPTS, ".ci/run", "tests/framework/environment.sh"]:
+        for script in [*SCRIPTS, ".ci/run", "tests/framework/environment.sh", "tests/framework/stages.sh"]:
             (root / script).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy2(ROOT / script, root / script)
         (root / "bin").mkdir()
@@ -77,12 +76,20 @@ def test_request_that_needs_privileges_is_refused_at_once(bare, line, refusal):
     assert done.returncode == 1 and refusal in done.stderr.splitlines()[0]
 
 
+def needs(stage, array):
+    """Returns an array of stages.sh, for a host on which no program is installed."""
+    script = f'. tests/framework/stages.sh; PATH=/nonexistent; need {stage}; echo "${{{array}[@]}}"'
+    return set(subprocess.check_output(["bash", "-c", script], cwd=ROOT, text=True).split())
+
+
 @pytest.mark.parametrize(
-    ("stage", "majors"), [("", "10 18"), ("--quick", ""), ("--images", "14 16 18"), ("pg-upgrade", "18")]
+    ("stage", "majors"), [("--default", "10 18"), ("--quick", ""), ("--images", "14 16 18"), ("pg-upgrade", "18")]
 )
 def test_each_stage_fetches_the_postgresql_versions_of_its_tests(stage, majors):
-    (choice,) = [
-        it for it in re.findall(r"(?ms)^case .*?^esac", (ROOT / "tests/setup").read_text()) if "fetch_postgres" in it
-    ]
-    script = f'fetch_postgres() {{ echo "$@"; }}\n{choice}'
-    assert subprocess.check_output(["bash", "-c", script, "setup", *stage.split()], text=True).strip() == majors
+    assert needs(stage, "majors") == set(majors.split())
+
+
+@pytest.mark.parametrize("stage", ["demo", "lint", "--quick", "--default"])
+def test_short_stages_install_no_emulator_container_engine_or_npm(stage):
+    packages = needs(stage, "packages")
+    assert "gcc" in packages and not [it for it in packages if it.startswith(("qemu", "docker", "npm"))]
