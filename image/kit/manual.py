@@ -138,7 +138,7 @@ def table(rows):
     for row in [head] * any(head) + body:
         line = "\t".join(f"T{{\n{filled(cell)}\nT}}" for cell in row)
         # The name of another page can be wider than the column.
-        made.append(line.replace(r"(see pg\-witness\-", r"(see pg\-witness\-\:"))
+        made.append(re.sub(r"(?<=\(see pg\\-witness)\S+", lambda name: name[0].replace("\\-", "\\-\\:"), line))
     return [*made, ".TE"]
 
 
