@@ -109,4 +109,6 @@ def test_site_capacity(count, tmp_path, record_property):
 @pytest.mark.parametrize("card_gb", [64, 128, 256])
 def test_sites_on_a_card_follow_from_the_measurement(card_gb):
     endured_mb = 1e3 * card_gb * CARD_CYCLES / CARD_AMPLIFICATION
-    assert number_in(PAGE, rf"card of {card_gb} GB \| (\d+) ") == endured_mb // (published(DISK, 1) * 24 * 365 * 5)
+    hourly_mb = number_in(PAGE, r"assumes the (\d+) MB an hour")
+    assert hourly_mb == number_in("tests/bench/RESULTS.md", rf"\| {DISK} \| (\d+) ")
+    assert number_in(PAGE, rf"card of {card_gb} GB \| (\d+) ") == endured_mb // (hourly_mb * 24 * 365 * 5)

@@ -37,7 +37,7 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
         &[format!("sh {directory}/{} {IMAGE}", script::NAME)],
     );
     text += &format!(
-        "\nWrite {directory}.img to an SD card of at least 64 GB, on any computer. In Raspberry Pi Imager, choose \"Use custom\".\n\
+        "\nWrite {directory}.img to an SD card of at least 32 GB, on any computer. In Raspberry Pi Imager, choose \"Use custom\".\n\
          On Linux, unmount the card /dev/sdX, and overwrite it: dd if={directory}.img of=/dev/sdX bs=4M conv=fsync\n\
          Insert the card, connect the network cable, and power on.\n"
     );

@@ -48,14 +48,14 @@ pub struct ServerReport {
 /// The part that a server can play.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum ServerState {
-    /// Its Patroni does not report, or PostgreSQL does not run.
+    /// The server's Patroni does not report, or PostgreSQL does not run.
     #[default]
     Down,
-    /// It runs as a standby that would not be promoted.
+    /// The server runs as a standby that would not be promoted.
     Standby,
-    /// It could take over now.
+    /// The server could take over now.
     Candidate,
-    /// It holds the leader key.
+    /// The server holds the leader key.
     Primary,
 }
 
