@@ -106,6 +106,14 @@ def finish(s: Cluster, *commands: Future[Done]) -> list[Done]:
     return [it.result() for it in commands]
 
 
+def call_served(s: Cluster, command: Callable[[], Done]) -> Done:
+    """Calls a blocking `command`, which may wait for a job on a host that in turn waits for its `systemctl`."""
+    pool = ThreadPoolExecutor(1)
+    result = pool.submit(command)
+    pool.shutdown(wait=False)
+    return finish(s, result)[0]
+
+
 def attempt(s: Cluster, member: Host, command: str) -> Done:
     return finish(s, begin(s, member, command))[0]
 

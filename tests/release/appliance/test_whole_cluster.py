@@ -4,7 +4,7 @@ import json
 
 import pytest
 from framework import generated
-from framework.patroni import advice, replacement
+from framework.patroni import advice, replacement, services
 from framework.patroni.cluster import Cluster
 from framework.patroni.named import (
     NAMED,
@@ -81,8 +81,8 @@ def test_lost_appliance_is_replaced(card):
         assert "still has the old password" in send().stderr
         replacement.on_servers(s, directory)
         for _ in range(2):
-            assert "is permanent" in (done := send()).stdout, done
-        replacement.on_servers(s, directory, "--restart")
+            assert "is permanent" in (done := services.call_served(s, send)).stdout, done
+        replacement.await_finished(s)
         replacement.assert_only_the_new_password_works(s, directory)
         assert s.await_well() is primary and primary.demotions() == demotions
         await_failover_with_the_witness(s)

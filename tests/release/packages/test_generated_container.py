@@ -11,7 +11,7 @@ import pytest
 from framework import generated
 from framework.network import Network
 from framework.paths import ROOT
-from framework.patroni import advice, replacement
+from framework.patroni import advice, replacement, services
 from framework.patroni.cluster import Cluster
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.installation import encrypt
@@ -84,7 +84,8 @@ class WithContainer(Addon):
 
 
 def run_on_docker_host(s, directory, command):
-    s.witness.machine.run("env", "-C", directory, f"DOCKER_HOST=unix://{s.witness.engine.socket}", "sh", "-ec", command)
+    socket = f"DOCKER_HOST=unix://{s.witness.engine.socket}"
+    return s.witness.machine.run("env", "-C", directory, socket, "sh", "-ec", command)
 
 
 def install_container(s, binary, directory, command):
@@ -116,9 +117,10 @@ def test_lost_container_is_replaced(built):
         install_container(s, built("x86_64"), directory, command)
         await_that(s.witness.votes, generated.LIMIT_S, s.describe, every_s=1)
         demotions = primary.demotions()
-        for option in ("", "--restart"):
-            replacement.on_servers(s, directory, option)
-            run_on_docker_host(s, directory, f"sh password.sh {option}")
+        replacement.on_servers(s, directory)
+        # This host lacks systemd, so its script starts no job.
+        services.call_served(s, lambda: run_on_docker_host(s, directory, "sh password.sh; sh password.sh --restart"))
+        replacement.await_finished(s)
         replacement.assert_only_the_new_password_works(s, directory)
         assert s.await_well() is primary and primary.demotions() == demotions
         await_failover_with_the_witness(s)
