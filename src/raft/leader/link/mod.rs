@@ -17,23 +17,22 @@
 //! PySyncObj up to 0.3.11 does. A rejection takes effect only when no request is in flight, because
 //! the replies that follow it are stale (H9 a).
 //!
-//! This file decides what to send and when; [`replies`] interprets the replies.
+//! This file decides what to send and when; [`replies`] interprets the replies, and [`batches`] delays the
+//! entries for a witness.
 
+mod batches;
 pub(super) mod replies;
 
 use std::time::Duration;
 
 use pysyncobj::ids::{EntryId, LogIndex, Term};
 
-use super::batching::{BATCH_INTERVAL, BATCHED_SILENCE_MAX, LATE_TIME};
 use super::inflights::{Inflights, Request};
 use super::log_view::LogView;
 use super::snapshot::{Chunk, Sending, Transfer};
 use super::{CloseReason, ConnId};
 use crate::reactor::Instant;
-use crate::util::limits::{
-    APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN, LOG_ENTRIES_KEPT,
-};
+use crate::util::limits::{APPEND_BATCH_BYTES, APPEND_BATCH_ENTRIES, BACKLOG_BYTES_MIN};
 
 /// The leader's heartbeat interval and reply timeout.
 #[derive(Debug, Clone, Copy)]
@@ -115,19 +114,6 @@ pub(super) enum Beat {
     },
 }
 
-impl Beat {
-    /// Omits a heartbeat if the next one still follows the last message within [`BATCHED_SILENCE_MAX`].
-    pub(super) fn slowed(self, timing: &LeadershipTiming, now: Instant) -> Self {
-        let earlier = now.checked_sub(BATCHED_SILENCE_MAX.saturating_sub(timing.heartbeat));
-        match (self, earlier) {
-            (Self::Due { quiet_since }, Some(earlier)) => Self::Due {
-                quiet_since: quiet_since.min(earlier),
-            },
-            _ => self,
-        }
-    }
-}
-
 /// A message for the follower, or a request to prepare a snapshot for it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Outgoing {
@@ -198,41 +184,9 @@ impl Link {
         self.inflights.carry_entries()
     }
 
-    /// Returns `true` if the follower acknowledges our log, and lacks far fewer entries than we keep.
-    pub(super) fn is_steady(&self, log: &impl LogView) -> bool {
-        let State::Replicate { sent } = self.state else {
-            return false;
-        };
-        let unsent = log.last().index.get().saturating_sub(sent.get());
-        self.acknowledges && self.has_caught_up && !self.restore && unsent < LOG_ENTRIES_KEPT / 4
-    }
-
-    /// Returns `true` if a request has waited for its reply for [`LATE_TIME`].
-    pub(super) fn is_late(&self, now: Instant) -> bool {
-        let oldest = self.inflights.oldest();
-        oldest.is_some_and(|it| now >= it.sent_at + LATE_TIME)
-    }
-
     pub(super) fn probe_from(&mut self, index: LogIndex) {
         if matches!(self.state, State::Fresh(_)) {
             self.state = State::Probe(Probe::at(index));
-        }
-    }
-
-    /// Emits a heartbeat if one is due, which carries the new entries every [`BATCH_INTERVAL`].
-    pub(super) fn poll_batched(
-        &mut self,
-        log: &impl LogView,
-        now: Instant,
-        beat: Beat,
-        emit: &mut impl FnMut(Outgoing),
-    ) {
-        match self.state {
-            _ if !self.beat_is_due(beat) => {}
-            State::Replicate { sent } if now < self.completed_at + BATCH_INTERVAL => {
-                self.append_empty(sent, log, now, emit);
-            }
-            _ => self.poll(log, now, beat, emit),
         }
     }
 
