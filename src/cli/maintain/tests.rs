@@ -1,6 +1,9 @@
-use super::rule::{self, Step};
+use std::time::Duration;
+
+use super::rule::{self, Outages, Step};
 use crate::cli::query::report::{ClusterReport, ServerReport, ServerState, VoteReport};
 use crate::config::PatroniServer;
+use crate::reactor::Instant;
 
 type Change = fn(&mut ClusterReport);
 
@@ -13,7 +16,6 @@ fn healthy() -> ClusterReport {
     };
     ClusterReport {
         name: "orders".into(),
-        uptime_s: 60,
         vote: VoteReport {
             votes: true,
             has_quorum: true,
@@ -53,14 +55,10 @@ fn darken(cluster: &mut ClusterReport) {
 #[test]
 fn each_host_waits_only_for_its_own_obstacles() {
     // The outcomes for the primary, the standby and the witness.
-    let cases: [(Change, [&str; 3]); 12] = [
+    let cases: [(Change, [&str; 3]); 11] = [
         (|_| (), ["to pg2", "leave", "leave"]),
         (pause, ["Paused", "Paused", "leave"]),
         (darken, ["Isolated", "Isolated", "leave"]),
-        (
-            |it| (it.vote.has_quorum, it.uptime_s) = (false, 2),
-            ["not connected"; 3],
-        ),
         (|it| it.vote.has_spare = false, ["lose its quorum"; 3]),
         (
             |it| it.no_writes = Some("No. Full.".into()),
@@ -97,14 +95,37 @@ fn each_host_waits_only_for_its_own_obstacles() {
     ];
     let hosts = [Some(patroni("pg1")), Some(patroni("pg2")), None];
     for (row, (change, expected)) in cases.into_iter().enumerate() {
+        let (clusters, mut outages, start) = (changed(change), Outages::default(), Instant::now());
+        for now in [start, start + Duration::from_secs(60)] {
+            outages.observe(&clusters, now);
+        }
         for (host, expected) in hosts.iter().zip(expected) {
-            let found = match rule::next_step(&changed(change), host.as_ref()) {
+            let found = match rule::next_step(&clusters, &outages, host.as_ref()) {
                 Ok(Step::Leave) => "leave".into(),
                 Ok(Step::SwitchOver(name)) => format!("to {name}"),
                 Err(why) => why,
             };
             assert!(found.contains(expected), "row {row}, {host:?}: {found}");
         }
+    }
+}
+
+#[test]
+fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
+    let (mut outages, start) = (Outages::default(), Instant::now());
+    let statuses: [(u64, Change, bool); 6] = [
+        (0, darken, false),
+        (1, |_| (), true),
+        (20, darken, false),
+        (34, darken, false),
+        (35, darken, true),
+        (90, darken, true),
+    ];
+    for (at_s, change, may_leave) in statuses {
+        let clusters = changed(change);
+        outages.observe(&clusters, start + Duration::from_secs(at_s));
+        let found = rule::check_quorums(&clusters, &outages);
+        assert_eq!(found.is_ok(), may_leave, "{at_s} s");
     }
 }
 

@@ -8,8 +8,6 @@ use crate::util::json::{Object, elements};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ClusterReport {
     pub name: String,
-    /// The age of the reporting process.
-    pub uptime_s: u64,
     /// The verdict, unless it is Yes.
     pub no_failover: Option<String>,
     /// The sentence about writes, unless they are accepted.
@@ -27,6 +25,7 @@ pub struct ClusterReport {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct VoteReport {
     pub votes: bool,
+    /// True if a majority is connected and has a Raft leader. It is false during an election.
     pub has_quorum: bool,
     /// True if the quorum survives the loss of any one member.
     pub has_spare: bool,
@@ -63,14 +62,12 @@ impl ClusterReport {
     /// Returns the clusters of a status, or `None` if there are none or one is unreadable.
     pub fn all_in(status: &str) -> Option<Vec<Self>> {
         // With many clusters, the whole document exceeds the size limit of an `Object`.
-        let (head, clusters) = status.split_once(r#""clusters":"#)?;
-        let head = format!(r#"{head}"clusters":[]}}}}"#);
-        let uptime_s = Object::parse(&head)?.get(&["status", "watcher", "uptime-s"])?;
-        let read = |cluster| Self::read(&Object::parse(cluster)?, uptime_s);
+        let (_, clusters) = status.split_once(r#""clusters":"#)?;
+        let read = |cluster| Self::read(&Object::parse(cluster)?);
         elements(clusters).map(read).collect()
     }
 
-    fn read(cluster: &Object<'_>, uptime_s: u64) -> Option<Self> {
+    fn read(cluster: &Object<'_>) -> Option<Self> {
         let raft = cluster.object("raft")?;
         let unless = |field, answer: &str| {
             let found = cluster.object(field).unwrap_or_default();
@@ -81,7 +78,6 @@ impl ClusterReport {
         let scopes = scopes.filter(|it| !flag(it, "abandoned"));
         Some(Self {
             name: cluster.get(&["cluster"])?,
-            uptime_s,
             no_failover: unless("failover", FailoverAnswer::Yes.as_str()),
             no_writes: unless("writes", WritesAnswer::Yes.as_str()),
             is_standby_cluster: text(&cluster.object("writes")?, "reason")
@@ -156,7 +152,7 @@ mod tests {
         let [cluster] = &*ClusterReport::all_in(STATUS).unwrap() else {
             panic!("one cluster");
         };
-        assert_eq!((cluster.uptime_s, &cluster.no_failover), (7, &None));
+        assert_eq!(cluster.no_failover, None);
         assert_eq!(cluster.no_writes.as_deref(), Some("No. Read-only."));
         assert!(cluster.has_library_alarm && !cluster.is_ready() && !cluster.vote.has_spare);
         let servers = cluster.servers.iter();

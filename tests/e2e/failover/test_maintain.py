@@ -72,6 +72,23 @@ def test_lock_lasts_until_a_rebooted_host_is_back(s):
 
 
 @scenario(**RECOMMENDED)
+def test_witness_waits_for_the_lock_through_a_brief_loss_of_its_quorum(s):
+    """The same happens during the election that follows the restart of a Raft leader."""
+    await_redundancy(s)
+    holder = services.begin(s, s.standby(), f"pg-witness maintain -- sh -c '{until('continue')}'")
+    await_file(s, "began")
+    s.witness.isolate("reject")
+    services.await_served(s, lambda: '"quorum":false' in s.witness.get("status.json"), 30, s.describe)
+    waiter = services.begin(s, s.witness, "pg-witness maintain -- test -e continue")
+    s.endure(4)
+    s.witness.rejoin()
+    services.await_served(s, s.leadership, 30, s.describe)
+    (s.folder / "continue").touch()
+    results = services.finish(s, holder, waiter)
+    assert all(it.returncode == 0 for it in results), results
+
+
+@scenario(**RECOMMENDED)
 def test_host_returns_without_a_reboot_after_a_failure(s):
     await_redundancy(s)
     primary, standby = s.primary(), s.standby()
