@@ -26,6 +26,9 @@ def test_blocked_patroni_is_reported_and_its_restart_completes_the_failover(s):
         listed = old.machine.run("nft", "list table ip query", capture_output=True, text=True).stdout
         return re.search(r"packets [1-9]", listed)
 
+    # The filter cannot read an encrypted query.
+    logins = standby.settings()["postgresql"]["authentication"]
+    standby.update("postgresql", authentication={**logins, "rewind": {**logins["rewind"], "sslmode": "disable"}})
     # Like a new primary, this changes the recovery settings, after which Patroni checks the timeline.
     standby.update("postgresql", recovery_conf={"archive_cleanup_command": "true"})
     os.kill(standby.patroni.process.pid, signal.SIGHUP)
