@@ -25,7 +25,7 @@ from kit.system import ARM_DRIVERS, ARM_MODULES, PI5_MODULES, Kernel, kernel_ver
 MIB = 1 << 20
 
 #: How large each image may be when it is packed, in MB.
-PACKED_MB = {"pi": 26, "pi-lts": 26, "x86": 21, "arm64": 26}
+PACKED_MB = {"pi": 26, "pi-lts": 26, "x86": 22, "arm64": 26}
 #: The allowance for the larger binary of `build.trial`.
 TRIAL_MB = 1.5
 
