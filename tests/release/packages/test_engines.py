@@ -12,6 +12,7 @@ import pytest
 from contract import releases
 from framework.network import Network
 from framework.paths import ROOT
+from framework.patroni.runbook import blocks
 from framework.process import await_that
 from kit.artifacts import container
 from kit.common import version
@@ -83,15 +84,17 @@ class EngineHost(Machine):
     def clear(self) -> None:
         self.remove_containers()
         self.follow("docker volume ls -q | xargs -r docker volume rm")
-        self.follow("docker system prune -af; rm -rf orders witness /etc/pg-witness")
+        self.follow("docker system prune -af; rm -rf orders shop witness /etc/pg-witness")
         if self.kind.command == "podman":
             self("systemctl", "disable", "--now", "podman-restart")
             self("systemctl", "disable", "--now", "pg-witness-podman", check=False)
 
-    def status(self) -> dict[str, Any]:
+    def clusters(self) -> list[dict[str, Any]]:
         printed = self.follow('docker exec "$(docker ps -q)" pg-witness status --json', check=False)
-        clusters = json.loads(printed).get("status", {}).get("clusters") if printed.startswith("{") else None
-        return dict(clusters[0]) if clusters else {}
+        return list(json.loads(printed).get("status", {}).get("clusters", [])) if printed.startswith("{") else []
+
+    def status(self) -> dict[str, Any]:
+        return next(iter(self.clusters()), {})
 
     def wait(self, condition: Callable[[], Any]) -> Any:
         logs = 'exec 2>&1; docker ps -a; docker logs --tail 30 "$(docker ps -aq)"'
@@ -216,6 +219,56 @@ def test_manual_and_replacement_scripts_control_the_container(host, members):
     await_log("shutting down", 1)
     query = f"witness raft members {PG1}:2222"
     host.type(f"{functions}; {query}; export PATRONI_RAFT_PASSWORD=wrong; ! {query}")
+
+
+def generate_second_site(host: EngineHost) -> None:
+    """The site's servers do not exist."""
+    command = GENERATE.replace("orders", "shop").replace(THIRD, f"{THIRD}:2223")
+    host.follow(command.replace(PG1, "10.0.1.2").replace(PG2, "10.0.2.2"))
+
+
+def await_sites(host: EngineHost, *names: str) -> None:
+    host.wait(lambda: sorted(it["cluster"] for it in host.clusters()) == sorted(names))
+
+
+def test_sites_are_added_to_the_running_container_and_removed(host, members):
+    """Follows `many-sites.md`, with its substitutions for a container."""
+    rename, archive = ("\n".join(block.lines) for block in blocks("many-sites.md", "Removing a site"))
+    host.follow(INSTALL)
+    host.await_vote()
+    volume = host.follow("docker volume inspect -f '{{.Mountpoint}}' pg-witness").strip()
+    archive = archive.replace("systemctl reload pg-witness", recipe("Operating the container")[0])
+    archive = archive.replace("/var/lib/pg-witness", volume)
+
+    generate_second_site(host)
+    host.follow("sh shop/witness/install.sh")
+    await_sites(host, "orders", "shop")
+    host.follow(f"{rename}\n{archive}")
+    await_sites(host, "orders")
+    host.follow("sh shop/witness/install.sh")
+    await_sites(host, "orders", "shop")
+    host.await_vote()
+    assert host.follow("docker logs pg-witness 2>&1").count("orders: listening on") == 1
+
+    host.write(
+        "/etc/pg-witness/config", json.dumps(json.loads(host.type("cat /etc/pg-witness/config")) | {"clusters": []})
+    )
+    host.follow(archive.replace("shop", "orders"))
+    await_sites(host, "shop")
+    host.follow("docker restart pg-witness")
+    await_sites(host, "shop")
+
+
+@pytest.mark.parametrize("installed", ["podman"], indirect=True)
+def test_site_that_does_not_start_is_taken_out_again(host):
+    host.follow(INSTALL)
+    generate_second_site(host)
+    host.follow("sed -i s/partner_addrs/partners/ shop/witness/pg-witness.json")
+    printed = host.fetch("sh shop/witness/install.sh", check=False)
+    assert "partner_addrs" in printed and "has not started the cluster shop" in printed
+    host.wait(lambda: "shop" not in host.follow("docker exec pg-witness pg-witness status", check=False))
+    host.follow("sed -i s/partners/partner_addrs/ shop/witness/pg-witness.json; sh shop/witness/install.sh")
+    await_sites(host, "orders", "shop")
 
 
 def test_script_loads_the_hosts_platform(host, built, tmp_path):
