@@ -219,6 +219,8 @@ def test_copy_that_streams_in_place_of_the_standby_is_reported(s):
         "-c",
         "listen_addresses=",
         "-c",
+        "ssl=off",
+        "-c",
         "hba_file=/var/lib/postgresql/copy/pg_hba.conf",
         "-c",
         "ident_file=/var/lib/postgresql/copy/pg_ident.conf",
