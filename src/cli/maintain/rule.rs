@@ -10,24 +10,24 @@ use crate::reactor::Instant;
 
 /// The time without a quorum after which a cluster counts as down. It outlasts a Raft election, and the
 /// start of a member.
-const OUTAGE_TIME: Duration = Duration::from_secs(15);
+const DOWN_AFTER: Duration = Duration::from_secs(15);
 
 /// The clusters that have had no quorum in consecutive statuses, each with the times of the first and the
 /// last of those.
 #[derive(Debug, Default)]
-pub(super) struct Outages(BTreeMap<String, (Instant, Instant)>);
+pub(super) struct QuorumLosses(BTreeMap<String, (Instant, Instant)>);
 
-impl Outages {
+impl QuorumLosses {
     pub(super) fn observe(&mut self, clusters: &[ClusterReport], now: Instant) {
         let began = |name| self.0.get(name).map_or(now, |(first, _)| *first);
         let without_quorum = clusters.iter().filter(|it| !it.vote.has_quorum);
-        let outages = without_quorum.map(|it| (it.name.clone(), (began(&it.name), now)));
-        self.0 = outages.collect();
+        let losses = without_quorum.map(|it| (it.name.clone(), (began(&it.name), now)));
+        self.0 = losses.collect();
     }
 
     fn is_down(&self, name: &str) -> bool {
-        let outage = self.0.get(name);
-        outage.is_some_and(|(first, last)| *last >= *first + OUTAGE_TIME)
+        let loss = self.0.get(name);
+        loss.is_some_and(|(first, last)| *last >= *first + DOWN_AFTER)
     }
 }
 
@@ -42,26 +42,29 @@ pub(super) enum Step {
 /// Returns the next step. `server` is the Patroni that will be stopped, if any.
 pub(super) fn next_step(
     clusters: &[ClusterReport],
-    outages: &Outages,
+    losses: &QuorumLosses,
     server: Option<&PatroniServer>,
 ) -> Result<Step, String> {
     let step = match server {
         Some(server) => step_of_server(clusters, server)?,
         None => Step::Leave,
     };
-    check_quorums(clusters, outages)?;
+    check_quorums(clusters, losses)?;
     Ok(step)
 }
 
 /// Fails if a cluster would lose its quorum without this host. One that is down is no obstacle, so
 /// that a site without power does not block the updates of its witness. A shorter lack of a quorum is an
 /// obstacle, because it hides the lock of another host.
-pub(super) fn check_quorums(clusters: &[ClusterReport], outages: &Outages) -> Result<(), String> {
+pub(super) fn check_quorums(
+    clusters: &[ClusterReport],
+    losses: &QuorumLosses,
+) -> Result<(), String> {
     clusters.iter().try_for_each(|cluster| {
         let ClusterReport { name, vote, .. } = cluster;
         if vote.has_quorum && vote.votes && !vote.has_spare {
             Err(format!("{name} would lose its quorum without this host."))
-        } else if !vote.has_quorum && !outages.is_down(name) {
+        } else if !vote.has_quorum && !losses.is_down(name) {
             Err(format!("{name} has no quorum, but may regain it soon."))
         } else {
             Ok(())

@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::rule::{self, Outages, Step};
+use super::rule::{self, QuorumLosses, Step};
 use crate::cli::query::report::{ClusterReport, ServerReport, ServerState, VoteReport};
 use crate::config::PatroniServer;
 use crate::reactor::Instant;
@@ -95,12 +95,13 @@ fn each_host_waits_only_for_its_own_obstacles() {
     ];
     let hosts = [Some(patroni("pg1")), Some(patroni("pg2")), None];
     for (row, (change, expected)) in cases.into_iter().enumerate() {
-        let (clusters, mut outages, start) = (changed(change), Outages::default(), Instant::now());
+        let (clusters, mut losses, start) =
+            (changed(change), QuorumLosses::default(), Instant::now());
         for now in [start, start + Duration::from_secs(60)] {
-            outages.observe(&clusters, now);
+            losses.observe(&clusters, now);
         }
         for (host, expected) in hosts.iter().zip(expected) {
-            let found = match rule::next_step(&clusters, &outages, host.as_ref()) {
+            let found = match rule::next_step(&clusters, &losses, host.as_ref()) {
                 Ok(Step::Leave) => "leave".into(),
                 Ok(Step::SwitchOver(name)) => format!("to {name}"),
                 Err(why) => why,
@@ -112,7 +113,7 @@ fn each_host_waits_only_for_its_own_obstacles() {
 
 #[test]
 fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
-    let (mut outages, start) = (Outages::default(), Instant::now());
+    let (mut losses, start) = (QuorumLosses::default(), Instant::now());
     let statuses: [(u64, Change, bool); 6] = [
         (0, darken, false),
         (1, |_| (), true),
@@ -123,8 +124,8 @@ fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
     ];
     for (at_s, change, may_leave) in statuses {
         let clusters = changed(change);
-        outages.observe(&clusters, start + Duration::from_secs(at_s));
-        let found = rule::check_quorums(&clusters, &outages);
+        losses.observe(&clusters, start + Duration::from_secs(at_s));
+        let found = rule::check_quorums(&clusters, &losses);
         assert_eq!(found.is_ok(), may_leave, "{at_s} s");
     }
 }
