@@ -165,7 +165,13 @@ def test_only_the_witness_proceeds_beside_a_pause_or_a_dark_site(s):
     assert not s.was_demoted()
 
     primary.stop()
+    services.await_served(s, lambda: '"quorum":false' in s.witness.get("status.json"), 30, s.describe)
+    hurried = services.attempt(s, s.witness, "pg-witness maintain --wait 3 -- touch ran")
+    assert hurried.returncode == 3 and "has no quorum" in hurried.stderr and not (s.folder / "ran").exists(), hurried
     services.run(s, s.witness, restart)
+    services.run(s, s.witness, "pg-witness maintain --wait 60 --reboot")
+    assert not s.witness.store.running
+    s.witness.start()
     primary.start()
     standby.start()
     services.run(s, s.witness, "pg-witness status --wait 120")
