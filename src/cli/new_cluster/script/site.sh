@@ -69,9 +69,11 @@ add_site() {
         rm cluster.json
     fi
     reload
-    # A reload derives the keys of the added clusters one at a time.
-    ! await 120 is_listening "$2" || return 0
+    ! await 10 is_listening "$2" || return 0
+    # An error can concern the file of another cluster, and a reload derives the keys of the added clusters one at a time.
     witness check-config >/dev/null || true
+    echo "Waiting up to two minutes for the witness to start the cluster $1." >&2
+    ! await 110 is_listening "$2" || return 0
     if $is_new; then
         rm -f "$site" "$marker"
         reload
