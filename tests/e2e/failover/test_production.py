@@ -98,13 +98,18 @@ def test_only_a_query_timeout_that_cancels_loses_commits(s, fault):
     cancelling = _start_drivers(s, old)
     if s.options.stall_failover:
         stalls.await_reason(s, "armed")
-    with fault(s, old):
-        first_commit(s.proxied, new, clock.now())
+    with ExitStack() as late_shutdown:
+        with fault(s, old):
+            began = clock.now()
+            first_commit(s.proxied, new, began)
+            if fault is faults.DISK_HANGS:
+                # When the disk returns, the cancelled commit races with the immediate shutdown. This lets it win.
+                late_shutdown.enter_context(faults.POSTMASTER_FROZEN(s, old))
+        await_that(lambda: cancelling[0].first_after(began + 1), 60, "the cancelled commit")
     await_that(lambda: s.well() is new, 150, s.describe)
     lost = Counter(write.client.rstrip("0123456789") for write in judgement.lost_writes(s))
     s.seen = dict(lost)
-    # When a hung disk returns, the cancelled commits race with the immediate shutdown, and may get an error instead.
-    assert "cancelling-direct" in lost or fault is faults.DISK_HANGS, "the manual warns of a loss that no longer occurs"
+    assert "cancelling-direct" in lost, "the manual warns of a loss that no longer occurs"
     for application in cancelling:
         application.forget()
 
