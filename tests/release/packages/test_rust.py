@@ -99,7 +99,7 @@ def test_the_pinned_release_builds_this_project():
 
 
 def test_cargo_finds_the_package_that_the_manual_installs(tmp_path):
-    (line,) = re.findall(r"cargo install [^`]*", (ROOT / "src/manual/installing.md").read_text())
+    (line,) = re.findall(r"cargo install --locked --git [^`]*", (ROOT / "src/manual/installing.md").read_text())
     words = [*line.replace("URL", ROOT.as_uri()).split(), "--root", tmp_path]
     with subprocess.Popen(words, env={**os.environ, "CARGO_HOME": str(tmp_path), "CARGO_NET_OFFLINE": "false"},
                           stderr=subprocess.PIPE, text=True) as cargo:
