@@ -238,7 +238,7 @@ class Trial:
         s.seen["writes_after"] = sample["witness"].get("writes", {}).get("answer")
 
     def _paste_remedy(self, old: Node) -> None:
-        """Pastes the offered command on the surviving server. Writes must then resume."""
+        """Pastes the offered command on the host that the advice names. Writes must then resume."""
         s, expected = self._s, self._fault.offers
         end = clock.now() + (30 if expected else 0)
         while True:
@@ -252,20 +252,21 @@ class Trial:
             self._note("command", "witness", f"{expected} is not offered")
         if not action:
             return
-        command = action["command"]
-        if command not in map(str.strip, page(s, "status.txt").splitlines()):
+        command, text, survivor = action["command"], page(s, "status.txt"), s.other(old)
+        if command not in map(str.strip, text.splitlines()):
             self._note("command", "witness", f"the text does not show {command}")
         if re.search(rf"\b[Oo]n {old.name}\b", action["helps"]):
             self._note("command", "witness", f"the advice names {old.name}, which has no power")
-        host = s.other(old) if action["name"].startswith("patronictl") else s.witness
+        names_survivor = f"Run on {survivor.name}: {command}" in " ".join(text.split())
+        host = survivor if names_survivor or action["name"].startswith("patronictl") else s.witness
         s.step(f"operator on {host}: {command}")
         done = host.host.shell(command, check=False)
         s.seen["pasted"] = action["name"]
         output = " ".join((done.stdout + done.stderr).split())[-300:]
         if self._fault.repair:
             assert what_follows(s, old) == NOBODY, "the repair is not needed"
-            s.step(f"operator on {s.other(old)}: {self._fault.repair}")
-            s.other(old).host.shell(self._fault.repair)
+            s.step(f"operator on {survivor}: {self._fault.repair}")
+            survivor.host.shell(self._fault.repair)
         if done.returncode != 0:
             self._note("command", host.name, f"`{command}` fails: {output}")
         elif what_follows(s, old) != TAKES_OVER:
