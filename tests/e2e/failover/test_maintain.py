@@ -121,7 +121,7 @@ def test_command_survives_a_hangup_and_a_time_limit(s):
         terminal, child = pty.openpty()
         line = f"cd {s.folder}; rm -f began continue ended; exec {prefix} pg-witness maintain -- sh -c '{work}'"
         process = subprocess.Popen(
-            [*standby.machine.enter, "env", "PATH=/usr/local/bin:/usr/bin:/bin", "sh", "-c", line],
+            [*standby.machine.enter, "env", "--default-signal=HUP", "PATH=/usr/local/bin:/usr/bin:/bin", "sh", "-c", line],
             stdin=child,
             stdout=child,
             stderr=child,

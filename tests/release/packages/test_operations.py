@@ -130,7 +130,7 @@ def interrupt(host, line, before):
     """Runs the script of `line`, and hangs up when it reaches the command `before`."""
     trap = f'[ "$BASH_COMMAND" != "{before}" ] || {{ echo interrupted >&2; kill -HUP $$; }}'
     script = f"trap {shlex.quote(trap)} DEBUG; . ./{line.removeprefix('sh ')}"
-    assert "interrupted" in host.fetch(shlex.join(["bash", "-Tc", script]), check=False)
+    assert "interrupted" in host.fetch(shlex.join(["env", "--default-signal=HUP", "bash", "-Tc", script]), check=False)
 
 
 def replace(d, survivor, old, address=None):
