@@ -2,6 +2,7 @@
 //! answer.
 
 use super::checks::commits::wait_for_named_standby;
+use super::checks::replication::effect_of_stalled_replay;
 use super::facts::Failed;
 use super::{
     FailoverAnswer, HostRole, LinkRisk, MachineRisk, Outcome, Raft, Risks, Role, Scope,
@@ -197,7 +198,9 @@ impl<'a> ClusterHosts<'a> {
                 (Outcome::WritesLost, "its latest writes are lost".into())
             }
             (_, Why::FailedOver) if standbys.any(|it| it.unknown) => unknown(),
-            (_, Why::ReplayStalled) => (Outcome::Outage, "the promotion hangs".into()),
+            (_, Why::ReplayStalled) => {
+                (Outcome::Outage, effect_of_stalled_replay(self.scope).into())
+            }
             (_, Why::StrictWithoutStandby | Why::StandbyNamesWithoutStandby) => (
                 Outcome::Outage,
                 format!("{names} is promoted, and all writes wait"),

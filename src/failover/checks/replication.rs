@@ -155,6 +155,15 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
     finding.aged(age_ms)
 }
 
+/// Returns what stalled replay does to a promotion. No check can tell a reader, which the hook
+/// `end-readers` ends, from a startup process that hangs.
+pub fn effect_of_stalled_replay(scope: &Scope) -> &'static str {
+    match scope.config.ends_readers {
+        true => "the promotion hangs, unless a reader is the cause",
+        false => "the promotion hangs",
+    }
+}
+
 /// Returns the lag of replay as text, if it makes the duration of a promotion uncertain.
 pub fn replay_lag(scope: &Scope, member: &Server) -> Option<String> {
     let Replaying::Measured {

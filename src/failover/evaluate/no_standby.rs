@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::candidates::nobody;
-use crate::failover::checks::{eligibility, rejoining, standby};
+use crate::failover::checks::{eligibility, rejoining, replication, standby};
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{
     CheckName, Diagnosis, FailoverAnswer, Scope, Server, Verdict, VerdictReason,
@@ -95,9 +95,10 @@ pub(super) fn no_candidate(
             )),
         )
     } else if standbys.any(hangs) {
+        let effect = replication::effect_of_stalled_replay(scope);
         Verdict::no(
             ReplayStalled,
-            &so(&format!(" If {primary} fails now, the promotion hangs.")),
+            &so(&format!(" If {primary} fails now, {effect}.")),
         )
     } else {
         let is_intermittent = |it: &Server| !it.stale && eligibility::lags_at_times(scope, it);

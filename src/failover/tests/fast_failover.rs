@@ -277,6 +277,21 @@ fn replay_lag_disarms_only_without_the_hook() {
 }
 
 #[test]
+fn stalled_replay_excepts_readers_only_with_the_hook() {
+    let generated = crate::patroni::settings::pre_promote::generated();
+    for (hook, effect) in [
+        (&*generated, "hangs, unless a reader is the cause."),
+        ("/bin/true", "hangs."),
+    ] {
+        let (_, cluster) = with_held_replay(hook, 90);
+        let what_if = &super::risks(&cluster).machines[0].what_if;
+        for sentence in [&cluster.failover.sentence, &what_if.sentence] {
+            assert!(sentence.ends_with(effect), "{sentence}");
+        }
+    }
+}
+
+#[test]
 fn stalled_or_unknown_replay_disarms_despite_the_hook() {
     let hook = crate::patroni::settings::pre_promote::generated();
     let (timeline, cluster) = with_held_replay(&hook, 90);

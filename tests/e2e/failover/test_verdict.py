@@ -43,6 +43,7 @@ MB = 1_000_000
 PASSWORD_ROTATED = sql(
     "primary", "ALTER ROLE replicator PASSWORD 'rotated'", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication"
 )
+ENDLESS_CONFLICT = both(parameters(max_standby_streaming_delay=-1), query_conflict(600))
 REST_CLOSED = both(closed("primary", REST_PORT, "witness"), closed("standby", REST_PORT, "witness"))
 FROM_PRIMARY = f"tcp sport {POSTGRES_PORT}"
 NEEDS_LOGIN = "only a probe login shows the setting"
@@ -116,10 +117,16 @@ POSTGRESQL = [
     Condition("the primary's postmaster hangs", both(hangs("primary", "postmaster"), application_reconnects)),
     Condition(
         "a query blocks replay indefinitely, Patroni 3.0.2, raft",
-        both(parameters(max_standby_streaming_delay=-1), query_conflict(600)),
+        both(dynamic(postgresql={"pre_promote": None}), ENDLESS_CONFLICT),
         load=0,
         dcs="raft",
         patroni=OLDEST,
+    ),
+    Condition(
+        "a query blocks replay until the promotion ends it",
+        ENDLESS_CONFLICT,
+        load=0,
+        limit="no check can tell a reader from a startup process that hangs",
     ),
     Condition("the standby is stuck in a smart shutdown", smart_shutdown),
     Condition("the standby has no free connection", connections_exhausted),
