@@ -11,14 +11,14 @@ from framework.patroni.cluster import await_that
 from framework.patroni.scenario import scenario
 
 QUERY = b"SELECT pg_catalog.pg_is_in_recovery()\0"
-#: The first 16 bytes of the protocol's message, which is all that nftables can compare.
-MESSAGE = (b"Q" + (4 + len(QUERY)).to_bytes(4) + QUERY)[:16]
+#: The query is encrypted, so only its length identifies it. The protocol adds 5 bytes to it, and TLS 1.3 adds 17.
+RECORD_HEADER = b"\x17\x03\x03" + (len(QUERY) + 5 + 17).to_bytes(2)
 
 
 @scenario(**README)
 def test_blocked_patroni_is_reported_and_its_restart_completes_the_failover(s):
     old, standby = s.primary(), s.standby()
-    rule = f"ip saddr {standby.machine.address} tcp dport 5432 @ih,0,128 0x{MESSAGE.hex()} counter drop"
+    rule = f"ip saddr {standby.machine.address} tcp dport 5432 @ih,0,40 0x{RECORD_HEADER.hex()} counter drop"
     table = f"table ip query {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}"
     old.machine.run("nft", table)
 
@@ -26,9 +26,6 @@ def test_blocked_patroni_is_reported_and_its_restart_completes_the_failover(s):
         listed = old.machine.run("nft", "list table ip query", capture_output=True, text=True).stdout
         return re.search(r"packets [1-9]", listed)
 
-    # The filter cannot read an encrypted query.
-    logins = standby.settings()["postgresql"]["authentication"]
-    standby.update("postgresql", authentication={**logins, "rewind": {**logins["rewind"], "sslmode": "disable"}})
     # Like a new primary, this changes the recovery settings, after which Patroni checks the timeline.
     standby.update("postgresql", recovery_conf={"archive_cleanup_command": "true"})
     os.kill(standby.patroni.process.pid, signal.SIGHUP)
