@@ -287,7 +287,8 @@ def test_offered_reset_works_on_the_host(host, members):
         member.type("systemctl stop pg-witness")
     members[0].type("pg-witness recover --accept-loss --primary pg1 orders && systemctl start pg-witness")
     host.follow("docker start pg-witness")
-    offer = host.wait(lambda: re.search(r"(?m)^ +(\w+ stop .* reset .*)", host.follow(STATUS, check=False)))
+    status = "docker exec pg-witness pg-witness status"
+    offer = host.wait(lambda: re.search(r"(?m)^ +(\w+ stop .* reset .*)", host.follow(status, check=False)))
     host.type(offer[1])
     host.await_vote()
 
