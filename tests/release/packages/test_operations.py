@@ -175,7 +175,7 @@ def replace(d, survivor, old, address=None):
         for host, line in zip((survivor, third), updates, strict=True):
             if d.case is CONVERTED_BY_0_5:
                 interrupt(host, line, before="await 120 is_complete")
-                interrupt(host, line, before="restart")
+                interrupt(host, line, before="restart_and_rejoin")
             host.fetch(line)
         assert old.address not in survivor.type(state).split("\nbootstrap:")[0] + survivor.type(state.split(";")[1])
     d.await_redundancy("fast failover is armed")
