@@ -117,11 +117,12 @@ def test_command_survives_a_hangup_and_a_time_limit(s):
     standby = s.standby()
     services.install(standby)
     work = f"set -e; {until('continue')}; echo output; echo errors >&2; touch ended"
+    env = ("env", "--default-signal=HUP", "PATH=/usr/local/bin:/usr/bin:/bin")
     for prefix, end in (("setsid --ctty --wait", os.close), ("timeout 1000", None)):
         terminal, child = pty.openpty()
         line = f"cd {s.folder}; rm -f began continue ended; exec {prefix} pg-witness maintain -- sh -c '{work}'"
         process = subprocess.Popen(
-            [*standby.machine.enter, "env", "--default-signal=HUP", "PATH=/usr/local/bin:/usr/bin:/bin", "sh", "-c", line],
+            [*standby.machine.enter, *env, "sh", "-c", line],
             stdin=child,
             stdout=child,
             stderr=child,

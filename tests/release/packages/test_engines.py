@@ -265,7 +265,7 @@ def test_site_that_does_not_start_is_taken_out_again(host):
     generate_second_site(host)
     host.follow("sed -i s/partner_addrs/partners/ shop/witness/pg-witness.json")
     printed = host.fetch("sh shop/witness/install.sh", check=False)
-    assert printed.index("partner_addrs") < printed.index("Waiting up to") < printed.index("has not started the cluster")
+    assert re.search("partner_addrs.*Waiting up to.*has not started the cluster shop", printed, re.DOTALL), printed
     host.wait(lambda: "shop" not in host.follow("docker exec pg-witness pg-witness status", check=False))
     host.follow("sed -i s/partners/partner_addrs/ shop/witness/pg-witness.json; sh shop/witness/install.sh")
     await_sites(host, "orders", "shop")
