@@ -91,12 +91,12 @@ def test_converted_cluster_is_upgraded_one_host_at_a_time(engine, today, tmp_pat
             assert 'VERSION_ID="13"' in host.type("cat /etc/os-release")
         assert pg1.type("ls /usr/lib/postgresql").split() == ["15"]
 
-        d.follow("Patroni", {"STANDBY": pg1}, page=PAGE)
-        d.await_redundancy()
-        pg2.cut_power()
-        d.await_promotion(pg1)
-        d.await_writes()
-        assert not d.lost_commits()
+        d.follow("Patroni", {"STANDBY": pg1, "PRIMARY": pg2}, page=PAGE)
+        assert d.await_redundancy() == (pg1, pg2)
         check = f"{LOOKUP}; SELECT bt_index_check('\"Lower\"', true); SELECT FROM words ORDER BY icu"
         done = pg1("runuser", "-u", "postgres", "--", "psql", "-Atc", check, DATABASE)
         assert done.stdout.split() == ["SET", "1"] and "mismatch" not in done.stderr
+        pg1.cut_power()
+        d.await_promotion(pg2)
+        d.await_writes()
+        assert not d.lost_commits()
