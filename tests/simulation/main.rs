@@ -176,6 +176,7 @@ mod long {
     use super::*;
 
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn the_same_seed_gives_the_same_log() {
         let short = Plan {
             kind: Some(Kind::TwoDataNodes),
@@ -186,6 +187,7 @@ mod long {
 
     /// Runs each operator action in isolation (S7, S13, S17).
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn operator_actions_violate_no_safety_rule() {
         for fault in &Fault::ALL[Fault::USUAL..] {
             let kinds = [Kind::TwoDataNodes, Kind::ThirdDataNode];
@@ -203,6 +205,7 @@ mod long {
 
     /// With `vote: auto`, the witness leaves and rejoins as the membership changes during faults.
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn auto_vote_follows_membership_changes() {
         let plan = Plan {
             time: LONG_TIME,

@@ -183,18 +183,21 @@ mod long {
 
     /// S22
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn flapping_link_causes_few_elections() {
         play(Script::FlappingLine, [1], |_| {});
     }
 
     /// S26
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn repeated_interruptions_of_the_primary_lose_no_commit() {
         play(Script::PrimaryFalters, [0], |_| {});
     }
 
     /// S26
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn the_key_of_a_healthy_primary_is_not_released() {
         play(Script::PrimaryIsHealthy, [2], |_| {});
     }
@@ -202,6 +205,7 @@ mod long {
     /// S22: in one direction; with `etcd3`; with a slow disk, which delays the witness's election
     /// for several terms.
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_partial_partitions_demote_no_primary() {
         play(Script::CutLine, [12, 15], |_| {});
         play(Script::CutLine, [9], |plan| plan.kind = Some(Kind::Stores));
@@ -212,6 +216,7 @@ mod long {
 
     /// S22
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn an_outage_of_the_uplink_causes_no_election_among_stores() {
         play(Script::UplinkFails, [3, 14], |plan| {
             plan.kind = Some(Kind::Stores)
@@ -220,84 +225,98 @@ mod long {
 
     /// S22
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn raft_leader_is_replaced_after_each_kind_of_failure() {
         play(Script::StoreLeaderDies, 1..4, |_| {});
     }
 
     /// S23
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_disk_latencies_delay_no_election() {
         play(Script::LeaderDies, 0..3, |_| {});
     }
 
     /// S23
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn another_restart_of_the_witness_deposes_no_leader() {
         play(Script::WitnessReturns, [1], |_| {});
     }
 
     /// S24
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_duplicate_addresses_leave_one_voter() {
         play(Script::Twin, [2, 4], |_| {});
     }
 
     /// S25
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn verdict_is_correct_during_other_faults() {
         play(Script::Answer, [1, 2, 28, 5, 6, 16, 17, 18, 19], |_| {});
     }
 
     /// S25: includes a connection that waits for a snapshot to be written.
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_apply_lags_are_not_blamed_on_the_cluster() {
         play(Script::Behind, [6, 41], |_| {});
     }
 
     /// S26
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn writes_resume_soon_after_a_partition_or_a_crash() {
         play(Script::PrimaryFails, 1..3, |_| {});
     }
 
     /// S27
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_claims_of_an_old_primary_are_refused() {
         play(Script::OldPrimary, [5, 10, 3], |_| {});
     }
 
     /// S28
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn other_returns_of_old_members_leave_a_recovered_group_intact() {
         play(Script::ForcedRecovery, [2, 8], |_| {});
     }
 
     /// S25, S28: in the last row, the old Raft leader outlasts the recovery.
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn following_the_status_restores_the_quorum_in_every_combination() {
         play(Script::LostQuorum, (0..64).chain([116]), |_| {});
     }
 
     /// S18
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn incompressible_entries_pass_a_slow_link() {
         play(Script::ThinLine, [2], |_| {});
     }
 
     /// S22
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn witness_keeps_the_leadership_until_both_servers_are_healthy() {
         play(Script::HandBack, 1..5, |_| {});
     }
 
     /// S22: the witness must notice the partition although nobody requests its status.
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn witness_keeps_the_leadership_for_a_minute_after_a_partition() {
         play(Script::HandBack, [19, 24, 39], |_| {});
     }
 
     /// S22
     #[test]
+    #[ignore = "long; run tests/run --long"]
     fn leadership_transfers_add_no_interruption_while_a_link_keeps_failing() {
         play(Script::FlappingPair, [0], |_| {});
     }
