@@ -24,8 +24,30 @@ pub struct Reconciliation {
     /// The highest index at which the leader's log is verified to match ours.
     upto: Option<LogIndex>,
     asked: bool,
-    /// The time at which we first saw this term's leader, and its commit index at that time.
-    watched: Option<(Instant, LogIndex)>,
+}
+
+/// The term of one leader, the time at which we first saw it lead, and its commit index at that time.
+/// This outlasts the connection, because a leader closes one on which it gets no replies.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct GracePeriod(Option<(Term, Instant, LogIndex)>);
+
+impl GracePeriod {
+    /// Returns `true` if the group has continued without our log: we first saw the leader of `term`
+    /// at least `DIVERGED_GRACE_PERIOD` ago, and its `commit` index has advanced since then and is
+    /// beyond our last entry. We acknowledge nothing to this leader, so a quorum without us has its
+    /// entries, and so will every later leader.
+    pub fn supersedes_our_log(
+        &mut self,
+        log: &impl LocalLog,
+        term: Term,
+        commit: LogIndex,
+        now: Instant,
+    ) -> bool {
+        self.0.take_if(|it| it.0 != term);
+        let (_, since, before) = *self.0.get_or_insert((term, now, commit));
+        let is_long = now.saturating_duration_since(since) >= limits::DIVERGED_GRACE_PERIOD;
+        is_long && commit > before.max(log.last().index)
+    }
 }
 
 /// The result of comparing a leader's message with our committed entries.
@@ -51,23 +73,6 @@ impl Reconciliation {
                 ..Self::default()
             };
         }
-    }
-
-    /// Returns `true` if the group has continued without our log: we first saw the leader of `term`
-    /// at least `DIVERGED_GRACE_PERIOD` ago, and its `commit` index has advanced since then and is
-    /// beyond our last entry. We acknowledge nothing to this leader, so a quorum without us has its
-    /// entries, and so will every later leader.
-    pub fn supersedes_our_log(
-        &mut self,
-        log: &impl LocalLog,
-        term: Term,
-        commit: LogIndex,
-        now: Instant,
-    ) -> bool {
-        self.begin(term);
-        let (since, before) = *self.watched.get_or_insert((now, commit));
-        let is_long = now.saturating_duration_since(since) >= limits::DIVERGED_GRACE_PERIOD;
-        is_long && commit > before.max(log.last().index)
     }
 
     /// Compares an append or heartbeat from the leader of `term` with our committed entries,
@@ -269,7 +274,7 @@ mod tests {
             // The commit index has not advanced, so the leader may have lost its quorum.
             (7, 7, long, false),
         ] {
-            let mut seen = Reconciliation::default();
+            let mut seen = GracePeriod::default();
             assert!(!seen.supersedes_our_log(&log, TERM, at(before), start));
             let found = seen.supersedes_our_log(&log, TERM, at(commit), start + after);
             assert_eq!(found, goes_on, "{before} {commit} {after:?}");

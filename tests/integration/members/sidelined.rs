@@ -145,7 +145,12 @@ fn divergence_persists_until_a_leader_has_the_log() {
 fn diverged_log_is_archived_after_the_grace_period() {
     run(async {
         // H7: in the second case, the nodes have lost the term of the conflicting leader.
-        for (of, is_b) in [(6, true), (5, true), (6, false)] {
+        for (of, is_b, reconnects) in [
+            (6, true, false),
+            (5, true, false),
+            (6, false, false),
+            (6, true, true),
+        ] {
             let (rig, here) = (Rig::new(), addresses());
             let (a, b) = contradicted(&rig, &here).await;
             for fake in [&a, &b] {
@@ -155,6 +160,11 @@ fn diverged_log_is_archived_after_the_grace_period() {
             let long = limits::DIVERGED_GRACE_PERIOD.as_secs();
             // The leader appends one entry per second, and sends its whole log.
             for end in 4..2 * long {
+                // A pg-witness that leads closes a connection on which it gets no reply.
+                if reconnects && end % 10 == 0 {
+                    b.hang_up();
+                    b.dial(&here[0]).await;
+                }
                 let log: Vec<_> = (2..=end).map(|i| noop(i, of)).collect();
                 b.append(of, id(1, 0), &log, end);
                 b.append(of, id(end, of), &[], end);

@@ -182,6 +182,7 @@ impl Member {
                 self.local.borrow_mut().diverged = Some(diverged);
                 self.save_hard_state();
                 if is_new {
+                    self.peers.restart_grace_periods();
                     self.report_divergence(peer, divergence);
                 }
             }
@@ -264,10 +265,9 @@ impl Member {
     /// Requests archiving of our log if this leader, in any term, has long been committing beyond
     /// our last entry (S13).
     fn consider_archiving_log(&mut self, leader: &Address, term: Term, commit: LogIndex) {
-        let now = self.now;
-        let goes_on = self.observe(leader, |seen, local| {
-            seen.supersedes_our_log(&local.log, term, commit, now)
-        });
+        let grace_period = self.peers.grace_period(leader);
+        let goes_on =
+            grace_period.supersedes_our_log(&self.local.borrow().log, term, commit, self.now);
         // The log is not archived if this same append proves that the leader has our entries.
         if goes_on && self.may_archive_log_for(leader) {
             self.report(RebuildReason::LogAbandoned(OtherLeader {

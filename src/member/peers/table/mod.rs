@@ -26,6 +26,7 @@ use self::orphaned::MissingEntries;
 use self::raft_messages::LinkRecord;
 use crate::failover::{DiskFault, VoteRefusal};
 use crate::member::eligibility::survey::HostState;
+use crate::raft::reconcile::GracePeriod;
 use crate::reactor::Instant;
 use crate::util::limits::{PEER_RECORDS_MAX, STATUS_FRESH};
 
@@ -126,6 +127,8 @@ pub struct PeerRecord {
     // --- State learned from Raft messages -----------------------------------
     /// Highest term received from the peer on any connection.
     pub(in crate::member) seen: Term,
+    /// The time for which the peer has led without us during the current quarantine.
+    grace_period: GracePeriod,
     /// State that is valid only for the peer's most recent connection.
     pub(in crate::member) link: LinkRecord,
 

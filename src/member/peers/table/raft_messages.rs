@@ -1,5 +1,6 @@
 //! State learned from a peer's Raft messages: its term, its votes and, if it leads, its log. The
-//! highest term survives reconnects. All other state is per connection ([`LinkRecord`]).
+//! highest term and a quarantine's grace period survive reconnects. All other state is per connection
+//! ([`LinkRecord`]).
 
 use pysyncobj::address::Address;
 use pysyncobj::ids::{LogIndex, Term};
@@ -7,7 +8,7 @@ use pysyncobj::ids::{LogIndex, Term};
 use super::PeerTable;
 use crate::raft::follower::SharedPrefix;
 use crate::raft::leader::{ConnId, Fence};
-use crate::raft::reconcile::Reconciliation;
+use crate::raft::reconcile::{GracePeriod, Reconciliation};
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::limits;
@@ -145,6 +146,18 @@ impl PeerTable {
     /// cluster seemed to have lost or overwritten.
     pub fn reconciliation(&mut self, leader: &Address) -> &mut Reconciliation {
         &mut self.record(leader).link.reconciliation
+    }
+
+    /// Returns the grace period after which this leader's commits make our diverged log obsolete.
+    pub fn grace_period(&mut self, leader: &Address) -> &mut GracePeriod {
+        &mut self.record(leader).grace_period
+    }
+
+    /// Restarts all grace periods, because a new divergence begins.
+    pub fn restart_grace_periods(&mut self) {
+        for record in self.records_mut() {
+            record.grace_period = GracePeriod::default();
+        }
     }
 }
 
