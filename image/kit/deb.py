@@ -36,7 +36,7 @@ COMPLETIONS = {
 CATCH_UP = {
     "src/cli/new_cluster/script/catch-up.sh": 0o755,
     "src/cli/new_cluster/script/functions.sh": 0o644,
-    "src/probe/audit/privileges.sql": 0o644,
+    "src/probe/privileges.sql": 0o644,
 }
 
 #: A compressor's level is part of the bytes.

@@ -39,6 +39,8 @@ pub enum Field {
     StallFailover,
     /// The primary whose commits a member has found not to wait for a standby.
     AsynchronousPrimary,
+    /// The symptoms of the servers on a member's host, each on a line: the code, a space, and the server's name.
+    Symptoms,
     /// The findings of a member's audit, each on a line: the topic's code, a space, and the text.
     Audit,
 }
@@ -60,6 +62,7 @@ impl Field {
             Self::FastFailover => "fast_failover",
             Self::StallFailover => "stall_failover",
             Self::AsynchronousPrimary => "asynchronous_primary",
+            Self::Symptoms => "symptoms",
             Self::Audit => "audit",
         }
     }

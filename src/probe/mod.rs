@@ -10,7 +10,7 @@
 //! TLS is used by libpq's rules ([`transport`]). The login is optional and never sends a password in
 //! clear text. Unless the certificate is verified, an impostor could still run guesses against the
 //! SCRAM or MD5 exchange, so the role should have no privileges. The same login serves the optional
-//! [`write_check`] and [`sync_check`], and the [`audit`].
+//! [`write_check`] and [`sync_check`], the [`audit`], and the observation of [`readers`].
 //!
 //! This file defines the results; a [`Prober`] keeps them. Single-threaded; no borrow
 //! of a cell spans an await.
@@ -25,7 +25,9 @@ pub mod audit;
 mod certificates;
 pub mod conversation;
 mod format;
+mod privileges;
 mod prober;
+mod readers;
 mod refusal;
 pub mod rest_api;
 mod schedule;
@@ -35,6 +37,7 @@ mod verdict;
 pub mod write_check;
 
 pub use certificates::ServerCertificates;
+pub use privileges::privileges_sql;
 pub use prober::Prober;
 pub use verdict::printable_if_any;
 
@@ -100,6 +103,8 @@ pub struct Report {
     pub write_check: Option<write_check::WriteReport>,
     /// The last audit that has completed.
     pub audit: Option<Rc<audit::AuditReport>>,
+    /// When WAL replay was last seen to wait for a reader.
+    pub reader_seen: Option<Instant>,
     /// Consecutive probes that failed; 0 while it accepts connections.
     pub tries: u32,
     /// The health that results.
@@ -316,6 +321,7 @@ impl Report {
             is_unresponsive: false,
             write_check: None,
             audit: None,
+            reader_seen: None,
             tries: 0,
             health: Health::Unknown,
             since: None,

@@ -136,6 +136,7 @@ const IMPURE: &[&str] = &[
     "src/probe/audit/task.rs",
     "src/probe/certificates.rs",
     "src/probe/prober/",
+    "src/probe/readers.rs",
     "src/probe/sync_check/task.rs",
     "src/probe/write_check/task.rs",
     "src/raft/engine/",

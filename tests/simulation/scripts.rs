@@ -113,6 +113,12 @@ fn writes_resume_soon_after_the_primary_fails() {
     play(Script::PrimaryFails, [0], |_| {});
 }
 
+/// S26: a pause of the primary, and a power cut.
+#[test]
+fn lagging_replay_prevents_the_release() {
+    play(Script::ReplayLags, 0..2, |_| {});
+}
+
 /// S26: each staged race between a release and a primary that drops its standby.
 #[test]
 fn a_release_that_races_with_the_primary_loses_no_commit() {

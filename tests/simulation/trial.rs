@@ -107,6 +107,7 @@ impl Plan {
             Some(
                 PrimaryFails
                     | PrimaryFalters
+                    | ReplayLags
                     | PrimaryIsHealthy
                     | PrimaryCannotConnect
                     | ReleaseRace

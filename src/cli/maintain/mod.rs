@@ -8,7 +8,8 @@ use std::time::Duration;
 use self::host::{LocalHost, PATRONI_UNIT, WITNESS_UNIT};
 use self::locks::Locks;
 use self::process::Interrupts;
-use self::rule::{QuorumLosses, Step};
+use self::recent::RecentStatuses;
+use self::rule::Step;
 use super::arguments::Arguments;
 use super::commands::EXIT_NO;
 use super::configured::usable;
@@ -24,6 +25,7 @@ use crate::reactor::Instant;
 mod host;
 mod locks;
 mod process;
+mod recent;
 mod rule;
 #[cfg(test)]
 mod tests;
@@ -85,7 +87,7 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
         host,
         status_port: query::place(&status, env)?,
         locks: Locks::new(config.clusters),
-        quorum_losses: QuorumLosses::default(),
+        recent: RecentStatuses::default(),
         interrupts: Interrupts::listen()
             .map_err(|error| Failure::Failed(format!("cannot handle signals: {error}")))?,
     };
@@ -107,7 +109,7 @@ struct Maintenance<'a> {
     host: LocalHost,
     status_port: PagePlace,
     locks: Locks,
-    quorum_losses: QuorumLosses,
+    recent: RecentStatuses,
     interrupts: Interrupts,
 }
 
@@ -130,7 +132,7 @@ impl Maintenance<'_> {
                     &this.host.patroni_file,
                 )));
             }
-            if rule::next_step(clusters, &this.quorum_losses, server)? != Step::Leave {
+            if rule::next_step(clusters, &this.recent, server)? != Step::Leave {
                 std::thread::sleep(PRECEDENCE_TIME);
             }
             let turn = this.lock_and_check(clusters);
@@ -152,7 +154,7 @@ impl Maintenance<'_> {
         }
         self.check_interrupts()?;
         Ok((
-            rule::next_step(&clusters, &self.quorum_losses, self.host.server.as_ref())?,
+            rule::next_step(&clusters, &self.recent, self.host.server.as_ref())?,
             clusters,
         ))
     }
@@ -201,7 +203,7 @@ impl Maintenance<'_> {
         ])?;
         // patronictl also succeeds if Patroni has refused.
         self.wait(SWITCHOVER_TIME, |this, clusters| {
-            match rule::next_step(clusters, &this.quorum_losses, server.as_ref())? {
+            match rule::next_step(clusters, &this.recent, server.as_ref())? {
                 Step::Leave => Ok(()),
                 Step::SwitchOver(_) => Err(format!("{name} is still the primary.")),
             }
@@ -228,7 +230,7 @@ impl Maintenance<'_> {
     /// Checks the quorums again, because another host can have failed during the command.
     fn reboot(&mut self) -> Result<(), String> {
         self.wait(RESTART_TIME, |this, clusters| {
-            rule::check_quorums(clusters, &this.quorum_losses)?;
+            rule::check_quorums(clusters, &this.recent)?;
             let server = this.host.server.as_ref().map(|it| &*it.name);
             this.locks.hold_over_reboot(clusters, server)
         })?;
@@ -260,7 +262,7 @@ impl Maintenance<'_> {
     ) -> Result<T, String> {
         let (began, mut printed) = (Instant::now(), None::<Instant>);
         // A cluster can have returned while the status was not read.
-        self.quorum_losses = QuorumLosses::default();
+        self.recent = RecentStatuses::default();
         loop {
             self.check_interrupts()?;
             let why = match self.clusters().and_then(|it| attempt(self, &it)) {
@@ -280,7 +282,7 @@ impl Maintenance<'_> {
     fn clusters(&mut self) -> Result<Vec<ClusterReport>, String> {
         let clusters = query::reports(&self.status_port)
             .map_err(|why| format!("The status is unknown: {why}."))?;
-        self.quorum_losses.observe(&clusters, Instant::now());
+        self.recent.observe(&clusters, Instant::now());
         Ok(clusters)
     }
 

@@ -1,35 +1,23 @@
 //! Decides when the clusters can spare this host, and when it has returned to them. Pure. Each error
 //! is the reason to wait, as a sentence.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::recent::RecentStatuses;
 use crate::cli::query::report::{ClusterReport, ServerReport, ServerState};
 use crate::config::PatroniServer;
-use crate::reactor::Instant;
+use crate::util::format::bytes;
 
 /// The time without a quorum after which a cluster counts as down. It outlasts a Raft election, and the
 /// start of a member.
 const DOWN_AFTER: Duration = Duration::from_secs(15);
 
-/// The clusters that have had no quorum in consecutive statuses, each with the times of the first and the
-/// last of those.
-#[derive(Debug, Default)]
-pub(super) struct QuorumLosses(BTreeMap<String, (Instant, Instant)>);
+/// A switchover need not wait for less WAL than this.
+const REPLAY_BYTES_MAX: u64 = 16 << 20;
 
-impl QuorumLosses {
-    pub(super) fn observe(&mut self, clusters: &[ClusterReport], now: Instant) {
-        let began = |name| self.0.get(name).map_or(now, |(first, _)| *first);
-        let without_quorum = clusters.iter().filter(|it| !it.vote.has_quorum);
-        let losses = without_quorum.map(|it| (it.name.clone(), (began(&it.name), now)));
-        self.0 = losses.collect();
-    }
-
-    fn is_down(&self, name: &str) -> bool {
-        let loss = self.0.get(name);
-        loss.is_some_and(|(first, last)| *last >= *first + DOWN_AFTER)
-    }
-}
+/// The time after which a lag would have shown, besides two of Patroni's loops. Before Patroni 4.1, only
+/// the probe measures replay, every ten seconds.
+const REPLAY_OBSERVATION_TIME: Duration = Duration::from_secs(12);
 
 /// The next step of a host that the clusters can spare.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,14 +30,14 @@ pub(super) enum Step {
 /// Returns the next step. `server` is the Patroni that will be stopped, if any.
 pub(super) fn next_step(
     clusters: &[ClusterReport],
-    losses: &QuorumLosses,
+    recent: &RecentStatuses,
     server: Option<&PatroniServer>,
 ) -> Result<Step, String> {
     let step = match server {
-        Some(server) => step_of_server(clusters, server)?,
+        Some(server) => step_of_server(clusters, recent, server)?,
         None => Step::Leave,
     };
-    check_quorums(clusters, losses)?;
+    check_quorums(clusters, recent)?;
     Ok(step)
 }
 
@@ -58,13 +46,13 @@ pub(super) fn next_step(
 /// obstacle, because it hides the lock of another host.
 pub(super) fn check_quorums(
     clusters: &[ClusterReport],
-    losses: &QuorumLosses,
+    recent: &RecentStatuses,
 ) -> Result<(), String> {
     clusters.iter().try_for_each(|cluster| {
         let ClusterReport { name, vote, .. } = cluster;
         if vote.has_quorum && vote.votes && !vote.has_spare {
             Err(format!("{name} would lose its quorum without this host."))
-        } else if !vote.has_quorum && !losses.is_down(name) {
+        } else if !vote.has_quorum && recent.without_quorum(cluster) < Some(DOWN_AFTER) {
             Err(format!("{name} has no quorum, but may regain it soon."))
         } else {
             Ok(())
@@ -103,7 +91,11 @@ pub(super) fn other_local_server<'a>(
     all.find(|it| it.is_local && server.is_none_or(|server| !it.is(server)))
 }
 
-fn step_of_server(clusters: &[ClusterReport], server: &PatroniServer) -> Result<Step, String> {
+fn step_of_server(
+    clusters: &[ClusterReport],
+    recent: &RecentStatuses,
+    server: &PatroniServer,
+) -> Result<Step, String> {
     let (cluster, own) = running_server(clusters, server)?;
     let name = &cluster.name;
     if own.has_switchover {
@@ -116,14 +108,36 @@ fn step_of_server(clusters: &[ClusterReport], server: &PatroniServer) -> Result<
     let is_unattributed =
         cluster.has_library_alarm && !cluster.servers.iter().any(|it| it.has_library_error);
     let standbys = cluster.servers.iter().filter(|it| it.scope == own.scope);
-    let mut candidates = standbys.filter(|it| it.state == ServerState::Candidate);
-    let candidate = candidates.find(|it| !it.has_library_error && !is_unattributed);
-    match candidate {
-        Some(candidate) => Ok(Step::SwitchOver(candidate.name.clone())),
+    let candidates = standbys.filter(|it| it.state == ServerState::Candidate);
+    let candidates = candidates.filter(|it| !it.has_library_error && !is_unattributed);
+    let steps = candidates
+        .map(|it| check_replay(cluster, recent, it).map(|()| Step::SwitchOver(it.name.clone())));
+    match steps.min_by_key(Result::is_err) {
+        Some(step) => step,
         None if cluster.has_library_alarm => Err(format!(
             "{name} has the alarm library-unloadable. Run pg-witness maintain on the standby first."
         )),
         None => Err(format!("No standby of {name} can take over.")),
+    }
+}
+
+/// Fails unless the standby would be promoted at once. Writes stop until it has replayed all WAL. A lag
+/// that stays unknown is no obstacle, because waiting would not end it.
+fn check_replay(
+    cluster: &ClusterReport,
+    recent: &RecentStatuses,
+    standby: &ServerReport,
+) -> Result<(), String> {
+    let needed = REPLAY_OBSERVATION_TIME.saturating_add(standby.loop_wait.saturating_mul(2));
+    let name = &standby.name;
+    match standby.replay {
+        _ if recent.without_lag(cluster, standby) >= Some(needed) => Ok(()),
+        Some(lag) if lag.bytes < REPLAY_BYTES_MAX => Ok(()),
+        Some(lag) => Err(format!(
+            "{name} must replay {} of WAL, which would prolong the switchover.",
+            bytes(lag.bytes)
+        )),
+        None => Err(format!("The lag of replay on {name} is not known yet.")),
     }
 }
 

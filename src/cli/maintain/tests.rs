@@ -1,7 +1,8 @@
 use std::time::Duration;
 
-use super::rule::{self, QuorumLosses, Step};
-use crate::cli::query::report::{ClusterReport, ServerReport, ServerState, VoteReport};
+use super::recent::RecentStatuses;
+use super::rule::{self, Step};
+use crate::cli::query::report::{ClusterReport, ReplayLag, ServerReport, ServerState, VoteReport};
 use crate::config::PatroniServer;
 use crate::reactor::Instant;
 
@@ -12,6 +13,8 @@ fn healthy() -> ClusterReport {
         scope: "orders".into(),
         name: name.into(),
         state,
+        replay: Some(ReplayLag::default()),
+        loop_wait: Duration::from_secs(2),
         ..ServerReport::default()
     };
     ClusterReport {
@@ -95,13 +98,13 @@ fn each_host_waits_only_for_its_own_obstacles() {
     ];
     let hosts = [Some(patroni("pg1")), Some(patroni("pg2")), None];
     for (row, (change, expected)) in cases.into_iter().enumerate() {
-        let (clusters, mut losses, start) =
-            (changed(change), QuorumLosses::default(), Instant::now());
+        let (clusters, mut recent, start) =
+            (changed(change), RecentStatuses::default(), Instant::now());
         for now in [start, start + Duration::from_secs(60)] {
-            losses.observe(&clusters, now);
+            recent.observe(&clusters, now);
         }
         for (host, expected) in hosts.iter().zip(expected) {
-            let found = match rule::next_step(&clusters, &losses, host.as_ref()) {
+            let found = match rule::next_step(&clusters, &recent, host.as_ref()) {
                 Ok(Step::Leave) => "leave".into(),
                 Ok(Step::SwitchOver(name)) => format!("to {name}"),
                 Err(why) => why,
@@ -113,7 +116,7 @@ fn each_host_waits_only_for_its_own_obstacles() {
 
 #[test]
 fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
-    let (mut losses, start) = (QuorumLosses::default(), Instant::now());
+    let (mut recent, start) = (RecentStatuses::default(), Instant::now());
     let statuses: [(u64, Change, bool); 6] = [
         (0, darken, false),
         (1, |_| (), true),
@@ -124,9 +127,38 @@ fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
     ];
     for (at_s, change, may_leave) in statuses {
         let clusters = changed(change);
-        losses.observe(&clusters, start + Duration::from_secs(at_s));
-        let found = rule::check_quorums(&clusters, &losses);
+        recent.observe(&clusters, start + Duration::from_secs(at_s));
+        let found = rule::check_quorums(&clusters, &recent);
         assert_eq!(found.is_ok(), may_leave, "{at_s} s");
+    }
+}
+
+#[test]
+fn switchover_waits_for_replay() {
+    let (mut recent, start) = (RecentStatuses::default(), Instant::now());
+    // The time, the lag in megabytes and seconds, and whether the primary switches over.
+    for (at_s, lag, switches_over) in [
+        (0, None, false),
+        (1, Some((900, 0)), false),
+        (5, Some((800, 4)), false),
+        (60, Some((15, 50)), true),
+        (61, Some((40, 1)), false),
+        (76, Some((40, 1)), false),
+        (77, Some((40, 1)), true),
+        (78, Some((40, 2)), false),
+        (79, None, false),
+        (95, None, true),
+    ] {
+        let mut cluster = healthy();
+        cluster.servers[1].replay = lag.map(|(megabytes, seconds)| ReplayLag {
+            bytes: megabytes << 20,
+            time: Duration::from_secs(seconds),
+        });
+        let clusters = [cluster];
+        recent.observe(&clusters, start + Duration::from_secs(at_s));
+        let step = |server| rule::next_step(&clusters, &recent, Some(&patroni(server)));
+        assert_eq!(step("pg1").is_ok(), switches_over, "{at_s} s");
+        assert_eq!(step("pg2"), Ok(Step::Leave));
     }
 }
 

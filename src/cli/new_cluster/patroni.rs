@@ -7,7 +7,7 @@ use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRIT
 use super::text::only_if;
 use crate::config::Etcd3Section;
 use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
-use crate::probe::audit::privileges_sql;
+use crate::probe::privileges_sql;
 
 /// The user name for Patroni's REST API.
 const USER: &str = "patroni";

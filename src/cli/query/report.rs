@@ -1,6 +1,8 @@
 //! Reads the fields of `/status.json` on which a command waits. Pure. The running pg-witness can be of
 //! another version than the command.
 
+use std::time::Duration;
+
 use crate::failover::{FailoverAnswer, Topic, WritesAnswer, WritesReason};
 use crate::util::json::{Object, elements};
 
@@ -42,6 +44,18 @@ pub struct ServerReport {
     /// True if a switchover of its scope is requested or scheduled.
     pub has_switchover: bool,
     pub has_library_error: bool,
+    /// The lag of a standby's replay, unless it is unknown.
+    pub replay: Option<ReplayLag>,
+    /// Patroni's `loop_wait` in its scope, which is the interval between two reports of that lag.
+    pub loop_wait: Duration,
+}
+
+/// The WAL that a standby has yet to replay.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct ReplayLag {
+    pub bytes: u64,
+    /// The age of that WAL, beyond `recovery_min_apply_delay`.
+    pub time: Duration,
 }
 
 /// The part that a server can play.
@@ -118,10 +132,21 @@ fn servers(scope: &Object<'_>, raft: &Object<'_>) -> Vec<ServerReport> {
                 || own_address.starts_with(&(text(&server, "host") + ":")),
             has_switchover: scope.object("requested").is_some(),
             has_library_error: server.get::<String>(&["probe", "library-error"]).is_some(),
+            replay: replay_lag(&server),
+            loop_wait: Duration::from_secs(scope.get(&["loop-wait-s"]).unwrap_or(0)),
             name,
         }
     };
     scope.objects("members").map(server).collect()
+}
+
+fn replay_lag(server: &Object<'_>) -> Option<ReplayLag> {
+    let number = |field| server.get::<u64>(&[field]);
+    let delay_ms = number("apply-delay-ms").unwrap_or(0);
+    Some(ReplayLag {
+        bytes: number("replay-lag-bytes")?,
+        time: Duration::from_millis(number("replay-lag-ms")?.saturating_sub(delay_ms)),
+    })
 }
 
 fn text(object: &Object<'_>, field: &str) -> String {
@@ -144,7 +169,8 @@ mod tests {
         "postgresql":[{"scope":"old","abandoned":true,"members":[{"name":"x"}]},
             {"scope":"orders","primary":"pg1","requested":null,"members":[
             {"name":"pg1","host":"10.0.2.11","state":"running","probe":{"library-error":null}},
-            {"name":"pg2","host":"10.0.2.1","state":"streaming","candidacy":{"ready":true},"probe":{"library-error":"x"}},
+            {"name":"pg2","host":"10.0.2.1","state":"streaming","candidacy":{"ready":true},
+                "replay-lag-bytes":7,"replay-lag-ms":61000,"apply-delay-ms":60000,"probe":{"library-error":"x"}},
             {"name":"pg3","host":null,"state":"streaming","stale":true,"probe":null}]}]}]}}"#;
 
     #[test]
@@ -155,6 +181,11 @@ mod tests {
         assert_eq!(cluster.no_failover, None);
         assert_eq!(cluster.no_writes.as_deref(), Some("No. Read-only."));
         assert!(cluster.has_library_alarm && !cluster.is_ready() && !cluster.vote.has_spare);
+        let lags = cluster.servers.iter().filter_map(|it| it.replay);
+        assert_eq!(
+            Vec::from_iter(lags.map(|it| (it.bytes, it.time.as_secs()))),
+            [(7, 1)]
+        );
         let servers = cluster.servers.iter();
         assert_eq!(
             Vec::from_iter(servers.map(|it| (it.state, it.is_local, it.has_library_error))),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use pysyncobj::utility::{SERVES_ETCD3, is_of_witness};
 
 use super::{ArmingState, Disarmed, PrimaryWatch, ReleasePlan};
+use crate::failover::checks::replication::{is_held_by_reader, replay_lag};
 use crate::failover::{Raft, RaftMember, Scope, Server};
 use crate::patroni::SyncMode;
 use crate::patroni::release::PatroniRelease;
@@ -87,6 +88,14 @@ pub(super) fn check<'a>(
             format!("a switchover is scheduled for {at}"),
         ))
     })
+}
+
+/// Fails while the standby's replay lags. A promotion waits for that replay and cannot be recalled, so an
+/// early one gains nothing if the primary has failed, and prolongs the outage if the primary returns.
+pub(super) fn check_replay(scope: &Scope, standby: &Server) -> Result<(), Disarmed> {
+    let keeps_up = replay_lag(scope, standby).is_none() || is_held_by_reader(scope, standby);
+    let why = format!("WAL replay on {} lags", standby.name);
+    require(keeps_up, ArmingState::Checks, &why)
 }
 
 /// Returns the witness, if the other two members serve `etcd3`. PySyncObj can acknowledge a write of

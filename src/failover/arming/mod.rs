@@ -73,7 +73,7 @@ codes! {
         Settling = "settling",
         /// The primary has not confirmed that commits wait for the standby.
         Unconfirmed = "unconfirmed",
-        /// A check of the failover has not passed.
+        /// A check of the failover has not passed, or the standby's replay lags.
         Checks = "checks",
         /// The standby's member does not run the write check, or cannot see what its commits wait for.
         NoWriteCheck = "no-write-check",
@@ -263,11 +263,11 @@ impl Arming {
             excuses_late_key,
         );
         let pair = pair.inspect_err(|_| self.plan = None)?;
+        let replay = guards::check_replay(scope, pair.standby).inspect_err(|_| self.plan = None);
         self.confirm(raft, scope, pair.primary, pair.standby, now)?;
-        // R3 concerns received WAL, all of which a promotion replays. A lag of replay therefore costs
-        // only time, and little of it if no reader can hold up the promotion.
-        let is_lag_tolerated =
-            scope.config.ends_readers && replay_lag(scope, pair.standby).is_some();
+        replay?;
+        // The guard has let this lag pass, because a reader causes it.
+        let is_lag_tolerated = replay_lag(scope, pair.standby).is_some();
         let is_met = |check: &Check| {
             check.state == CheckState::Passed || check.name == CheckName::Replay && is_lag_tolerated
         };

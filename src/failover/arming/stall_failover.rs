@@ -103,6 +103,7 @@ impl Arming {
         let armed = guards::check(raft, scope, primary, is_alone, false).and_then(|pair| {
             self.confirm(raft, scope, pair.primary, pair.standby, now)?;
             check_servers(&pair, standbys)?;
+            guards::check_replay(scope, pair.standby)?;
             Ok(pair)
         });
         let decision = armed.as_ref().map(|pair| due(raft, scope, pair, timeout));

@@ -3,7 +3,7 @@
 
 use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
 use crate::failover::checks::CheckFinding;
-use crate::failover::{CheckName, Diagnosis, Raft, Receiving, Replaying, Scope, Server};
+use crate::failover::{CheckName, Diagnosis, Raft, Receiving, Replaying, Scope, Server, Symptom};
 use crate::util::format::{bytes, lsn, ms, seconds};
 use crate::util::limits::{RECEIVE_STALL_TIME, REPLAY_LAG_TIME, REPLAY_STALL_TIME};
 
@@ -94,7 +94,7 @@ pub fn is_disconnected(scope: &Scope, member: &Server) -> bool {
 }
 
 /// A promotion first replays all WAL that was received. It ends a pause and ignores
-/// `recovery_min_apply_delay`, so these are lag. Any other stall makes it hang.
+/// `recovery_min_apply_delay`, and the hook ends a reader, so these are lag. Any other stall makes it hang.
 pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
     const NAME: CheckName = CheckName::Replay;
     let name = &member.name;
@@ -129,7 +129,9 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
             name,
             &format!("has paused WAL replay, with a lag of {lag}"),
         )
-    } else if beyond_apply_delay(member, stalled_ms) >= ms(stall_time) {
+    } else if beyond_apply_delay(member, stalled_ms) >= ms(stall_time)
+        && !is_held_by_reader(scope, member)
+    {
         let why = format!(
             "has replayed no WAL for {}, and lags by {lag}",
             seconds(stalled_ms)
@@ -141,7 +143,12 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
         );
         CheckFinding::failed(NAME, name, Diagnosis::new(why, advice))
     } else if let Some(lag) = replay_lag(scope, member) {
-        let cause = format!("its replay lags by {lag}");
+        let reader = if member.has(Symptom::ReplayWaitsForReader) {
+            "waits for a reader, and "
+        } else {
+            ""
+        };
+        let cause = format!("its replay {reader}lags by {lag}");
         CheckFinding::not_checked(
             NAME,
             &format!("how long the promotion of {name} takes"),
@@ -155,8 +162,13 @@ pub fn replay(scope: &Scope, member: &Server) -> CheckFinding {
     finding.aged(age_ms)
 }
 
-/// Returns what stalled replay does to a promotion. No check can tell a reader, which the hook
-/// `end-readers` ends, from a startup process that hangs.
+/// Returns `true` if replay is seen to wait for a reader, which the hook `end-readers` would end.
+pub fn is_held_by_reader(scope: &Scope, member: &Server) -> bool {
+    scope.config.ends_readers && member.has(Symptom::ReplayWaitsForReader)
+}
+
+/// Returns what stalled replay does to a promotion. A reader goes unseen without the probe's login and
+/// its function.
 pub fn effect_of_stalled_replay(scope: &Scope) -> &'static str {
     match scope.config.ends_readers {
         true => "the promotion hangs, unless a reader is the cause",

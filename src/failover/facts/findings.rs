@@ -5,11 +5,20 @@ use std::rc::Rc;
 use crate::failover::Topic;
 use crate::failover::arming::ArmingState;
 use crate::patroni::Name;
+use crate::util::codes::codes;
 use crate::util::format::harmless;
 use crate::util::limits::AUDIT_TEXT_MAX;
 
 /// The state of fast or stall failover, and the clause that explains it unless it is armed.
 pub type ArmingFinding = (ArmingState, Rc<str>);
+
+codes! {
+    /// A condition of a server that only a login, or a probe from its own host, can show.
+    pub enum Symptom {
+        /// WAL replay waits for a reader.
+        ReplayWaitsForReader = "replay-waits-for-reader",
+    }
+}
 
 /// One member's findings about one PostgreSQL cluster. The texts are bounded and printable.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,6 +31,8 @@ pub struct Findings {
     pub sync_check_obstacle: Option<Rc<str>>,
     /// The primary, if the member's login has found that its `synchronous_commit` waits for no standby.
     pub asynchronous_primary: Option<Name>,
+    /// The symptoms of the servers on the member's own host.
+    pub symptoms: Vec<(Symptom, Name)>,
     /// The findings of the member's audit.
     pub audit: Vec<AuditFinding>,
 }

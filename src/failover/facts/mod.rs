@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 pub use self::certificates::{StoreCertificates, StoreClient};
 pub use self::disk::DiskFault;
-pub use self::findings::{ArmingFinding, AuditFinding, Findings};
+pub use self::findings::{ArmingFinding, AuditFinding, Findings, Symptom};
 pub(super) use self::links::Failed;
 pub use self::probe::Probe;
 pub use self::raft::{

@@ -42,6 +42,8 @@ pub struct Probe {
     pub settings: Option<Rc<str>>,
     /// The last audit, unless it is too old.
     pub audit: Option<Rc<AuditReport>>,
+    /// The time since WAL replay was last seen to wait for a reader.
+    pub reader_age_ms: Option<u64>,
     /// The reason why the login failed.
     pub login_failure: Option<String>,
     /// The protection of the connection.
@@ -61,7 +63,8 @@ pub struct Probe {
 impl Probe {
     /// Returns a report as of `now`. It is stale if it is older than `fresh`.
     pub fn of(report: &Report, fresh: Duration, now: Instant) -> Self {
-        let age = report.asked.map(|at| now.saturating_duration_since(at));
+        let age_of = |at| now.saturating_duration_since(at);
+        let age = report.asked.map(age_of);
         let rest_api = report.patroni.as_ref();
         Self {
             health: report.health,
@@ -86,6 +89,7 @@ impl Probe {
                 .audit
                 .clone()
                 .filter(|it| now.saturating_duration_since(it.at) <= AUDIT_AGE_MAX),
+            reader_age_ms: report.reader_seen.map(age_of).map(ms),
             login_failure: match &report.login {
                 Some(Login::Refused(error)) => Some(error.to_string()),
                 Some(Login::Failed(why)) => Some(why.to_string()),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Probe, Scope, WriteChecks};
+use super::{Probe, Scope, Symptom, WriteChecks};
 use crate::failover::Replication;
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::settings::PostgresSettings;
@@ -57,6 +57,8 @@ pub struct Server {
     pub are_settings_probed: bool,
     /// The measurements of a standby's replication.
     pub wal: Replication,
+    /// The symptoms that this member has observed, or the one on the server's own host.
+    pub symptoms: Vec<Symptom>,
 }
 
 impl Server {
@@ -126,6 +128,11 @@ impl Server {
         self.probe
             .as_ref()
             .is_some_and(|it| it.health == Health::Healthy)
+    }
+
+    /// Returns `true` if the server has this symptom.
+    pub fn has(&self, symptom: Symptom) -> bool {
+        self.symptoms.contains(&symptom)
     }
 
     /// Whether commits wait for it.

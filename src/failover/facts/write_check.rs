@@ -42,6 +42,12 @@ impl WriteChecks {
         })
     }
 
+    /// Returns `true` if the check waits for the server itself.
+    pub fn is_stalled(&self) -> bool {
+        use WriteState::{DiskStalled, Unresponsive, Waiting};
+        matches!(self.state(), Some(DiskStalled | Unresponsive | Waiting))
+    }
+
     /// Returns the state of [`Self::conclusion`].
     pub fn state(&self) -> Option<WriteState> {
         self.conclusion().map(|it| it.report.state)

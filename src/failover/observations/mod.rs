@@ -24,6 +24,7 @@ mod senders;
 mod settings;
 mod starts;
 mod stops;
+pub(super) mod symptoms;
 mod wal;
 
 /// The duration of a probe, and the time in which PostgreSQL reloads its settings.
@@ -97,6 +98,7 @@ impl Observations {
                 let history = self.scopes.entry(scope.path.clone()).or_default();
                 history.settings.observe(scope);
                 history.wal.observe(scope, now);
+                symptoms::observe(&cluster.raft, scope);
                 scope.revert_followers = history.reverts.observe(scope);
                 history.audit.observe(scope, now);
             }

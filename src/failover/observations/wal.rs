@@ -52,7 +52,9 @@ struct ServerHistory {
     receive_wait: Option<Sample>,
     /// The replay position while it does not advance, and since when more WAL has been waiting.
     replay_wait: Option<Sample>,
-    /// Whether that wait was already a stall at the last observation.
+    /// The first sample of the replay position since which WAL has been waiting, and the receive position then.
+    backlog_start: Option<(Sample, u64)>,
+    /// Whether `replay_wait` was already a stall at the last observation.
     was_replay_stalled: bool,
     /// When it was last observed without the tag `nosync`.
     untagged: Option<Instant>,
@@ -82,8 +84,8 @@ struct PrimaryWal<'a> {
     written: &'a PositionHistory,
     /// The primary's position, and the earliest time of that sample; none unless it is running.
     current: Option<Sample>,
-    /// Whether no running primary renews its key.
-    is_silent: bool,
+    /// Whether the primary sends no WAL, because it does not run and renew its key, or has stalled.
+    has_stopped: bool,
     /// The reason why its positions cannot be used.
     doubt: Option<&'static str>,
     loop_wait: Duration,
@@ -123,7 +125,7 @@ impl WalHistory {
                 at: ago(reported, loop_wait + REPORT_DELAY_MAX),
                 ..latest
             }),
-            is_silent: running.is_none_or(|it| it.stale),
+            has_stopped: running.is_none_or(|it| it.stale || it.write_checks.is_stalled()),
             doubt,
             loop_wait,
             now,
@@ -279,10 +281,20 @@ impl ServerHistory {
             .replay_wait
             .filter(|it| it.position == replayed.position);
         let backlog = received.saturating_sub(replayed.position);
-        // A primary can fail in the middle of a WAL record. That part is never replayed, and does not
-        // delay a promotion.
-        let is_torn =
-            source.is_silent && backlog <= TORN_RECORD_BYTES_MAX && !self.was_replay_stalled;
+        self.backlog_start
+            .take_if(|(start, _)| backlog == 0 || start.position != replayed.position);
+        if backlog > 0 {
+            self.backlog_start.get_or_insert((replayed, received));
+        }
+        // A primary can fail or stall in the middle of a WAL record. That part is never replayed, and does
+        // not delay a promotion. Replay that advances, or that stood while more WAL arrived, has real work.
+        let is_at_rest = self
+            .backlog_start
+            .is_some_and(|(start, then)| then == received && replayed.at > start.at);
+        let is_torn = source.has_stopped
+            && is_at_rest
+            && backlog <= TORN_RECORD_BYTES_MAX
+            && !self.was_replay_stalled;
         let has_work = backlog > 0 && !is_torn;
         self.replay_wait = Some(waiting.unwrap_or(replayed)).filter(|_| has_work && !is_paused);
         let since = |wait: Sample| ms(replayed.at.saturating_duration_since(wait.at));

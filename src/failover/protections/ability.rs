@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::Protection;
 use crate::failover::arming::{ArmingState, shared};
+use crate::failover::observations::symptoms;
 use crate::failover::{
     Diagnosis, Facts, FailoverAnswer, Findings, Raft, Remedy, Scope, ScopeAssessment, Server,
     SyncState,
@@ -183,6 +184,7 @@ pub(in crate::failover) fn findings(facts: &Facts, assessed: &ScopeAssessment) -
         stall_failover: arming(stall.enabled, stall.reason, &stall.obstacle),
         sync_check_obstacle: obstacle.as_deref().and_then(printable_if_any),
         asynchronous_primary: writer.filter(is_asynchronous).map(|it| it.name.clone()),
+        symptoms: symptoms::of_this_host(raft, scope),
         audit: scope.audit.clone(),
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::failover::arming::{KeyVersions, PrimaryWatch};
 
 const ENABLED: &str = r#""synchronous_mode": true, "pg_witness": {"fast_failover": true}"#;
-const LSN: u64 = 67_108_960;
+pub(super) const LSN: u64 = 67_108_960;
 
 pub(super) const VERSIONS: KeyVersions = KeyVersions {
     leader: Some(5),
@@ -238,7 +238,7 @@ fn unknown_patroni_marks_the_yes_and_stays_armed() {
 }
 
 /// Returns the status after replay has not advanced for `held_s`, while the standby receives all WAL.
-fn with_held_replay(hook: &str, held_s: u64) -> (Timeline, Assessment) {
+fn with_held_replay(hook: &str, held_s: u64, change: Change) -> (Timeline, Assessment) {
     let mut timeline = Timeline::armed(1);
     let assessed = (31..=31 + held_s).map(|second| {
         timeline.assess(second, |case| {
@@ -247,43 +247,80 @@ fn with_held_replay(hook: &str, held_s: u64) -> (Timeline, Assessment) {
             case.set("config", config.replace(r#""postgresql": {"#, &hook));
             case.position("a", LSN + (2 << 20));
             case.position("b", LSN + (2 << 20));
+            change(case);
         })
     });
     let last = assessed.last().unwrap();
     (timeline, last)
 }
 
+const HOOK: &str = "pg-witness end-readers";
+
+fn reader(case: &mut Case) {
+    case.probes[1].1.reader_age_ms = Some(900);
+}
+
 #[test]
-fn replay_lag_disarms_only_without_the_hook() {
-    let generated = crate::patroni::settings::pre_promote::generated();
-    let lag = "In addition, b must replay a lag of 2097 kB and at least 30 s";
-    for (hook, expected) in [
+fn replay_lag_drops_the_plan_at_once_unless_the_hook_would_end_its_cause() {
+    fn delay(case: &mut Case) {
+        case.remembered = |scope| {
+            scope.key_versions = Some(VERSIONS);
+            scope.members[1].settings.apply_delay = Duration::from_secs(3600);
+        };
+    }
+    let rows: [(&str, Change, bool); 6] = [
+        (HOOK, |_| (), false),
+        (HOOK, reader, true),
+        (HOOK, |it| it.probes[1].1.reader_age_ms = Some(9_000), false),
+        ("/usr/local/bin/fence", reader, false),
         (
-            &*generated,
-            format!("About 5 s: fast failover is armed. {lag}."),
+            "",
+            |it| it.rest_api("b", |it| it.is_replay_paused = true),
+            true,
         ),
-        (
-            "/usr/local/bin/fence",
-            format!(
-                "About 33 s: fast failover is not armed, because not every check of a failover has \
-                 passed. {lag}, and its readers can delay that."
-            ),
-        ),
-    ] {
-        let (_, cluster) = with_held_replay(hook, 30);
-        assert_eq!(cluster.postgresql[0].fast_failover.sentence, expected);
-        assert_eq!(cluster.failover.unchecked.len(), 1);
+        ("", delay, true),
+    ];
+    for (row, (hook, change, stays_armed)) in rows.into_iter().enumerate() {
+        // The threshold is 10 s plus `loop_wait`.
+        assert!(with_held_replay(hook, 20, change).0.watch(51).is_some());
+        let (timeline, cluster) = with_held_replay(hook, 21, change);
+        assert_eq!(timeline.watch(52).is_some(), stays_armed, "{row}");
+        assert_eq!(cluster.failover.answer, FailoverAnswer::Yes, "{row}");
     }
 }
 
 #[test]
-fn stalled_replay_excepts_readers_only_with_the_hook() {
-    let generated = crate::patroni::settings::pre_promote::generated();
-    for (hook, effect) in [
-        (&*generated, "hangs, unless a reader is the cause."),
-        ("/bin/true", "hangs."),
+fn failover_time_names_the_lag() {
+    let lag = "In addition, b must replay a lag of 2097 kB and at least 30 s";
+    let disarmed = "About 33 s: fast failover is not armed, because WAL replay on b lags";
+    for (hook, expected) in [
+        (HOOK, format!("About 5 s: fast failover is armed. {lag}.")),
+        (
+            "",
+            format!("{disarmed}. {lag}, and its readers can delay that."),
+        ),
     ] {
-        let (_, cluster) = with_held_replay(hook, 90);
+        let (_, cluster) = with_held_replay(hook, 30, reader);
+        assert_eq!(cluster.postgresql[0].fast_failover.sentence, expected);
+    }
+}
+
+#[test]
+fn stalled_replay_is_a_yes_only_with_a_reader_and_the_hook() {
+    let (timeline, cluster) = with_held_replay(HOOK, 90, reader);
+    assert!(cluster.failover.unchecked[0].contains("waits for a reader"));
+    assert!(timeline.watch(121).is_some());
+    let shared = [(Symptom::ReplayWaitsForReader, "b".into())];
+    assert_eq!(cluster.postgresql[0].findings.symptoms, shared);
+
+    let rows: [(&str, Change, &str); 2] = [
+        (HOOK, |_| (), "hangs, unless a reader is the cause."),
+        ("/bin/true", reader, "hangs."),
+    ];
+    for (hook, change, effect) in rows {
+        let (timeline, cluster) = with_held_replay(hook, 90, change);
+        assert_eq!(cluster.failover.reason, VerdictReason::ReplayStalled);
+        assert_eq!(timeline.watch(121), None);
         let what_if = &super::risks(&cluster).machines[0].what_if;
         for sentence in [&cluster.failover.sentence, &what_if.sentence] {
             assert!(sentence.ends_with(effect), "{sentence}");
@@ -292,12 +329,7 @@ fn stalled_replay_excepts_readers_only_with_the_hook() {
 }
 
 #[test]
-fn stalled_or_unknown_replay_disarms_despite_the_hook() {
-    let hook = crate::patroni::settings::pre_promote::generated();
-    let (timeline, cluster) = with_held_replay(&hook, 90);
-    assert_eq!(cluster.failover.reason, VerdictReason::ReplayStalled);
-    assert_eq!(timeline.watch(121), None);
-
+fn unknown_replay_disarms_despite_the_hook() {
     let reason = Timeline::armed(1).at(31, |case| {
         case.set("members/b", replica(""));
         case.remembered = |scope| {

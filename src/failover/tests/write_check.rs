@@ -1,6 +1,6 @@
 //! The write check in the answers, and when stall failover acts. S29 (stall failover).
 
-use super::fast_failover::Timeline;
+use super::fast_failover::{LSN, Timeline};
 use super::*;
 use crate::failover::arming::{KeyVersions, StallFailover};
 use crate::probe::write_check::{Stall, StallCause, WriteReport, WriteState};
@@ -202,6 +202,42 @@ fn stalled(this: usize, change: Change) -> Assessment {
 
 fn state(cluster: &Assessment) -> &StallFailover {
     &cluster.postgresql[0].stall_failover
+}
+
+/// Each row has the standby's receive and replay positions, in kB, at each second. The stall begins at 20 s,
+/// and has lasted for long enough from 30 s on.
+#[test]
+fn handover_waits_until_replay_has_caught_up() {
+    type Positions = fn(u64) -> (u64, u64);
+    let rows: [(&str, Positions, Option<u64>); 5] = [
+        ("no lag", |at| (at.min(20), at.min(20)), Some(30)),
+        ("torn record", |at| (at.min(20), at.min(19)), Some(30)),
+        ("slow replay", |at| (at.min(20) * 5, at.min(100)), Some(100)),
+        // The last kilobyte is a torn record, which the second equal sample shows.
+        ("both", |at| (at.min(20) * 5, at.min(99)), Some(100)),
+        ("hung replay", |at| (at.min(20), at.min(5)), None),
+    ];
+    for (name, positions, expected) in rows {
+        let mut timeline = Timeline::new(1);
+        let mut assess = |seconds: u64, at: u64| {
+            timeline.assess(seconds, |case| {
+                let (received, replayed) = positions(at);
+                let replayed = format!(r#", "replay_lsn": {}"#, LSN + replayed * 1_000);
+                case.set("members/b", replica(&replayed));
+                case.position("a", LSN + received * 1_000);
+                case.position("b", LSN + received * 1_000);
+                case.stall_config("10", "");
+                case.write_check("a", ON_STANDBY, WriteState::Commits);
+                case.write_check("b", ON_STANDBY, WriteState::Standby);
+                if at >= 25 {
+                    case.stall(at - 20);
+                }
+            })
+        };
+        assess(0, 0);
+        let first = (0..120).find(|at| state(&assess(30 + at, *at)).due.is_some());
+        assert_eq!(first, expected, "{name}");
+    }
 }
 
 #[test]

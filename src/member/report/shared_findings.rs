@@ -7,7 +7,9 @@ use pysyncobj::{Value, command};
 
 use super::write_results::{is_refresh_due, result_record};
 use crate::failover::arming::ArmingState;
-use crate::failover::{ArmingFinding, Assessment, AuditFinding, Findings, ScopeAssessment, Topic};
+use crate::failover::{
+    ArmingFinding, Assessment, AuditFinding, Findings, ScopeAssessment, Symptom, Topic,
+};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::patroni::Name;
@@ -26,6 +28,8 @@ fn encode(findings: &Findings, wall: f64) -> Value {
             .unwrap_or_default()
     };
     let primary = findings.asynchronous_primary.as_ref();
+    let symptoms = findings.symptoms.iter();
+    let symptoms = symptoms.map(|(symptom, server)| format!("{symptom} {}\n", server.raw()));
     let audit = findings
         .audit
         .iter()
@@ -34,6 +38,7 @@ fn encode(findings: &Findings, wall: f64) -> Value {
         .text(Field::FastFailover, &arming(&findings.fast_failover))
         .text(Field::StallFailover, &arming(&findings.stall_failover))
         .text(Field::AsynchronousPrimary, primary.map_or("", Name::raw))
+        .text(Field::Symptoms, &String::from_iter(symptoms))
         .text(Field::Audit, &String::from_iter(audit))
         .build()
 }
@@ -47,19 +52,22 @@ fn decode(stored: Record<'_>) -> Findings {
             printable_if_any(why).unwrap_or_default(),
         ))
     };
-    let audit = text(Field::Audit)
-        .unwrap_or_default()
-        .lines()
-        .take(Topic::ALL.len())
-        .filter_map(|line| {
-            let (topic, text) = line.split_once(' ')?;
-            Some(AuditFinding::new(Topic::named(topic)?, text))
-        });
+    let lines = |field| {
+        let lines = text(field).unwrap_or_default().lines();
+        lines
+            .take(Topic::ALL.len())
+            .filter_map(|it| it.split_once(' '))
+    };
+    let symptoms = lines(Field::Symptoms)
+        .filter_map(|(symptom, server)| Some((Symptom::named(symptom)?, server.into())));
+    let audit = lines(Field::Audit)
+        .filter_map(|(topic, text)| Some(AuditFinding::new(Topic::named(topic)?, text)));
     Findings {
         fast_failover: arming(Field::FastFailover),
         stall_failover: arming(Field::StallFailover),
         sync_check_obstacle: text(Field::Detail).and_then(printable_if_any),
         asynchronous_primary: text(Field::AsynchronousPrimary).map(Name::from),
+        symptoms: symptoms.collect(),
         audit: audit.collect(),
     }
 }
@@ -117,6 +125,7 @@ mod tests {
             stall_failover: Some((ArmingState::Checks, "pg1 is being stopped".into())),
             sync_check_obstacle: Some("wrong password".into()),
             asynchronous_primary: Some("pg1".into()),
+            symptoms: Symptom::ALL.map(|it| (it, "pg 2".into())).into(),
             audit: vec![
                 AuditFinding::new(Topic::RoleExpired, "two\r\nlines"),
                 AuditFinding::new(Topic::StandbyDiffers, &"é ".repeat(900)),

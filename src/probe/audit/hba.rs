@@ -12,21 +12,6 @@
 use crate::probe::ServerError;
 use crate::probe::conversation::statement::Row;
 
-/// Returns the statements that let `role` audit `pg_hba.conf`. A superuser runs them in one transaction,
-/// in the probe's database, and can repeat them. They have no comment, double quote or backslash, so they
-/// can be joined into one quoted argument.
-pub fn privileges_sql(role: &str) -> String {
-    format!(include_str!("privileges.sql"), role = role)
-}
-
-/// Returns a row if [`SUMMARY`] is permitted, so that the server logs no error otherwise. The owners must
-/// be able to read the file: any other role could have created a function of that name to run its code.
-pub(super) const IS_PERMITTED: &str = "SELECT 1 FROM pg_proc p JOIN pg_namespace n ON n.oid = pronamespace \
-    WHERE nspname = 'pgwitness' AND proname = 'hba_summary' AND pronargs = 0 AND prosecdef \
-    AND has_schema_privilege(n.oid, 'USAGE') AND has_function_privilege(p.oid, 'EXECUTE') \
-    AND has_function_privilege(nspowner, 'pg_hba_file_rules()', 'EXECUTE') \
-    AND has_function_privilege(proowner, 'pg_hba_file_rules()', 'EXECUTE')";
-
 /// Returns an [`HbaState`].
 pub(super) const SUMMARY: &str =
     "SELECT digest, invalid_lines[1], cardinality(invalid_lines) FROM pgwitness.hba_summary()";
@@ -85,13 +70,6 @@ impl HbaState {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn privileges_fit_into_one_quoted_argument() {
-        let sql = privileges_sql("auditor");
-        assert!(sql.ends_with("TO auditor;\n"));
-        assert!(!sql.contains(['"', '\\']) && !sql.contains("--"));
-    }
 
     #[test]
     fn only_a_lasting_error_of_the_file_is_a_fault() {

@@ -14,7 +14,7 @@ mod hba;
 mod sql;
 mod task;
 
-pub use self::hba::{HbaFault, privileges_sql};
+pub use self::hba::HbaFault;
 pub use self::task::Auditor;
 
 /// The result of one audit of one server. All texts are bounded and printable.

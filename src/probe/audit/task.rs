@@ -10,7 +10,7 @@ use crate::probe::ask::session::Session;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::probe::conversation::statement::{Row, StatementError};
 use crate::probe::transport::TransportFallback;
-use crate::probe::{Login, ServerError};
+use crate::probe::{Login, ServerError, privileges};
 use crate::reactor::{Instant, Timer};
 
 /// The pause before a fault of `pg_hba.conf` is confirmed. Patroni and editors rewrite that file in place.
@@ -98,7 +98,7 @@ impl Auditor {
 }
 
 async fn read_hba(session: &Session, report: &mut AuditReport) -> Option<()> {
-    let permitted = query(session, hba::IS_PERMITTED).await?;
+    let permitted = query(session, &privileges::is_permitted("hba_summary")).await?;
     if permitted.unwrap_or_default().is_empty() {
         return Some(());
     }

@@ -36,7 +36,7 @@ struct Inner {
     runner: ProbeRunner,
     /// Opens the sessions of the write check and the sync check, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,
-    /// Opens the sessions of the audit, which must delay neither a probe nor a check.
+    /// Opens the sessions of the audit and of `readers`, which must delay neither a probe nor a check.
     audit_runner: Rc<ProbeRunner>,
     turns: Semaphore,
     rest_api_retries: Semaphore,

@@ -16,7 +16,7 @@ use crate::probe::rest_api::{self, PatroniReport};
 use crate::probe::schedule::ProbeHistory;
 use crate::probe::transport::TransportFallback;
 use crate::probe::write_check::WriteCheck;
-use crate::probe::{Health, ProbeAnswer, Report};
+use crate::probe::{Health, ProbeAnswer, Report, readers};
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::{AUDIT_DELAY, AUDIT_INTERVAL};
 
@@ -42,6 +42,7 @@ pub(super) struct Server {
     task: RefCell<Option<smol::Task<()>>>,
     write_check: RefCell<Option<WriteCheck>>,
     audit: RefCell<Option<smol::Task<()>>>,
+    readers: RefCell<Option<smol::Task<()>>>,
 }
 
 impl Server {
@@ -66,6 +67,7 @@ impl Server {
             task: RefCell::new(None),
             write_check: RefCell::new(None),
             audit: RefCell::new(None),
+            readers: RefCell::new(None),
         });
         let task = reactor::spawn(watch(inner, Rc::downgrade(&server)));
         *server.task.borrow_mut() = Some(task);
@@ -86,6 +88,7 @@ impl Server {
     /// Applies the settings to the write check and the audit. A running audit keeps its schedule.
     pub(super) fn configure_sessions(self: &Rc<Self>, inner: &Rc<Inner>) {
         self.configure_write_check(inner);
+        self.readers.take();
         let settings = inner.settings.borrow();
         let has_login = settings.enabled && settings.options.identity.password.is_some();
         let host = self
@@ -115,6 +118,23 @@ impl Server {
             let runner = inner.session_runner.clone();
             WriteCheck::start(runner, host.clone(), settings.options.clone(), interval)
         }));
+    }
+
+    /// Starts to observe the readers on `host`, unless that is needless or in progress.
+    fn observe_readers(self: &Rc<Self>, inner: &Inner, host: Host, options: ProbeOptions) {
+        let mut task = self.readers.borrow_mut();
+        task.take_if(|it| it.is_finished());
+        if task.is_some() || !readers::is_due(&self.report.borrow()) {
+            return;
+        }
+        let (runner, server) = (inner.audit_runner.clone(), Rc::downgrade(self));
+        let on_wait = move || {
+            if let Some(server) = server.upgrade() {
+                server.report.borrow_mut().reader_seen = Some(Instant::now());
+            }
+        };
+        let observation = async move { readers::observe(&runner, &host, options, on_wait).await };
+        *task = Some(reactor::spawn(observation));
     }
 
     /// Suspends or resumes the logins of the probe, the write check and the audit.
@@ -202,6 +222,7 @@ impl Server {
             is_unresponsive: matches!(asked.answer, ProbeAnswer::Silent { connected } if connected || report.is_unresponsive),
             write_check: None,
             audit: report.audit.take(),
+            reader_seen: report.reader_seen,
             tries: tally.tries,
             health: tally.health,
             since: report.since,
@@ -264,7 +285,7 @@ async fn keep_auditing(inner: Weak<Inner>, server: Weak<Server>, host: Host) {
 }
 
 /// Runs one probe and records its result. Returns when it began and ended.
-async fn probe(inner: &Inner, server: &Server, tally: &mut ProbeHistory) -> (Instant, Instant) {
+async fn probe(inner: &Inner, server: &Rc<Server>, tally: &mut ProbeHistory) -> (Instant, Instant) {
     let _turn = inner.turns.acquire().await;
     let (schedule, mut options) = {
         let settings = inner.settings.borrow();
@@ -296,6 +317,8 @@ async fn probe(inner: &Inner, server: &Server, tally: &mut ProbeHistory) -> (Ins
         if server.report.borrow().is_change_from(&before) {
             inner.log_change(server, &before);
         }
+        options.fallback = asked.fallback;
+        server.observe_readers(inner, asked.host, options);
     }
     server.ended.set(server.ended.get().saturating_add(1));
     server.done.notify(usize::MAX);

@@ -11,6 +11,7 @@ use crate::failover::{
 };
 use crate::patroni::{KeyLife, Name, Requested, Sync, SyncMode, namespace_of};
 use crate::probe::ProbeAnswer;
+use crate::util::format::ms;
 
 /// An element of `postgresql`.
 #[derive(Serialize)]
@@ -131,6 +132,7 @@ pub(super) struct ServerJson<'a> {
     replay_lsn: Option<u64>,
     replay_lag_bytes: Option<u64>,
     replay_lag_ms: Option<u64>,
+    apply_delay_ms: u64,
     last_seen_ms: u64,
     key: KeyLife,
     stale: bool,
@@ -167,6 +169,7 @@ impl<'a> ServerJson<'a> {
             replay_lsn: wal.replay_lsn,
             replay_lag_bytes: wal.replay_lag_bytes,
             replay_lag_ms: wal.replay_lag_ms,
+            apply_delay_ms: ms(server.settings.apply_delay),
             last_seen_ms: server.last_seen_ms,
             key: KeyLife {
                 age_ms: key.age_ms,

@@ -81,7 +81,7 @@ def differences(one, other):
 
 
 def grant_privileges(admin):
-    admin.execute((paths.ROOT / "src/probe/audit/privileges.sql").read_text().format(role="scrammer"))
+    admin.execute((paths.ROOT / "src/probe/privileges.sql").read_text().format(role="scrammer"))
 
 
 def write_hba(server, *records):

@@ -28,6 +28,7 @@ use crate::ha::name;
 use crate::oracle::{Violation, ensure};
 use crate::registry::Registry;
 pub use patroni::Step;
+pub use postgres::SLOW_REPLAY_TIME;
 use postgres::{Position, Postgres};
 
 /// The prefix of the cluster's keys.
@@ -42,6 +43,8 @@ pub struct Settings {
     pub wal_sender_timeout: Duration,
     /// Whether no client commits.
     pub is_idle: bool,
+    /// Whether `pre_promote` runs `end-readers`.
+    pub has_hook: bool,
 }
 
 /// The state of one server, and the faults that a script sets there.
@@ -52,6 +55,8 @@ pub struct Server {
     pub is_postgres_down: bool,
     /// Whether its WAL receiver is disconnected and cannot connect.
     pub is_receiver_down: bool,
+    /// Whether it replays WAL at a quarter of the rate at which the primary commits.
+    pub is_replay_slow: bool,
     /// The step before which Patroni stalls until this is changed.
     pub held_at: Option<Step>,
     /// Whether Patroni has reached that step.

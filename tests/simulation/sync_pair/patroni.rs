@@ -145,17 +145,24 @@ impl Patroni<'_> {
     async fn lead(&mut self) {
         let (pair, host) = (self.pair, self.host);
         let settings = pair.settings.get();
-        let config = json!({
+        let mut config = json!({
             "ttl": settings.ttl.as_secs(),
             "loop_wait": settings.loop_wait.as_secs(),
             "retry_timeout": settings.retry_timeout.as_secs(),
             "synchronous_mode": true,
             "pg_witness": {"fast_failover": true},
         });
+        if settings.has_hook {
+            config["postgresql"] = json!({"pre_promote": "pg-witness end-readers"});
+        }
         self.dcs.set(&self.keys, "config", &config).await;
         if pair.server(host).postgres.is_primary {
             self.process_sync_replication().await;
         } else if self.write_sync(false).await.is_some() {
+            // The promotion cannot be recalled, and first replays all WAL.
+            if pair.server(host).postgres.backlog > 0 {
+                return pair.change(host, |it| it.postgres.follows = false);
+            }
             journal::write(&format!("PATRONI {} is promoted", name(host)));
             postgres::promote(pair, host);
         }
@@ -229,7 +236,7 @@ fn member_value(pair: &SyncPair, host: IpAddr) -> Value {
     value["version"] = "4.1.5".into();
     value["xlog_location"] = postgres.end.lsn().into();
     if !postgres.is_primary {
-        value["replay_lsn"] = postgres.end.lsn().into();
+        value["replay_lsn"] = postgres.replayed().lsn().into();
     }
     value
 }
@@ -237,11 +244,11 @@ fn member_value(pair: &SyncPair, host: IpAddr) -> Value {
 /// Returns the response to `GET /patroni`.
 fn status(pair: &SyncPair, host: IpAddr) -> Value {
     let (mut value, postgres) = (description(pair, host), pair.server(host).postgres);
-    let lsn = postgres.end.lsn();
+    let (lsn, replayed) = (postgres.end.lsn(), postgres.replayed().lsn());
     value["patroni"] = json!({"version": "4.1.5", "name": name(host)});
     value["xlog"] = match postgres.is_primary {
         true => json!({"location": lsn}),
-        false => json!({"received_location": lsn, "replayed_location": lsn, "paused": false}),
+        false => json!({"received_location": lsn, "replayed_location": replayed, "paused": false}),
     };
     if postgres.flushed.is_some() {
         value["replication"] = json!([{

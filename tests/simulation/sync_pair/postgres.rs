@@ -14,6 +14,9 @@ use crate::ha::{ASKS_FOR_PASSWORD, serve};
 /// The interval between two commits, and between two messages of a WAL sender.
 const COMMIT_INTERVAL: Duration = Duration::from_millis(200);
 
+/// The time that slow replay needs for one commit.
+pub const SLOW_REPLAY_TIME: Duration = Duration::from_millis(800);
+
 /// The interval between the connection attempts of a WAL receiver.
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -76,6 +79,8 @@ pub struct Postgres {
     pub is_primary: bool,
     /// The end of its WAL, all of which is durable.
     pub end: Position,
+    /// The number of commits that it has received as a standby, and not yet replayed.
+    pub backlog: u64,
     /// Set while `synchronous_standby_names` names the standby: the number of commits before that.
     pub waits_since: Option<u64>,
     /// Set while a standby streams from it: the number of commits that the standby has flushed.
@@ -92,6 +97,14 @@ impl Postgres {
             end: self.end,
             ..Self::default()
         };
+    }
+
+    /// Returns the position up to which it has replayed its WAL.
+    pub fn replayed(&self) -> Position {
+        Position {
+            commits: self.end.commits - self.backlog,
+            ..self.end
+        }
     }
 
     /// Returns `true` if commits wait for a standby that has all earlier ones.
@@ -126,7 +139,12 @@ pub async fn run(pair: &Rc<SyncPair>, host: IpAddr) {
             or(commit(pair, host), accept_standbys(pair, host)).await;
         },
     );
-    or(probes, or(receiver, senders)).await;
+    let has_replayed_all = |it: super::Server| it.postgres.backlog == 0;
+    let replay = pair.supervise(host, has_replayed_all, async || {
+        Timer::after(SLOW_REPLAY_TIME).await;
+        pair.change(host, |it| it.postgres.backlog -= 1);
+    });
+    or(or(probes, or(receiver, senders)), replay).await;
 }
 
 /// Commits without end, and acknowledges the commits that need not wait any longer.
@@ -192,6 +210,10 @@ async fn receive(pair: &SyncPair, host: IpAddr) -> Option<()> {
             is_streaming: true,
             ..postgres
         };
+        if pair.server(host).is_replay_slow {
+            let received = end.commits - postgres.end.commits;
+            pair.change(host, |it| it.postgres.backlog += received);
+        }
         end.write(&stream).await?;
     }
 }

@@ -8,7 +8,7 @@
 //! * `answers`, `troubles`: the failover verdict, and the faults under which it is tested;
 //! * `elections`: election time;
 //! * `batches`: a witness that gets its entries in batches;
-//! * `releases`, `races`: fast failover;
+//! * `releases`, `races`, `replay`: fast failover;
 //! * `old_primary`: the return of a former primary;
 //! * `recovery`: a lost quorum;
 //! * `machines`: returning hosts, clock skew and duplicate addresses.
@@ -24,6 +24,7 @@ mod old_primary;
 mod races;
 mod recovery;
 mod releases;
+mod replay;
 mod thin_line;
 mod troubles;
 mod uplink;
@@ -81,6 +82,8 @@ pub enum Script {
     PrimaryFails,
     /// The primary is interrupted again and again, amid other faults.
     PrimaryFalters,
+    /// The primary is interrupted or fails while its standby lags in replay.
+    ReplayLags,
     /// The primary stays healthy while single links and the witness fail.
     PrimaryIsHealthy,
     /// The standby loses its power while the primary's host cannot open connections.
@@ -114,7 +117,7 @@ pub enum Script {
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -127,6 +130,7 @@ impl Script {
         Self::WrongClock,
         Self::PrimaryFails,
         Self::PrimaryFalters,
+        Self::ReplayLags,
         Self::PrimaryIsHealthy,
         Self::PrimaryCannotConnect,
         Self::ReleaseRace,
@@ -198,6 +202,7 @@ impl World {
             Script::WrongClock => self.wrong_clock(rows),
             Script::PrimaryFails => self.primary_fails(rows),
             Script::PrimaryFalters => self.primary_falters(),
+            Script::ReplayLags => self.replay_lags(rows),
             Script::PrimaryIsHealthy => self.primary_is_healthy(rows),
             Script::PrimaryCannotConnect => self.primary_cannot_connect(rows),
             Script::ReleaseRace => self.release_race(rows),

@@ -9,7 +9,7 @@ use self::facts::Facts;
 use super::address::HostAddress;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use crate::probe::audit::privileges_sql;
+use crate::probe::privileges_sql;
 use crate::util::text::{escaped, is_harmful};
 
 pub(super) mod facts;

@@ -67,6 +67,7 @@ impl World {
             retry_timeout,
             wal_sender_timeout: seconds(*[5, 60].choose(&mut self.rng).unwrap()),
             is_idle: may_be_idle && self.rng.random(),
+            has_hook: self.plan.script == Some(super::Script::ReplayLags),
         };
         journal::write(&format!("WORLD {settings:?}"));
         let first = self.rng.random_range(0..2);

@@ -1,0 +1,53 @@
+//! Determines the [`Symptom`]s of each server, from this member's probe and from the findings that the
+//! member on the server's own host has shared.
+
+use std::time::Duration;
+
+use crate::failover::{Raft, Replaying, Scope, Server, Symptom};
+use crate::patroni::Name;
+use crate::util::format::ms;
+
+/// The time for which a reader explains a lag after it was last seen. Between two readers, replay runs.
+const READER_TIME: Duration = Duration::from_secs(5);
+
+/// Fills `symptoms` of each server. Its replication must have been measured.
+pub(super) fn observe(raft: &Raft, scope: &mut Scope) {
+    let shared = scope.shared.iter().flat_map(|(_, it)| &it.symptoms);
+    let of_own_hosts = Vec::from_iter(shared.cloned().chain(of_this_host(raft, scope)));
+    let of_server = |server: &Server| {
+        let is_reported = |it: Symptom| of_own_hosts.contains(&(it, server.name.clone()));
+        let all = Symptom::ALL.into_iter();
+        Vec::from_iter(all.filter(|it| is_reported(*it) || is_probed(server, *it)))
+    };
+    let found = Vec::from_iter(scope.members.iter().map(of_server));
+    for (server, symptoms) in scope.members.iter_mut().zip(found) {
+        server.symptoms = symptoms;
+    }
+}
+
+/// Returns the symptoms that this member's probe finds on its own host.
+pub(in crate::failover) fn of_this_host(raft: &Raft, scope: &Scope) -> Vec<(Symptom, Name)> {
+    let local = scope.members.iter().filter(|it| is_local(raft, it));
+    let all = local.flat_map(|server| Symptom::ALL.map(|it| (it, server)));
+    let found = all.filter(|(symptom, server)| is_probed(server, *symptom));
+    found
+        .map(|(it, server)| (it, server.name.clone()))
+        .collect()
+}
+
+fn is_local(raft: &Raft, server: &Server) -> bool {
+    raft.etcd3.is_some() && raft.members.iter().any(|it| it.this && it.is_on(server))
+}
+
+fn is_probed(server: &Server, symptom: Symptom) -> bool {
+    let Some(probe) = server.probe_within(u64::MAX) else {
+        return false;
+    };
+    match symptom {
+        // The reader must explain the last measurement of replay, which can be older than its end.
+        Symptom::ReplayWaitsForReader => match (probe.reader_age_ms, &server.wal.replaying) {
+            (Some(seen), Replaying::Measured { age_ms, .. }) => seen <= age_ms + ms(READER_TIME),
+            _ => false,
+        },
+    }
+}
