@@ -36,6 +36,7 @@ COMPLETIONS = {
 CATCH_UP = {
     "src/cli/new_cluster/script/catch-up.sh": 0o755,
     "src/cli/new_cluster/script/functions.sh": 0o644,
+    "src/cli/new_cluster/script/sessions.sql": 0o644,
     "src/probe/privileges.sql": 0o644,
 }
 

@@ -76,11 +76,18 @@ groups:
           summary: "{{ $labels.scope }} of {{ $labels.cluster }} has a new primary; see pg-witness history"
 
       - alert: PgWitnessPrimaryRefuses
-        expr: pg_witness_postgresql_primary == 1 and pg_witness_postgresql_unhealthy == 1
+        expr: pg_witness_postgresql_primary == 1 and pg_witness_postgresql_unhealthy == 1 unless pg_witness_postgresql_connections_exhausted == 1
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.server }} holds the leader key of {{ $labels.scope }} and accepts no connections"
+
+      - alert: PgWitnessConnectionsExhausted
+        expr: pg_witness_postgresql_connections_exhausted == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "PostgreSQL on {{ $labels.server }} of {{ $labels.scope }} has no free connection slot"
 
       - alert: PgWitnessServerDown
         expr: pg_witness_postgresql_unhealthy == 1

@@ -7,6 +7,9 @@ use std::process::Command;
 
 use crate::config::PatroniAccess;
 
+/// Overrides the defaults of applications. A standby rejects the isolation level `serializable`.
+const OPTIONS: &str = "-c statement_timeout=0 -c default_transaction_isolation=read\\ committed";
+
 /// Returns a command that logs in as Patroni does, over the Unix socket of the running server.
 pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
     let file = patroni.data_dir.join("postmaster.pid");
@@ -18,7 +21,7 @@ pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
         socket(&lock_file).ok_or("PostgreSQL has no Unix socket; set unix_socket_directories")?;
     let mut psql = Command::new(patroni.bin_dir.join("psql"));
     psql.args(["-Xqw", "-h", directory, "-p", port, "-d", "postgres"])
-        .env("PGOPTIONS", "-c statement_timeout=0");
+        .env("PGOPTIONS", OPTIONS);
     if let Some(user) = &patroni.superuser {
         psql.env("PGUSER", user);
     }

@@ -86,7 +86,7 @@ impl<'a> Standbys<'a> {
             let states = it.findings.iter().map(|finding| finding.check.state);
             let passed = states.filter(|state| *state == CheckState::Passed).count();
             let gone = standby.server.gone;
-            let is_down = gone && !standby.server.accepts_connections();
+            let is_down = gone && !standby.server.responds();
             let rank = (!it.ready, !it.unknown, !it.is_promoted, gone, is_down);
             (rank, if it.ready { passed } else { 0 })
         })

@@ -31,6 +31,8 @@ pub enum Field {
     Detail,
     /// The reason why the member that ran a write check could not observe its session.
     ObserverError,
+    /// Not empty if a write check commits although the connections are exhausted.
+    StillCommits,
     /// The version of the `sync` key for which the result of a sync check holds.
     SyncVersion,
     /// A member's finding about fast failover: the state's code, a space, and the explanation.
@@ -58,6 +60,7 @@ impl Field {
             Self::Settled => "settled",
             Self::Detail => "detail",
             Self::ObserverError => "observer_error",
+            Self::StillCommits => "still_commits",
             Self::SyncVersion => "sync_version",
             Self::FastFailover => "fast_failover",
             Self::StallFailover => "stall_failover",

@@ -225,6 +225,8 @@ pub enum Login {
         in_recovery: bool,
         /// Some of the server's settings, as a JSON object; untrusted.
         settings: Option<Rc<str>>,
+        /// Whether an ordinary role would have found no free connection slot.
+        used_reserved_slot: bool,
     },
     /// The server refused the login, or the query failed.
     Refused(ServerError),

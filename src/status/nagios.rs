@@ -2,7 +2,7 @@
 
 use super::summary::Summary;
 use super::{Overview, Watcher};
-use crate::failover::{CheckState, FailoverAnswer, Level, Verdict, Writes};
+use crate::failover::{CheckState, FailoverAnswer, Level, Verdict, Writes, WritesReason};
 use crate::util::format::seconds;
 
 /// The states of a plugin. The index of each is its exit status.
@@ -94,10 +94,12 @@ fn line(
         .iter()
         .filter(|(.., writes)| writes.level.is_some());
     let outage = outages.max_by_key(|(.., writes)| (writes.level, writes.since_ms));
+    let is_full = |(.., writes): &&(_, _, &Writes)| writes.reason == WritesReason::PrimaryFull;
+    let full = clusters.iter().find(is_full);
     let state = state(
         worst.answer,
         outage.and_then(|(.., writes)| writes.level),
-        alarm.is_some(),
+        alarm.is_some() || full.is_some(),
     );
     let duration = |ms: Option<u64>| {
         ms.map(|ms| format!(" (for {})", seconds(ms)))
@@ -117,7 +119,7 @@ fn line(
         };
         sentence += &format!(" Not checked: {names}.");
     }
-    if let Some((name, _, writes)) = outage {
+    if let Some((name, _, writes)) = outage.or(full) {
         let of = if clusters.len() > 1 {
             &format!(" to {name}")
         } else {

@@ -74,15 +74,20 @@ def limit_s(row: str) -> float:
 
 
 def test_each_fault_has_a_published_limit() -> None:
-    of_role = {"primary": OF_DATA_NODE, "standby": [*OF_DATA_NODE, faults.link_cut("primary")], "witness": OF_WITNESS}
+    of_role = {
+        "primary": [*OF_DATA_NODE, faults.SWITCH_REBOOTS],
+        "standby": [*OF_DATA_NODE, faults.link_cut("primary")],
+        "witness": OF_WITNESS,
+    }
     limits = {
         row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]
     }
-    assert len(limits) == 33 and CEILINGS_S.keys() <= limits.keys()
+    assert len(limits) == 34 and CEILINGS_S.keys() <= limits.keys()
     assert [row for row, seconds in limits.items() if seconds == float("inf")] == ["primary: disk full"]
 
 
 @scenario(**MEASURED, role=["primary", "standby"], fault=OF_DATA_NODE)
+@scenario(**MEASURED, role="primary", fault=faults.SWITCH_REBOOTS)
 @scenario(**MEASURED, role="standby", fault=faults.link_cut("primary"))
 @scenario(**MEASURED, role="witness", fault=OF_WITNESS)
 @scenario(**MEASURED, role="primary", fault=faults.POWER_CUT, production=True)

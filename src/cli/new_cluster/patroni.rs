@@ -3,6 +3,7 @@
 use super::args::{NewCluster, NewHost};
 use super::existing::{self, ExistingServer, yaml_text};
 use super::ports::REST_API_PORT;
+use super::script;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::config::Etcd3Section;
@@ -15,6 +16,14 @@ const USER: &str = "patroni";
 const LOGIN_TIMEOUT: &str = "
         # After a hang, the old primary's shutdown waits this long for abandoned logins.
         authentication_timeout: 20s";
+
+/// The first version of PostgreSQL that has `reserved_connections`.
+const RESERVED_SLOTS_VERSION: u8 = 16;
+
+const RESERVED_SLOTS: &str = "
+        # Only pg_rewind and the checks can use the last 15. See pg-witness help exhausted-connections.
+        max_connections: 115
+        reserved_connections: 15";
 
 /// The first version of PostgreSQL whose default of locks is not the one that Patroni passes.
 const DOUBLED_LOCKS_VERSION: u8 = 19;
@@ -116,14 +125,19 @@ fn replication_role(cluster: &NewCluster) -> &'static str {
 
 fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
     let existing = cluster.existing.as_deref();
+    let reserves_slots = cluster.postgresql >= RESERVED_SLOTS_VERSION;
+    let grant = format!(
+        "\n    -c \"GRANT pg_use_reserved_connections TO {REWIND_ROLE}, {WRITE_CHECK_ROLE}\""
+    );
+    let indented = |sql: &str| sql.trim_end().replace('\n', "\n    ");
     let initdb = format!(
         include_str!("initdb.yml.in"),
         bin_dir = cluster.os.bin_dir(cluster.postgresql),
         rewind_role = REWIND_ROLE,
         check_role = WRITE_CHECK_ROLE,
-        audit_privileges = privileges_sql(WRITE_CHECK_ROLE)
-            .trim_end()
-            .replace('\n', "\n    "),
+        reserved_slots = only_if(reserves_slots, &grant),
+        privileges = indented(&privileges_sql(WRITE_CHECK_ROLE)),
+        sessions = indented(script::SESSIONS_SQL),
         check_verifier = secrets.write_check.verifier,
     );
     let size = |mb: Option<i64>, default: &str| mb.map_or(default.into(), |it| format!("{it}MB"));
@@ -142,7 +156,11 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         carried_over = match existing {
             Some(server) => server.parameters_yaml(),
-            None => only_if(cluster.postgresql >= DOUBLED_LOCKS_VERSION, DOUBLED_LOCKS).into(),
+            None => [
+                only_if(reserves_slots, RESERVED_SLOTS),
+                only_if(cluster.postgresql >= DOUBLED_LOCKS_VERSION, DOUBLED_LOCKS),
+            ]
+            .concat(),
         },
         pg_ident = list(pg_ident(cluster)),
         pg_hba = list(pg_hba(cluster)),

@@ -277,7 +277,7 @@ impl Arming {
                 "not every check of a failover has passed".into(),
             ));
         }
-        if !pair.primary.accepts_connections() {
+        if !pair.primary.responds() {
             return Err((
                 ArmingState::Checks,
                 format!("the probe of {} fails", pair.primary.name),

@@ -253,7 +253,7 @@ fn due(
 /// # Errors
 /// The primary has another fault, with this explanation.
 fn stall(pair: &ServerPair<'_>) -> Result<Option<Stall>, String> {
-    use WriteState::{Commits, DiskFull, DiskStalled, Standby, Unresponsive, Untested, Waiting};
+    use WriteState::{DiskFull, DiskStalled, Standby, Unresponsive, Untested, Waiting};
     let (name, checks) = (&pair.primary.name, &pair.primary.write_checks);
     let own = checks
         .by(&pair.on_standby.address)
@@ -264,7 +264,8 @@ fn stall(pair: &ServerPair<'_>) -> Result<Option<Stall>, String> {
             Err(format!("{name} still flushes WAL"))
         }
         (state, Some(stall)) if state != Some(DiskFull) => Ok(Some(stall)),
-        (None | Some(Commits | Standby | Untested), _) => Ok(None),
+        _ if checks.commits() => Ok(None),
+        (None | Some(Standby | Untested), _) => Ok(None),
         (Some(DiskStalled | Unresponsive | Waiting), _) if own.is_none() => Ok(None),
         (Some(state), _) => Err(format!(
             "the write check of {name} reports {}, and no commit is seen to wait for the disk",

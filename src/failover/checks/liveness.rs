@@ -3,7 +3,7 @@
 
 use crate::failover::checks::{CheckFinding, write_check};
 use crate::failover::remedy::revive_postmaster;
-use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server};
+use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server, Symptom};
 use crate::probe::ProbeAnswer;
 
 const NAME: CheckName = CheckName::Liveness;
@@ -22,12 +22,12 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
     };
     let finding = if let Some(fault) = diagnosis(raft, scope, member) {
         CheckFinding::failed(NAME, name, fault)
-    } else if member.accepts_connections() {
-        CheckFinding::passed(NAME, name, "responds to the probe")
-    } else if probe.is_full() {
+    } else if probe.is_full() || member.is_full() {
         // The sessions outlast a promotion, but may have ended by then.
         let subject = format!("whether clients could connect to {name}");
         CheckFinding::not_checked(NAME, &subject, "all connections are in use")
+    } else if member.accepts_connections() {
+        CheckFinding::passed(NAME, name, "responds to the probe")
     } else {
         // A firewall may close the port to this host alone.
         CheckFinding::not_checked(NAME, &subject, &probe.outcome())
@@ -37,7 +37,16 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
 
 /// Returns [`fault`] with its remedy.
 pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosis> {
-    let (name, cause, probe) = (&member.name, fault(member)?, member.failed_probe()?);
+    let (name, cause) = (&member.name, fault(member)?);
+    let restart =
+        |advice: &str| Remedy::running(advice, scope.patronictl().restart(&name.to_string()));
+    if member.has(Symptom::NotListening) {
+        let advice = format!(
+            "Restart PostgreSQL on {name}, which binds its addresses only when it starts. Run on a server"
+        );
+        return Some(Diagnosis::new(cause, restart(&advice)));
+    }
+    let probe = member.failed_probe()?;
     let remedy = match &probe.answer {
         _ if probe.is_unresponsive => revive_postmaster(raft, scope, name),
         // A system error or an internal error, unlike a start, a shutdown or a lack of resources.
@@ -49,7 +58,7 @@ pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosi
                  see pg-witness help the-primary-accepts-no-writes. Run on a server",
                 error.message
             );
-            Remedy::running(&advice, scope.patronictl().restart(&name.to_string()))
+            restart(&advice)
         }
         _ => format!(
             "Check PostgreSQL's log on {name}. A start or crash recovery ends by itself, and a smart \
@@ -62,6 +71,9 @@ pub fn diagnosis(raft: &Raft, scope: &Scope, member: &Server) -> Option<Diagnosi
 
 /// Describes a fault of the postmaster that repeated probes have shown, and that no firewall explains.
 pub fn fault(member: &Server) -> Option<String> {
+    if member.has(Symptom::NotListening) {
+        return Some("does not listen on its address".into());
+    }
     let probe = member.failed_probe()?;
     if probe.is_unresponsive {
         return Some("has a postmaster that does not respond".into());

@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::failover::{Diagnosis, Level, Note, RevertedWal, Scope, Server, Topic};
+use crate::failover::{Diagnosis, Level, Note, Probe, RevertedWal, Scope, Server, Symptom, Topic};
 use crate::util::format::{lsn, ms};
 
 /// How long the loss remains an alarm although a standby follows the primary again.
@@ -32,7 +32,10 @@ fn describe(scope: &Scope) -> Option<Diagnosis> {
         format!("{primary} has lost commits: its WAL position went back from {from} to {to}")
     } else {
         let is_stuck = |it: &&Server| it.wal.stalled_ms() > ms(scope.config.ttl());
-        let mut stuck = scope.replicas().filter(is_stuck);
+        let mut stuck = scope
+            .replicas()
+            .filter(is_stuck)
+            .filter(|_| could_connect(scope));
         let standby = &stuck.find(|it| is_left_behind(scope, it))?.name;
         format!(
             "{primary} may have lost commits: it has restarted, and {standby} cannot continue with its WAL"
@@ -44,6 +47,23 @@ fn describe(scope: &Scope) -> Option<Diagnosis> {
         cause,
         if is_late { LATE_ADVICE } else { ADVICE },
     ))
+}
+
+/// Returns `false` if the primary's port was closed during the last `ttl`, which explains a standby that
+/// has not followed.
+fn could_connect(scope: &Scope) -> bool {
+    let is_closed = |primary: &Server| {
+        let has_just_opened = |it: &Probe| {
+            let is_recent = it
+                .health_age_ms
+                .is_some_and(|it| it <= ms(scope.config.ttl()));
+            primary.accepts_connections() && is_recent
+        };
+        let probe = primary.probe_within(u64::MAX);
+        primary.has(Symptom::NotListening)
+            || probe.is_some_and(|it| it.is_refused() || has_just_opened(it))
+    };
+    !scope.primary_member().is_some_and(is_closed)
 }
 
 /// Returns the decrease of the primary's position, if it is recent or no standby has rejoined since.

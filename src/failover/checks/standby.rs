@@ -71,7 +71,7 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
     if is_in_raft || server.patroni_within(server.key.age_ms).is_some() {
         return Some(Silence::Unheard(unheard(scope, server, &members)));
     }
-    let cause = match (server.gone, server.accepts_connections()) {
+    let cause = match (server.gone, server.responds()) {
         (true, true) => format!("accepts connections, but its Patroni has not reported for {age}"),
         (true, false) => format!("has been down for {age}"),
         (false, _) => format!("has not reported for {age}"),
@@ -83,7 +83,7 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
         format!(
             "Start pg-witness and Patroni on {name}; if they are running, check its network{lost}"
         )
-    } else if server.accepts_connections() {
+    } else if server.responds() {
         format!("Start Patroni on {name}; if it is running, check its network. {IF_BLOCKED}")
     } else {
         format!("Start Patroni on {name}; if it is running, check its network")

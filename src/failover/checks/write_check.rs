@@ -54,11 +54,27 @@ fn switch_over(scope: &Scope, primary: &Name, successor: &Server) -> Option<Reme
 
 /// Returns the answer if the check of `primary` commits.
 pub fn success(primary: &Server) -> Option<Writes> {
-    (primary.write_checks.state()? == WriteState::Commits).then(|| Writes {
+    let name = &primary.name;
+    let (reason, exception) = if primary.is_full() {
+        (WritesReason::PrimaryFull, ", but new sessions are refused")
+    } else {
+        (WritesReason::Primary, "")
+    };
+    primary.write_checks.commits().then(|| Writes {
+        reason,
         basis: Basis::Observed,
-        sentence: format!("Yes, on {}. The write check commits.", primary.name),
-        ..Writes::on(&primary.name)
+        sentence: format!("Yes, on {name}. The write check commits{exception}."),
+        ..Writes::on(name)
     })
+}
+
+/// Returns the remedy for a server without a free connection slot.
+pub fn free_connections(name: &Name) -> Remedy {
+    format!(
+        "Connect to {name} as a superuser, who has reserved slots, and end idle sessions with \
+         pg_terminate_backend(). Then reduce the applications' pools"
+    )
+    .into()
 }
 
 /// Returns the answer if the check of `primary` has not committed. `successor`: a standby that would
@@ -78,6 +94,7 @@ pub fn outage(
     let state = primary.write_checks.state()?;
     let (reason, why, remedy) = match state {
         WriteState::Commits | WriteState::Standby | WriteState::Untested => return None,
+        WriteState::ConnectionsExhausted if primary.write_checks.commits() => return None,
         WriteState::WaitsForStandby => {
             let why = format!("Commits on {name} wait for a standby.");
             return Some(Writes {
@@ -126,11 +143,7 @@ pub fn outage(
         WriteState::ConnectionsExhausted => (
             WritesReason::PrimaryFull,
             format!("{name} has no free connection slot. Open sessions may still commit."),
-            format!(
-                "Connect to {name} as a superuser, who has reserved slots, and end idle sessions \
-                 with pg_terminate_backend()"
-            )
-            .into(),
+            free_connections(name),
         ),
         WriteState::Unresponsive => (
             WritesReason::PrimaryRefuses,

@@ -35,7 +35,7 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
     let mut all: Vec<_> = standbys.iter().map(together).collect();
     let is_deposed = scope.primary().is_some() || scope.early_releases > 0;
     for (server, candidacy) in scope.replicas().zip(&mut all) {
-        let is_silent = server.is_probed() && !server.accepts_connections();
+        let is_silent = server.is_probed() && !server.responds();
         if candidacy.ready && server.key.says_primary() && (is_deposed || is_silent) {
             *candidacy = undemoted(scope, server, candidacy);
         }

@@ -65,7 +65,7 @@ fn failsafe_primary(scope: &Scope) -> Option<&Server> {
         let probe = server.probe_within(silent_ms(scope, server));
         probe.is_some_and(|probe| match &probe.rest_api {
             Some(answer) => answer.is_primary,
-            None => server.accepts_connections(),
+            None => server.responds(),
         })
     });
     primary.filter(|_| scope.config.failsafe_mode && !scope.config.paused)
@@ -300,7 +300,7 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
             failed.any(|it| matches!(it.check.name, CheckName::Replay | CheckName::Liveness));
         may_race(standby.server) && !hangs
     };
-    let may_run = |it: &Server| was_primary(scope, it) && it.accepts_connections();
+    let may_run = |it: &Server| was_primary(scope, it) && it.responds();
     let is_vacant = scope.primary().is_none() && !former.is_some_and(may_run);
     let forced = standbys
         .iter()
@@ -360,7 +360,7 @@ fn paused_without_primary(scope: &Scope, standbys: Standbys<'_>, cause: &str) ->
     let start = "Start Patroni on the primary before you end the pause";
     let may_be_primary = |server: &&Server| server.key.says_primary() || scope.is_primary(server);
     let mut primaries = scope.members.iter().filter(may_be_primary);
-    if primaries.any(|server| server.accepts_connections()) {
+    if primaries.any(|server| server.responds()) {
         let why = format!("{PAUSED} The primary may be running without Patroni.");
         return Verdict::no(VerdictReason::Paused, &Diagnosis::new(why, start));
     }

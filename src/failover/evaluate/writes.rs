@@ -4,7 +4,9 @@
 use super::vacancy::{key_holder, silent_ms};
 use crate::failover::checks::{commits, liveness, replication, sync_check, write_check};
 use crate::failover::standbys::Standbys;
-use crate::failover::{Raft, RaftMember, Replaying, Scope, Seen, Server, Writes, WritesReason};
+use crate::failover::{
+    Raft, RaftMember, Replaying, Scope, Seen, Server, Symptom, Writes, WritesReason,
+};
 use crate::patroni::Name;
 use crate::patroni::settings::SynchronousCommit;
 use crate::util::format::{ms, seconds, sentence_case};
@@ -157,7 +159,7 @@ fn is_primary(scope: &Scope, server: &Server, is_current: bool) -> Seen {
     let may_outlive_key = scope.config.failsafe_mode || scope.config.paused;
     let was_primary = server.key.says_primary() || scope.is_primary(server);
     let may_run = if server.is_probed() {
-        server.accepts_connections()
+        server.responds()
     } else {
         scope.is_primary(server) || may_outlive_key
     };
@@ -217,7 +219,11 @@ fn outage(scope: &Scope, is_current: bool) -> Writes {
 fn refusal(primary: &Server) -> Option<Writes> {
     let name = &primary.name;
     if let Some(fault) = liveness::fault(primary) {
-        let why = format!("{name} {fault}. Open sessions may still commit.");
+        let why = if primary.has(Symptom::NotListening) {
+            format!("{name} {fault}.")
+        } else {
+            format!("{name} {fault}. Open sessions may still commit.")
+        };
         return Some(Writes::no(WritesReason::PrimaryRefuses, &why));
     }
     if primary.settings.is_read_only {
@@ -226,10 +232,8 @@ fn refusal(primary: &Server) -> Option<Writes> {
             "default_transaction_read_only is on.",
         ));
     }
-    let probe = primary.failed_probe()?;
     let why = format!("All connections of PostgreSQL on {name} are in use.");
-    probe
-        .is_full()
+    (primary.is_full() && !primary.write_checks.commits())
         .then(|| Writes::unknown(WritesReason::PrimaryFull, &why))
 }
 

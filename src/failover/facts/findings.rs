@@ -17,6 +17,10 @@ codes! {
     pub enum Symptom {
         /// WAL replay waits for a reader.
         ReplayWaitsForReader = "replay-waits-for-reader",
+        /// PostgreSQL has no free connection slot for an ordinary role.
+        ConnectionsExhausted = "connections-exhausted",
+        /// PostgreSQL runs, and does not listen on its address.
+        NotListening = "not-listening",
     }
 }
 

@@ -16,6 +16,8 @@ use crate::util::limits::AUDIT_AGE_MAX;
 pub struct Probe {
     /// The health according to the recent probes.
     pub health: Health,
+    /// The time for which the server has had that health.
+    pub health_age_ms: Option<u64>,
     /// The result, unless no probe has completed yet.
     pub answer: Option<ProbeAnswer>,
     /// The address that was probed, as `host:port`.
@@ -40,6 +42,8 @@ pub struct Probe {
     pub in_recovery: Option<bool>,
     /// Some of the server's settings as JSON, if the probe has logged in.
     pub settings: Option<Rc<str>>,
+    /// Whether the login succeeded only because slots are reserved for the probe's role.
+    pub used_reserved_slot: bool,
     /// The last audit, unless it is too old.
     pub audit: Option<Rc<AuditReport>>,
     /// The time since WAL replay was last seen to wait for a reader.
@@ -68,6 +72,7 @@ impl Probe {
         let rest_api = report.patroni.as_ref();
         Self {
             health: report.health,
+            health_age_ms: report.since.map(age_of).map(ms),
             answer: report.answer.clone(),
             target: report.target.to_string(),
             age_ms: age.map(ms),
@@ -85,6 +90,13 @@ impl Probe {
                 Some(Login::Queried { settings, .. }) => settings.clone(),
                 _ => None,
             },
+            used_reserved_slot: matches!(
+                report.login,
+                Some(Login::Queried {
+                    used_reserved_slot: true,
+                    ..
+                })
+            ),
             audit: report
                 .audit
                 .clone()
@@ -109,7 +121,12 @@ impl Probe {
         !matches!(self.answer, None | Some(ProbeAnswer::TlsFailed(_)))
     }
 
-    /// Returns `true` if the server has no free connection slot.
+    /// Returns `true` if the connection was refused.
+    pub fn is_refused(&self) -> bool {
+        self.answer == Some(ProbeAnswer::Refused)
+    }
+
+    /// Returns `true` if the server had no connection slot for the probe.
     pub fn is_full(&self) -> bool {
         matches!(self.answer, Some(ProbeAnswer::TooManyConnections(_)))
     }

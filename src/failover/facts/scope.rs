@@ -217,9 +217,7 @@ impl Scope {
         let by_patroni = probe.rest_api.as_ref().map(|it| it.is_primary);
         match by_login.or(by_patroni) {
             Some(is_primary) => is_primary.into(),
-            None if member.key.says_primary() && member.stale && member.accepts_connections() => {
-                Seen::Unknown
-            }
+            None if member.key.says_primary() && member.stale && member.responds() => Seen::Unknown,
             None => Seen::No,
         }
     }

@@ -9,6 +9,7 @@ use crate::patroni::settings::PostgresSettings;
 use crate::patroni::{self, Member, Name, ReportedRole, State};
 use crate::probe::Health;
 use crate::probe::rest_api::PatroniAnswer;
+use crate::probe::write_check::WriteState;
 use crate::util::codes::codes;
 use crate::util::format::ms;
 
@@ -135,6 +136,12 @@ impl Server {
         self.symptoms.contains(&symptom)
     }
 
+    /// Returns `true` if an application would find no free connection slot.
+    pub fn is_full(&self) -> bool {
+        self.has(Symptom::ConnectionsExhausted)
+            || self.write_checks.state() == Some(WriteState::ConnectionsExhausted)
+    }
+
     /// Whether commits wait for it.
     pub fn is_in_sync(&self) -> bool {
         matches!(self.role, Role::SyncStandby | Role::QuorumStandby)
@@ -189,6 +196,11 @@ impl Server {
     pub fn is_probed(&self) -> bool {
         self.probe_within(u64::MAX)
             .is_some_and(|it| it.has_result() && !it.has_never_worked)
+    }
+
+    /// Returns `true` if its PostgreSQL accepted the last probe, or only lacked a connection slot for it.
+    pub fn responds(&self) -> bool {
+        self.accepts_connections() || self.probe_within(u64::MAX).is_some_and(Probe::is_full)
     }
 
     /// Whether its PostgreSQL accepted the last probe.

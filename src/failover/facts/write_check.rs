@@ -42,6 +42,15 @@ impl WriteChecks {
         })
     }
 
+    /// Returns `true` if the check commits, in a new session or despite exhausted connections.
+    pub fn commits(&self) -> bool {
+        let commits = |it: &WriteReport| it.state == WriteState::Commits || it.still_commits;
+        matches!(
+            self.state(),
+            Some(WriteState::Commits | WriteState::ConnectionsExhausted)
+        ) && self.0.iter().any(|it| commits(&it.report))
+    }
+
     /// Returns `true` if the check waits for the server itself.
     pub fn is_stalled(&self) -> bool {
         use WriteState::{DiskStalled, Unresponsive, Waiting};

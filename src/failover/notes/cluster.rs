@@ -6,9 +6,10 @@ use pysyncobj::utility::keeps_its_term;
 use super::tuning;
 use crate::failover::checks::commits::local_setting;
 use crate::failover::checks::quorum::REPAIR_DNS;
-use crate::failover::checks::server;
+use crate::failover::checks::{server, write_check};
 use crate::failover::{
-    Level, Note, Raft, Remedy, Scope, ScopeAssessment, Seen, Server, Topic, Trigger, VerdictReason,
+    Level, Note, Raft, Remedy, Scope, ScopeAssessment, Seen, Server, Symptom, Topic, Trigger,
+    VerdictReason,
 };
 use crate::patroni::release::PatroniRelease;
 use crate::patroni::settings::SynchronousCommit;
@@ -275,7 +276,7 @@ fn is_closed_to_us(member: &Server) -> bool {
         Some(ProbeAnswer::Refused) => member.rest_api().is_some_and(|told| told.is_running),
         _ => false,
     };
-    runs && !member.stale
+    runs && !member.stale && !member.has(Symptom::NotListening)
 }
 
 /// Where the probe and the leader key disagree.
@@ -293,6 +294,8 @@ fn probe_against_key(
     let holds_key = scope.is_primary(member);
     let is_reported = assessed.failover.reason == VerdictReason::PrimarySilent;
     let answer = probe.outcome();
+    let has_failed =
+        !probe.has_never_worked && matches!(probe.health, Health::Unhealthy | Health::Suspect);
     if probe.is_unresolved() {
         let text = format!(
             "The probe cannot resolve the host name of {name} ({}).",
@@ -306,14 +309,12 @@ fn probe_against_key(
         );
         let is_alone = scope.members.len() == 1 || !scope.members.iter().all(is_closed_to_us);
         notes.extend(is_alone.then(|| Note::new(Level::Warning, text)));
-    } else if !holds_key && probe.is_full() {
+    } else if probe.is_full() || member.is_full() {
         let text = format!("All connections of PostgreSQL on {name} are in use.");
-        notes.push(Note::new(Level::Warning, text));
-    } else if holds_key
-        && !is_reported
-        && !probe.has_never_worked
-        && matches!(probe.health, Health::Unhealthy | Health::Suspect)
-    {
+        let note = Note::new(Level::Warning, text).about(Topic::ConnectionsExhausted);
+        let is_advised = holds_key && assessed.writes.remedy.is_some();
+        notes.push(note.with_remedy((!is_advised).then(|| write_check::free_connections(name))));
+    } else if holds_key && !is_reported && (has_failed || member.has(Symptom::NotListening)) {
         let text = format!(
             "{name} holds the leader key, but its PostgreSQL at {} does not accept connections \
              ({answer}).",

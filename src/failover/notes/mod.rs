@@ -78,6 +78,8 @@ codes! {
         FastFailoverInvalid = "fast-failover-invalid",
         /// `pg_witness.stall_timeout` is invalid.
         StallTimeoutInvalid = "stall-timeout-invalid",
+        /// A server has no free connection slot for applications.
+        ConnectionsExhausted = "connections-exhausted",
         /// The write check has found a fault of the primary.
         WriteCheckFails = "write-check-fails",
         /// The write check cannot log in, or cannot run its statements.
@@ -117,6 +119,8 @@ codes! {
         MemberSlotsTtl = "member-slots-ttl",
         /// `wal_keep_size` is too small for `pg_rewind`.
         WalKeepSize = "wal-keep-size",
+        /// No connection slots are reserved for `pg_rewind` and the checks.
+        NoReservedConnections = "no-reserved-connections",
         /// `primary_start_timeout` delays fast failover.
         PrimaryStartTimeout = "primary-start-timeout",
         /// `before_stop` does not run `watch-shutdown`.
@@ -127,6 +131,8 @@ codes! {
         PromotionNeedsPassword = "promotion-needs-password",
         /// `pg_hba` or `pg_ident` rejects the login that Patroni needs for a promotion.
         PromotionLoginRejected = "promotion-login-rejected",
+        /// Patroni's queries fail on a standby, because the default isolation level is `serializable`.
+        SerializableStandby = "serializable-standby",
         /// `archive_command` has no time limit.
         UnboundedArchiver = "unbounded-archiver",
         /// A recent failover has not carried over the changes that PostgreSQL does not replicate.

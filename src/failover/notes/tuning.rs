@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::config::ActionKind;
-use crate::failover::{Level, Note, Raft, Remedy, Scope, Topic};
+use crate::failover::{Level, Note, Raft, Remedy, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, catch_up};
@@ -22,6 +22,9 @@ const NO_LAG_LIMIT: u64 = 1 << 40;
 /// The first version of PostgreSQL that has `max_slot_wal_keep_size`.
 const LIMITS_SLOTS: u32 = 130_000;
 
+/// The first version of PostgreSQL that has `reserved_connections`.
+const RESERVES_CONNECTIONS: u32 = 160_000;
+
 pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
     let rules = [
         wal_sender_timeout,
@@ -29,9 +32,11 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
         slots,
         logical_slots,
         wal_keep_size,
+        reserved_connections,
         primary_start_timeout,
         unbounded_archiver,
         rejected_promotion_login,
+        serializable_standby,
     ];
     let is_known = !scope.config.is_unreadable;
     let rules = rules.into_iter().filter(move |_| is_known);
@@ -131,6 +136,17 @@ fn wal_keep_size(scope: &Scope) -> Option<Note> {
                     is less than max_wal_size.";
         let remedy = Remedy::running("Run on a server", scope.patronictl().keep_wal(needed_mb));
         note(Topic::WalKeepSize, text, remedy)
+    })
+}
+
+fn reserved_connections(scope: &Scope) -> Option<Note> {
+    let version = scope.primary_member()?.rest_api()?.server_version?;
+    let is_useful = version >= RESERVES_CONNECTIONS && scope.config.recovery.uses_rewind;
+    (is_useful && !scope.settings.reserves_connections).then(|| {
+        let text = "If applications use all connections, a former primary cannot be rewound.";
+        let advice =
+            "Reserve some for the cluster's own roles: see pg-witness help reserving-connections";
+        note(Topic::NoReservedConnections, text, advice.into())
     })
 }
 
@@ -237,5 +253,19 @@ fn rejected_promotion_login(scope: &Scope) -> Option<Note> {
         "With patronictl edit-config, begin the list {list} with \"{entry}\". ROLE is replicator, or patroni_replication in a converted cluster"
     );
     let note = Note::new(Level::Alarm, text).about(Topic::PromotionLoginRejected);
+    Some(note.with_remedy(Remedy::from(advice)))
+}
+
+/// Patroni's query of the WAL position fails on such a standby, unless the superuser has its own setting.
+fn serializable_standby(scope: &Scope) -> Option<Note> {
+    let is_affected = |it: &&Server| {
+        it.settings.is_serializable && it.is_running() && !it.stale && it.key.lsn.is_none()
+    };
+    let name = &scope.replicas().find(is_affected)?.name;
+    let text = format!(
+        "Patroni cannot query or promote {name}, because default_transaction_isolation is serializable."
+    );
+    let advice = "Exempt its superuser: see pg-witness help defaults-of-applications";
+    let note = Note::new(Level::Warning, text).about(Topic::SerializableStandby);
     Some(note.with_remedy(Remedy::from(advice)))
 }

@@ -25,6 +25,7 @@ mod protections;
 mod rejoining;
 mod several_scopes;
 mod slow_witness;
+mod symptoms;
 mod third_server;
 mod tuning;
 mod what_if;

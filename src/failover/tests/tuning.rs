@@ -168,12 +168,12 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server_and_on_a_primary() {
     const MAP: &str = "patroni_local postgres replicator";
     for (map, record, expected) in [
         (MAP, "null", "a and b."),
-        (MAP, r#"{"generated": 0, "servers": [1]}"#, "a and b."),
-        (MAP, r#"{"servers": {"b": 1}}"#, "a."),
-        (MAP, r#"{"primary": 1, "servers": {"a": 1, "b": 0}}"#, "b."),
-        (MAP, r#"{"servers": {"a": 1, "b": 1}}"#, "a."),
-        (MAP, r#"{"primary": 1, "servers": {"a": 1, "b": 2}}"#, ""),
-        (MAP, r#"{"generated": 1}"#, ""),
+        (MAP, r#"{"generated": 1, "servers": [2]}"#, "a and b."),
+        (MAP, r#"{"servers": {"b": 2}}"#, "a."),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 1}}"#, "b."),
+        (MAP, r#"{"primary": 1, "servers": {"a": 2, "b": 2}}"#, "a."),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 3}}"#, ""),
+        (MAP, r#"{"generated": 2}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();

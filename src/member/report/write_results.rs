@@ -38,6 +38,10 @@ fn encode(report: &WriteReport, wall: f64) -> Value {
     let error = report.observer_error.as_deref().unwrap_or_default();
     result_record(report.state.as_str(), report.detail.as_deref(), wall)
         .text(Field::ObserverError, error)
+        .text(
+            Field::StillCommits,
+            if report.still_commits { "yes" } else { "" },
+        )
         .build()
 }
 
@@ -46,6 +50,7 @@ fn decode(stored: Record<'_>) -> Option<WriteReport> {
     let state = WriteState::named(stored.value()?)?;
     let text = |field| stored.text(field).unwrap_or_default();
     Some(WriteReport {
+        still_commits: !text(Field::StillCommits).is_empty(),
         observer_error: printable_if_any(text(Field::ObserverError)),
         ..WriteReport::reported(state, text(Field::Detail))
     })
@@ -60,7 +65,7 @@ pub(super) fn is_refresh_due(stored: Option<Record<'_>>, wall: f64) -> bool {
 
 /// Returns `true` if the `stored` result differs from `report`, or must be refreshed.
 fn is_outdated(stored: Option<Record<'_>>, report: &WriteReport, wall: f64) -> bool {
-    let summary = |it: &WriteReport| (it.state, it.observer_error.is_some());
+    let summary = |it: &WriteReport| (it.state, it.still_commits, it.observer_error.is_some());
     let known = stored.and_then(decode);
     known.is_none_or(|it| summary(&it) != summary(report)) || is_refresh_due(stored, wall)
 }

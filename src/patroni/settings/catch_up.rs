@@ -9,7 +9,7 @@ use crate::util::json::Object;
 pub const SECTION: &str = "pg_witness_catch_up";
 
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
-pub const REVISION: u64 = 1;
+pub const REVISION: u64 = 2;
 
 /// The script's path on a server.
 pub const SCRIPT: &str = "/usr/share/pg-witness/catch-up.sh";

@@ -36,8 +36,12 @@ pub struct PostgresSettings {
     pub apply_delay: Duration,
     /// `default_transaction_read_only`.
     pub is_read_only: bool,
+    /// `true` if `default_transaction_isolation` is `serializable`.
+    pub is_serializable: bool,
     /// `true` if `max_slot_wal_keep_size` is a limit.
     pub limits_slots: bool,
+    /// `true` if `reserved_connections` is positive.
+    pub reserves_connections: bool,
     /// `wal_keep_size`.
     pub wal_keep_mb: i32,
     /// `max_wal_size`.
@@ -88,6 +92,8 @@ impl PostgresSettings {
         let segments = || Some(size("wal_keep_segments")?.saturating_mul(SEGMENT_MB));
         Self {
             limits_slots: size("max_slot_wal_keep_size").map_or(self.limits_slots, |it| it >= 0),
+            reserves_connections: text("reserved_connections")
+                .map_or(self.reserves_connections, |it| it != "0"),
             wal_keep_mb: size("wal_keep_size")
                 .or_else(segments)
                 .unwrap_or(self.wal_keep_mb),
@@ -98,6 +104,10 @@ impl PostgresSettings {
             standby_names: text("synchronous_standby_names")
                 .map_or_else(|| self.standby_names.clone(), |it| StandbyNames::parse(&it)),
             apply_delay: time("recovery_min_apply_delay").unwrap_or(self.apply_delay),
+            is_serializable: text("default_transaction_isolation")
+                .map_or(self.is_serializable, |it| {
+                    it.eq_ignore_ascii_case("serializable")
+                }),
             is_read_only: text(READ_ONLY)
                 .map_or(self.is_read_only, |_| is_on(parameters, READ_ONLY)),
         }

@@ -35,7 +35,7 @@ pub enum SessionProgress {
 const SETUP: &str = "SET search_path = pg_catalog; \
     SELECT set_config(name, '0', false) FROM pg_settings WHERE name IN ('statement_timeout', \
     'idle_session_timeout', 'transaction_timeout', 'jit'); \
-    SET default_transaction_isolation = 'read committed'; SET client_min_messages = warning; \
+    SET client_min_messages = warning; \
     SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3; \
     SELECT pg_backend_pid()";
 

@@ -8,19 +8,31 @@ use crate::probe::Login;
 
 /// The first row proves that queries work, and shows whether this is a standby. The second has the
 /// server's settings that affect a failover, except those that the probe's own role or database sets.
+/// A third exists if the sessions reach into `reserved_connections`. Without a privilege, parallel and
+/// background workers cannot be told from sessions.
 ///
 /// A backend does not notice that its client has left while it waits for a lock. Without the timeout, a
-/// locked catalog would therefore cost one connection slot for each probe.
-const QUERY: &str = "SET LOCAL lock_timeout = '10s'; SELECT 1, pg_catalog.pg_is_in_recovery(); \
-    SELECT pg_catalog.json_object_agg(name, setting) FROM pg_catalog.pg_settings \
+/// locked catalog would therefore cost one connection slot for each probe. A standby rejects the isolation
+/// level `serializable`.
+const QUERY: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL lock_timeout = '10s'; \
+    SET LOCAL search_path = pg_catalog; SELECT 1, pg_is_in_recovery(); \
+    SELECT json_object_agg(name, setting) FROM pg_settings \
     WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
     'synchronous_standby_names', 'wal_sender_timeout', 'max_slot_wal_keep_size', 'max_wal_size', \
-    'wal_keep_size') \
-    AND source IN ('default', 'configuration file', 'command line')";
+    'wal_keep_size', 'reserved_connections') \
+    AND source IN ('default', 'configuration file', 'command line'); \
+    SELECT WHERE current_setting('reserved_connections', true) <> '0' \
+    AND (SELECT count(*) FROM pg_stat_get_backend_idset() id WHERE pg_stat_get_backend_dbid(id) <> 0 \
+      AND pg_stat_get_backend_userid(id) <> 0 \
+      AND pg_stat_get_backend_pid(id) NOT IN (SELECT pid FROM pg_stat_get_wal_senders())) \
+    > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int \
+      - current_setting('reserved_connections', true)::int";
 
-/// The beginning of [`QUERY`], with a timeout that lasts for the session. On a standby, the snapshot of a
+/// The beginning of [`QUERY`], with settings that last for the session. On a standby, the snapshot of a
 /// statement that waits for a lock could block the replay that releases that lock.
-const SESSION_QUERY: &str = "SET lock_timeout = '10s'; SELECT 1, pg_catalog.pg_is_in_recovery()";
+const SESSION_QUERY: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; \
+    SET default_transaction_isolation = 'read committed'; SET lock_timeout = '10s'; \
+    SELECT 1, pg_catalog.pg_is_in_recovery()";
 
 impl Conversation<'_> {
     pub(super) fn query(&self) -> &'static str {
@@ -38,13 +50,22 @@ impl Conversation<'_> {
             .collect()
             .ok();
         if let ConversationStage::Querying(Some(Login::Queried {
-            settings: found @ None,
+            settings,
+            used_reserved_slot,
             ..
         })) = &mut self.stage
-            && let Some([json]) = values.as_deref()
         {
-            *found = Some(String::from_utf8_lossy(json.unwrap_or_default()).into());
-            return;
+            match (values.as_deref(), &settings) {
+                (Some([json]), None) => {
+                    *settings = Some(String::from_utf8_lossy(json.unwrap_or_default()).into());
+                    return;
+                }
+                (Some([]), Some(_)) => {
+                    *used_reserved_slot = true;
+                    return;
+                }
+                _ => {}
+            }
         }
         let in_recovery = match values.as_deref() {
             Some([Some(b"1"), Some(b"t")]) => true,
@@ -55,6 +76,7 @@ impl Conversation<'_> {
             *found = Some(Login::Queried {
                 in_recovery,
                 settings: None,
+                used_reserved_slot: false,
             });
         } else {
             self.give_up("the server sent an unexpected message");

@@ -243,13 +243,15 @@ fn a_login_tells_a_standby_from_a_primary() {
             login,
             Login::Queried {
                 in_recovery,
-                settings: None
+                settings: None,
+                used_reserved_slot: false,
             }
         );
     }
-    for (second, settings) in [
-        (row(&["{}"]), Some("{}".into())),
-        (error("42501", "denied"), None),
+    for (second, settings, used_reserved_slot) in [
+        (row(&["{}"]), Some("{}".into()), false),
+        ([row(&["{}"]), row(&[])].concat(), Some("{}".into()), true),
+        (error("42501", "denied"), None, false),
     ] {
         let (answer, login) = login(&[enter(), row(&["1", "f"]), second, ready()]);
         assert!(answer.unwrap().is_accepting());
@@ -257,7 +259,8 @@ fn a_login_tells_a_standby_from_a_primary() {
             login,
             Login::Queried {
                 in_recovery: false,
-                settings
+                settings,
+                used_reserved_slot,
             }
         );
     }

@@ -103,6 +103,8 @@ pub struct WriteReport {
     pub state: WriteState,
     /// The server's error or wait event; untrusted, bounded and printable.
     pub detail: Option<Rc<str>>,
+    /// Whether the writer's open session commits, although the connections are exhausted.
+    pub still_commits: bool,
     /// Why the observer cannot tell what a commit waits for; bounded and printable.
     pub observer_error: Option<Rc<str>>,
     /// Set while the primary provably makes no progress.
@@ -121,6 +123,7 @@ impl WriteReport {
         Self {
             state,
             detail: super::verdict::printable_if_any(detail),
+            still_commits: false,
             observer_error: None,
             stall: None,
             file_age: None,

@@ -229,6 +229,11 @@ pub(super) const SERVER: &[(&str, &str, OfServer)] = &[
         |_, m| Some(u8::from(m.probe.as_ref()?.health == Health::Unhealthy).to_string()),
     ),
     (
+        "pg_witness_postgresql_connections_exhausted",
+        "Whether it has no free connection slot for applications.",
+        |_, m| Some(u8::from(m.is_full()).to_string()),
+    ),
+    (
         "pg_witness_postgresql_probe_age_seconds",
         "How old the last probe is.",
         |_, m| Some(thousandths(m.probe.as_ref()?.age_ms?)),

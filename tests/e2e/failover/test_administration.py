@@ -123,6 +123,16 @@ def recipe(heading, words, through=None):
     return lambda s: Runbook(s, PAGE, heading, words=words).run(through)
 
 
+def defaults(**values):
+    """Changes settings for all sessions. The checks must still work on both servers afterwards."""
+
+    def change(s):
+        s.apply({"postgresql": {"parameters": values}})
+        await_status(s, r"(?s)fast failover is armed.*Stall failover: Armed")
+
+    return change
+
+
 def edit_list(name, change):
     """Changes one of Patroni's lists, as in the editor of `patronictl edit-config`."""
 
@@ -246,6 +256,25 @@ HARMLESS = {
         Harmless(
             "root copies a file in the primary's data directory",
             on("primary", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
+        ),
+    ],
+    "defaults of applications": [
+        Harmless(
+            "serializable", defaults(default_transaction_isolation="serializable", default_transaction_deferrable="on")
+        ),
+        Harmless(
+            "other formats and short timeouts",
+            defaults(
+                DateStyle="German, DMY",
+                IntervalStyle="iso_8601",
+                standard_conforming_strings="off",
+                bytea_output="escape",
+                client_encoding="WIN1251",
+                statement_timeout="3s",
+                lock_timeout="1s",
+                idle_session_timeout="10s",
+                idle_in_transaction_session_timeout="5s",
+            ),
         ),
     ],
     "routine": [

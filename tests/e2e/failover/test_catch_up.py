@@ -1,4 +1,4 @@
-"""The package's catch-up script on clusters that version 0.7.0 has generated or converted, while clients write."""
+"""The package's catch-up script on clusters that version 0.7.0 or 0.8.0 has generated or converted, while clients write."""
 
 import json
 import re
@@ -8,7 +8,7 @@ from itertools import count
 import yaml
 from contract import built
 from framework import clock, paths
-from framework.patroni import layouts
+from framework.patroni import early_release, layouts
 from framework.patroni.administration import README, Clients, await_redundancy, await_status, cut_power, shell, sql
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.host import PATRONI_CONFIG, SCOPE
@@ -20,9 +20,10 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, offers
 from kit import deb
 
+from .test_addresses import reboot_switch
 from .test_encryption import assert_replication_is_encrypted, is_encrypted
-from .test_readers import read
-from .test_rolling_upgrade import ORDER, change_to, fail_over_early, install
+from .test_readers import create_stock, hold_replay, read
+from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, fail_over_early, install
 from .test_runbooks import WithTls
 from .test_server_scripts import AUTOMATIC, Rhel
 
@@ -269,3 +270,47 @@ def test_postgresql_19_gets_its_locks_and_dnf_its_exclusions(s):
     assert rhel.excluded_from_automatic_updates() == "kernel* own postgresql*"
     standby.host.install(AUTOMATIC, "[base]\n", mode="644")
     assert "needed no change" in catch_up(standby)
+
+
+SERIALIZABLE = {"postgresql": {"parameters": {"default_transaction_isolation": "serializable"}}}
+
+
+@scenario(**{**README, "addons": (Clients, PreviousRelease)}, first=["standby", "primary"])
+def test_cluster_of_the_previous_release_catches_up_without_a_restart(s, first):
+    primary, standby = upgrade(s)
+    began, postmasters = clock.now(), [it.postgres.postmaster() for it in s.nodes.values()]
+    for node in (standby, primary) if first == "standby" else (primary, standby):
+        assert not re.search("maintain|Kept: your|Note|also if you", catch_up(node))
+        assert shell(node, "cat /proc/sys/net/ipv4/tcp_keepalive_time") == "30"
+    await_due(s, None)
+    assert_repeatable(s)
+    assert_undisturbed(s, primary, began)
+    assert [it.postgres.postmaster() for it in s.nodes.values()] == postmasters
+
+    s.apply(SERIALIZABLE)
+    create_stock(s)
+    readers = hold_replay(s)
+    await_status(s, "Yes.*its replay waits for a reader", options="-v")
+    for reader in readers:
+        reader.close()
+    await_redundancy(s)
+    if first == "primary":
+        change_to(s, built.program(PREVIOUS), ORDER)
+    reboot_switch(s)
+    fail_over_early(s)
+
+
+@scenario(**LIGHT, addons=(PreviousRelease,), formed=False)
+def test_converted_cluster_of_the_previous_release_catches_up(s):
+    layouts.start_converted(s, paths.POSTGRES_BIN, f"listen_addresses = 'localhost,{s.first_addresses['pg1']}'")
+    primary, standby = upgrade(s)
+    sql(primary, "CREATE TABLE of_an_application ()")
+    catch_up(standby)
+    assert "Note: the database postgres has tables" in catch_up(primary)
+    assert sql(primary, "SELECT count(*) FROM pg_db_role_setting WHERE setrole = 'postgres'::regrole") == "0"
+
+    s.apply(SERIALIZABLE)
+    await_status(s, "default_transaction_isolation is serializable.*help defaults-of-applications")
+    Runbook(s, "everyday-changes.md", "Defaults of applications").run()
+    early_release.enable(s)
+    reboot_switch(s)

@@ -23,6 +23,7 @@ from framework.patroni.trouble import cluster, page
 from .test_snapshots import CHECKPOINT_BYTES, await_rewind, await_verdict, revert
 
 PTRACE_ATTACH = 16
+KEEPALIVE_S = 60
 INVALID_RECORD = "host all all 10.0.4.0/24 scram-sha256"
 
 
@@ -62,7 +63,7 @@ def rewinds(node):
 
 
 def interrupted_rewind(fault, hangs):
-    """A rewind `hangs` if nothing resets its connection. Otherwise it fails, and the server never completes its start."""
+    """A rewind `hangs` until the keepalive fails if nothing resets its connection. The server never completes its start."""
 
     def stage(s, operator, primary, standby):
         slow_rewind(s, operator, primary, standby)
@@ -76,8 +77,8 @@ def interrupted_rewind(fault, hangs):
                 primary.machine.run("nft", f"add rule inet cut any_in tcp dport {{ {ports} }} drop")
         s.application.await_writes(3, limit_s=120)
         assert ("pg_rewind exit code" not in primary.log.read_text()) == hangs
-        if not hangs:
-            operator.unaware.add(standby.name)
+        await_that(lambda: "pg_rewind exit code" in primary.log.read_text(), KEEPALIVE_S + 15, s.describe)
+        operator.unaware.add(standby.name)
 
     return stage
 

@@ -13,7 +13,7 @@ from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.early_release import await_reason, hosts, releases
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
-from framework.patroni.installation import PROXY_PORT, copy_certificate
+from framework.patroni.installation import PROXY_PORT, copy_companions
 from framework.patroni.node import REST_PORT, STORE_PORT, Node
 from framework.patroni.options import OLDEST, Addon
 from framework.patroni.runbook import Runbook
@@ -510,7 +510,7 @@ def test_failsafe_mode_works_after_a_server_is_replaced(s: Cluster) -> None:
     for (path, text), owner in zip(files.items(), ("postgres", "root")):
         new.host.install(path, text.replace(gone.machine.address, new.machine.address), owner)
     new.edit(name=new.name)
-    copy_certificate(primary, new)
+    copy_companions(primary, new)
     records = dynamic_configuration(s)["postgresql"]["pg_hba"]
     s.configure({"postgresql": {"pg_hba": [it.replace(gone.machine.address, new.machine.address) for it in records]}})
     new.start()

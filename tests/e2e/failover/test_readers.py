@@ -1,5 +1,6 @@
 """Readers on the standby delay no promotion, and HAProxy's port for reads outlasts the standby."""
 
+import re
 import shlex
 import signal
 import threading
@@ -11,7 +12,7 @@ import pytest
 from contract import built
 from framework import clock, paths
 from framework.patroni import early_release, layouts
-from framework.patroni.administration import README, await_status, shell, sql
+from framework.patroni.administration import README, await_status, shell, sql, status
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.parts import signal_all
 from framework.patroni.runbook import Runbook
@@ -189,15 +190,30 @@ def test_reports_that_keep_replay_behind_leave_fast_failover_armed(s, short_repo
 
 
 @scenario(**README, parameters={"max_standby_streaming_delay": "900s"})
-def test_long_conflict_is_a_no_and_the_promotion_follows_the_ttl(s):
+def test_long_conflict_is_a_yes_and_leaves_fast_failover_armed(s):
     create_stock(s)
     early_release.await_reason(s, "armed")
     hold_replay(s)
     held = clock.now()
+    while clock.now() < held + 60:
+        for member in s.members.values():
+            assert re.search(r": Yes\..*fast failover is armed.*Stall failover: Armed", status(member)), status(member)
+        s.endure(2)
+    await_status(s, "its replay waits for a reader", options="-v")
+    old, _ = fail_over(s)
+    assert early_release.releases(s, s.began)
+    old.start()
+
+
+@scenario(**README, parameters={"max_standby_streaming_delay": "900s"})
+def test_long_conflict_without_the_function_is_a_no_and_the_promotion_follows_the_ttl(s):
+    sql(s.primary(), "DROP SCHEMA pgwitness CASCADE")
+    create_stock(s)
+    early_release.await_reason(s, "armed")
+    hold_replay(s)
     await_answer(s, "no/replay-stalled")
-    s.endure(held + 90 - clock.now())
     old, _ = fail_over(s, limit_s=None)
-    assert not early_release.releases(s, s.began)
+    assert not early_release.releases(s, s.began) and "pgwitness" not in s.other(old).log.read_text()
     old.start()
 
 

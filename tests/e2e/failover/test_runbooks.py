@@ -9,7 +9,7 @@ from framework import paths
 from framework.patroni import judgement, layouts
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, WITNESS_CONFIG
-from framework.patroni.installation import copy_certificate
+from framework.patroni.installation import copy_companions
 from framework.patroni.named import NAMED, HostNames
 from framework.patroni.runbook import CommandFailed, Runbook
 from framework.patroni.scenario import scenario
@@ -38,7 +38,7 @@ def copy_patronis_file(new, primary):
     patroni = yaml.safe_load(copy(PATRONI_CONFIG, new, primary))
     del patroni["bootstrap"]
     new.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
-    copy_certificate(primary, new)
+    copy_companions(primary, new)
 
 
 def prepare_new_data_node(s, new, primary):

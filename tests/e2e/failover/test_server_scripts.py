@@ -7,8 +7,9 @@ import shlex
 import socket
 
 import pytest
+import yaml
 from framework.network import Network
-from framework.paths import ROOT
+from framework.paths import POSTGRES_BIN, ROOT
 from framework.patroni.host import Host
 from framework.patroni.options import NEWEST
 from framework.process import Process, await_that
@@ -75,6 +76,49 @@ def test_active_ufw_admits_only_the_other_hosts_and_the_clients(host, network):
     for _ in range(2):
         run(host, script)
         assert open_ports() == {"pg2": [2222, 5432], "client": [5432], "stranger": []}
+
+
+KEEPALIVE = "/proc/sys/net/ipv4/tcp_keepalive_"
+
+
+@pytest.mark.parametrize(
+    ("preparation", "expected", "printed"),
+    [
+        ("true", "30 10 3", ""),
+        (f"echo 600 > {KEEPALIVE}time", "600 10 3", "Kept"),
+        ("echo ' net/ipv4/tcp_keepalive_probes = 9' > /etc/sysctl.d/01-own.conf", "30 10 9", "Kept"),
+        ("mount -o bind,ro /proc/sys /proc/sys", "7200 75 9", "Note"),
+    ],
+)
+def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation, expected, printed):
+    script = lines_of(host, "", "^shorten_keepalive")
+    run(host, f"rm -f /etc/sysctl.conf /etc/sysctl.d/*; {preparation}")
+    assert run(host, script).partition(":")[0] == printed
+    run(host, script)
+    values = dict(zip(("time", "intvl", "probes"), expected.split()))
+    assert {name: run(host, f"cat {KEEPALIVE}{name}").strip() for name in values} == values
+    saved = re.findall(r"keepalive_(\w+)=(\d+)", run(host, "cat /etc/sysctl.d/*patroni* || true"))
+    assert dict(saved) == {name: it for name, it in values.items() if it in ("30", "10", "3")}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "\ufeffpostgresql:\r\n    # é\r\n    listen: localhost,10.0.0.1:5432\r\n",
+        "postgresql:\n  bin_name:\n    initdb: x\n  listen: 'localhost, 10.0.0.1'\n",
+        '{"postgresql": {"listen": "localhost,10.0.0.1", "bin_name": {"initdb": "x"}}}',
+    ],
+)
+def test_wrapper_is_named_in_any_layout(host, text):
+    script, file = lines_of(host, "", "^wrap_postgres"), host.path(f"{ORDERS}/pg1/patroni.yml")
+    file.write_bytes(text.encode())
+    run(host, script)
+    run(host, script)
+    edited, expected = file.read_bytes().decode(), yaml.safe_load(text)
+    (wrapper,) = re.findall(r"[./]+/etc/patroni/postgres", edited)
+    expected["postgresql"].setdefault("bin_name", {})["postgres"] = wrapper
+    assert yaml.safe_load(edited) == expected and set(text.splitlines()[1:]) <= set(edited.splitlines())
+    assert "PostgreSQL" in run(host, f"{POSTGRES_BIN}/{wrapper} --version")
 
 
 def setups_apt_get():

@@ -122,12 +122,7 @@ POSTGRESQL = [
         dcs="raft",
         patroni=OLDEST,
     ),
-    Condition(
-        "a query blocks replay until the promotion ends it",
-        ENDLESS_CONFLICT,
-        load=0,
-        limit="no check can tell a reader from a startup process that hangs",
-    ),
+    Condition("a query blocks replay until the promotion ends it", ENDLESS_CONFLICT, load=0, healthy=True),
     Condition("the standby is stuck in a smart shutdown", smart_shutdown),
     Condition("the standby has no free connection", connections_exhausted),
     Condition(

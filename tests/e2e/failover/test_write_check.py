@@ -92,7 +92,14 @@ def test_write_check_reports_a_hung_disk(s, speed_limit):
 def test_write_check_reports_other_faults(s, speed_limit):
     primary = _await_commits(s)
     with faults.CONNECTIONS_EXHAUSTED(s, primary):
-        _expect_report(s, speed_limit, primary, "primary-full", "connections-exhausted", "pg_terminate_backend")
+        await_that(lambda: "connections-exhausted" in _results(s), 30, lambda: page(s, "status.txt"))
+        assert cluster(s)["writes"]["answer"] == "yes"
+        # The check loses its sessions, and the applications take their slots.
+        s.query(primary, "ALTER ROLE write_check NOLOGIN")
+        s.query(primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'write_check'")
+        with faults.CONNECTIONS_EXHAUSTED(s, primary):
+            s.query(primary, "ALTER ROLE write_check LOGIN")
+            _expect_report(s, speed_limit, primary, "primary-full", "connections-exhausted", "pg_terminate_backend")
         s.query(
             primary,
             f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = '{s.role}' AND state = 'idle'",

@@ -3,6 +3,7 @@
 import re
 import secrets
 import shlex
+from collections.abc import Callable
 from typing import Any
 
 from framework import clock
@@ -112,7 +113,7 @@ def change_password(s: Cluster, role: str) -> None:
     book.run()
 
 
-def cut_power(s: Cluster) -> Node:
+def cut_power(s: Cluster, before_return: Callable[[], object] = lambda: None) -> Node:
     """Cuts the primary's power while it has WAL that the standby lacks, so that it needs a rewind. Powers it on again after
     the failover, and returns it."""
     await_status(s, r"Yes\..*\(in sync\)")
@@ -123,6 +124,7 @@ def cut_power(s: Cluster) -> Node:
     s.await_failover(old, limit_s=60)
     now = clock.now()
     await_that(lambda: s.proxied.first_after(now), 60, "a commit through HAProxy")
+    before_return()
     old.start()
     return old
 

@@ -14,7 +14,9 @@ from typing import Any
 
 import psycopg
 
-from .cluster import Cluster
+from framework.process import Process
+
+from .cluster import Cluster, await_that
 from .node import RAFT_PORT, Node
 from .parts import Program, signal_all
 
@@ -22,6 +24,8 @@ Steps = Callable[[Cluster, Any], Iterator[None]]
 
 #: `RestartSec` of the units.
 RESTART_S = 2
+#: In this time, fast failover demotes the isolated primary, which then starts without its address.
+SWITCH_REBOOT_S = 12
 
 
 @dataclass(frozen=True)
@@ -121,6 +125,47 @@ def _exhaust_connections(s: Cluster, node: Node) -> Iterator[None]:
         yield
 
 
+def _lose_address(s: Cluster, member: Any) -> Iterator[None]:
+    """systemd-networkd removes the address while the link has no carrier."""
+    address = f"{member.machine.address}/24"
+    s.step(f"{member}: loses its address")
+    member.machine.run("ip", "address", "del", address, "dev", "eth0")
+    yield
+    s.step(f"{member}: has its address again")
+    member.machine.run("ip", "address", "add", address, "dev", "eth0")
+
+
+def _reboot_switch(s: Cluster, _: Any) -> Iterator[None]:
+    """All hosts lose their links and addresses, and the fault ends by itself."""
+    with ExitStack() as outage:
+        for member in s.members.values():
+            outage.enter_context(UNPLUGGED(s, member))
+            outage.enter_context(ADDRESS_LOST(s, member))
+        s.endure(SWITCH_REBOOT_S)
+    yield
+
+
+def _slow_replay(s: Cluster, node: Node) -> Iterator[None]:
+    """Each read of the startup process takes 10 ms, so it replays less than 0.8 MB a second."""
+    pid, log = node.postgres.child("startup"), node.folder / "strace.log"
+    calls = "read,pread64"
+    options = ["-o", "/dev/null", "-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter=10000"]
+    s.step(f"{node.postgres.name}: replay becomes slow")
+    tracer = Process(["strace", "-p", pid, *options], log)
+    try:
+        await_that(lambda: f"{pid} attached" in log.read_text(), 30, log.read_text)
+        yield
+    finally:
+        tracer.terminate()
+    s.step(f"{node.postgres.name}: replay is fast again")
+
+
+def write_wal(s: Cluster, megabytes: int) -> None:
+    """Writes this much WAL on the primary, and waits until the standby has received it."""
+    message = "pg_logical_emit_message(true, 'backlog', repeat('x', 100000))"
+    s.query(s.primary(), f"SELECT count({message}) FROM generate_series(1, {megabytes * 10})")
+
+
 def _close_raft_ports(s: Cluster, node: Node) -> Iterator[None]:
     for other in s.members.values():
         node.machine.close_port(RAFT_PORT, other.machine)
@@ -160,6 +205,8 @@ HOST_FROZEN = Fault("all processes frozen", _between(lambda it: it.pause(), lamb
 HOST_PAUSED = Fault("virtual machine paused", _pause_machine)
 
 UNPLUGGED = Fault("network cable pulled", _between(lambda it: it.isolate("unplug"), lambda it: it.rejoin()))
+ADDRESS_LOST = Fault("address lost", _lose_address)
+SWITCH_REBOOTS = Fault("the switch reboots", _reboot_switch)
 PARTITIONED = Fault("partitioned", _partition)
 PACKETS_DROPPED = Fault("packets dropped", _between(lambda it: it.isolate("drop"), lambda it: it.rejoin()))
 PACKETS_REJECTED = Fault("packets rejected", _between(lambda it: it.isolate("reject"), lambda it: it.rejoin()))
@@ -176,6 +223,7 @@ POSTMASTER_FROZEN = Fault("postmaster frozen", _signal_postgres(signal.SIGSTOP))
 #: A stopped checkpointer reads no reload, like one that waits for its disk, and for as long as the test wants.
 CHECKPOINTER_BUSY = Fault("checkpointer busy", _freeze_child("checkpointer"))
 RECEIVER_FROZEN = Fault("WAL receiver frozen", _freeze_child("walreceiver"))
+REPLAY_SLOW = Fault("replay slow", _slow_replay)
 SERVER_KILLED = Fault("Patroni and PostgreSQL killed", _kill_patroni_and_postgres)
 CONNECTIONS_EXHAUSTED = Fault("connections exhausted", _exhaust_connections)
 

@@ -69,7 +69,7 @@ def install_node(s: "Cluster", node: Node) -> None:
             # Without `post_bootstrap`, the role of the sync check does not exist.
             s.edit(node, lambda config: config.pop("probe"))
     if not s.options.patroni_defaults:
-        encrypt(node, s.generated / source)
+        prepare_server(node, s.generated / source)
     text = read("patroni.yml")
     s.secrets.update(re.findall(r'password: "(.+)"', text))
     patroni = {**yaml.safe_load(text), "name": node.name}
@@ -83,18 +83,20 @@ def install_node(s: "Cluster", node: Node) -> None:
     node.host.install(PATRONI_CONFIG, yaml.safe_dump(patroni), "postgres")
 
 
-def encrypt(node: Node, directory: Path) -> None:
-    """Runs the lines of a generated `install.sh` that concern the self-signed certificate, if it has any."""
-    script = directory / "install.sh"
-    lines = re.findall(r"(?m)^(?:turn_ssl_on|provide_certificate) .*", script.read_text() if script.exists() else "")
+def prepare_server(node: Node, directory: Path) -> None:
+    """Runs the lines of a generated `install.sh` for the self-signed certificate, the start of PostgreSQL and the
+    kernel's keepalive, if it has any."""
+    script, functions = directory / "install.sh", "turn_ssl_on|provide_certificate|wrap_postgres|shorten_keepalive"
+    lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
         node.host.shell("\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines]))
 
 
-def copy_certificate(source: Node, new: Node) -> None:
-    """Does for the self-signed certificate what a copy of /etc/patroni does."""
-    for file in source.host.path("/etc/patroni").glob("self-signed.*"):
-        new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres")
+def copy_companions(source: Node, new: Node) -> None:
+    """Does for the self-signed certificate and the wrapper of PostgreSQL what a copy of /etc/patroni does."""
+    directory = source.host.path("/etc/patroni")
+    for file in (*directory.glob("self-signed.*"), *directory.glob("postgres")):
+        new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
 
 
 def install_haproxy(s: "Cluster") -> Program:

@@ -7,6 +7,7 @@ from framework.paths import POSTGRES_BIN
 
 from .cluster import Cluster
 from .host import DATABASE_DISK, PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
+from .installation import prepare_server
 from .node import Node
 
 DATA, CONFIGURATION = f"{DATABASE_DISK}/existing/main", "/etc/postgresql/existing/main"
@@ -63,6 +64,7 @@ def convert(s: Cluster) -> None:
         member.host.install(WITNESS_CONFIG, (s.generated / name / "pg-witness.json").read_text(), member.account)
     s.password = json.loads(first.host.path(WITNESS_CONFIG).read_text())["clusters"][0]["password"]
     for node in (first, second):
+        prepare_server(node, s.generated / node.name)
         node.host.install(PATRONI_CONFIG, (s.generated / node.name / "patroni.yml").read_text(), "postgres")
     first.host.shell(f"runuser -u postgres -- psql -v ON_ERROR_STOP=1 < {s.generated}/pg1/roles.sql")
     second.host.shell(
@@ -74,8 +76,8 @@ def convert(s: Cluster) -> None:
     s.await_well()
 
 
-def start_converted(s: Cluster, bin_dir: Path = POSTGRES_BIN) -> None:
-    start_single_server(s, bin_dir)
+def start_converted(s: Cluster, bin_dir: Path = POSTGRES_BIN, *settings: str) -> None:
+    start_single_server(s, bin_dir, *settings)
     convert(s)
 
 

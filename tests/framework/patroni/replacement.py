@@ -8,7 +8,7 @@ from pathlib import Path
 
 from .cluster import Cluster, await_that
 from .host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
-from .installation import encrypt
+from .installation import prepare_server
 from .node import Node
 from .services import Host, attempt, await_served, run
 
@@ -18,7 +18,7 @@ def install_files(new: Host, directory: Path) -> None:
     marker = f"{SCOPE}.replaced"
     new.host.install(f"/etc/pg-witness/{marker}", (directory / marker).read_text(), new.account)
     if isinstance(new, Node):
-        encrypt(new, directory)
+        prepare_server(new, directory)
         new.host.install(PATRONI_CONFIG, (directory / "patroni.yml").read_text(), "postgres")
 
 

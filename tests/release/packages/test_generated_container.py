@@ -14,7 +14,7 @@ from framework.paths import ROOT
 from framework.patroni import advice, replacement, services
 from framework.patroni.cluster import Cluster
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
-from framework.patroni.installation import encrypt
+from framework.patroni.installation import prepare_server
 from framework.patroni.named import (
     NAMED,
     HostNames,
@@ -139,7 +139,7 @@ def test_update_script_changes_a_containers_partner(built):
             lambda: primary.host.shell(command, check=False),
         )
         new.host.install(WITNESS_CONFIG, (directory / old.name / "pg-witness.json").read_text(), new.account)
-        encrypt(new, directory / old.name)
+        prepare_server(new, directory / old.name)
         new.host.install(PATRONI_CONFIG, (directory / old.name / "patroni.yml").read_text(), "postgres")
         new.start()
         with ThreadPoolExecutor() as pool:

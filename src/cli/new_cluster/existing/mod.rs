@@ -256,6 +256,7 @@ impl ExistingServer {
             );
         }
         text += &privileges_sql(WRITE_CHECK_ROLE);
+        text += super::script::SESSIONS_SQL;
         text + &format!(
             "GRANT CONNECT ON DATABASE postgres TO {REWIND_ROLE}, {WRITE_CHECK_ROLE};\n\
              GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), pg_stat_file(text, boolean),\n    \

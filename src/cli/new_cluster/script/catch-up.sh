@@ -8,7 +8,7 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 . ./functions.sh
 
-revision=1
+revision=2
 pre_promote="/bin/sh -c 'timeout -s KILL 600 pg-witness end-readers &'"
 doubled_locks_version=19 doubled_locks=128
 config=/etc/patroni/config.yml
@@ -23,9 +23,6 @@ kept() { echo "Kept: $*"; }
 ctl() { patronictl -c $config "$@"; }
 
 sql() { as_postgres "$PGBIN/psql" -XAtqw -v ON_ERROR_STOP=1 -d postgres "$@"; }
-
-# Only Patroni's own Python is certain to read YAML.
-python() { $(sed -n '1s/^#!//p' "$(command -v patroni)") -X utf8 -c "$@"; }
 
 # Prints a line such as postgresql.parameters.ssl=on for each value of the YAML on standard input.
 flatten() {
@@ -78,7 +75,8 @@ read_cluster() {
     PGUSER=$(value "$own" postgresql.authentication.superuser.username)
     PGPASSWORD=$(value "$own" postgresql.authentication.superuser.password)
     export PGUSER PGPASSWORD PGCONNECT_TIMEOUT=10
-    export PGOPTIONS='-c search_path=pg_catalog -c statement_timeout=30s -c default_transaction_read_only=off'
+    PGOPTIONS='-c search_path=pg_catalog -c statement_timeout=30s -c default_transaction_read_only=off'
+    export PGOPTIONS="$PGOPTIONS -c default_transaction_isolation=read\\ committed -c client_min_messages=warning"
     is_primary=$(sql -c 'SELECT (NOT pg_is_in_recovery())::text') || refuse 'PostgreSQL must be running on this server'
     # A converted cluster has another replication role, and keeps its own addresses, records and certificates.
     is_generated=false is_new_database=false
@@ -124,11 +122,39 @@ double_locks() {
     [ "$running" = "$locks" ] || needs_restart=true
 }
 
-create_audit_function() {
-    is_needed=$(sql -c "SELECT to_regrole('write_check') IS NOT NULL AND to_regprocedure('pgwitness.hba_summary()') IS NULL")
+create_functions() {
+    is_needed=$(sql -c "SELECT to_regrole('write_check') IS NOT NULL
+        AND (to_regprocedure('pgwitness.hba_summary()') IS NULL OR to_regprocedure('pgwitness.replay_waits_for_reader()') IS NULL)")
     [ "$is_needed" = t ] || return 0
     sql -c "$(sed 's/{role}/write_check/g' privileges.sql)"
-    changed 'the function pgwitness.hba_summary in the database postgres lets the audit check pg_hba.conf.'
+    changed 'the functions of the schema pgwitness in the database postgres let pg-witness check pg_hba.conf and WAL replay.'
+}
+
+role_settings() { sql -c 'SELECT * FROM pg_db_role_setting ORDER BY setdatabase, setrole'; }
+
+exempt_sessions() {
+    before=$(role_settings)
+    sql -c "$(cat sessions.sql)"
+    [ "$(role_settings)" = "$before" ] ||
+        changed "in the database postgres, the cluster's roles no longer inherit defaults that would break a failover."
+}
+
+# A role's settings apply only to new sessions, and Patroni opens its own again. This has a row once the superuser has any.
+reconnect_patroni="SELECT 'reconnected', (SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity
+        WHERE application_name IN ('Patroni heartbeat', 'Patroni restapi') AND usename = session_user AND pg_is_in_recovery())
+    FROM pg_db_role_setting JOIN pg_database d ON d.oid = setdatabase
+    WHERE pg_get_userbyid(setrole) = session_user AND datname = 'postgres'"
+
+reconnect_standby() { ctl query --role standby -U "$PGUSER" -d postgres -c "$reconnect_patroni" | grep ^reconnected; }
+
+# Only a standby needs the settings. The superuser of a converted cluster cannot log in there from this host.
+apply_exemption() {
+    if ! "$is_primary"; then
+        sql -c "$reconnect_patroni" >/dev/null
+    elif [ -n "$(sql -c "$reconnect_patroni")" ] &&
+        ! has "$dynamic" "pg_witness_catch_up.\(generated\|primary\)=$revision"; then
+        { $is_new_database && await 10 reconnect_standby; } || repeats_on_standby=true
+    fi
 }
 
 # The records come last, so that the operator's take precedence. Like the one for replication, they may require TLS.
@@ -163,6 +189,26 @@ listen_on_localhost() {
     fi
 }
 
+require_address() {
+    has "$own" 'postgresql.listen=.*,' && ! is_wrapped || return 0
+    if has "$own" postgresql.bin_name.postgres= || has "$dynamic" postgresql.bin_name; then
+        kept 'your bin_name, so PostgreSQL can start without its address. See pg-witness help a-server-without-its-address.'
+        return
+    fi
+    require_listed_records
+    install_postgres_wrapper
+    edit_own_file postgresql.bin_name name_postgres_wrapper
+    changed "bin_name in $config keeps PostgreSQL from starting without its address."
+}
+
+is_wrapped() { [ "$(value "$own" postgresql.bin_name.postgres)" = $postgres_wrapper ]; }
+
+catch_up_keepalive() {
+    [ ! -e $keepalive_file ] || return 0
+    shorten_keepalive
+    [ ! -e $keepalive_file ] || changed "with $keepalive_file, a connection to a lost host ends after a minute."
+}
+
 # Any setting for TLS is the operator's choice. With ssl on, hostssl and hostnossl would also match other clients.
 encrypt_sessions() {
     ! has "$own" ".*=$self_signed.crt" || return 0
@@ -179,22 +225,33 @@ encrypt_sessions() {
     changed "ssl is on in $config, with $self_signed.crt. Open sessions, including replication, stay unencrypted."
 }
 
-has_patroni_reloaded() {
-    { ! has "$own" ".*=$self_signed.crt" || grep -qF $self_signed.crt "$PGCONF/postgresql.conf"; } &&
-        { ! has "$own" postgresql.listen=localhost, || grep -q "^listen_addresses = 'localhost," "$PGCONF/postgresql.conf"; }
+has_loaded_tls_and_listen() {
+    ! $is_new_database || {
+        { ! has "$own" ".*=$self_signed.crt" || grep -qF $self_signed.crt "$PGCONF/postgresql.conf"; } &&
+            { ! has "$own" postgresql.listen=localhost, || grep -q "^listen_addresses = 'localhost," "$PGCONF/postgresql.conf"; }
+    }
 }
+
+# A reload leaves no trace of bin_name, but it rewrites postgresql.conf.
+has_patroni_reloaded() {
+    has_loaded_tls_and_listen && { ! is_wrapped || [ -n "$(find "$PGCONF/postgresql.conf" -newer "$(realpath $config)")" ]; }
+}
+
+has_caught_up() { has "$dynamic" "pg_witness_catch_up.\(generated\|servers.$name\)=$revision"; }
 
 # This also completes a run that was interrupted after it had edited the file.
 reload_patroni() {
-    if ! has_patroni_reloaded; then
+    has_loaded_tls_and_listen || needs_restart=true
+    # Any change of the dynamic configuration can have rewritten that file too.
+    if ! has_patroni_reloaded || { is_wrapped && ! has_caught_up; }; then
+        require_listed_records
         reply=$(ctl reload --force "$scope" "$name" 2>&1) || true
         await 60 has_patroni_reloaded ||
             refuse "Patroni has not read $config; run systemctl reload patroni, and then this script again. patronictl printed: $reply"
         changed 'Patroni has reloaded its file.'
-        needs_restart=true
     fi
     running=$(sql -c 'SHOW listen_addresses')
-    ! has "$own" postgresql.listen=localhost, || has "$running" localhost, || needs_restart=true
+    ! $is_new_database || ! has "$own" postgresql.listen=localhost, || has "$running" localhost, || needs_restart=true
 }
 
 dnf_settings() { cat $dnf_configuration $dnf_automatic 2>/dev/null || true; }
@@ -220,7 +277,11 @@ record_run() {
 
 print_remaining_steps() {
     if $has_changed; then echo "$name has caught up."; else echo "$name has caught up, and needed no change."; fi
-    echo 'Run this script on the other server too, unless you already have.'
+    if $repeats_on_standby; then
+        echo 'Run this script on the standby now, also if you already have, so that its Patroni gets the new role settings.'
+    else
+        echo 'Run this script on the other server too, unless you already have.'
+    fi
     ! $needs_restart || printf '%s\n' '' \
         'The rest takes effect when PostgreSQL restarts. When both servers have caught up, run this on each at a time of' \
         'your choice, the standby first:' \
@@ -236,20 +297,26 @@ print_remaining_steps() {
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
 exec 9< functions.sh
 flock -w 600 9 || refuse 'this script is already running on this host'
-has_changed=false needs_restart=false
+has_changed=false needs_restart=false repeats_on_standby=false
 read_cluster
 ! $is_new_database || require_listed_records
 
 add_pre_promote
 double_locks
-! "$is_primary" || create_audit_function
+if "$is_primary"; then
+    create_functions
+    exempt_sessions
+fi
+apply_exemption
 if $is_new_database; then
     # Both servers rewrite pg_hba.conf for a new record, and the primary's file is the one that matters.
     ! "$is_primary" || admit_localhost
     listen_on_localhost
     encrypt_sessions
-    reload_patroni
 fi
+require_address
+reload_patroni
+catch_up_keepalive
 repair_dnf_exclusions
 
 record_run

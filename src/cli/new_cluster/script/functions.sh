@@ -234,6 +234,85 @@ wrap_base_backup() {
     grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
 }
 
+# Only Patroni's own Python is certain to read YAML. sudo can remove /usr/local/bin from the PATH.
+python() { $(sed -n '1s/^#!//p' "$(command -v patroni || echo /opt/patroni/bin/patroni)") -X utf8 -c "$@"; }
+
+# Patroni appends this path to bin_dir, and the wrapper finds the real binary by removing it again. A start of PostgreSQL
+# therefore needs neither pg-witness nor a valid configuration file, and follows a change of bin_dir.
+postgres_wrapper=../../../../../../../../../../etc/patroni/postgres
+
+# wrap_postgres FILE: makes PostgreSQL refuse to start without its own address. If listen in Patroni's FILE has several
+# addresses, PostgreSQL would otherwise bind only the others, and run where no client can reach it.
+wrap_postgres() {
+    install_postgres_wrapper
+    name_postgres_wrapper "$1"
+}
+
+install_postgres_wrapper() {
+    create /etc/patroni/postgres install -m 755 /dev/stdin <<END
+#!/bin/sh
+# Starts PostgreSQL, unless this host lacks the address in connect_address. Patroni then tries again.
+# See pg-witness help a-server-without-its-address.
+set -f
+IFS=', '
+for option; do
+    case \$option in --listen_addresses=*) ;; *) continue ;; esac
+    for address in \${option#*=}; do
+        grep -s '^[^#]*connect_address' /etc/patroni/config.yml | grep -qwF -e "\$address" || continue
+        assigned=\$(PATH=\$PATH:/usr/sbin ip -o address show to "\$address" -tentative 2>/dev/null) || continue
+        [ -n "\$assigned" ] || { echo "FATAL:  this host lacks the address \$address" >&2; exit 1; }
+    done
+done
+exec "\${0%$postgres_wrapper}postgres" "\$@"
+END
+    PATH=$PATH:/usr/sbin command -v ip >/dev/null ||
+        echo 'Note: until you install the command ip, PostgreSQL can start without its address, and stay unreachable.'
+}
+
+# name_postgres_wrapper FILE: inserts the key into the text, which keeps its comments and layout. An existing key is kept.
+name_postgres_wrapper() {
+    python '
+import sys, yaml
+file, wrapper = sys.argv[1:]
+text = open(file, newline="").read()
+def child(mapping, name):
+    return next((value for key, value in mapping.value if key.value == name), None)
+section = child(yaml.compose(text), "postgresql")
+names = child(section, "bin_name")
+if "," not in child(section, "listen").value or names and (not names.value or child(names, "postgres")):
+    sys.exit()
+mapping, entry = (names, f"postgres: {wrapper}") if names else (section, f"bin_name: {{postgres: {wrapper}}}")
+first = mapping.value[0][0].start_mark
+separator = ", " if mapping.flow_style else ("\r\n" if "\r\n" in text else "\n") + " " * first.column
+open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" $postgres_wrapper
+}
+
+# Files with later names take precedence at a boot.
+keepalive_file=/etc/sysctl.d/10-patroni-keepalive.conf
+
+# Ends a connection to a host that has lost power after a minute instead of two hours. Neither Patroni nor pg_rewind has a
+# timeout of its own for that. Each triple below is a setting, the kernel's default, and the new value.
+shorten_keepalive() {
+    [ ! -e $keepalive_file ] || return 0
+    settings=
+    set -- time 7200 30 intvl 75 10 probes 9 3
+    while [ $# != 0 ]; do
+        setting=/proc/sys/net/ipv4/tcp_keepalive_$1
+        current=$(cat "$setting" 2>/dev/null || echo "$2")
+        if [ "$current" != "$2" ] && [ "$current" != "$3" ] ||
+            grep -qsE "^\s*-?net.ipv4.tcp_keepalive_$1\s*=" /etc/sysctl.conf /etc/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf; then
+            echo "Kept: your value of net.ipv4.tcp_keepalive_$1."
+        elif (echo "$3" > "$setting") 2>/dev/null; then
+            settings="$settings net.ipv4.tcp_keepalive_$1=$3"
+        else
+            echo "Note: cannot set net.ipv4.tcp_keepalive_$1 to $3 on this host; see pg-witness help dead-connections."
+        fi
+        shift 3
+    done
+    # shellcheck disable=SC2086 # Each word becomes a line.
+    [ -z "$settings" ] || write $keepalive_file '# See pg-witness help dead-connections.' $settings
+}
+
 # pg_rewind and a base backup would copy a key in the data directory to the other server.
 self_signed=/etc/patroni/self-signed
 

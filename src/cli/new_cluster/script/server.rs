@@ -121,6 +121,8 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     commands.extend([
         "exclude_from_automatic_updates".into(),
         "wrap_base_backup".into(),
+        "wrap_postgres patroni.yml".into(),
+        "shorten_keepalive".into(),
         "configure_patronictl".into(),
         "systemctl enable patroni".into(),
         "# From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit."

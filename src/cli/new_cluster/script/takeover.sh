@@ -48,7 +48,9 @@ restore_own_unit() {
     fi
     await 60 sql -c 'SELECT pg_reload_conf()' || refuse 'Patroni has failed, and the configuration is restored. Start PostgreSQL'
     sql -c 'ALTER ROLE ALL RESET wal_sender_timeout' -c 'DROP OWNED BY patroni_rewind, write_check' \
-        -c 'DROP SCHEMA pgwitness CASCADE' -c 'DROP ROLE patroni_replication, patroni_rewind, write_check'
+        -c 'DROP SCHEMA pgwitness CASCADE' -c 'DROP ROLE patroni_replication, patroni_rewind, write_check' \
+        -c 'ALTER ROLE postgres IN DATABASE postgres RESET default_transaction_isolation' \
+        -c 'ALTER ROLE postgres IN DATABASE postgres RESET DateStyle'
 }
 
 # await_takeover NAME. After any takeover, the other server can be the primary, and PostgreSQL's own unit would

@@ -246,6 +246,9 @@ impl CheckRecord {
         Some(WriteReport {
             state,
             detail,
+            still_commits: state == WriteState::ConnectionsExhausted
+                && !is_overdue
+                && matches!(self.commit, Some((WriteState::Commits, _))),
             observer_error: self.observer_error.clone(),
             stall: stall.or(silence).filter(|_| !is_full),
             file_age: self.file_written.map(age),

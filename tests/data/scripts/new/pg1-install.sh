@@ -57,6 +57,8 @@ quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {print int($2 / 4)}'
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
 wrap_base_backup
+wrap_postgres patroni.yml
+shorten_keepalive
 configure_patronictl
 systemctl enable patroni
 # From the next command on, a reboot starts Patroni, and no longer PostgreSQL's own unit.

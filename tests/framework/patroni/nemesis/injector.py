@@ -35,6 +35,13 @@ FAULTS = {
     schedule.CHECKPOINTER: {PAUSE: faults.CHECKPOINTER_BUSY},
     schedule.DISK: {HANG: faults.DISK_HANGS},
 }
+CONDITIONS = {
+    schedule.LOST_ADDRESS: faults.ADDRESS_LOST,
+    schedule.SLOW_REPLAY: faults.REPLAY_SLOW,
+    schedule.FULL_POOLS: faults.CONNECTIONS_EXHAUSTED,
+}
+#: Slow replay needs about a minute for this much WAL.
+BACKLOG_MB = 45
 
 Steps = Iterator[None]
 
@@ -90,13 +97,18 @@ class Injector:
         self._supervise(at_once=True)
         self._s.step(f"fault on {self._machines[fault.role].name}, {fault}")
         self.injected.append(fault)
-        inject = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}.get(
-            fault.kind, self._hit
-        )
+        special = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}
+        inject = self._condition if fault.kind in CONDITIONS else special.get(fault.kind, self._hit)
         with ExitStack() as repairs:
             yield from inject(fault, repairs)
             yield from self._at(fault.end_s)
             self._s.step(f"repair on {self._machines[fault.role].name}, {fault}")
+
+    def _condition(self, fault: Injection, repairs: ExitStack) -> Steps:
+        repairs.enter_context(CONDITIONS[fault.kind](self._s, self._members[fault.role]))
+        if fault.kind == schedule.SLOW_REPLAY:
+            faults.write_wal(self._s, BACKLOG_MB)
+        yield
 
     def _partition(self, fault: Injection, repairs: ExitStack) -> Steps:
         peers = [self._machines[role] for role in fault.peers]

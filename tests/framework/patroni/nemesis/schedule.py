@@ -2,7 +2,7 @@
 several faults that overlap and end independently."""
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 PARTITION, PAUSE, POWER_CUT, STOP, KILL, SWITCHOVER, HANG = KINDS = (
     "partition",
@@ -22,6 +22,8 @@ HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK, CHECKPOINTER = (
     "disk",
     "checkpointer",
 )
+#: The conditions that some episodes have besides their faults.
+LOST_ADDRESS, SLOW_REPLAY, FULL_POOLS = CONDITIONS = ("lost address", "slow replay", "full pools")
 #: The roles of the hosts when an episode begins.
 PRIMARY, STANDBY, WITNESS, CLIENT = ROLES = ("primary", "standby", "witness", "client")
 
@@ -30,6 +32,8 @@ FAULTS_PER_SEED = 15
 #: A batch load starts this long before a fault.
 FIRST_FAULT_S = 3.0
 BATCH_LOAD_S = 5
+#: The time in which the members notice slow replay or full pools.
+NOTICE_S = 20
 #: The earliest handover after the start of a stall.
 HANDOVER_S = 10
 
@@ -101,10 +105,13 @@ class Schedule:
         return self.seed % 2 == 1 or self.has_stalls
 
     def episodes(self) -> list[Episode]:
-        rng, episodes, remaining = random.Random(self.seed), [], self.faults
+        rng, remaining = random.Random(self.seed), self.faults
+        episodes: list[Episode] = []
         while remaining > 0:
             episode = _episode(rng, failover_s=6 if self.is_fast else 24, has_stalls=self.has_stalls)
-            episodes.append(Episode(episode.faults[:remaining], episode.batch_s))
+            faults = episode.faults[:remaining]
+            # With its own generator, a condition does not change the faults of a seed.
+            episodes.append(_with_condition(random.Random(f"{self.seed}/{len(episodes)}"), faults, episode.batch_s))
             remaining -= len(episode.faults)
         return episodes
 
@@ -113,6 +120,22 @@ def schedules(first_seed: int, faults: int, has_stalls: bool = False) -> list[Sc
     """Divides the faults among an even number of consecutive seeds, unless one cluster can take them all."""
     seeds = 1 if faults <= FAULTS_PER_SEED else 2 * -(-faults // (2 * FAULTS_PER_SEED))
     return [Schedule(first_seed + index, (faults + seeds - 1 - index) // seeds, has_stalls) for index in range(seeds)]
+
+
+def _with_condition(rng: random.Random, faults: tuple[Injection, ...], batch_s: float | None) -> Episode:
+    """Adds a condition to half of the episodes. It outlasts their faults, or ends amid them."""
+    kind, duration_s = rng.choice(CONDITIONS), max(fault.end_s for fault in faults) + rng.uniform(-2, 12)
+    if rng.random() < 0.5:
+        return Episode(faults, batch_s)
+    if kind == LOST_ADDRESS:
+        start_s = rng.choice(faults).start_s
+        roles = rng.choice(((PRIMARY,), (STANDBY,), (PRIMARY, STANDBY, WITNESS), (PRIMARY, STANDBY, WITNESS)))
+        added = [Injection(kind, role, HOST, start_s, max(duration_s, start_s) + rng.uniform(4, 12)) for role in roles]
+    else:
+        faults = tuple(replace(it, start_s=it.start_s + NOTICE_S, end_s=it.end_s + NOTICE_S) for it in faults)
+        batch_s = None if batch_s is None else batch_s + NOTICE_S
+        added = [Injection(kind, STANDBY if kind == SLOW_REPLAY else PRIMARY, POSTGRESQL, 0, duration_s + NOTICE_S)]
+    return Episode(tuple(sorted((*faults, *added), key=lambda fault: fault.start_s)), batch_s)
 
 
 def _episode(rng: random.Random, failover_s: float, has_stalls: bool) -> Episode:
