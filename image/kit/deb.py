@@ -40,6 +40,17 @@ CATCH_UP = {
     "src/probe/privileges.sql": 0o644,
 }
 
+#: The command of the maintenance service, which is in the same directory and reads functions.sh.
+UPDATE_SCRIPT = "src/cli/maintain/update-packages.sh"
+
+#: The files of image/systemd, each with its directory below lib/systemd.
+SYSTEMD = {
+    "pg-witness.service": "system",
+    "pg-witness-maintain.service": "system",
+    "pg-witness-maintain.timer": "system",
+    "50-pg-witness.preset": "system-preset",
+}
+
 #: A compressor's level is part of the bytes.
 COMPRESSION = ("-Zxz", "-z9", "-Sextreme")
 
@@ -97,15 +108,15 @@ def lay(root, program, version, licences, debian_changelog):
     """The files of the package, where they are to be installed."""
     doc = "usr/share/doc/pg-witness"
     place(root / "usr/bin/pg-witness", program, 0o755)
-    place(root / "lib/systemd/system/pg-witness.service",
-          (IMAGE / "systemd/pg-witness.service").read_bytes())
+    for name, directory in SYSTEMD.items():
+        place(root / "lib/systemd" / directory / name, (IMAGE / "systemd" / name).read_bytes())
     # For root alone: it may hold a password.
     place(root / "etc/pg-witness/environment", (IMAGE / "debian/environment").read_bytes(), 0o600)
     (root / "etc/pg-witness/conf.d").mkdir()
     place(root / f"{doc}/examples/config.yml", (IMAGE / "debian/config.yml").read_bytes())
     for file in sorted((IMAGE / "monitoring").iterdir()):
         place(root / "usr/share/pg-witness/monitoring" / file.name, file.read_bytes())
-    for source, mode in CATCH_UP.items():
+    for source, mode in {**CATCH_UP, UPDATE_SCRIPT: 0o755}.items():
         place(root / "usr/share/pg-witness" / Path(source).name, (ROOT / source).read_bytes(), mode)
     for name, page in manual.pages(version).items():
         place(root / f"usr/share/man/man{name[-1]}/{name}.gz", compressed(page.encode()))

@@ -17,7 +17,7 @@ MISSING = "rpmbuild is not installed (on Debian: apt install rpm)"
 
 #: Files whose location differs: Debian's path, and the path on RPM systems.
 MOVED = {
-    "lib/systemd/system/pg-witness.service": "usr/lib/systemd/system/pg-witness.service",
+    "lib/systemd": "usr/lib/systemd",
     "usr/share/zsh/vendor-completions/_pg-witness": "usr/share/zsh/site-functions/_pg-witness",
     "usr/share/doc/pg-witness/THIRD-PARTY.gz": "usr/share/licenses/pg-witness/THIRD-PARTY.gz",
 }
@@ -75,8 +75,6 @@ def stage(root: Path, program: bytes, version: str, licences: str, epoch: int) -
     for name in DEBIAN_ONLY:
         (root / name).unlink()
     deb.place(root / "usr/share/licenses/pg-witness/LICENSE", (ROOT / "LICENSE").read_bytes())
-    # RPM systems disable a new service unless a preset enables it.
-    deb.place(root / "usr/lib/systemd/system-preset/50-pg-witness.preset", b"enable pg-witness.service\n")
     for path in root.rglob("*"):
         os.utime(path, (epoch, epoch), follow_symlinks=False)
 

@@ -40,7 +40,7 @@ groups:
           summary: "The witness of {{ $labels.cluster }} on {{ $labels.instance }} has no Raft quorum"
 
       - alert: PgWitnessFailoverImpossible
-        expr: pg_witness_failover_possible == 0
+        expr: pg_witness_failover_possible == 0 unless on (instance, cluster) pg_witness_maintenance_excused == 1
         for: 3m
         labels: {severity: warning}
         annotations:
@@ -90,7 +90,7 @@ groups:
           summary: "PostgreSQL on {{ $labels.server }} of {{ $labels.scope }} has no free connection slot"
 
       - alert: PgWitnessServerDown
-        expr: pg_witness_postgresql_unhealthy == 1
+        expr: pg_witness_postgresql_unhealthy == 1 unless on (instance, cluster, server) pg_witness_maintenance_excused == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -115,6 +115,14 @@ groups:
         annotations:
           summary: "{{ $labels.scope }} has a problem with archiving, a role, a library or pg_hba.conf; pg-witness status has the remedy"
 
+      - alert: PgWitnessAlarm
+        # The other groups have their own rules.
+        expr: pg_witness_alarm{group="general"} == 1
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.cluster }} has an alarm ({{ $labels.reason }}); pg-witness status on {{ $labels.instance }} has the remedy"
+
       - alert: PgWitnessConfigurationRefused
         expr: pg_witness_configuration_alarms > 0
         for: 3m
@@ -123,7 +131,7 @@ groups:
           summary: "pg-witness on {{ $labels.instance }} has refused a reload or skipped a file; pg-witness status has the error"
 
       - alert: PgWitnessLinkDown
-        expr: pg_witness_raft_member_connected == 0
+        expr: pg_witness_raft_member_connected == 0 unless on (instance, cluster, member) pg_witness_maintenance_excused == 1
         for: 5m
         labels: {severity: warning}
         annotations:

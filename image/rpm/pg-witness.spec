@@ -82,6 +82,8 @@ fi
 %config(noreplace) /etc/pg-witness/environment
 /usr/bin/pg-witness
 /usr/lib/systemd/system/pg-witness.service
+/usr/lib/systemd/system/pg-witness-maintain.service
+/usr/lib/systemd/system/pg-witness-maintain.timer
 /usr/lib/systemd/system-preset/50-pg-witness.preset
 /usr/share/pg-witness
 /usr/share/bash-completion/completions/pg-witness

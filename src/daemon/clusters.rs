@@ -105,6 +105,17 @@ impl RunningClusters {
         states.min().unwrap_or(VoteState::Stuck(None))
     }
 
+    /// Returns the worst vote state without the clusters that reach no other member, unless that is all.
+    pub fn trial_state(&self) -> VoteState {
+        let members = self.members();
+        let lit = members.iter().filter(|it| !it.is_isolated());
+        let worst = lit.map(|it| it.vote_state()).min();
+        match self.vote_state() {
+            stuck @ VoteState::Stuck(_) => stuck,
+            of_all => worst.unwrap_or(of_all),
+        }
+    }
+
     /// Returns the cause and the remedy for the worst cluster, unless the witness votes or abstains there.
     pub fn main_obstacle(&self) -> Option<String> {
         let worst = self

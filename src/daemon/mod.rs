@@ -22,6 +22,7 @@ use crate::api::http;
 use crate::api::http::site::{ConfiguredCluster, Site};
 use crate::api::notify::{ClusterNotifier, NotifierSources};
 use crate::appliance::host;
+use crate::appliance::update::TRIAL_STATE;
 use crate::config::{
     self, Config, ConfigSource, Env, HttpConfig, ReloadPlan, SelectionRules, Source, reload,
 };
@@ -185,7 +186,10 @@ async fn watch_over(clusters: RunningClusters, notify: Rc<ServiceNotifier>) -> V
                 if told.replace(state) != Some(state) && state.needs_person() {
                     clusters.members().iter().for_each(|it| it.show_problems());
                 }
-                state
+                match is_board {
+                    true => format!("{state}\n{TRIAL_STATE}={}", clusters.trial_state()),
+                    false => state.to_string(),
+                }
             });
             if is_board && let Some(obstacle) = clusters.main_obstacle() {
                 notify.send(&format!("{}{obstacle}", host::OBSTACLE));

@@ -15,7 +15,7 @@ use crate::appliance::update::refused::RefusedVersions;
 use crate::appliance::update::{self, Inbox, Release, SignedBinary, Version, patience};
 use crate::config::UpdateConfig;
 use crate::driver::Driver;
-use crate::failover::safe_to_restart::why_not_now;
+use crate::failover::safe_to_restart::{is_dark, is_paused, why_not_now};
 use crate::reactor::{self, Timer};
 use crate::util::limits::{PROGRAM_BYTES_MAX, STATUS_TIME_MAX};
 
@@ -44,22 +44,51 @@ pub async fn permit(clusters: RunningClusters, pid1: Rc<ServiceNotifier>) {
 }
 
 async fn why_wait(clusters: &RunningClusters) -> Option<String> {
-    let members = clusters.members();
-    for member in &members {
+    let (mut lit, mut left_out, mut darkness) = (Vec::new(), String::new(), None);
+    // An older PID 1 would wait for the proof of every cluster, and repeat the trial forever.
+    let can_leave_out = smol::unblock(|| Path::new(update::LEAVES_OUT).exists()).await;
+    for member in clusters.members() {
         // Refresh regardless of the number of clusters, because every member must be reachable.
         member.refresh_peers(1).await;
         let reports = clusters.prober.reports(&member.name);
         let overview = member.assess(&reports, clusters.prober.fresh());
-        if let Some(why) = why_not_now(&overview, patience(QUIET_TIME)) {
-            return Some(why);
+        let is_dark = can_leave_out && is_dark(&overview, patience(QUIET_TIME));
+        if is_dark || is_paused(&overview) {
+            left_out += &format!("{}\n", member.name);
+        }
+        match why_not_now(&overview, patience(QUIET_TIME)) {
+            Some(why) if is_dark => darkness = Some(why),
+            Some(why) => return Some(why),
+            None => lit.push(member),
         }
     }
+    // A trial needs one cluster for its proof.
+    if lit.is_empty() && darkness.is_some() {
+        return darkness;
+    }
     // Acquired last, because each lock blocks the other witnesses.
-    let taken = Driver::acquire_update_locks(&members, patience(TURN_TIME), STATUS_TIME_MAX).await;
-    let cluster = taken.err()?;
+    let taken = Driver::acquire_update_locks(&lit, patience(TURN_TIME), STATUS_TIME_MAX).await;
+    if let Err(cluster) = taken {
+        return Some(format!(
+            "{cluster}: another witness of this cluster is being updated"
+        ));
+    }
+    let written = smol::unblock(|| list_left_out(left_out)).await;
     Some(format!(
-        "{cluster}: another witness of this cluster is being updated"
+        "{} cannot be written: {}",
+        update::LEFT_OUT,
+        written.err()?
     ))
+}
+
+/// Tells PID 1 which clusters cannot prove the trial. The list must survive the reboot into an OS image.
+fn list_left_out(names: String) -> std::io::Result<()> {
+    if fs::read_to_string(update::LEFT_OUT).unwrap_or_default() == names {
+        return Ok(());
+    }
+    fs::write(update::LEFT_OUT, names)?;
+    fs::File::open(update::LEFT_OUT)?.sync_all()?;
+    fs::File::open(update::FOLDER)?.sync_all()
 }
 
 /// Checks for a new version once a day, and stores it for PID 1.

@@ -29,6 +29,11 @@ impl Driver {
         self.ask(Member::vote_state)
     }
 
+    /// Returns `true` if no other member is connected.
+    pub fn is_isolated(&self) -> bool {
+        self.ask(|it| it.connected_members().is_empty())
+    }
+
     /// Returns the first problem to solve, with its remedy, unless this member votes and has a leader.
     pub fn main_obstacle(&self) -> Option<String> {
         self.ask(Member::main_obstacle)

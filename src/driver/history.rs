@@ -121,6 +121,7 @@ fn failover(record: &[u8]) -> Option<Failover> {
         without_ms: json.get(&["without-ms"]),
         cause,
         trigger: text("trigger").and_then(|it| Trigger::named(&it)),
+        is_of_maintenance: false,
         loss: Loss::new(
             json.get(&["synchronous"]).unwrap_or(false),
             json.get(&["old-lsn"]),
@@ -137,6 +138,7 @@ mod tests {
     #[test]
     fn failover_record_survives_encoding_and_malformed_records_are_rejected() {
         let whole = Failover {
+            is_of_maintenance: false,
             number: 7,
             scope: "orders".into(),
             path: "/service/orders".into(),

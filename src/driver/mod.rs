@@ -50,7 +50,7 @@ mod run;
 mod self_addr;
 mod sockets;
 mod timers;
-pub(crate) mod update_lock;
+mod update_lock;
 mod uploads;
 mod utility;
 

@@ -18,6 +18,10 @@ use crate::util::limits::LOG_REPORT_PERIOD;
 /// PostgreSQL servers does not restart the interval, so frequent changes cannot prevent evaluations.
 const VERDICT_PERIOD: Duration = Duration::from_secs(10);
 
+/// The number of assessments after a start or the return of a quorum in which a result of `maintain` is
+/// looked for. The command can still be waiting for its timeout when the quorum returns.
+const RESULT_ROUNDS: u8 = 6;
+
 impl Driver {
     /// Returns the prober of this cluster's servers, once probing has started.
     pub(crate) fn prober(&self) -> Option<Prober> {
@@ -33,6 +37,7 @@ impl Driver {
     ) {
         self.prober.replace(Some(prober.clone()));
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
+        let mut result_rounds = RESULT_ROUNDS;
         let mut period = Timer::some_time_after(VERDICT_PERIOD);
         loop {
             on_round(None);
@@ -71,6 +76,12 @@ impl Driver {
                 in_doubt = cluster.needs_peer_reports();
                 on_round(Some(&cluster));
                 Box::pin(self.release_lock_after_reboot(&cluster)).await;
+                if !cluster.raft.quorum {
+                    result_rounds = RESULT_ROUNDS;
+                } else if let Some(left) = result_rounds.checked_sub(1) {
+                    result_rounds = left;
+                    Box::pin(self.deliver_run_result()).await;
+                }
             }
             period = Timer::some_time_after(VERDICT_PERIOD);
         }

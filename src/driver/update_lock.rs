@@ -1,83 +1,22 @@
-//! A lock that lets only one host of a cluster install updates at a time: an appliance, or a host that
-//! runs `pg-witness maintain`. The lock is an expiring key in the cluster's own key-value store.
+//! This member's part in the maintenance of its host: it takes the [`lock`] for an appliance, releases the
+//! lock after a reboot, and delivers the result of a run that found no quorum.
 
+use std::fs::{self, File};
+use std::io::Read as _;
 use std::rc::Rc;
-use std::sync::Arc;
 use std::time::Duration;
 
-use pysyncobj::address::Address;
-use pysyncobj::command;
-use pysyncobj::value::Value;
-
 use super::Driver;
-use crate::failover::{Assessment, FailoverAnswer};
-use crate::kv::{Field, NewRecord};
+use crate::failover::Assessment;
+use crate::kv::Field;
 use crate::member::Member;
+use crate::member::maintenance::lock::{self, KEY, LockHolder, LockWrite};
+use crate::member::maintenance::runs::{RESULT_FILE, RunRecord, RunResult};
 use crate::reactor;
 use crate::util::limits::STATUS_TIME_MAX;
 
-/// The lock's key, outside Patroni's `/service` namespace.
-pub(crate) const KEY: &str = "/pg-witness/updating";
-
-const REBOOTING: &str = "rebooting";
-
-/// The lock's value: `ADDRESS`, or `ADDRESS rebooting`, or `ADDRESS rebooting SERVER`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct LockHolder<'a> {
-    /// The Raft address of the holder's member.
-    pub(crate) address: &'a str,
-    /// True if that member must release the lock after its next start.
-    is_rebooting: bool,
-    /// The name of the Patroni that must also have returned.
-    server: Option<&'a str>,
-}
-
-impl<'a> LockHolder<'a> {
-    pub(crate) fn parse(value: &'a str) -> Self {
-        let mut words = value.splitn(3, ' ');
-        Self {
-            address: words.next().unwrap_or_default(),
-            is_rebooting: words.next() == Some(REBOOTING),
-            server: words.next(),
-        }
-    }
-
-    /// Returns the value for a host that is about to reboot.
-    pub(crate) fn rebooting(address: &Address, server: Option<&str>) -> String {
-        let words = [address.as_str(), REBOOTING].into_iter().chain(server);
-        Vec::from_iter(words).join(" ")
-    }
-
-    /// Returns `true` if the holder, which has made this assessment, serves its cluster again.
-    fn is_back(&self, cluster: &Assessment) -> bool {
-        let runs = |name| {
-            let mut servers = cluster.servers();
-            servers.any(|(_, it)| it.name == name && it.is_running() && !it.stale)
-        };
-        let is_redundant = cluster.failover.answer == FailoverAnswer::Yes;
-        cluster.raft.votes && self.server.is_none_or(|it| is_redundant && runs(it))
-    }
-}
-
-/// Returns the command that writes the lock if it has the value `previous`, or is free.
-pub(crate) fn set(value: &str, previous: Option<&str>, time: Duration) -> Arc<[u8]> {
-    let stored = NewRecord::new(value).expiring(reactor::wall_seconds(), time);
-    let condition = match previous {
-        Some(previous) => ("prevValue", Value::str(previous)),
-        None => ("prevExist", Value::Bool(false)),
-    };
-    command::set(&KEY.into(), &stored.build(), &[condition])
-}
-
-/// Returns the command that releases the lock if it has this value.
-pub(crate) fn delete(value: &str) -> Arc<[u8]> {
-    // H1: PySyncObj's store must never be asked to delete a missing key.
-    let conditions = [
-        ("prevExist", Value::Bool(true)),
-        ("prevValue", Value::str(value)),
-    ];
-    command::delete(&KEY.into(), &conditions)
-}
+/// The size above which the file with a result is not one that `maintain` has written.
+const RESULT_BYTES_MAX: u64 = 64 << 10;
 
 impl Driver {
     /// Acquires the update lock in several clusters. To avoid deadlock, all witnesses lock the
@@ -100,13 +39,22 @@ impl Driver {
         Ok(())
     }
 
-    /// Acquires or renews the update lock for `time`. Returns `false` if another witness holds it,
+    /// Acquires or renews the update lock for `time`. Returns `false` if another member holds it,
     /// or if the write is not confirmed within `limit`.
     pub async fn acquire_update_lock(&self, time: Duration, limit: Duration) -> bool {
-        let me = self.me.as_str();
-        let previous = self.holds_update_lock().then_some(me);
-        let taken = self.execute(set(me, previous, time), limit);
-        taken.await.is_ok() && self.holds_update_lock()
+        let write = LockWrite {
+            value: self.me.as_str(),
+            ttl: time,
+            ..LockWrite::default()
+        };
+        let command = {
+            let local = self.local.borrow();
+            let found = local.store.value(KEY);
+            let replaced = found.filter(|it| !LockHolder::parse(it).is_among(local.others()));
+            write.command(replaced, reactor::wall_seconds())
+        };
+        self.execute(command, limit).await.is_ok()
+            && self.local.borrow().store.value(KEY) == Some(write.value)
     }
 
     /// Returns the lock's value if this host has written it for a reboot, and this member started later.
@@ -127,13 +75,32 @@ impl Driver {
     pub(super) async fn release_lock_after_reboot(&self, cluster: &Assessment) {
         if let Some(value) = self.lock_of_past_reboot()
             && LockHolder::parse(&value).is_back(cluster)
-            && self.execute(delete(&value), STATUS_TIME_MAX).await.is_ok()
+            && (self.execute(lock::delete(&value), STATUS_TIME_MAX).await).is_ok()
         {
             log::info!("{}: this host is back from its maintenance", self.name);
         }
     }
 
-    fn holds_update_lock(&self) -> bool {
-        self.local.borrow().store.value(KEY) == Some(self.me.as_str())
+    /// Stores the result that `maintain` has left in [`RESULT_FILE`], if there is one.
+    pub(super) async fn deliver_run_result(&self) {
+        let file = self.config.data_dir.join(RESULT_FILE);
+        let read = {
+            let (file, mut text) = (file.clone(), String::new());
+            move || {
+                let mut reader = File::open(file).ok()?.take(RESULT_BYTES_MAX);
+                reader.read_to_string(&mut text).ok()?;
+                RunResult::parse(&text)
+            }
+        };
+        let Some(result) = smol::unblock(read).await else {
+            return;
+        };
+        let record = RunRecord::read(&self.local.borrow().store, &self.me);
+        let command = record
+            .ended(&result)
+            .command(&self.me, reactor::wall_seconds());
+        if self.execute(command, STATUS_TIME_MAX).await.is_ok() {
+            smol::unblock(|| fs::remove_file(file)).detach();
+        }
     }
 }

@@ -4,8 +4,8 @@ use super::arming::{FastFailover, StallFailover};
 use super::protections::Protections;
 use super::standbys::Standbys;
 use super::{
-    Candidacy, CheckName, CheckState, Condition, Findings, Level, Note, Period, Raft, RaftState,
-    Scope, Server, Verdict, WatchedCertificate, Writes,
+    AlarmGroup, Candidacy, CheckName, CheckState, Condition, Findings, IncompleteUpdate, Level,
+    Maintenance, Note, Period, Raft, RaftState, Scope, Server, Verdict, WatchedCertificate, Writes,
 };
 
 /// The assessment of one Raft group and the PostgreSQL clusters whose keys it stores.
@@ -27,6 +27,10 @@ pub struct Assessment {
     pub postgresql: Vec<ScopeAssessment>,
     /// The certificates of the servers, the `etcd3` ports and their clients.
     pub certificates: Vec<WatchedCertificate>,
+    /// The maintenance of a host, while that holds the lock.
+    pub maintenance: Option<Maintenance>,
+    /// The hosts whose last command in `pg-witness maintain` has not succeeded.
+    pub incomplete_updates: Vec<IncompleteUpdate>,
     /// The other findings, the most severe first.
     pub notes: Vec<Note>,
 }
@@ -75,14 +79,17 @@ impl Assessment {
 
     /// Returns the first note that is an alarm.
     pub fn alarm(&self) -> Option<&Note> {
-        self.notes.iter().find(|it| it.level == Level::Alarm)
+        self.alarms().next()
     }
 
-    /// Returns the alarms about protections that have lapsed.
-    pub fn lapses(&self) -> impl Iterator<Item = &Note> {
-        self.notes
-            .iter()
-            .filter(|it| it.is_about(super::Topic::ProtectionLapsed))
+    /// Returns the notes that are alarms.
+    pub fn alarms(&self) -> impl Iterator<Item = &Note> {
+        self.notes.iter().filter(|it| it.level == Level::Alarm)
+    }
+
+    /// Returns the alarms of one group.
+    pub fn alarms_of(&self, group: AlarmGroup) -> impl Iterator<Item = &Note> {
+        self.alarms().filter(move |it| it.alarm_group() == group)
     }
 
     /// Returns `true` if every enabled protection is known to be able to act.

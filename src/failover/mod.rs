@@ -9,6 +9,7 @@
 //! 3. `evaluate` derives the [`Verdict`] and [`Writes`], `notes` lists the other findings, and
 //!    `condition` summarizes all three.
 //! 4. [`arming`] decides whether fast failover may act.
+//! 5. `maintenance` decides whether planned work explains the verdict.
 //!
 //! [`what_if`] and [`safe_to_restart`] draw further conclusions from an assessment. `vote` has the
 //! reasons why this member does not vote, and `remedy` the steps that an operator can take.
@@ -23,6 +24,7 @@ mod condition;
 mod evaluate;
 mod facts;
 mod history;
+mod maintenance;
 mod notes;
 mod observations;
 pub mod protections;
@@ -50,8 +52,9 @@ pub use self::facts::{
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};
+pub use self::maintenance::{HeldLock, IncompleteUpdate, Maintenance, MaintenanceFacts, RunReport};
 pub use self::notes::configuration::{ConfigurationFindings, ConfigurationReport};
-pub use self::notes::{Level, Note, NoteReason, Topic};
+pub use self::notes::{AlarmGroup, Level, Note, NoteReason, Topic};
 pub use self::observations::{Receiving, Replaying, Replication, SenderView};
 pub use self::remedy::{Diagnosis, Patronictl, Remedy};
 pub use self::risk::{HostRole, LinkRisk, MachineRisk, Outcome, Risks, WhatIf};

@@ -19,6 +19,19 @@ const SETTINGS: [VerdictReason; 3] = [
     VerdictReason::ReadOnly,
 ];
 
+/// Returns `true` if no other member has been reachable for `time`, as in a site without power. Such a
+/// cluster does not miss the witness.
+pub fn is_dark(cluster: &Assessment, time: Duration) -> bool {
+    let mut others = cluster.raft.members.iter().filter(|it| !it.this);
+    cluster.raft.is_isolated()
+        && others.all(|it| it.told_ms.or(cluster.failover.since_ms) >= Some(ms(time)))
+}
+
+/// Returns `true` if Patroni is paused, and thus would not fail over with the witness either.
+pub fn is_paused(cluster: &Assessment) -> bool {
+    cluster.failover.reason == VerdictReason::Paused
+}
+
 /// Why the witness should stay where it is now, if it should. `quiet`: for how long the leader
 /// must have been the same.
 pub fn why_not_now(cluster: &Assessment, quiet: Duration) -> Option<String> {
@@ -55,6 +68,9 @@ pub fn why_not_now(cluster: &Assessment, quiet: Duration) -> Option<String> {
     }
     if raft.leader_since_ms.is_none_or(|since| since < ms(quiet)) {
         return Some(format!("{name}: the Raft leader has changed recently"));
+    }
+    if is_paused(cluster) {
+        return None;
     }
     let mut scopes = cluster.postgresql.iter();
     if scopes.any(|it| it.scope.keys.requested.is_some()) {
@@ -112,9 +128,28 @@ mod tests {
     }
 
     #[test]
+    fn site_is_dark_when_both_servers_have_been_unreachable_for_long() {
+        for (silent_s, expected) in [([300, 900], true), ([299, 900], false), ([0, 900], false)] {
+            let mut cluster = quiet();
+            for (member, seconds) in cluster.raft.members.iter_mut().zip(silent_s) {
+                (member.connected, member.told_ms) = (seconds == 0, Some(seconds * 1000));
+            }
+            assert_eq!(is_dark(&cluster, QUIET), expected, "{silent_s:?}");
+        }
+    }
+
+    #[test]
     fn it_goes_only_if_nobody_needs_it() {
         type Change = fn(&mut Assessment);
-        let cases: [(&str, Change); 12] = [
+        let cases: [(&str, Change); 14] = [
+            ("", |c| {
+                c.postgresql = vec![ScopeAssessment::default()];
+                c.failover.reason = VerdictReason::Paused;
+            }),
+            ("a is not connected", |c| {
+                c.failover.reason = VerdictReason::Paused;
+                c.raft.members[0].connected = false;
+            }),
             ("writes are down", |c| {
                 c.writes = Writes::no(WritesReason::DiskStalled, "")
             }),

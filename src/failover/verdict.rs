@@ -136,6 +136,8 @@ pub struct Verdict {
     pub at_risk: Option<AtRisk>,
     /// For how long the answer has been the same, in milliseconds; at most since the start.
     pub since_ms: Option<u64>,
+    /// True if the answer is not Yes only because a host is under maintenance.
+    pub is_excused: bool,
     /// The verdict that replaces this one if the state lasts too long.
     pub overdue: Option<Box<Verdict>>,
 }
@@ -190,6 +192,12 @@ impl Verdict {
         let end = self.sentence.find(words).map_or(0, |at| at + words.len());
         let (answer, cause) = self.sentence.split_at(end);
         (answer, cause.trim_start())
+    }
+
+    /// Returns the advice to wait as a further sentence, or nothing unless the verdict is excused.
+    pub fn excuse(&self) -> String {
+        let remedy = self.remedy.as_ref().filter(|_| self.is_excused);
+        remedy.map(|it| format!(" {it}.")).unwrap_or_default()
     }
 
     /// Returns the command in the remedy.

@@ -45,6 +45,14 @@ pub enum Field {
     Symptoms,
     /// The findings of a member's audit, each on a line: the topic's code, a space, and the text.
     Audit,
+    /// The time at which a host's maintenance began.
+    Began,
+    /// The server on a host that is or was under maintenance.
+    Server,
+    /// The standby to which a host under maintenance switches over.
+    Successor,
+    /// The state of the operator's command in a run of `maintain`.
+    Command,
 }
 
 impl Field {
@@ -67,6 +75,10 @@ impl Field {
             Self::AsynchronousPrimary => "asynchronous_primary",
             Self::Symptoms => "symptoms",
             Self::Audit => "audit",
+            Self::Began => "began",
+            Self::Server => "server",
+            Self::Successor => "successor",
+            Self::Command => "command",
         }
     }
 }

@@ -78,6 +78,7 @@ mod tests {
             at: UNIX_EPOCH + Duration::from_secs(1_790_000_000),
             without_ms,
             cause,
+            is_of_maintenance: false,
             trigger: None,
             loss: Loss::new(false, without_ms.map(|_| 0x302_0000), Some(0x300_0000)),
         };

@@ -1,6 +1,6 @@
 //! The status as the one line of a Nagios plugin: state, sentence and performance data.
 
-use super::summary::Summary;
+use super::summary::{Summary, worst_of};
 use super::{Overview, Watcher};
 use crate::failover::{CheckState, FailoverAnswer, Level, Verdict, Writes, WritesReason};
 use crate::util::format::seconds;
@@ -96,8 +96,19 @@ fn line(
     let outage = outages.max_by_key(|(.., writes)| (writes.level, writes.since_ms));
     let is_full = |(.., writes): &&(_, _, &Writes)| writes.reason == WritesReason::PrimaryFull;
     let full = clusters.iter().find(is_full);
+    let unexcused = clusters.iter().filter(|(_, it, _)| !it.is_excused);
+    let worst = &match unexcused.max_by_key(|(_, it, _)| it.severity()) {
+        Some((name, other, _)) if worst.is_excused && other.answer != FailoverAnswer::Yes => {
+            worst_of(Some((name, other)), clusters.len())
+        }
+        _ => worst.clone(),
+    };
     let state = state(
-        worst.answer,
+        if worst.is_excused {
+            FailoverAnswer::UnderWay
+        } else {
+            worst.answer
+        },
         outage.and_then(|(.., writes)| writes.level),
         alarm.is_some() || full.is_some(),
     );
@@ -106,6 +117,7 @@ fn line(
             .unwrap_or_default()
     };
     let mut sentence = format!("{}{}", worst.sentence, duration(worst.since_ms));
+    sentence += &worst.excuse();
     if !worst.unchecked.is_empty() {
         let unchecked = worst
             .checks
@@ -131,7 +143,9 @@ fn line(
             duration(writes.since_ms)
         );
     }
-    if let Some((name, alarm)) = alarm.filter(|_| worst.answer == FailoverAnswer::Yes) {
+    if let Some((name, alarm)) =
+        alarm.filter(|_| worst.answer == FailoverAnswer::Yes || worst.is_excused)
+    {
         sentence += &format!(" Alarm for {name}: {alarm}");
     }
     let ready = clusters

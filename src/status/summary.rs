@@ -124,7 +124,7 @@ impl Overview {
     }
 }
 
-fn worst_of(worst: Option<(&str, &Verdict)>, clusters: usize) -> Verdict {
+pub(super) fn worst_of(worst: Option<(&str, &Verdict)>, clusters: usize) -> Verdict {
     let Some((name, verdict)) = worst else {
         return Verdict::new(
             FailoverAnswer::No,

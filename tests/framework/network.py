@@ -13,7 +13,9 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 from pathlib import Path
 
 from .prerequisites import require_namespaces
@@ -31,6 +33,19 @@ def _ip(*argv, check=True):
     if check and done.returncode != 0:
         raise OSError(f"ip {' '.join(argv)}: {done.stderr.strip()}")
     return done
+
+
+def in_namespace(file: str, work: Callable[[], Any]) -> Any:
+    """Returns the result of `work`, which runs in the network namespace of `file`."""
+    def there() -> Any:
+        with open(file) as namespace:
+            # Of this thread alone, which ends with the work.
+            if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
+                raise OSError(ctypes.get_errno(), f"setns to {file}")
+        return work()
+
+    with ThreadPoolExecutor(1) as pool:
+        return pool.submit(there).result()
 
 
 class Machine:
@@ -77,15 +92,7 @@ class Machine:
     def do(self, work):
         """What the function `work` returns when it runs there: the sockets that it opens are
         the machine's. A process for each question would cost a hundred times its time."""
-        def there():
-            with open(f"/run/netns/{self.namespace}") as namespace:
-                # Of this thread alone, which ends with the work.
-                if ctypes.CDLL(None, use_errno=True).setns(namespace.fileno(), CLONE_NEWNET) != 0:
-                    raise OSError(ctypes.get_errno(), f"setns to {self.namespace}")
-            return work()
-
-        with ThreadPoolExecutor(1) as pool:
-            return pool.submit(there).result()
+        return in_namespace(f"/run/netns/{self.namespace}", work)
 
     def pids(self):
         """All processes of the machine."""

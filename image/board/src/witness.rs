@@ -59,6 +59,8 @@ pub struct WitnessProcess {
     update_message: Option<UpdateMessage>,
     /// The vote state that the witness last reported.
     state: Option<VoteState>,
+    /// The same without its dark sites. Version 0.8.0 does not report it.
+    trial_state: Option<VoteState>,
     /// The reason that it last gave for not voting, with the remedy.
     obstacle: Option<String>,
     /// The socket for the witness's notifications; `None` before its first start.
@@ -78,6 +80,7 @@ impl WitnessProcess {
             program: None,
             update_message: None,
             state: None,
+            trial_state: None,
             obstacle: None,
             news: None,
             running: None,
@@ -106,6 +109,11 @@ impl WitnessProcess {
     /// Returns the witness's vote state, if it runs and has reported one.
     pub fn state(&self) -> Option<VoteState> {
         self.state
+    }
+
+    /// Returns the vote state by which a trial is judged.
+    pub fn trial_state(&self) -> Option<VoteState> {
+        self.state.map(|it| self.trial_state.unwrap_or(it))
     }
 
     /// Returns why the witness does not vote, if it runs and has said so.
@@ -225,7 +233,8 @@ impl WitnessProcess {
         let news = bytes.get(..count).unwrap_or_default();
         if self.running.is_some() && is_heartbeat(news) {
             self.policy = FeedPolicy::Progress(Instant::now());
-            self.state = state(news);
+            self.state = state(news, "STATUS");
+            self.trial_state = state(news, update::TRIAL_STATE);
         }
         if let Some(text) = news.strip_prefix(host::OBSTACLE.as_bytes()) {
             self.obstacle = Some(String::from_utf8_lossy(text).into());
@@ -323,10 +332,10 @@ fn is_heartbeat(news: &[u8]) -> bool {
     lines.any(|line| line == b"WATCHDOG=1")
 }
 
-/// systemd's `STATUS=`, which the witness sends with each heartbeat.
-fn state(news: &[u8]) -> Option<VoteState> {
+/// Returns the vote state in a `variable`, which the witness sends with each heartbeat.
+fn state(news: &[u8], variable: &str) -> Option<VoteState> {
     let mut lines = std::str::from_utf8(news).ok()?.lines();
-    lines.find_map(|line| VoteState::parse(line.strip_prefix("STATUS=")?))
+    lines.find_map(|line| VoteState::parse(line.strip_prefix(variable)?.strip_prefix('=')?))
 }
 
 fn update_message(news: &[u8]) -> Option<UpdateMessage> {
@@ -378,10 +387,11 @@ mod tests {
 
     #[test]
     fn heartbeat_carries_the_vote_state() {
-        let news = b"WATCHDOG=1\nSTATUS=searching for a leader";
-        assert_eq!(state(news), Some(VoteState::Searching));
-        assert_eq!(state(b"WATCHDOG=1"), None);
-        assert_eq!(state(b"STATUS=asleep"), None);
+        let news = b"WATCHDOG=1\nSTATUS=searching for a leader\nX_TRIAL_STATE=voting";
+        assert_eq!(state(news, "STATUS"), Some(VoteState::Searching));
+        assert_eq!(state(news, update::TRIAL_STATE), Some(VoteState::Voting));
+        assert_eq!(state(b"WATCHDOG=1", "STATUS"), None);
+        assert_eq!(state(b"STATUS=asleep", "STATUS"), None);
     }
 
     #[test]

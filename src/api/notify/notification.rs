@@ -29,6 +29,10 @@ pub enum NotificationEvent {
     AuditAlarm,
     /// The audit has no alarm any more.
     AuditCleared,
+    /// The cluster has an alarm that no other event reports.
+    Alarm,
+    /// The cluster has no such alarm any more.
+    AlarmCleared,
     /// A reload was refused, or a file of `conf.d` was skipped.
     ConfigurationRefused,
     /// The whole configuration is in effect again.
@@ -61,6 +65,8 @@ impl NotificationEvent {
         Self::ProtectionRestored,
         Self::AuditAlarm,
         Self::AuditCleared,
+        Self::Alarm,
+        Self::AlarmCleared,
         Self::ConfigurationRefused,
         Self::ConfigurationAccepted,
         Self::Failover,
@@ -80,6 +86,7 @@ impl NotificationEvent {
         (Self::CertificateExpiring, Self::CertificateRenewed),
         (Self::ProtectionLapsed, Self::ProtectionRestored),
         (Self::AuditAlarm, Self::AuditCleared),
+        (Self::Alarm, Self::AlarmCleared),
     ];
 
     /// Returns the event for which [`Self::as_str`] returns `name`.
@@ -100,6 +107,8 @@ impl NotificationEvent {
             Self::ProtectionRestored => "protection-restored",
             Self::AuditAlarm => "audit-alarm",
             Self::AuditCleared => "audit-cleared",
+            Self::Alarm => "alarm",
+            Self::AlarmCleared => "alarm-cleared",
             Self::ConfigurationRefused => "configuration-refused",
             Self::ConfigurationAccepted => "configuration-accepted",
             Self::Failover => "failover",
@@ -141,6 +150,7 @@ impl NotificationEvent {
                 | Self::CertificateExpiring
                 | Self::ProtectionLapsed
                 | Self::AuditAlarm
+                | Self::Alarm
                 | Self::Failover
                 | Self::Diverged
                 | Self::UpdateRefused
@@ -235,9 +245,16 @@ impl Notification {
         sent
     }
 
-    /// Returns `true` if the notification reports the end of a problem.
+    /// Returns `true` if the notification opens no incident: it reports the end of a problem, or an
+    /// occurrence that was planned, and is therefore over when it is reported.
     pub fn is_end(&self) -> bool {
-        self.event != self.event.beginning()
+        let is_planned = self.event == NotificationEvent::Failover && self.until == self.since;
+        self.event != self.event.beginning() || is_planned
+    }
+
+    /// Returns `true` if the notification needs an operator's attention.
+    pub fn is_warning(&self) -> bool {
+        self.event.is_warning() && !self.is_end()
     }
 
     /// Returns the time and the sequence number of a single occurrence. Together they distinguish it

@@ -18,7 +18,7 @@ const HOST_BYTES_MAX: usize = 255;
 pub fn message(notification: &Notification, process: u32) -> Vec<u8> {
     let severity = match notification.event {
         NotificationEvent::WritesDown => 2,
-        event if event.is_warning() => 4,
+        _ if notification.is_warning() => 4,
         _ => 5,
     };
     let mut host: String = notification.witness.clone();

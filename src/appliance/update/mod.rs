@@ -9,6 +9,7 @@
 //! | `/data/update/offered` | the complete update | the witness ([`Inbox`]) |
 //! | [`receipt::FILE`] | the response to the upload | PID 1; the witness relays it to `update push` |
 //! | [`WANTED`] | the version that is waiting | PID 1; the witness replies [`PERMITTED`] or [`WAITS`] |
+//! | [`LEFT_OUT`] | the clusters that are dark or paused | the witness; PID 1 needs no proof from them |
 //! | `/data/update/trying` | the [`build`] on trial | PID 1, which refuses that build if the file exists at boot |
 //! | `/data/update/kept` | the installed binary | PID 1, which verifies and runs it at each boot |
 //! | `/data/update/refused` | the [`refused`] builds | PID 1; the witness does not download them |
@@ -55,6 +56,15 @@ pub const SYSTEM: &str = "/run/appliance/system";
 /// A file that exists if PID 1 distinguishes OS images of the same version. The PID 1 of 0.2.0 does
 /// not.
 pub const NAMESAKES: &str = "/run/appliance/namesakes";
+
+/// The file with the names of the clusters that a trial leaves out, one on each line.
+pub const LEFT_OUT: &str = "/data/update/left-out";
+
+/// A file that exists if PID 1 reads [`LEFT_OUT`]. The PID 1 of 0.8.0 does not.
+pub const LEAVES_OUT: &str = "/run/appliance/leaves-out";
+
+/// The `sd_notify(3)` variable with the worst vote state among the clusters that are not dark.
+pub const TRIAL_STATE: &str = "X_TRIAL_STATE";
 
 /// The `sd_notify(3)` variable with the version that the witness permits PID 1 to install now.
 pub const PERMITTED: &str = "X_UPDATE_PERMITTED";

@@ -13,12 +13,13 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         summary: "Update or reboot this host when the cluster can spare it.",
         forms: &[("[-- COMMAND...]", "")],
         details: &[
-            "    pg-witness maintain --reboot -- sh -c 'apt update && apt upgrade -y'",
+            "    pg-witness maintain --reboot -- sh /usr/share/pg-witness/update-packages.sh",
             "Run the command as root, on any host and in any order. It waits for the other hosts, \
              switches over if this one has the primary, stops Patroni, runs COMMAND, starts Patroni \
-             again, and waits for a Yes. Without COMMAND, it thus restarts PostgreSQL.",
+             again, and waits for a Yes. Without COMMAND, it thus restarts PostgreSQL. Options must precede --.",
             "If COMMAND fails, the host returns to the cluster without a reboot, and the exit status \
-             is 1. See pg-witness help minor-upgrades.",
+             is 1. A run with COMMAND and without --keep-patroni that fails raises an alarm, until such a \
+             run succeeds on this host. See pg-witness help minor-upgrades.",
         ],
         options: &[REBOOT, KEEP_PATRONI, MAINTAIN_WAIT, CONFIG],
         exit_codes: &[(

@@ -120,10 +120,14 @@ pub fn command(command: &CliCommand) -> String {
         let options = if command.options.is_empty() {
             ""
         } else {
-            " [OPTIONS]"
+            "[OPTIONS]"
         };
-        let words = [if words.is_empty() { "" } else { " " }, words].concat();
-        text += &format!("{before} pg-witness {name}{words}{options}\n");
+        // An option after `--` would be passed to the operator's command.
+        let (words, rest) = words.split_at(words.find("[-- ").unwrap_or(words.len()));
+        let parts = [name, words.trim_end(), options, rest]
+            .into_iter()
+            .filter(|it| !it.is_empty());
+        text += &format!("{before} pg-witness {}\n", Vec::from_iter(parts).join(" "));
     }
     text += &format!("\n{}\n", command.summary);
     if command.forms.len() > 1 {

@@ -25,7 +25,8 @@ pub(super) struct LocalHost {
 }
 
 impl LocalHost {
-    pub(super) fn inspect(args: &MaintainArgs, config: &Config) -> Result<Self, String> {
+    /// Fails on a host that cannot even report a failure to its clusters.
+    pub(super) fn open(config: &Config) -> Result<Self, String> {
         if config.source == Source::Demo {
             return Err(format!(
                 "pg-witness is not configured on this host; {BY_HAND}"
@@ -34,6 +35,21 @@ impl LocalHost {
         if !rustix::process::geteuid().is_root() {
             return Err("run this command as root".into());
         }
+        let created = DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(RUN_DIRECTORY);
+        let exclusion = created.and_then(|()| File::open(RUN_DIRECTORY));
+        Ok(Self {
+            server: None,
+            patroni_file: String::new(),
+            exclusion: exclusion
+                .map_err(|error| format!("cannot create {RUN_DIRECTORY}: {error}"))?,
+        })
+    }
+
+    /// Finds the Patroni of this host, and refuses a host that could not return.
+    pub(super) fn inspect(&mut self, args: &MaintainArgs, config: &Config) -> Result<(), String> {
         let store = config.clusters.iter().find(|it| it.etcd3.is_some());
         let file = store.map_or(DEFAULT_PATRONI_FILE, |it| it.commands.patroni_file());
         let server = match PatroniServer::read(Path::new(file)) {
@@ -65,22 +81,23 @@ impl LocalHost {
                 "{unit} would not start after the reboot; run: systemctl enable {unit}"
             ));
         }
-        let created = DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(RUN_DIRECTORY);
-        let exclusion = created.and_then(|()| File::open(RUN_DIRECTORY));
-        Ok(Self {
-            server,
-            patroni_file: file.into(),
-            exclusion: exclusion
-                .map_err(|error| format!("cannot create {RUN_DIRECTORY}: {error}"))?,
-        })
+        (self.server, self.patroni_file) = (server, file.into());
+        Ok(())
+    }
+
+    /// Returns `true` unless another command maintains this host. It then stays so.
+    pub(super) fn is_exclusive(&self) -> bool {
+        self.exclusion.try_lock().is_ok()
+    }
+
+    /// Returns the name of the Patroni that will be stopped.
+    pub(super) fn server_name(&self) -> Option<&str> {
+        self.server.as_ref().map(|it| &*it.name)
     }
 
     /// Fails while another command maintains this host, or Patroni does not run as its unit.
     pub(super) fn check(&self) -> Result<(), String> {
-        if self.exclusion.try_lock().is_err() {
+        if !self.is_exclusive() {
             Err("Another pg-witness maintain runs on this host.".into())
         } else if self.server.is_some() && !process::unit_is("is-active", PATRONI_UNIT) {
             Err(format!("The systemd unit {PATRONI_UNIT} is not active."))

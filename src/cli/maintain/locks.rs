@@ -1,167 +1,179 @@
-//! Holds the update lock (see [`update_lock`]) in each cluster of this host. It writes through the Raft
-//! leader, so the local pg-witness can restart meanwhile.
+//! Holds the maintenance [`lock`] in each cluster of this host.
 
-use std::sync::Arc;
+use std::cell::RefCell;
+use std::rc::Rc;
 use std::time::Duration;
 
-use pysyncobj::Key;
-use pysyncobj::address::Address;
-
-use crate::cli::group::Group;
-use crate::cli::output::complain;
+use super::store::{ClusterStore, KEY_TTL, write_all};
 use crate::cli::query::report::ClusterReport;
-use crate::config::{ClusterConfig, shown};
-use crate::driver::update_lock::{self, LockHolder};
+use crate::config::shown;
+use crate::member::maintenance::lock::{self, LockHolder, LockWrite};
 use crate::reactor::{self, Instant};
-
-/// The time after which the lock of a killed command expires.
-const LOCK_TIME: Duration = Duration::from_secs(300);
 
 /// The time after which the lock of a host that does not return from its reboot expires.
 const REBOOT_TIME: Duration = Duration::from_secs(1800);
 
-const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
-
 /// The locks of all clusters. Errors are sentences for the operator.
 pub(super) struct Locks {
-    locks: Vec<Lock>,
-    renewed: Instant,
+    locks: Vec<Rc<Lock>>,
+    turn: Turn,
+}
+
+/// The content of the locks.
+#[derive(Clone)]
+struct Turn {
+    began: Instant,
+    /// The name of the Patroni that will be stopped.
+    server: Option<Rc<str>>,
+    /// The standby to which this host switches over.
+    successor: Option<Rc<str>>,
+    is_rebooting: bool,
 }
 
 struct Lock {
-    cluster: ClusterConfig,
-    /// Derived at the first use.
-    keys: Option<Vec<Arc<Key>>>,
+    store: Rc<ClusterStore>,
     /// The value that this command has written.
-    held: Option<String>,
+    held: RefCell<Option<String>>,
 }
 
 impl Locks {
-    pub(super) fn new(mut clusters: Vec<ClusterConfig>) -> Self {
-        // Hosts that share several clusters then compete for the same lock first.
-        clusters.sort_by_cached_key(|it| {
-            it.partner_addrs
-                .iter()
-                .chain([&it.self_addr])
-                .min()
-                .cloned()
-        });
-        let lock = |cluster| Lock {
-            cluster,
-            keys: None,
-            held: None,
+    pub(super) fn new(stores: &[Rc<ClusterStore>], server: Option<&str>) -> Self {
+        let lock = |store| {
+            Rc::new(Lock {
+                store,
+                held: RefCell::default(),
+            })
         };
         Self {
-            locks: clusters.into_iter().map(lock).collect(),
-            renewed: Instant::now(),
+            locks: stores.iter().cloned().map(lock).collect(),
+            turn: Turn {
+                began: Instant::now(),
+                server: server.map(Into::into),
+                successor: None,
+                is_rebooting: false,
+            },
         }
     }
 
     pub(super) fn is_configured(&self, cluster: &ClusterReport) -> bool {
-        self.locks.iter().any(|it| it.cluster.name == cluster.name)
+        self.locks.iter().any(|it| it.name() == cluster.name)
     }
 
     /// Acquires the locks of the clusters that have a quorum.
     pub(super) fn acquire(&mut self, clusters: &[ClusterReport]) -> Result<(), String> {
-        self.renewed = Instant::now();
-        self.with_quorum(clusters).try_for_each(Lock::hold)
+        (self.turn.began, self.turn.successor) = (Instant::now(), None);
+        self.write_in_order(clusters, &self.turn)
     }
 
     /// Returns `true` if the lock of a cluster that has a quorum is not held.
-    pub(super) fn lacks_any(&mut self, clusters: &[ClusterReport]) -> bool {
-        self.with_quorum(clusters).any(|it| it.held.is_none())
+    pub(super) fn lacks_any(&self, clusters: &[ClusterReport]) -> bool {
+        self.with_quorum(clusters).any(|it| !it.is_held())
     }
 
-    /// Extends the locks over a reboot, after which the local pg-witness releases them. `server` is the
-    /// name of this host's Patroni.
-    pub(super) fn hold_over_reboot(
+    /// Tells the members that the coming switchover to `standby` is part of this maintenance.
+    pub(super) fn announce_switchover(
         &mut self,
         clusters: &[ClusterReport],
-        server: Option<&str>,
+        standby: &str,
     ) -> Result<(), String> {
-        self.with_quorum(clusters).try_for_each(|lock| {
-            let server = server.filter(|_| lock.cluster.etcd3.is_some());
-            let value = LockHolder::rebooting(&lock.cluster.self_addr, server);
-            lock.write(value, REBOOT_TIME)
-        })
+        self.turn.successor = Some(standby.into());
+        self.write_in_order(clusters, &self.turn)
     }
 
-    /// Renews the locks if that is due. A failure is only reported, because nothing may stop the command.
-    pub(super) fn renew(&mut self) {
-        if self.renewed.elapsed() >= RENEWAL_INTERVAL {
-            self.renewed = Instant::now();
-            self.for_each_held(Lock::hold);
-        }
+    /// Extends the locks over a reboot, after which the local pg-witness releases them.
+    pub(super) fn hold_over_reboot(&self, clusters: &[ClusterReport]) -> Result<(), String> {
+        let turn = Turn {
+            is_rebooting: true,
+            ..self.turn.clone()
+        };
+        self.write_in_order(clusters, &turn)
     }
 
-    pub(super) fn release(&mut self) {
-        self.for_each_held(Lock::release);
+    pub(super) fn renew(&self) {
+        write_all(self.held().map(|lock| {
+            let turn = self.turn.clone();
+            (lock.store.clone(), async move { lock.write(&turn).await })
+        }));
     }
 
-    fn for_each_held(&mut self, action: fn(&mut Lock) -> Result<(), String>) {
-        let held = self.locks.iter_mut().filter(|it| it.held.is_some());
-        for why in held.filter_map(|it| action(it).err()) {
-            complain(&format_args!("warning: {why}"));
-        }
+    pub(super) fn release(&self) {
+        self.release_where(|_| true);
     }
 
-    fn with_quorum(&mut self, clusters: &[ClusterReport]) -> impl Iterator<Item = &mut Lock> {
-        self.locks.iter_mut().filter(|lock| {
+    /// Releases the locks of the clusters whose name `is_done`.
+    pub(super) fn release_where(&self, is_done: impl Fn(&str) -> bool) {
+        let done = self.held().filter(|it| is_done(it.name()));
+        write_all(done.map(|lock| (lock.store.clone(), async move { lock.release().await })));
+    }
+
+    fn write_in_order(&self, clusters: &[ClusterReport], turn: &Turn) -> Result<(), String> {
+        self.with_quorum(clusters)
+            .try_for_each(|it| reactor::block_on(it.write(turn)))
+    }
+
+    fn held(&self) -> impl Iterator<Item = Rc<Lock>> {
+        self.locks.iter().filter(|it| it.is_held()).cloned()
+    }
+
+    fn with_quorum(&self, clusters: &[ClusterReport]) -> impl Iterator<Item = &Rc<Lock>> {
+        self.locks.iter().filter(|lock| {
             let mut clusters = clusters.iter();
-            clusters.any(|it| it.name == lock.cluster.name && it.vote.has_quorum)
+            clusters.any(|it| it.name == lock.name() && it.vote.has_quorum)
         })
     }
 }
 
 impl Lock {
-    fn hold(&mut self) -> Result<(), String> {
-        self.write(self.cluster.self_addr.to_string(), LOCK_TIME)
+    fn name(&self) -> &str {
+        &self.store.config.name
     }
 
-    fn write(&mut self, value: String, time: Duration) -> Result<(), String> {
-        let mut expected = self.held.clone();
+    fn is_held(&self) -> bool {
+        self.held.borrow().is_some()
+    }
+
+    async fn write(&self, turn: &Turn) -> Result<(), String> {
+        let own = &self.store.config.self_addr;
+        let server = self.store.own(turn.server.as_deref());
+        let (value, ttl) = match turn.is_rebooting {
+            true => (LockHolder::rebooting(own, server), REBOOT_TIME),
+            false => (own.to_string(), KEY_TTL),
+        };
+        let write = LockWrite {
+            value: &value,
+            ttl,
+            held_for: turn.began.elapsed(),
+            server,
+            successor: self.store.own(turn.successor.as_deref()),
+        };
+        let mut expected = self.held.borrow().clone();
         loop {
-            let found = self.commit(update_lock::set(&value, expected.as_deref(), time))?;
-            if found == expected {
-                self.held = Some(value);
+            let command = write.command(expected.as_deref(), reactor::wall_seconds());
+            let before = self.store.commit(command).await;
+            let before = before.map_err(|why| self.unwritable(&why))?;
+            let found = before.store.value(lock::KEY);
+            if found == expected.as_deref() {
+                self.held.replace(Some(value));
                 return Ok(());
             }
-            // An earlier command on this host may have been killed.
-            let holder = found.as_deref().map(LockHolder::parse);
-            if let Some(other) = holder.filter(|it| it.address != self.cluster.self_addr.as_str()) {
-                self.held = None;
-                let (name, address) = (&self.cluster.name, shown(other.address));
+            // Any other lock is that of a killed command on this host, or of a former member.
+            let holder = found.map(LockHolder::parse);
+            if let Some(other) = holder.filter(|it| it.is_among(before.others.iter())) {
+                self.held.replace(None);
+                let (name, address) = (self.name(), shown(other.address));
                 return Err(format!("{address} holds the lock of {name}."));
             }
-            expected = found;
+            expected = found.map(Into::into);
         }
     }
 
-    fn release(&mut self) -> Result<(), String> {
+    async fn release(&self) -> Result<(), String> {
         let value = self.held.take().unwrap_or_default();
-        self.commit(update_lock::delete(&value)).map(drop)
+        let released = self.store.commit(lock::delete(&value)).await;
+        released.map(drop).map_err(|why| self.unwritable(&why))
     }
 
-    /// Returns the lock's value as it was immediately before `command`.
-    fn commit(&mut self, command: Arc<[u8]>) -> Result<Option<String>, String> {
-        let cluster = &self.cluster;
-        let keys = self.keys.get_or_insert_with(|| {
-            let passwords = cluster.password.iter();
-            passwords
-                .map(|it| Arc::new(Key::derive(it.expose())))
-                .collect()
-        });
-        let members = [&cluster.self_addr]
-            .into_iter()
-            .chain(&cluster.partner_addrs);
-        let (group, members) = (Group { keys }, Vec::<Address>::from_iter(members.cloned()));
-        let before = reactor::block_on(async {
-            let (leader, _) = group.leader(&members).await?;
-            group.commit(&leader, command).await
-        });
-        let name = &cluster.name;
-        let before =
-            before.map_err(|why| format!("The lock of {name} cannot be written: {why}."))?;
-        Ok(before.value(update_lock::KEY).map(Into::into))
+    fn unwritable(&self, why: &str) -> String {
+        format!("The lock of {} cannot be written: {why}.", self.name())
     }
 }

@@ -1,32 +1,40 @@
 //! `pg-witness maintain`: takes this host out of its clusters, runs the operator's command, and brings
-//! the host back. One host does so at a time (`locks`), and only when `rule` permits it.
+//! the host back. One host does so at a time (`locks`), and only when `rule` permits it. `record`
+//! tells the clusters how the run has ended.
 
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::process::{ExitCode, Stdio};
+use std::rc::Rc;
 use std::time::Duration;
 
 use self::host::{LocalHost, PATRONI_UNIT, WITNESS_UNIT};
 use self::locks::Locks;
 use self::process::Interrupts;
 use self::recent::RecentStatuses;
+use self::record::Records;
 use self::rule::Step;
+use self::store::ClusterStore;
+use self::terminal::{InputRelay, complain, print};
 use super::arguments::Arguments;
 use super::commands::EXIT_NO;
 use super::configured::usable;
 use super::failure::{Failure, UsageError};
 use super::options;
-use super::output::{complain, print};
 use super::query::report::ClusterReport;
 use super::query::{self, QueryArgs};
 use crate::api::http::client::PagePlace;
 use crate::config::{ConfigSource, Env};
+use crate::member::maintenance::runs::{CommandState, RunResult};
 use crate::reactor::Instant;
 
 mod host;
 mod locks;
 mod process;
 mod recent;
+mod record;
 mod rule;
+mod store;
+mod terminal;
 #[cfg(test)]
 mod tests;
 
@@ -41,6 +49,9 @@ const SWITCHOVER_TIME: Duration = Duration::from_secs(300);
 
 /// The time for which a reboot waits for a member that the command has restarted.
 const RESTART_TIME: Duration = Duration::from_secs(60);
+
+/// The interval at which the keys of this run are renewed.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -75,32 +86,47 @@ pub(super) fn parse(arguments: &mut Arguments) -> Result<MaintainArgs, UsageErro
     Ok(args)
 }
 
+impl MaintainArgs {
+    /// Returns `true` if a failure of this run is an alarm, and its success ends one.
+    fn is_update(&self) -> bool {
+        !self.command.is_empty() && !self.keeps_patroni
+    }
+}
+
 pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> {
     let config = usable(&args.config, env)?;
-    let host = LocalHost::inspect(args, &config).map_err(Failure::Failed)?;
+    let mut host = LocalHost::open(&config).map_err(Failure::Failed)?;
+    let inspection = host.inspect(args, &config);
     let status = QueryArgs {
         config: args.config.clone(),
         ..QueryArgs::default()
     };
+    let stores = ClusterStore::all(config.clusters);
     let mut maintenance = Maintenance {
         args,
-        host,
         status_port: query::place(&status, env)?,
-        locks: Locks::new(config.clusters),
+        locks: Locks::new(&stores, host.server_name()),
+        records: Records::default(),
+        renewed: Instant::now(),
+        command: CommandState::NotRun,
         recent: RecentStatuses::default(),
         interrupts: Interrupts::listen()
             .map_err(|error| Failure::Failed(format!("cannot handle signals: {error}")))?,
+        stores,
+        host,
     };
-    match maintenance.take_turn()? {
-        Ok((step, before)) => maintenance
-            .carry_out(&step, &before)
-            .map_err(Failure::Failed)?,
-        Err(why) => {
-            complain(&format_args!("nothing was changed. {why}"));
-            return Ok(EXIT_NO.into());
-        }
-    }
-    Ok(ExitCode::SUCCESS)
+    maintenance.renew_keys();
+    let (why, status) = match inspection.and_then(|()| maintenance.take_turn()) {
+        Ok(Ok((step, before))) => match maintenance.carry_out(&step, &before) {
+            Ok(()) => return Ok(ExitCode::SUCCESS),
+            Err(why) => (why, ExitCode::FAILURE),
+        },
+        Ok(Err(obstacle)) => (format!("nothing was changed. {obstacle}"), EXIT_NO.into()),
+        Err(refusal) => (refusal, ExitCode::FAILURE),
+    };
+    complain(&why);
+    maintenance.record_result(Some(&why));
+    Ok(status)
 }
 
 /// One run of the command.
@@ -108,7 +134,11 @@ struct Maintenance<'a> {
     args: &'a MaintainArgs,
     host: LocalHost,
     status_port: PagePlace,
+    stores: Vec<Rc<ClusterStore>>,
     locks: Locks,
+    records: Records,
+    renewed: Instant,
+    command: CommandState,
     recent: RecentStatuses,
     interrupts: Interrupts,
 }
@@ -117,8 +147,9 @@ struct Maintenance<'a> {
 type Turn = (Step, Vec<ClusterReport>);
 
 impl Maintenance<'_> {
-    /// Waits until this host holds the locks and can be spared. The inner error is the last obstacle.
-    fn take_turn(&mut self) -> Result<Result<Turn, String>, Failure> {
+    /// Waits until this host holds the locks and can be spared. The inner error is the last obstacle, and
+    /// the outer one a refusal.
+    fn take_turn(&mut self) -> Result<Result<Turn, String>, String> {
         let turn = self.wait(self.args.wait, |this, clusters| {
             this.host.check()?;
             if let Some(cluster) = clusters.iter().find(|it| !this.locks.is_configured(it)) {
@@ -140,7 +171,7 @@ impl Maintenance<'_> {
         });
         match turn {
             Ok(Ok(turn)) => Ok(Ok(turn)),
-            Ok(Err(refusal)) => Err(Failure::Failed(refusal)),
+            Ok(Err(refusal)) => Err(refusal),
             Err(obstacle) => Ok(Err(obstacle)),
         }
     }
@@ -153,10 +184,13 @@ impl Maintenance<'_> {
             return Err("A cluster has just regained its quorum.".into());
         }
         self.check_interrupts()?;
-        Ok((
-            rule::next_step(&clusters, &self.recent, self.host.server.as_ref())?,
-            clusters,
-        ))
+        let step = rule::next_step(&clusters, &self.recent, self.host.server.as_ref())?;
+        if let Step::SwitchOver(standby) = &step {
+            self.locks.announce_switchover(&clusters, standby)?;
+        }
+        self.records
+            .before_command(&clusters, self.host.server_name())?;
+        Ok((step, clusters))
     }
 
     fn carry_out(&mut self, step: &Step, before: &[ClusterReport]) -> Result<(), String> {
@@ -177,9 +211,12 @@ impl Maintenance<'_> {
                 Err(why) => result = Err(format!("this host was not rebooted. {why}")),
             }
         }
+        // An alarm must not wait for a return that may take an hour.
+        if let Err(why) = &result {
+            self.record_result(Some(why));
+        }
         match (result, self.come_back(&units, before)) {
-            (Ok(()), Ok(())) => Ok(()),
-            (Err(why), Ok(())) => Err(why),
+            (result, Ok(())) => result.map(|()| self.record_result(None)),
             (result, Err(why)) => {
                 result.unwrap_or_else(|why| complain(&why));
                 Err(format!("this host has not returned to its cluster. {why}"))
@@ -190,7 +227,7 @@ impl Maintenance<'_> {
     fn switch_over(&mut self, standby: &str) -> Result<(), String> {
         let (file, server) = (self.host.patroni_file.clone(), self.host.server.clone());
         let name = server.as_ref().map_or("", |it| &it.name);
-        print(&format!("Switching over to {standby}.\n"));
+        print(&format!("Switching over to {standby}."));
         let (from, to) = (format!("--leader={name}"), format!("--candidate={standby}"));
         self.run(&[
             "patronictl",
@@ -212,7 +249,7 @@ impl Maintenance<'_> {
 
     fn stop_and_run(&mut self) -> Result<(), String> {
         if self.host.server.is_some() {
-            print("Stopping Patroni.\n");
+            print("Stopping Patroni.");
             self.run(&["systemctl", "stop", PATRONI_UNIT])?;
         }
         if self.args.command.is_empty() {
@@ -220,26 +257,37 @@ impl Maintenance<'_> {
         }
         self.check_interrupts()
             .map_err(|why| format!("the command was not run. {why}"))?;
-        print("Running the command.\n");
-        process::run(&self.args.command, |group| {
-            self.interrupts.pass_on(group);
-            self.locks.renew();
-        })
+        print("Running the command.");
+        let (mut relay, pipe) = InputRelay::start().unzip();
+        self.command = CommandState::Incomplete;
+        process::run(
+            &self.args.command,
+            pipe.unwrap_or_else(Stdio::inherit),
+            |group| {
+                if self.interrupts.has_hung_up() {
+                    relay = None;
+                }
+                self.interrupts.pass_on(group);
+                self.renew_keys();
+            },
+        )?;
+        self.command = CommandState::Succeeded;
+        Ok(())
     }
 
     /// Checks the quorums again, because another host can have failed during the command.
     fn reboot(&mut self) -> Result<(), String> {
         self.wait(RESTART_TIME, |this, clusters| {
             rule::check_quorums(clusters, &this.recent)?;
-            let server = this.host.server.as_ref().map(|it| &*it.name);
-            this.locks.hold_over_reboot(clusters, server)
+            this.locks.hold_over_reboot(clusters)
         })?;
         self.check_interrupts()?;
-        print("Rebooting. The other hosts wait until this one is back.\n");
-        process::run(&["systemctl", "reboot"], drop)
+        self.record_result(None);
+        print("Rebooting. The other hosts wait until this one is back.");
+        process::run(&["systemctl", "reboot"], Stdio::null(), drop)
     }
 
-    /// If the host does not return, its locks are left to expire.
+    /// Releases each lock when the host has returned to that cluster. The others are left to expire.
     fn come_back(&mut self, units: &[&str], before: &[ClusterReport]) -> Result<(), String> {
         for unit in units {
             self.run(&["systemctl", "start", unit])?;
@@ -247,10 +295,17 @@ impl Maintenance<'_> {
         // An earlier signal was meant for the command.
         self.interrupts.forget();
         self.wait(self.args.wait.max(SWITCHOVER_TIME), |this, clusters| {
-            rule::check_return(before, clusters, this.host.server.as_ref())
+            let server = this.host.server.as_ref();
+            let check = |it| rule::check_return(before, clusters, it, &this.recent, server);
+            this.locks.release_where(|name| {
+                clusters
+                    .iter()
+                    .any(|it| it.name == name && check(it).is_ok())
+            });
+            clusters.iter().try_for_each(check)
         })?;
         self.locks.release();
-        print("This host is back in its cluster.\n");
+        print("This host is back in its cluster.");
         Ok(())
     }
 
@@ -272,9 +327,9 @@ impl Maintenance<'_> {
             };
             if printed.is_none_or(|it| it.elapsed() >= PROGRESS_INTERVAL) {
                 printed = Some(Instant::now());
-                print(&format!("Waiting. {why}\n"));
+                print(&format!("Waiting. {why}"));
             }
-            self.locks.renew();
+            self.renew_keys();
             std::thread::sleep(POLL_INTERVAL);
         }
     }
@@ -287,7 +342,26 @@ impl Maintenance<'_> {
     }
 
     fn run(&mut self, words: &[&str]) -> Result<(), String> {
-        process::run(words, |_| self.locks.renew())
+        process::run(words, Stdio::null(), |_| self.renew_keys())
+    }
+
+    /// Records the start of an update, unless another run has this host, and renews the keys when that is due.
+    fn renew_keys(&mut self) {
+        if self.args.is_update() && self.records.is_empty() && self.host.is_exclusive() {
+            self.records = Records::begin(&self.stores);
+        }
+        if self.renewed.elapsed() >= RENEWAL_INTERVAL {
+            self.renewed = Instant::now();
+            self.locks.renew();
+            self.records.renew();
+        }
+    }
+
+    fn record_result(&self, failure: Option<&str>) {
+        self.records.end(&RunResult {
+            command: self.command,
+            failure: failure.map(Into::into),
+        });
     }
 
     fn check_interrupts(&self) -> Result<(), String> {

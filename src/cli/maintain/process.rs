@@ -1,7 +1,7 @@
 //! Runs other commands so that they outlive the operator's terminal.
 
 use std::ffi::OsStr;
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -13,6 +13,7 @@ use std::{env, thread};
 use rustix::process::{Pid, Signal, kill_process_group};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
+use super::terminal::{self, Stream};
 use crate::reactor::Instant;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -25,13 +26,14 @@ pub(super) struct Interrupts {
     requested: Arc<AtomicBool>,
     /// Set by a Ctrl-C that has not been passed on.
     keyboard: Arc<AtomicBool>,
+    hangup: Arc<AtomicBool>,
 }
 
 impl Interrupts {
     pub(super) fn listen() -> io::Result<Self> {
-        let (requested, keyboard) = (Arc::default(), Arc::default());
+        let [requested, keyboard, hangup] = <[Arc<AtomicBool>; 3]>::default();
         for (signal, flag) in [
-            (SIGHUP, &Arc::default()),
+            (SIGHUP, &hangup),
             (SIGTERM, &requested),
             (SIGINT, &requested),
             (SIGINT, &keyboard),
@@ -41,12 +43,18 @@ impl Interrupts {
         Ok(Self {
             requested,
             keyboard,
+            hangup,
         })
     }
 
     /// Returns `true` if SIGINT or SIGTERM has arrived.
     pub(super) fn have_arrived(&self) -> bool {
         self.requested.load(Ordering::Relaxed)
+    }
+
+    /// Returns `true` if the terminal has been lost.
+    pub(super) fn has_hung_up(&self) -> bool {
+        self.hangup.load(Ordering::Relaxed)
     }
 
     pub(super) fn forget(&self) {
@@ -62,10 +70,11 @@ impl Interrupts {
 }
 
 /// Runs a command in its own session, which no signal from the terminal or to our process group reaches.
-/// Its output passes through this process, so a closed terminal fails none of its writes. `meanwhile` is
+/// Its output passes through this process, so a lost terminal blocks and fails none of its writes. `meanwhile` is
 /// called repeatedly with its process group.
 pub(super) fn run(
     words: &[impl AsRef<OsStr>],
+    input: Stdio,
     mut meanwhile: impl FnMut(Pid),
 ) -> Result<(), String> {
     let name = words
@@ -75,13 +84,13 @@ pub(super) fn run(
         .display();
     let failed = |error| format!("cannot run {name} with setsid: {error}");
     let mut command = Command::new("setsid");
-    command.arg("--").args(words);
+    command.arg("--").args(words).stdin(input);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(failed)?;
     let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
     let copies = [
-        thread::spawn(|| stdout.map(|it| copy(it, io::stdout()))),
-        thread::spawn(|| stderr.map(|it| copy(it, io::stderr()))),
+        thread::spawn(|| stdout.map(|it| copy(it, Stream::Output))),
+        thread::spawn(|| stderr.map(|it| copy(it, Stream::Errors))),
     ];
     let status = loop {
         if let Some(status) = child.try_wait().map_err(failed)? {
@@ -99,11 +108,10 @@ pub(super) fn run(
 }
 
 /// Reads to the end, also if nothing can be written.
-fn copy(mut from: impl Read, mut to: impl Write) {
+fn copy(mut from: impl Read, to: Stream) {
     let mut buffer = [0; 4096];
     while let Ok(length @ 1..) = from.read(&mut buffer) {
-        let _ = to.write_all(buffer.get(..length).unwrap_or_default());
-        let _ = to.flush();
+        terminal::write(to, buffer.get(..length).unwrap_or_default());
     }
 }
 

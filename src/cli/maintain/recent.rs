@@ -38,6 +38,8 @@ impl<K: Ord> Streaks<K> {
 #[derive(Debug, Default)]
 pub(super) struct RecentStatuses {
     without_quorum: Streaks<String>,
+    isolated: Streaks<String>,
+    with_vote: Streaks<String>,
     /// The standbys that keep up, and those whose lag is unknown, by their cluster, scope and name.
     keeping_up: Streaks<[String; 3]>,
     unmeasured: Streaks<[String; 3]>,
@@ -45,9 +47,15 @@ pub(super) struct RecentStatuses {
 
 impl RecentStatuses {
     pub(super) fn observe(&mut self, clusters: &[ClusterReport], now: Instant) {
-        let without_quorum = clusters.iter().filter(|it| !it.vote.has_quorum);
+        let names = |is_meant: fn(&ClusterReport) -> bool| {
+            let found = clusters.iter().filter(move |it| is_meant(it));
+            found.map(|it| it.name.clone())
+        };
         self.without_quorum
-            .observe(without_quorum.map(|it| it.name.clone()), now);
+            .observe(names(|it| !it.vote.has_quorum), now);
+        self.isolated
+            .observe(names(|it| !it.vote.has_quorum && it.vote.is_isolated), now);
+        self.with_vote.observe(names(ClusterReport::has_vote), now);
         let servers = |is_meant: fn(&ServerReport) -> bool| {
             clusters.iter().flat_map(move |cluster| {
                 let found = cluster.servers.iter().filter(move |it| is_meant(it));
@@ -63,6 +71,16 @@ impl RecentStatuses {
     /// Returns the time for which a cluster has had no quorum.
     pub(super) fn without_quorum(&self, cluster: &ClusterReport) -> Option<Duration> {
         self.without_quorum.length(&cluster.name)
+    }
+
+    /// Returns the time for which no other member of a cluster has been connected.
+    pub(super) fn isolated(&self, cluster: &ClusterReport) -> Option<Duration> {
+        self.isolated.length(&cluster.name)
+    }
+
+    /// Returns the time for which this host has voted in a quorum of a cluster.
+    pub(super) fn with_vote(&self, cluster: &ClusterReport) -> Option<Duration> {
+        self.with_vote.length(&cluster.name)
     }
 
     /// Returns the time for which a standby's lag has stayed short, or has stayed unknown.

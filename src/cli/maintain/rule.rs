@@ -12,6 +12,9 @@ use crate::util::format::bytes;
 /// start of a member.
 const DOWN_AFTER: Duration = Duration::from_secs(15);
 
+/// The time for which a witness that votes again waits for a Yes.
+const REDUNDANCY_TIME: Duration = Duration::from_secs(60);
+
 /// A switchover need not wait for less WAL than this.
 const REPLAY_BYTES_MAX: u64 = 16 << 20;
 
@@ -60,26 +63,36 @@ pub(super) fn check_quorums(
     })
 }
 
-/// Fails until this host serves each cluster as it did `before`. A witness thus needs no Yes from a
-/// cluster that is paused.
+/// Fails until this host serves `cluster` as it did `before`. `server` is the Patroni that was stopped.
+///
+/// Where the host is only the witness, a fault of the site is no failure of its maintenance. It thus
+/// waits only briefly for a Yes, and for a site whose servers have all become unreachable.
 pub(super) fn check_return(
     before: &[ClusterReport],
     clusters: &[ClusterReport],
+    cluster: &ClusterReport,
+    recent: &RecentStatuses,
     server: Option<&PatroniServer>,
 ) -> Result<(), String> {
-    if let Some(server) = server {
+    let name = &cluster.name;
+    if let Some(server) = server
+        && own_cluster(before, server).is_none_or(|(it, _)| it.name == *name)
+    {
         running_server(clusters, server)?;
     }
-    clusters.iter().try_for_each(|cluster| {
-        let name = &cluster.name;
-        match before.iter().find(|it| it.name == *name) {
-            Some(before) if before.has_vote() && !cluster.has_vote() => {
-                Err(format!("This host does not vote in a quorum of {name}."))
-            }
-            Some(before) if before.check_redundancy().is_ok() => cluster.check_redundancy(),
-            _ => Ok(()),
+    match before.iter().find(|it| it.name == *name) {
+        _ if recent.isolated(cluster) >= Some(DOWN_AFTER) => Ok(()),
+        Some(before) if before.has_vote() && !cluster.has_vote() => {
+            Err(format!("This host does not vote in a quorum of {name}."))
         }
-    })
+        Some(before)
+            if before.check_redundancy().is_ok()
+                && recent.with_vote(cluster) < Some(REDUNDANCY_TIME) =>
+        {
+            cluster.check_redundancy()
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns a server on this host that is not `server`. Nothing would hand over its role.
@@ -110,14 +123,27 @@ fn step_of_server(
     let standbys = cluster.servers.iter().filter(|it| it.scope == own.scope);
     let candidates = standbys.filter(|it| it.state == ServerState::Candidate);
     let candidates = candidates.filter(|it| !it.has_library_error && !is_unattributed);
-    let steps = candidates
-        .map(|it| check_replay(cluster, recent, it).map(|()| Step::SwitchOver(it.name.clone())));
+    let steps = candidates.map(|it| {
+        check_update(cluster, it)?;
+        check_replay(cluster, recent, it).map(|()| Step::SwitchOver(it.name.clone()))
+    });
     match steps.min_by_key(Result::is_err) {
         Some(step) => step,
         None if cluster.has_library_alarm => Err(format!(
             "{name} has the alarm library-unloadable. Run pg-witness maintain on the standby first."
         )),
         None => Err(format!("No standby of {name} can take over.")),
+    }
+}
+
+/// Fails if the standby's packages may be half-installed.
+fn check_update(cluster: &ClusterReport, standby: &ServerReport) -> Result<(), String> {
+    let name = &standby.name;
+    match cluster.incomplete_updates.contains(name) {
+        true => Err(format!(
+            "The last update of {name} has not completed. Repeat it there first."
+        )),
+        false => Ok(()),
     }
 }
 
@@ -147,21 +173,28 @@ fn running_server<'a>(
     server: &PatroniServer,
 ) -> Result<(&'a ClusterReport, &'a ServerReport), String> {
     let not_running = || format!("Patroni does not report that {} runs.", server.name);
+    let (cluster, own) = own_cluster(clusters, server).ok_or_else(not_running)?;
+    cluster.check_redundancy()?;
+    let own = own.filter(|it| it.state != ServerState::Down);
+    Ok((cluster, own.ok_or_else(not_running)?))
+}
+
+/// Returns the cluster of `server`, and that server unless it is missing.
+fn own_cluster<'a>(
+    clusters: &'a [ClusterReport],
+    server: &PatroniServer,
+) -> Option<(&'a ClusterReport, Option<&'a ServerReport>)> {
     let of_scope = clusters.iter().filter_map(|cluster| {
         let own = cluster.servers.iter().find(|it| it.is(server));
         let has_scope = cluster.servers.iter().any(|it| it.scope == server.scope);
         has_scope.then_some((cluster, own))
     });
     // A cluster for which this host is only the witness can use the same names.
-    let found = of_scope.max_by_key(|(_, own)| own.map(|it| it.is_local));
-    let (cluster, own) = found.ok_or_else(not_running)?;
-    cluster.check_redundancy()?;
-    let own = own.filter(|it| it.state != ServerState::Down);
-    Ok((cluster, own.ok_or_else(not_running)?))
+    of_scope.max_by_key(|(_, own)| own.map(|it| it.is_local))
 }
 
 impl ClusterReport {
-    fn has_vote(&self) -> bool {
+    pub(super) fn has_vote(&self) -> bool {
         self.vote.votes && self.vote.has_quorum
     }
 

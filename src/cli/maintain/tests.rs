@@ -23,6 +23,7 @@ fn healthy() -> ClusterReport {
             votes: true,
             has_quorum: true,
             has_spare: true,
+            is_isolated: false,
         },
         servers: vec![
             server("pg1", ServerState::Primary),
@@ -53,12 +54,17 @@ fn pause(cluster: &mut ClusterReport) {
 fn darken(cluster: &mut ClusterReport) {
     cluster.no_failover = Some("Unknown. Isolated.".into());
     (cluster.vote.has_quorum, cluster.vote.has_spare) = (false, false);
+    cluster.vote.is_isolated = true;
 }
 
 #[test]
 fn each_host_waits_only_for_its_own_obstacles() {
     // The outcomes for the primary, the standby and the witness.
-    let cases: [(Change, [&str; 3]); 11] = [
+    let cases: [(Change, [&str; 3]); 12] = [
+        (
+            |it| it.incomplete_updates = vec!["pg2".into()],
+            ["update of pg2 has not completed", "leave", "leave"],
+        ),
         (|_| (), ["to pg2", "leave", "leave"]),
         (pause, ["Paused", "Paused", "leave"]),
         (darken, ["Isolated", "Isolated", "leave"]),
@@ -164,21 +170,33 @@ fn switchover_waits_for_replay() {
 
 #[test]
 fn host_is_back_when_it_serves_each_cluster_as_before() {
-    let cases: [(Change, Change, bool); 6] = [
-        (|_| (), |_| (), true),
-        (|_| (), pause, false),
-        (pause, pause, true),
-        (darken, darken, true),
-        (pause, darken, false),
-        (pause, |it| it.vote.votes = false, false),
+    let seconds_until_back = |before: Change, now: Change, server: Option<PatroniServer>| {
+        let (before, now) = (changed(before), changed(now));
+        let (mut recent, start) = (RecentStatuses::default(), Instant::now());
+        (0..600).find(|second| {
+            recent.observe(&now, start + Duration::from_secs(*second));
+            rule::check_return(&before, &now, &now[0], &recent, server.as_ref()).is_ok()
+        })
+    };
+    // The times for the witness and for the standby.
+    let cases: [(Change, Change, [Option<u64>; 2]); 7] = [
+        (|_| (), |_| (), [Some(0); 2]),
+        (|_| (), pause, [Some(60), None]),
+        (pause, pause, [Some(0), None]),
+        (darken, darken, [Some(0), None]),
+        (|_| (), darken, [Some(15), None]),
+        (|_| (), |it| it.vote.votes = false, [None; 2]),
+        // With a third server, the verdict is Yes before this one runs.
+        (
+            |_| (),
+            |it| it.servers[1].state = ServerState::Down,
+            [Some(0), None],
+        ),
     ];
-    for (row, (before, now, is_back)) in cases.into_iter().enumerate() {
-        let found = rule::check_return(&changed(before), &changed(now), None);
-        assert_eq!(found.is_ok(), is_back, "row {row}");
+    for (row, (before, now, expected)) in cases.into_iter().enumerate() {
+        let found = [None, Some(patroni("pg2"))].map(|it| seconds_until_back(before, now, it));
+        assert_eq!(found, expected, "row {row}");
     }
-    // With a third server, the verdict is Yes before this one runs.
-    let now = changed(|it| it.servers[1].state = ServerState::Down);
-    assert!(rule::check_return(&[healthy()], &now, Some(&patroni("pg2"))).is_err());
 }
 
 #[test]

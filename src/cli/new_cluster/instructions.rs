@@ -35,7 +35,8 @@ instead of until its repair. See pg-witness help stall-failover.
 
 pub(super) const UPDATES: &str = "
 A server's script excludes PostgreSQL from automatic updates, which would break the running server.
-Install its security updates with pg-witness maintain. For a weekly timer, see pg-witness help minor-upgrades.
+A weekly timer can update and reboot one host at a time; see pg-witness help minor-upgrades.
+To enable it, run on each host with the package: systemctl enable --now pg-witness-maintain.timer
 ";
 
 const NO_TLS: &str = "

@@ -18,6 +18,8 @@ pub struct ClusterReport {
     pub is_standby_cluster: bool,
     /// True if the alarm `library-unloadable` is raised, for whichever server.
     pub has_library_alarm: bool,
+    /// The servers whose last command in `maintain` has not succeeded.
+    pub incomplete_updates: Vec<String>,
     pub vote: VoteReport,
     /// The servers of all of its Patroni scopes.
     pub servers: Vec<ServerReport>,
@@ -31,6 +33,8 @@ pub struct VoteReport {
     pub has_quorum: bool,
     /// True if the quorum survives the loss of any one member.
     pub has_spare: bool,
+    /// True if no other member is connected.
+    pub is_isolated: bool,
 }
 
 /// One PostgreSQL server.
@@ -98,10 +102,15 @@ impl ClusterReport {
                 == WritesReason::StandbyCluster.as_str(),
             has_library_alarm: notes
                 .any(|it| text(&it, "reason") == Topic::LibraryUnloadable.as_str()),
+            incomplete_updates: cluster
+                .objects("incomplete-updates")
+                .map(|it| text(&it, "server"))
+                .collect(),
             vote: VoteReport {
                 votes: flag(&raft, "votes"),
                 has_quorum: flag(&raft, "quorum"),
                 has_spare: flag(&raft, "survives-one-more-loss"),
+                is_isolated: raft.get::<u64>(&["reachable"]).is_some_and(|it| it <= 1),
             },
             servers: scopes.flat_map(|it| servers(&it, &raft)).collect(),
         })

@@ -21,9 +21,9 @@ use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
 use super::notes::{cluster as notes, zones};
 use super::standbys::Standbys;
 use super::{
-    Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Note, Raft, RefusalCause,
-    Scope, ScopeAssessment, Verdict, VerdictReason, WatchedCertificate, Writes, arming,
-    certificates, protections,
+    Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Maintenance, Note, Raft,
+    RefusalCause, Scope, ScopeAssessment, Verdict, VerdictReason, WatchedCertificate, Writes,
+    arming, certificates, protections,
 };
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -38,12 +38,12 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     let scopes = std::mem::take(&mut facts.postgresql);
     let is_alone = scopes.len() == 1;
     let assess = |scope| assess(&facts, &watched, scope, is_alone, history, now);
-    let postgresql: Vec<_> = scopes.into_iter().map(assess).collect();
+    let mut postgresql: Vec<_> = scopes.into_iter().map(assess).collect();
 
     let verdict = worst(&postgresql)
         .unwrap_or_else(|| without_patroni(&facts.raft, of_group(&facts, PATIENCE, now)));
     let whole_group = Name::default();
-    let failover = history.answers.give(&whole_group, verdict, PATIENCE, now);
+    let mut failover = history.answers.give(&whole_group, verdict, PATIENCE, now);
     let writes = worst_writes(&postgresql);
     let exists = |path: &Name| postgresql.iter().any(|it| it.scope.path == *path);
     let answers = &mut history.answers;
@@ -55,8 +55,21 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
         history.periods.await_first_primary();
     }
     facts.notes.extend(certificates::notes(&watched, &failover));
+    let maintenance = (facts.maintenance).assess(&facts.raft, &postgresql, &mut history.lock, now);
+    facts.notes.extend(facts.maintenance.alarms(&facts.raft));
+    facts
+        .notes
+        .extend(maintenance.as_ref().map(Maintenance::note));
     let notes = all_notes(&facts, &postgresql, &failover);
+    if let Some(maintenance) = &maintenance {
+        let of_scopes = postgresql.iter_mut().map(|it| &mut it.failover);
+        of_scopes
+            .chain([&mut failover])
+            .for_each(|it| maintenance.excuse(it));
+    }
     Assessment {
+        maintenance,
+        incomplete_updates: facts.maintenance.incomplete_updates(&facts.raft),
         certificates: watched,
         cluster: facts.cluster,
         condition: Condition::of(&facts.raft, &postgresql, &failover, &writes, &notes),

@@ -27,7 +27,7 @@ pub use self::seen::Seen;
 pub use self::server::{Role, Server};
 pub use self::sync_check::{SyncResult, SyncState};
 pub use self::write_check::{WriteChecks, WriteObservation};
-use super::{Note, Remedy};
+use super::{MaintenanceFacts, Note, Remedy};
 
 /// The facts about one Raft group and the PostgreSQL clusters whose keys it stores.
 #[derive(Debug, Clone, Default)]
@@ -48,6 +48,8 @@ pub struct Facts {
     pub requires_sync_check: bool,
     /// The problems that the member has found in itself and in its connections.
     pub notes: Vec<Note>,
+    /// The maintenance lock, and the results of `pg-witness maintain`.
+    pub maintenance: MaintenanceFacts,
     /// The remedy, if another process listens on the `etcd3` port.
     pub store_port_taken: Option<Remedy>,
 }

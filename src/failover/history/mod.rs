@@ -10,6 +10,7 @@ use self::periods::Periods;
 pub use self::record::{Failover, FailoverCause, Loss, LossKind, Trigger};
 use self::verdict_age::{LastAnswers, Outages};
 use super::arming::Arming;
+use super::maintenance::LockTimer;
 use super::observations::Observations;
 use super::protections::LapseTimers;
 
@@ -22,6 +23,7 @@ pub struct History {
     pub arming: Arming,
     pub(super) answers: LastAnswers,
     pub(super) lapses: LapseTimers,
+    pub(super) lock: LockTimer,
     pub(super) outages: Outages,
     pub(super) periods: Periods,
 }

@@ -39,6 +39,9 @@ pub struct Failover {
     pub cause: FailoverCause,
     /// The event that made it give up the key, if that was observed.
     pub trigger: Option<Trigger>,
+    /// True for the switchover of `pg-witness maintain`. It is not saved.
+    #[serde(skip)]
+    pub is_of_maintenance: bool,
     /// The commits that were lost.
     pub loss: Loss,
 }
@@ -240,6 +243,9 @@ impl Failover {
             return Some(format!("{action} the leader key of {from}: {evidence}."));
         }
         Some(match (self.trigger, self.cause) {
+            _ if self.is_of_maintenance => {
+                format!("This was a switchover, which pg-witness maintain requested on {from}.")
+            }
             (Some(Trigger::Switchover), _) => {
                 "This was a switchover, which an operator requested.".into()
             }
@@ -331,6 +337,7 @@ mod tests {
             at: UNIX_EPOCH,
             without_ms: Some(18_400),
             cause: FailoverCause::Expired,
+            is_of_maintenance: false,
             trigger: None,
             loss: Default::default(),
         };

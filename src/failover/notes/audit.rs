@@ -1,6 +1,6 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
-use crate::failover::{Assessment, AuditFinding, Level, Note, Remedy, Scope, Topic};
+use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
 
 /// The topics of the audit, each with its level and remedy.
 const TOPICS: [(Topic, Level, &str); 7] = [
@@ -70,10 +70,7 @@ impl Scope {
     }
 }
 
-impl Assessment {
-    /// Returns the alarms of the audit.
-    pub fn audit_alarms(&self) -> impl Iterator<Item = &Note> {
-        let alarms = self.notes.iter().filter(|it| it.level == Level::Alarm);
-        alarms.filter(|note| TOPICS.iter().any(|(topic, ..)| note.is_about(*topic)))
-    }
+/// Returns `true` if the audit finds this topic.
+pub(super) fn has_topic(topic: Topic) -> bool {
+    TOPICS.iter().any(|(it, ..)| *it == topic)
 }

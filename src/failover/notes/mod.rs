@@ -44,6 +44,12 @@ codes! {
         MemberDisk = "member-disk",
         /// A replaced host could still join, because a member has not restarted with a new Raft password.
         UnfinishedReplacement = "unfinished-replacement",
+        /// A host holds the maintenance lock.
+        Maintenance = "maintenance",
+        /// A host has held the maintenance lock for over 30 minutes.
+        MaintenanceOverdue = "maintenance-overdue",
+        /// The last run of `maintain` on a host has failed, has given up waiting, or was cut off.
+        MaintenanceFailed = "maintenance-failed",
         /// A reload could not apply the configuration, so the previous settings stay in effect.
         ReloadRefused = "reload-refused",
         /// A file of `conf.d` is unusable, so its cluster is not served.
@@ -142,6 +148,23 @@ codes! {
     }
 }
 
+codes! {
+    /// The alarms that share a notification and an alert rule. Every alarm is in exactly one group.
+    #[derive(PartialOrd, Ord)]
+    pub enum AlarmGroup {
+        /// The alarms that describe an outage for writes.
+        Writes = "writes",
+        /// The alarms about protections that have lapsed.
+        Protections = "protections",
+        /// The alarms of the audit.
+        Audit = "audit",
+        /// The alarms about the configuration of this host.
+        Configuration = "configuration",
+        /// All other alarms.
+        General = "general",
+    }
+}
+
 /// The kind of a note.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NoteReason {
@@ -222,6 +245,20 @@ impl Note {
         match &self.remedy {
             Some(remedy) => format!("{} {remedy}", self.text),
             None => self.text.clone(),
+        }
+    }
+
+    /// Returns the group that reports this note if it is an alarm.
+    pub fn alarm_group(&self) -> AlarmGroup {
+        let Some(NoteReason::Cluster(topic)) = self.reason else {
+            return AlarmGroup::General;
+        };
+        match topic {
+            Topic::WriteCheckFails | Topic::StrictWithoutStandby => AlarmGroup::Writes,
+            Topic::ProtectionLapsed => AlarmGroup::Protections,
+            Topic::ReloadRefused | Topic::FileSkipped => AlarmGroup::Configuration,
+            _ if audit::has_topic(topic) => AlarmGroup::Audit,
+            _ => AlarmGroup::General,
         }
     }
 

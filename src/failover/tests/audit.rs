@@ -177,7 +177,11 @@ fn alarm_is_shared_and_neither_changes_the_verdict_nor_disarms() {
         shared: vec![(String::new(), cluster.postgresql[0].findings.clone()); 2],
         ..Scope::default()
     };
-    assert!(witness.audit_notes().eq(cluster.audit_alarms().cloned()));
+    assert!(
+        witness
+            .audit_notes()
+            .eq(cluster.alarms_of(AlarmGroup::Audit).cloned())
+    );
 }
 
 #[test]
@@ -202,7 +206,7 @@ fn invalid_hba_is_an_alarm_that_names_servers_and_lines() {
         .case
         .clone()
         .judged_at(&mut audits.history, audits.start);
-    assert_eq!(cluster.audit_alarms().count(), 1);
+    assert_eq!(cluster.alarms_of(AlarmGroup::Audit).count(), 1);
 }
 
 /// Returns a function that reports these settings, each a role and a database, of `count` in all.

@@ -18,6 +18,7 @@ mod diagnoses;
 mod durability;
 mod fast_failover;
 mod first_remedy;
+pub(crate) mod maintenance;
 mod notes;
 mod progress;
 mod promises;
@@ -355,6 +356,7 @@ fn failover_to_a(timeline: Option<u64>) -> Failover {
         at: std::time::UNIX_EPOCH,
         without_ms: Some(4_000),
         cause: FailoverCause::Expired,
+        is_of_maintenance: false,
         trigger: None,
         loss: Loss::default(),
     }

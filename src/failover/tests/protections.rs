@@ -18,7 +18,10 @@ fn during(
 }
 
 fn alarms(cluster: &Assessment) -> Vec<String> {
-    cluster.lapses().map(Note::with_next_step).collect()
+    cluster
+        .alarms_of(AlarmGroup::Protections)
+        .map(Note::with_next_step)
+        .collect()
 }
 
 fn third_server(case: &mut Case) {

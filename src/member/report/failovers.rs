@@ -15,6 +15,7 @@ use crate::failover::{Failover, FailoverCause, History, Trigger};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
+use crate::member::maintenance::lock;
 use crate::member::state::Servers;
 use crate::patroni::recovery_record::{self, RecoveryRecord};
 use crate::patroni::servers::PostgresServer;
@@ -262,6 +263,10 @@ impl LossRecords for StoreRecords<'_> {
     fn request(&self, path: &str) -> Option<Trigger> {
         let request = Requested::parse(self.value(path, Key::Failover)?)?;
         Trigger::of_request(&request, reactor::wall_clock())
+    }
+
+    fn maintenance_successor(&self) -> Option<&str> {
+        lock::successor(self.0)
     }
 
     fn report(&self, path: &str, server: &str) -> Option<(ReportedRole, bool)> {

@@ -41,6 +41,7 @@ impl Member {
             notes: self.advice().into_iter().chain(self.concerns()).collect(),
             member_zones: self.config.placement.member_zones.clone(),
             requires_sync_check,
+            maintenance: self.maintenance(),
             store_port_taken: self.store_port_remedy(),
         };
         let assessment = evaluate(facts, &mut self.servers.history, self.now);
@@ -119,9 +120,17 @@ impl Member {
             Note::new(Level::Warning, format!("{}.", capital(&text))).with_remedy(remedy)
         });
         let of_configuration = self.configuration.notes.iter().cloned();
-        each.chain(self.partners_note())
+        let of_replacement = Vec::from_iter(self.replacement_notes());
+        // During a replacement, the remedy for `partner_addrs` could admit the old host.
+        let of_partners = self
+            .partners_note()
+            .map(|note| match of_replacement.is_empty() {
+                true => note,
+                false => note.with_remedy(None),
+            });
+        each.chain(of_partners)
             .chain(of_configuration)
-            .chain(self.replacement_notes())
+            .chain(of_replacement)
             .collect()
     }
 

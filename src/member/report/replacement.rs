@@ -56,7 +56,8 @@ impl PasswordState {
 }
 
 impl RemainingStep {
-    fn note(self, successor: &str) -> Note {
+    /// `stranger` is a member of the Raft group that `partner_addrs` lacks.
+    fn note(self, successor: &str, stranger: Option<&Address>) -> Note {
         let text = format!(
             "The installation of {successor} as a replacement is not finished. If the old host returns, it can vote, or become the primary with outdated data."
         );
@@ -69,7 +70,14 @@ impl RemainingStep {
             }
         };
         let note = Note::new(Level::Alarm, text).about(Topic::UnfinishedReplacement);
-        note.with_remedy(Remedy::from(advice))
+        let remedy = Remedy::from(advice);
+        // password.sh refuses a group of four.
+        note.with_remedy(match stranger {
+            Some(old) => remedy.after(&format!(
+                "If {old} is the old host, first shut it down permanently, and run update.sh again on both surviving hosts"
+            )),
+            None => remedy,
+        })
     }
 }
 
@@ -107,11 +115,19 @@ impl Member {
     }
 
     pub(super) fn replacement_notes(&self) -> impl Iterator<Item = Note> {
-        let reported = self.links.iter().filter_map(|(peer, link)| {
+        let others = self.others();
+        let is_too_large = others.len() > self.config.partner_addrs.len();
+        let mut strangers = others
+            .into_iter()
+            .filter(|it| !self.config.partner_addrs.contains(it));
+        let stranger = strangers.next().filter(|_| is_too_large);
+        let own = self
+            .remaining_step()
+            .map(|it| it.note("this host", stranger.as_ref()));
+        let reported = self.links.iter().filter_map(move |(peer, link)| {
             let step = link.report.password.remaining_step.as_deref()?;
-            Some(RemainingStep::named(step)?.note(&self.named(peer.as_str())))
+            Some(RemainingStep::named(step)?.note(&self.named(peer.as_str()), stranger.as_ref()))
         });
-        let own = self.remaining_step().map(|it| it.note("this host"));
         own.into_iter().chain(reported)
     }
 

@@ -2,7 +2,7 @@
 //! and each alarm of the audit.
 
 use crate::failover::{
-    Assessment, FailoverAnswer, NoteReason, VerdictReason, WritesAnswer, WritesReason,
+    AlarmGroup, Assessment, FailoverAnswer, NoteReason, VerdictReason, WritesAnswer, WritesReason,
 };
 
 /// The answers that were logged last.
@@ -21,7 +21,7 @@ pub(in crate::member) struct LoggedAnswers {
 impl LoggedAnswers {
     fn log_audit(&mut self, assessment: &Assessment) {
         let name = &assessment.cluster;
-        for note in assessment.audit_alarms() {
+        for note in assessment.alarms_of(AlarmGroup::Audit) {
             if !self.audit.contains(&note.reason) {
                 log::error!(
                     "{name}: the audit has found a problem: {}",
@@ -29,15 +29,18 @@ impl LoggedAnswers {
                 );
             }
         }
-        self.audit = assessment.audit_alarms().map(|it| it.reason).collect();
+        self.audit = assessment
+            .alarms_of(AlarmGroup::Audit)
+            .map(|it| it.reason)
+            .collect();
     }
 
     fn log_lapses(&mut self, assessment: &Assessment) {
         let name = &assessment.cluster;
-        let lapsed = assessment.lapses().count();
+        let lapsed = assessment.alarms_of(AlarmGroup::Protections).count();
         if lapsed > self.lapsed {
             self.lapsed = lapsed;
-            for note in assessment.lapses() {
+            for note in assessment.alarms_of(AlarmGroup::Protections) {
                 log::error!("{name}: a protection has lapsed: {}", note.with_next_step());
             }
         } else if assessment.is_protected() && std::mem::take(&mut self.lapsed) > 0 {

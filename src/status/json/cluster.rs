@@ -9,7 +9,10 @@ use super::raft::RaftJson;
 use super::verdict::VerdictJson;
 use crate::appliance::host::start::StartCause;
 use crate::config::RemedyAction;
-use crate::failover::{Assessment, Condition, Level, Note, NoteReason, Period, Remedy, Writes};
+use crate::failover::{
+    Assessment, Condition, IncompleteUpdate, Level, Maintenance, Note, NoteReason, Period, Remedy,
+    Writes,
+};
 use crate::patroni::Name;
 use crate::status::summary::ClusterSummary;
 use crate::status::{CertificateOverview, NotificationOverview, Watcher};
@@ -90,6 +93,8 @@ pub(super) struct ClusterJson<'a> {
     raft: RaftJson<'a>,
     postgresql: Vec<ScopeJson<'a>>,
     certificates: Vec<WatchedJson<'a>>,
+    maintenance: Option<&'a Maintenance>,
+    incomplete_updates: &'a [IncompleteUpdate],
     notes: Vec<NoteJson<'a>>,
 }
 
@@ -105,6 +110,8 @@ impl<'a> ClusterJson<'a> {
             raft: RaftJson::of(&cluster.raft),
             postgresql: scopes.map(|it| ScopeJson::of(&cluster.raft, it)).collect(),
             certificates: cluster.certificates.iter().map(WatchedJson::of).collect(),
+            maintenance: cluster.maintenance.as_ref(),
+            incomplete_updates: &cluster.incomplete_updates,
             notes: cluster.notes.iter().map(NoteJson::of).collect(),
         }
     }

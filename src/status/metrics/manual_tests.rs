@@ -62,6 +62,7 @@ fn scope() -> ScopeAssessment {
         at: std::time::UNIX_EPOCH,
         without_ms: Some(0),
         cause: FailoverCause::Expired,
+        is_of_maintenance: false,
         trigger: None,
         loss: Loss::new(false, Some(2), Some(1)),
     });
@@ -94,6 +95,8 @@ fn complete_overview() -> Overview {
                 ..Raft::default()
             },
             postgresql: vec![scope()],
+            maintenance: Some(Maintenance::default()),
+            notes: vec![Note::new(Level::Alarm, "")],
             certificates: vec![crate::failover::WatchedCertificate::example("a")],
             ..Assessment::default()
         }],

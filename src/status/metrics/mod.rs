@@ -1,8 +1,10 @@
 //! The model as metrics for Prometheus. Names and units by its rules: base units,
 //! `_total` for what only grows, one family after the other.
 
+use std::collections::BTreeSet;
+
 use super::Overview;
-use crate::failover::{Assessment, Etcd3Clients, FailoverAnswer, RaftState};
+use crate::failover::{Assessment, Etcd3Clients, FailoverAnswer, NoteReason, RaftState};
 
 mod exposition;
 mod postgresql;
@@ -24,7 +26,7 @@ pub fn text(overview: &Overview, format: MetricsFormat) -> impl Iterator<Item = 
         }
         out.text
     });
-    let others: [fn(&Overview, &mut Families); 9] = [
+    let others: [fn(&Overview, &mut Families); 11] = [
         process,
         silence,
         links,
@@ -34,6 +36,8 @@ pub fn text(overview: &Overview, format: MetricsFormat) -> impl Iterator<Item = 
         checks,
         certificates,
         write_checks,
+        alarms,
+        maintenance,
     ];
     let others = others.into_iter().map(move |family| {
         let mut out = Families::new(format);
@@ -410,6 +414,53 @@ fn certificates(overview: &Overview, out: &mut Families) {
                 ("subject", &watched.certificate.subject),
             ];
             out.sample(&labels, watched.certificate.expires_at_s);
+        }
+    }
+}
+
+fn alarms(overview: &Overview, out: &mut Families) {
+    out.family(
+        "pg_witness_alarm",
+        "gauge",
+        "1 for each kind of alarm in the cluster's status.",
+    );
+    for cluster in &overview.clusters {
+        let kinds = cluster.alarms().map(|it| {
+            (
+                it.alarm_group(),
+                it.reason.map_or("other", NoteReason::as_str),
+            )
+        });
+        for (group, reason) in BTreeSet::from_iter(kinds) {
+            let labels = [
+                ("cluster", &*cluster.cluster),
+                ("group", group.as_str()),
+                ("reason", reason),
+            ];
+            out.sample(&labels, 1);
+        }
+    }
+}
+
+fn maintenance(overview: &Overview, out: &mut Families) {
+    out.family(
+        "pg_witness_maintenance_excused",
+        "gauge",
+        "For a host under maintenance: 1 if it may be absent, and the cluster has no other problem.",
+    );
+    for cluster in &overview.clusters {
+        if let Some(it) = &cluster.maintenance {
+            let server = it
+                .server
+                .as_ref()
+                .map(ToString::to_string)
+                .unwrap_or_default();
+            let labels = [
+                ("cluster", &*cluster.cluster),
+                ("member", &it.member),
+                ("server", &server),
+            ];
+            out.truth(&labels, it.excused);
         }
     }
 }

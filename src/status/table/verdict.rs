@@ -110,7 +110,7 @@ fn failover_time(cluster: &Assessment) -> Option<&str> {
 pub(super) fn short(cluster: &Assessment, style: Style) -> String {
     let (verdict, writes) = (&cluster.failover, &cluster.writes);
     let mark = aside(None, marked(verdict));
-    let first = format!("{}{mark}", headline(cluster));
+    let first = format!("{}{mark}{}", headline(cluster), verdict.excuse());
     let outage = aside(outage_ms(cluster), false);
     let second = format!("Writes: {}{outage}", writes.sentence);
     let alarm = cluster.alarm();

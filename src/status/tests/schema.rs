@@ -106,6 +106,7 @@ fn the_status_is_as_its_schema_says() {
         at: UNIX_EPOCH,
         without_ms: Some(18_000),
         cause: FailoverCause::Expired,
+        is_of_maintenance: false,
         trigger: None,
         loss: Default::default(),
     });
@@ -114,6 +115,8 @@ fn the_status_is_as_its_schema_says() {
     silent
         .certificates
         .push(crate::failover::WatchedCertificate::example("a"));
+    failed_over.maintenance = Some(Default::default());
+    failed_over.incomplete_updates.push(Default::default());
     let status = printed(vec![asked.judged(), failed_over, silent]);
     let mut wrong = Vec::new();
     check(&schema, &schema, &status, "", &mut wrong);

@@ -309,7 +309,7 @@ def test_converted_cluster_of_the_previous_release_catches_up(s):
     assert "Note: the database postgres has tables" in catch_up(primary)
     assert sql(primary, "SELECT count(*) FROM pg_db_role_setting WHERE setrole = 'postgres'::regrole") == "0"
 
-    s.apply(SERIALIZABLE)
+    s.configure(SERIALIZABLE)
     await_status(s, "default_transaction_isolation is serializable.*help defaults-of-applications")
     Runbook(s, "everyday-changes.md", "Defaults of applications").run()
     early_release.enable(s)

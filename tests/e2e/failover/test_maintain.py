@@ -1,7 +1,9 @@
-"""`pg-witness maintain` on the README's cluster. `tests/release/packages/test_maintenance.py` runs it under systemd."""
+"""`pg-witness maintain` on the README's cluster. `tests/release/packages/test_sundays.py` runs it under systemd."""
 
+import json
 import os
 import pty
+import signal
 import subprocess
 from itertools import pairwise
 
@@ -176,3 +178,87 @@ def test_only_the_witness_proceeds_beside_a_pause_or_a_dark_site(s):
     primary.start()
     standby.start()
     services.run(s, s.witness, "pg-witness status --wait 120")
+
+
+def notes(member):
+    (cluster,) = json.loads(member.host.shell("pg-witness status --json", check=False).stdout)["status"]["clusters"]
+    return {it["reason"]: it["text"] for it in cluster["notes"]}
+
+
+def await_alarm(s, text):
+    """Waits until the witness has an alarm about maintenance with this text, or has none."""
+
+    def has_it():
+        found = notes(s.witness).get("maintenance-failed", "")
+        return text in found if text else not found
+
+    services.await_served(s, has_it, 120, lambda: str(notes(s.witness)))
+
+
+@scenario(**RECOMMENDED)
+def test_failed_update_is_an_alarm_and_prevents_the_switchover(s):
+    await_redundancy(s)
+    primary, standby = s.primary(), s.standby()
+    assert services.attempt(s, standby, "pg-witness maintain -- false").returncode == 1
+    await_alarm(s, f"The maintenance of {standby.name} has failed: false has failed")
+    services.run(s, standby, "pg-witness maintain && pg-witness maintain --keep-patroni -- true")
+    refused = services.attempt(s, primary, "pg-witness maintain --wait 15 -- true")
+    assert refused.returncode == 3 and f"update of {standby.name} has not completed" in refused.stderr, refused
+    assert "WARNING - Yes." in services.attempt(s, s.witness, "pg-witness status --nagios").stdout
+
+    running = services.begin(s, standby, f"pg-witness maintain -- sh -c '{until('continue')}'")
+    await_file(s, "began")
+    for member in s.members.values():
+        wait = f"Wait until the maintenance of {standby.name} has ended"
+        services.await_served(
+            s, lambda it=member, wait=wait: wait in it.host.shell("pg-witness status", check=False).stdout, 30, wait
+        )
+        assert {"maintenance", "maintenance-failed"} <= set(notes(member))
+        assert member.host.shell("pg-witness status --nagios", check=False).returncode == 1
+    (s.folder / "continue").touch()
+    assert services.finish(s, running)[0].returncode == 0
+    await_alarm(s, f"The maintenance of {primary.name} has failed: nothing was changed")
+    services.run(s, primary, "pg-witness maintain -- true")
+    await_alarm(s, "")
+    assert "which pg-witness maintain requested" in services.run(s, s.witness, "pg-witness history")
+
+
+@scenario(**RECOMMENDED)
+def test_witness_outlasts_a_site_that_goes_dark_and_reports_its_result_later(s):
+    await_redundancy(s)
+    running = services.begin(s, s.witness, f"pg-witness maintain -- sh -c '{until('dark')}'")
+    await_file(s, "began")
+    s.witness.isolate("drop")
+    began = clock.now()
+    (s.folder / "dark").touch()
+    (done,) = services.finish(s, running)
+    assert done.returncode == 0 and clock.now() - began < 90, done
+    s.witness.rejoin()
+
+    def keys():
+        return services.attempt(s, s.primary(), "pg-witness dcs list /").stdout
+
+    services.await_served(s, lambda: "/leader" in (found := keys()) and "maintenance/" not in found, 90, keys)
+
+
+@scenario(**RECOMMENDED)
+def test_terminal_that_is_lost_but_stays_open_blocks_nothing(s):
+    """sudo-rs sends SIGHUP, and neither reads nor closes the terminal."""
+    await_redundancy(s)
+    standby, (terminal, child) = s.standby(), pty.openpty()
+    services.install(standby)
+    work = "read answer; echo $answer $PPID > new; mv new began; seq 100000; read answer"
+    env = ("env", "--default-signal=HUP", "PATH=/usr/local/bin:/usr/bin:/bin")
+    line = f"cd {s.folder}; exec setsid --ctty --wait pg-witness maintain -- sh -c '{work}'"
+    process = subprocess.Popen(
+        [*standby.machine.enter, *env, "sh", "-c", line], stdin=child, stdout=child, stderr=child
+    )
+    os.write(terminal, b"typed\n")
+    await_file(s, "began")
+    answer, pid = (s.folder / "began").read_text().split()
+    os.kill(int(pid), signal.SIGHUP)
+    services.await_served(s, lambda: process.poll() is not None, 120, line)
+    assert (answer, process.returncode) == ("typed", 1) and standby.patroni.running and not lock(standby)
+    await_alarm(s, "sh has failed")
+    os.close(terminal)
+    os.close(child)

@@ -114,6 +114,10 @@ def check_refusals(s, servers):
     assert f"has a cluster named {SCOPE}." in refusal(s, servers.generate(SCOPE, 99))
     taken = servers.generate("other", 99, port=FIRST_PORT + 1)
     assert f"witness=ADDRESS:{FIRST_PORT + SITES}." in refusal(s, taken)
+    mistyped = servers.generate("mistyped", 98)
+    file, began = s.folder / mistyped / "witness/pg-witness.json", clock.now()
+    file.write_text(file.read_text().replace("partner_addrs", "partners"))
+    assert "partners" in refusal(s, mistyped) and clock.now() - began < 60
     on_a_server = services.attempt(s, s.primary(), f"sh {taken}/witness/install.sh")
     assert on_a_server.returncode == 1 and "A database server cannot" in on_a_server.stderr, on_a_server
 

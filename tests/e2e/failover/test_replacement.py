@@ -4,7 +4,7 @@ import re
 
 from framework import clock
 from framework.patroni import replacement, services
-from framework.patroni.administration import await_status
+from framework.patroni.administration import await_status, status
 from framework.patroni.cluster import await_that
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import WITNESS_CONFIG
@@ -70,6 +70,22 @@ def test_old_host_stays_out(s, role, address):
     old.crash()
     replacement.forget_neighbours(s)
     new.start()
+
+
+@scenario(**RECOMMENDED)
+def test_host_that_died_in_its_maintenance_delays_nothing_and_is_named_if_it_returns(s):
+    old, survivor = s.standby(), s.primary()
+    await_status(s, "Yes")
+    services.run(s, old, "pg-witness maintain --reboot")
+    old.isolate("unplug")
+    await_that(lambda: "has been down" in status(survivor), 90, s.describe, every_s=1)
+    replacement.replace(s, old, is_moved=True)
+    old.rejoin()
+    old.store.start()
+    await_that(
+        lambda: f"If {old.raft_address} is the old host" in status(survivor), 90, lambda: status(survivor), every_s=1
+    )
+    assert "List the members in partner_addrs" not in status(survivor)
 
 
 def end_the_overlap(s, node, is_real):

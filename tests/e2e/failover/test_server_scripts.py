@@ -2,6 +2,7 @@
 The packages are empty, but have the names, releases and paths of the real ones."""
 
 import fcntl
+import json
 import re
 import shlex
 import socket
@@ -74,7 +75,7 @@ def test_active_ufw_admits_only_the_other_hosts_and_the_clients(host, network):
     run(host, "sed -i '/^IPT_\\(SYSCTL\\|MODULES\\)/d' /etc/default/ufw; ufw logging off; ufw --force enable")
     assert open_ports() == {"pg2": [], "client": [], "stranger": []}
     for _ in range(2):
-        run(host, script)
+        run(host, f"export LANGUAGE=fr\n{script}")
         assert open_ports() == {"pg2": [2222, 5432], "client": [5432], "stranger": []}
 
 
@@ -147,6 +148,24 @@ def test_busy_apt_is_awaited(host, tmp_path, lock, user):
     assert waiting.exit_status == 0 and "installed" in run(host, "dpkg -s mock"), log.read_text()
     failed = host.shell(script.replace("mock.deb", "absent.deb"), check=False)
     assert failed.returncode == 1 and "absent.deb" in failed.stderr, failed
+
+
+def test_copy_of_another_installed_host_is_refused(host):
+    script = lines_of(host, "", "^require_own_files ", "pg2")
+    for name, status in {"pg2": 0, "pg1": 1}.items():
+        run(host, f"install -D {ORDERS}/{name}/pg-witness.json /etc/pg-witness/config")
+        done = host.shell(script, check=False)
+        assert (done.returncode, "is a copy of that host" in done.stderr) == (status, bool(status)), done
+
+
+@pytest.mark.parametrize("layout", [{"indent": 4}, {"indent": "\t", "sort_keys": True}, {"separators": (",", ":")}])
+def test_site_is_read_in_any_layout(host, layout):
+    script = lines_of(host, "--tls", "^set -eu", "witness") + "\n. ./site.sh; print_cluster"
+    file = host.path(f"{ORDERS}/witness/pg-witness.json")
+    config = {"notify": {"http": [{"url": "http://a/clusters"}]}, **json.loads(file.read_text())}
+    config["clusters"][0]["password"] = 'a"}]{\\'
+    file.write_bytes(("\ufeff" + json.dumps(config, **layout).replace("\n", "\r\n")).encode())
+    assert [json.loads(run(host, script))] == config["clusters"]
 
 
 def test_container_gets_its_files_if_install_rejects_a_uid_without_a_name(host):

@@ -56,9 +56,9 @@ class PagerDuty(Recorder):
         "custom_details": dict,
     }
 
-    def __init__(self, tls: ssl.SSLContext) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, address: str = "127.0.0.1") -> None:
         self.open: dict[str, dict] = {}
-        super().__init__(tls=tls)
+        super().__init__(tls=tls, address=address)
 
     def respond(self, path: str, headers: Message, body: str) -> tuple[int, str]:
         try:

@@ -140,7 +140,7 @@ class Alertmanager:
 class Recorder:
     """An HTTP server that records each request: method, path, headers and body. With `tls` it serves https."""
 
-    def __init__(self, port=None, tls=None):
+    def __init__(self, port=None, tls=None, address="127.0.0.1"):
         self.requests = requests = []
         respond = self.respond
 
@@ -158,7 +158,7 @@ class Recorder:
             def log_message(self, *_):
                 pass
 
-        self.server = http.server.ThreadingHTTPServer(("127.0.0.1", port or 0), Handler)
+        self.server = http.server.ThreadingHTTPServer((address, port or 0), Handler)
         self.port = self.server.server_port
         if tls:
             self.server.socket = tls.wrap_socket(self.server.socket, server_side=True)

@@ -194,3 +194,35 @@ tests:
           - exp_labels: {severity: warning, instance: "w:8272", cluster: main, key: etcd3.cert_file}
             exp_annotations:
               summary: "The certificate etcd3.cert_file on w:8272 expires within 30 days, or is unusable"
+
+  # pg2 is away from 00:00, and excused until 00:30. Another server is down too.
+  - name: maintenance
+    interval: 30s
+    input_series:
+      - {series: 'pg_witness_failover_possible{instance="w", cluster="main"}', values: "0x80"}
+      - {series: 'pg_witness_raft_member_connected{instance="w", cluster="main", member="b:2222"}', values: "0x80"}
+      - {series: 'pg_witness_postgresql_unhealthy{instance="w", cluster="main", scope="s", server="pg2"}', values: "1x80"}
+      - {series: 'pg_witness_postgresql_unhealthy{instance="w", cluster="main", scope="s", server="pg3"}', values: "1x80"}
+      - {series: 'pg_witness_maintenance_excused{instance="w", cluster="main", member="b:2222", server="pg2"}', values: "1x60 0x20"}
+      - {series: 'pg_witness_alarm{instance="w", cluster="main", group="general", reason="maintenance-overdue"}', values: "_x61 1x20"}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: PgWitnessFailoverImpossible}
+      - {eval_time: 29m, alertname: PgWitnessLinkDown}
+      - eval_time: 29m
+        alertname: PgWitnessServerDown
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: w, cluster: main, scope: s, server: pg3}
+            exp_annotations:
+              summary: "PostgreSQL on pg3 of s accepts no connections"
+      - eval_time: 34m
+        alertname: PgWitnessFailoverImpossible
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: w, cluster: main}
+            exp_annotations:
+              summary: "A failover of main would not work now, or w cannot verify it; run pg-witness status for the cause"
+      - eval_time: 34m
+        alertname: PgWitnessAlarm
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: w, cluster: main, group: general, reason: maintenance-overdue}
+            exp_annotations:
+              summary: "main has an alarm (maintenance-overdue); pg-witness status on w has the remedy"

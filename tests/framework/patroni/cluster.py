@@ -415,7 +415,7 @@ class Cluster:
         done = self.outside.run(
             paths.POSTGRES_BIN / "psql", "-X", "-A", "-t", "-F", " ", "-c", sql,
             f"host={node.machine.address} port={POSTGRES_PORT} user=postgres dbname={database or self.database} "
-            "connect_timeout=3", capture_output=True, text=True, timeout=30, check=False)
+            r"connect_timeout=3 options='-c default_transaction_isolation=read\\ committed'", capture_output=True, text=True, timeout=30, check=False)
         assert done.returncode == 0, f"{node}: {sql}: {done.stderr}"
         return done.stdout.strip()
 

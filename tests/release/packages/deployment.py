@@ -63,19 +63,19 @@ class Deployment:
         (tls,) = re.findall(r"`(\?uselibpqcompat\S+)`", (ROOT / "src/manual/clients.md").read_text())
         # The writers have the application host's network, but not its files.
         tls = tls.replace("/etc/haproxy", str(self.folder / "orders")) if self.case.tls else ""
-        self._start(NodeApplication("node", self), f"postgresql://app:{PASSWORD}@127.0.0.1:5000/app{tls}", 0.05)
+        self.start_writer(NodeApplication("node", self), f"postgresql://app:{PASSWORD}@127.0.0.1:5000/app{tls}", 0.05)
         self.await_writes()
 
     def start_psycopg(self, name: str, conninfo: str) -> None:
         writer = Application(name, self.outside, self.folder, pause_s=0)
         # psycopg has no timeout for a statement.
         writer.patience_s = 3600
-        self._start(writer, conninfo, 0.05)
+        self.start_writer(writer, conninfo, 0.05)
 
     def start_jdbc(self, name: str, url: str) -> None:
-        self._start(JdbcApplication(name, self), f"{url}&user=app&password={PASSWORD}", 0.4)
+        self.start_writer(JdbcApplication(name, self), f"{url}&user=app&password={PASSWORD}", 0.4)
 
-    def _start(self, writer: Application, conninfo: str, pause_s: float) -> None:
+    def start_writer(self, writer: Application, conninfo: str, pause_s: float) -> None:
         writer.conninfo, writer.pause_s = lambda _: conninfo, pause_s
         writer.tell([])
         writer.start()

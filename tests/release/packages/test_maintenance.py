@@ -1,12 +1,9 @@
 """The runbooks of `upgrading.md` and `maintenance.md`, and the remaining recipes of `clients.md`, on a cluster with TLS that version 0.4.0 has generated."""
 
-import contextlib
 import re
 import secrets
 import shlex
 from collections.abc import Iterator
-from datetime import UTC, datetime, timedelta
-from itertools import pairwise
 
 import pytest
 from framework import clock
@@ -23,7 +20,7 @@ from release.packages.new_cluster import (
     set_up_keepalived,
     wait,
 )
-from release.packages.test_readme import Machine, story
+from release.packages.test_readme import Machine
 
 pytestmark = pytest.mark.timeout(1200)
 
@@ -71,44 +68,6 @@ def switch_over(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
     primary.type("patronictl switchover --force")
     assert d.await_redundancy()[0] is standby
-
-
-def is_outdated(server: Machine) -> bool:
-    return server.type("dpkg-query -W postgresql-15").strip().endswith("~")
-
-
-def test_weekly_timers_update_and_reboot_all_hosts_in_turn(d: Deployment) -> None:
-    d.await_redundancy()
-    began, rebooted = clock.now(), []
-    for server in d.servers:
-        # With a tilde, the installed version is older than that of the archive.
-        server.type(r"sed -Ei '/^Package: postgresql-15$/,/^$/s/^Version: .*/&~/' /var/lib/dpkg/status")
-        assert is_outdated(server)
-    soon = (datetime.now(UTC) + timedelta(seconds=15)).strftime("%F %T UTC")
-
-    def down() -> list[Machine]:
-        return [it for it in d.members if it("true", check=False).returncode]
-
-    with contextlib.ExitStack() as uplinks:
-        for host in d.members:
-            uplinks.enter_context(host.uplink())
-            d.follow("Updating every week", {"HOST": host}, {"Sun 03:00": soon})
-        while len(rebooted) < len(d.members):
-            (host,) = await_that(down, 400, lambda: story(d.members), every_s=0.5)
-            # The reboot lasts longer than the ttl.
-            booted = clock.now() + 25
-            await_that(lambda end=booted: len(down()) > 1 or clock.now() > end, 60, "the reboot", every_s=0.5)
-            assert down() == [host] and host not in rebooted
-            host.power_on()
-            rebooted.append(host)
-    d.await_redundancy()
-    wait(d.members, lambda: "updating" not in d.witness.type("pg-witness dcs list /"))
-    assert not any(map(is_outdated, d.servers))
-    switchovers = sum(journal(it, began).count("Switching over to") for it in d.servers)
-    ends = sorted(it.end for it in d.writers["psycopg"].acknowledged() if it.end > began)
-    gaps = [round(later - earlier, 1) for earlier, later in pairwise(ends) if later - earlier > 1.5]
-    print(f"order: {[it.name for it in rebooted]}; {switchovers} switchovers; interruptions: {gaps}")
-    assert len(gaps) <= switchovers <= 2 and max(d.gaps(began).values()) < 10
 
 
 def test_stop_of_the_primary_is_preceded_by_a_checkpoint(d: Deployment) -> None:

@@ -142,7 +142,7 @@ impl Updates {
                 let version = program.release.version;
                 self.offers.defer(version);
                 // A newer binary may report a state that this PID 1 does not know.
-                let state = witness.state().unwrap_or(VoteState::Voting);
+                let state = witness.trial_state().unwrap_or(VoteState::Voting);
                 match trial.judge(now, progresses.then_some(state), proof.missing()) {
                     None => {}
                     Some(TrialResult::Prolonged(state)) => {
@@ -359,7 +359,7 @@ impl Updates {
         }
         notes.say(Topic::Update, sentence);
         witness.replace(program.file.clone(), now);
-        let proof = VoteProof::begin(self.clusters.clone());
+        let proof = VoteProof::begin(&self.clusters);
         self.stage = UpdateStage::OnTrial(program, Trial::of_program(now), proof);
     }
 

@@ -2,9 +2,11 @@
 //! member has acknowledged. That includes the previous binary's acknowledgements, so only entries
 //! written since the trial began are proof. Patroni writes every `loop_wait`.
 
+use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use pg_witness::appliance::update::LEFT_OUT;
 use pg_witness::config::ClusterConfig;
 use pg_witness::reactor::{self, Timer};
 use pg_witness::transport::utility_client::ask_status;
@@ -54,7 +56,8 @@ pub struct VoteProof(SharedMissingProof);
 
 impl VoteProof {
     /// Starts to query the leaders.
-    pub fn begin(clusters: Vec<ClusterConfig>) -> Self {
+    pub fn begin(clusters: &[ClusterConfig]) -> Self {
+        let clusters = without(&fs::read_to_string(LEFT_OUT).unwrap_or_default(), clusters);
         let missing = FailureCause::Silence.because("no Raft leader has been queried yet");
         let missing = Arc::new(Mutex::new(Some(missing)));
         let shared = missing.clone();
@@ -70,6 +73,18 @@ impl VoteProof {
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .clone()
+    }
+}
+
+/// Returns the clusters that are not `left_out`, or all if none would remain. A cluster that the update
+/// itself has cut off is not among those, because the list precedes the trial.
+fn without(left_out: &str, clusters: &[ClusterConfig]) -> Vec<ClusterConfig> {
+    let is_kept = |cluster: &&ClusterConfig| left_out.lines().all(|it| it != cluster.name);
+    let kept = Vec::from_iter(clusters.iter().filter(is_kept).cloned());
+    if kept.is_empty() {
+        clusters.into()
+    } else {
+        kept
     }
 }
 
@@ -249,6 +264,20 @@ mod tests {
         assert_eq!(left, ["a", "c"]);
         open.clear();
         assert_eq!(reactor::block_on(ask_each(&mut open)), None);
+    }
+
+    #[test]
+    fn at_least_one_cluster_must_prove_the_vote() {
+        let env: Env = [("HOME", "/")].into_iter().collect();
+        let config = config::load(&ConfigSource::default(), &env).unwrap();
+        let clusters = ["a", "ab"].map(|name| ClusterConfig {
+            name: name.into(),
+            ..config.clusters[0].clone()
+        });
+        for (left_out, expected) in [("", "a ab"), ("a\n", "ab"), ("a\nab\n", "a ab")] {
+            let names = without(left_out, &clusters).into_iter().map(|it| it.name);
+            assert_eq!(Vec::from_iter(names).join(" "), expected);
+        }
     }
 
     fn address(name: &str) -> Address {

@@ -69,6 +69,9 @@ impl Updates {
         {
             log::warn!("update: cannot pass the version of the OS image to the witness: {error}");
         }
+        if let Err(error) = fs::write(update::LEAVES_OUT, "") {
+            log::warn!("update: a site without power will block updates: {error}");
+        }
         let tried = updates.tried();
         if let Some(tried) = tried {
             updates.offers.skip(tried);
@@ -83,7 +86,7 @@ impl Updates {
             report(UpdateStep::OnTrial, &sentence);
             updates.offers.answer(UpdateStep::OnTrial, &sentence);
             notes.say(Topic::Update, sentence);
-            let proof = VoteProof::begin(updates.clusters.clone());
+            let proof = VoteProof::begin(&updates.clusters);
             let trial = Trial::of_system(Instant::now());
             updates.stage = UpdateStage::OnTrial(system, trial, proof);
             return updates;

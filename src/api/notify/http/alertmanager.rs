@@ -71,7 +71,9 @@ struct Webhook<'a> {
 }
 
 /// Returns the name of the alert, and its severity.
-pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'static str) {
+pub(in crate::api::notify) fn name_and_severity(
+    event: NotificationEvent,
+) -> (&'static str, &'static str) {
     match event {
         // The name in `image/monitoring/alerts.yml`. Equal labels are one alert, so that the
         // second of these events ends the first.
@@ -93,6 +95,7 @@ pub(super) fn name_and_severity(event: NotificationEvent) -> (&'static str, &'st
         NotificationEvent::ConfigurationRefused | NotificationEvent::ConfigurationAccepted => {
             ("PgWitnessConfigurationRefused", "warning")
         }
+        NotificationEvent::Alarm | NotificationEvent::AlarmCleared => ("PgWitnessAlarm", "warning"),
         NotificationEvent::Failover => ("PgWitnessFailover", "warning"),
         NotificationEvent::Diverged => ("PgWitnessDiverged", "warning"),
         NotificationEvent::UpdateOffered => ("PgWitnessUpdateOffered", "info"),

@@ -1,6 +1,6 @@
 //! A notification as an HTTP request, and what the response means. Pure.
 
-mod alertmanager;
+pub(super) mod alertmanager;
 mod hosted;
 
 use super::notification::{Delivery, Notification};
@@ -48,7 +48,7 @@ pub fn post<'a>(
         HttpFormat::Slack => hosted::slack(notification),
         HttpFormat::PagerDuty => hosted::pagerduty(notification, token),
         HttpFormat::Ntfy => {
-            let (priority, tag) = if notification.event.is_warning() {
+            let (priority, tag) = if notification.is_warning() {
                 ("high", "warning")
             } else {
                 ("default", "white_check_mark")

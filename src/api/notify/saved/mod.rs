@@ -24,7 +24,7 @@ const FILE: &str = "notifications";
 const NEW_FILE: &str = "notifications.new";
 
 /// The marker file of each kind of problem.
-const MARKERS: [(NotificationEvent, &str); 6] = [
+const MARKERS: [(NotificationEvent, &str); 7] = [
     (NotificationEvent::FailoverImpossible, "notified"),
     (NotificationEvent::WritesDown, "notified-writes"),
     (
@@ -33,6 +33,7 @@ const MARKERS: [(NotificationEvent, &str); 6] = [
     ),
     (NotificationEvent::ProtectionLapsed, "notified-protections"),
     (NotificationEvent::AuditAlarm, "notified-audit"),
+    (NotificationEvent::Alarm, "notified-alarms"),
     (
         NotificationEvent::CertificateExpiring,
         "notified-certificates",

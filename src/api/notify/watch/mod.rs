@@ -245,7 +245,9 @@ impl ClustersWatch {
                 .observe(outage, self.after.min(WRITES_AFTER_MAX), moment);
             notifications.extend(change.map(|it| wording.writes(it)));
         }
-        let verdict = if state.verdict.answer == FailoverAnswer::Yes {
+        // An excuse ends no problem that has been reported.
+        let is_excused = state.verdict.is_excused && watch.failover.open_since().is_none();
+        let verdict = if state.verdict.answer == FailoverAnswer::Yes || is_excused {
             watch.was_ready = true;
             ProblemState::Absent
         } else {

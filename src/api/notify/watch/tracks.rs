@@ -1,5 +1,5 @@
-//! The problems that consist of findings: expiring certificates, lapsed protections and the alarms of
-//! the audit. [`Tracks::default`] has one row for each. Pure.
+//! The problems that consist of findings: expiring certificates, and the groups of alarms that do not
+//! belong to an outage or to this host's configuration. [`Tracks::default`] has one row for each. Pure.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,11 +8,14 @@ use super::problem::{ProblemChange, ProblemState, ProblemWatch};
 use super::wording::Wording;
 use super::{BothClocks, OpenProblems};
 use crate::api::notify::notification::{Notification, NotificationEvent};
-use crate::failover::{Assessment, Note};
+use crate::failover::{AlarmGroup, Assessment, Note};
 use crate::reactor::Instant;
 
+/// The state of an alarm that is raised only after a delay of its own.
+const AT_ONCE: ProblemState = ProblemState::Overdue(Duration::ZERO);
+
 /// The tracks of one cluster.
-pub(super) struct Tracks([Track; 3]);
+pub(super) struct Tracks([Track; 4]);
 
 impl Default for Tracks {
     fn default() -> Self {
@@ -24,7 +27,8 @@ impl Default for Tracks {
             (
                 NotificationEvent::ProtectionLapsed,
                 Findings::Alarms(AlarmsWatch {
-                    find: |cluster| cluster.lapses().map(Note::with_next_step).collect(),
+                    group: AlarmGroup::Protections,
+                    when_raised: AT_ONCE,
                     // Another fault or a restart can hide a lapse.
                     may_be_hidden: |cluster| !cluster.is_protected(),
                     word: |wording, change, alarms| wording.protections(change, alarms),
@@ -34,11 +38,22 @@ impl Default for Tracks {
             (
                 NotificationEvent::AuditAlarm,
                 Findings::Alarms(AlarmsWatch {
-                    find: |cluster| cluster.audit_alarms().map(Note::with_next_step).collect(),
+                    group: AlarmGroup::Audit,
+                    when_raised: AT_ONCE,
                     may_be_hidden: |cluster| {
                         cluster.writes.level.is_some() || cluster.raft.store_outdated
                     },
                     word: |wording, change, alarms| wording.audit(change, alarms),
+                    alarms: Vec::new(),
+                }),
+            ),
+            (
+                NotificationEvent::Alarm,
+                Findings::Alarms(AlarmsWatch {
+                    group: AlarmGroup::General,
+                    when_raised: ProblemState::Present,
+                    may_be_hidden: |cluster| cluster.raft.store_outdated,
+                    word: |wording, change, alarms| wording.alarms(change, alarms),
                     alarms: Vec::new(),
                 }),
             ),
@@ -121,8 +136,9 @@ impl Track {
 
 /// The findings of a problem that consists of alarms.
 struct AlarmsWatch {
-    /// Returns the current alarms, with their remedies.
-    find: fn(&Assessment) -> Vec<String>,
+    group: AlarmGroup,
+    /// The state of the problem while the group has an alarm.
+    when_raised: ProblemState,
     /// Returns `true` while the absence of alarms resolves nothing.
     may_be_hidden: fn(&Assessment) -> bool,
     word: fn(&Wording<'_>, ProblemChange, &[String]) -> Notification,
@@ -139,9 +155,9 @@ impl AlarmsWatch {
         after: Duration,
         moment: BothClocks,
     ) -> Option<ProblemChange> {
-        let alarms = (self.find)(cluster);
+        let alarms = Vec::from_iter(cluster.alarms_of(self.group).map(Note::with_next_step));
         let state = match alarms.first() {
-            Some(_) => ProblemState::Overdue(Duration::ZERO),
+            Some(_) => self.when_raised,
             None if (self.may_be_hidden)(cluster) => return None,
             None => ProblemState::Absent,
         };

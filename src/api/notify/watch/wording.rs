@@ -23,11 +23,16 @@ impl Wording<'_> {
         let (why, loss) = (why.unwrap_or_default(), &failover.loss.text);
         let verdict = with_remedy(self.state.verdict);
         let text = format!("{why}Data lost: {loss}. Would another failover work now? {verdict}");
+        let occurrence = self.occurrence(NotificationEvent::Failover, "", text);
+        let planned_end = failover
+            .is_of_maintenance
+            .then(|| failover.at.min(occurrence.at));
         Notification {
             title: failover.to_string(),
-            since: failover.at,
+            since: planned_end.unwrap_or(failover.at),
+            until: planned_end.unwrap_or(occurrence.until),
             sequence: failover.number,
-            ..self.occurrence(NotificationEvent::Failover, "", text)
+            ..occurrence
         }
     }
 
@@ -150,6 +155,22 @@ impl Wording<'_> {
             )
         };
         self.problem(NotificationEvent::AuditAlarm, change, title, text)
+    }
+
+    /// Returns a notification about the other alarms. It quotes one, because that may end with a command.
+    pub(super) fn alarms(&self, change: ProblemChange, alarms: &[String]) -> Notification {
+        let (title, text) = match alarms {
+            [] => (
+                "the alarm has ended",
+                "The cause of the alarm is gone.".into(),
+            ),
+            [only] => ("there is an alarm", only.clone()),
+            [first, ..] => (
+                "there are several alarms",
+                format!("The status command lists them all. {first}"),
+            ),
+        };
+        self.problem(NotificationEvent::Alarm, change, title, text)
     }
 
     fn problem(

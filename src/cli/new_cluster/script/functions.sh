@@ -1,5 +1,6 @@
-# The functions of the install.sh that pg-witness new-cluster writes, and of the package's catch-up.sh.
-export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l
+# The functions of the install.sh that pg-witness new-cluster writes, and of the package's scripts.
+# The scripts read the messages of apt and ufw, which must not be translated.
+export DEBIAN_FRONTEND=noninteractive NEEDRESTART_MODE=l LANGUAGE=C
 umask 022
 
 refuse() {
@@ -23,7 +24,7 @@ await() {
 # DPkg::Lock::Timeout would cover only those of dpkg.
 await_apt() {
     apt_deadline=
-    until { apt_errors=$(LANGUAGE=en "$@" 2>&1 >&3 3>&-); } 3>&1; do
+    until { apt_errors=$("$@" 2>&1 >&3 3>&-); } 3>&1; do
         case $apt_errors in
             *'Could not get lock'* | *'lock was locked by another process'*)
                 [ -n "$apt_deadline" ] || echo 'Waiting up to 30 minutes for another package manager to finish.' >&2
@@ -116,10 +117,20 @@ find_package() {
     [ -x /usr/bin/pg-witness ] || refuse "the package is missing; copy it to $(dirname "$PWD")/${1#../}"
 }
 
-has_password_in() { grep -o '"password": "[^"]*"' pg-witness.json | grep -qsFf - "$1"; }
+has_password_in() { grep -o '"password" *: *"[^"]*"' pg-witness.json | grep -o '"[^"]*"$' | grep -qsFf - "$1"; }
+
+# self_addrs FILE
+self_addrs() { grep -so '"self_addr" *: *"[^"]*"' "$1" | cut -d '"' -f 4; }
 
 # Succeeds if an earlier run has installed this cluster's configuration.
 is_installed() { has_password_in /etc/pg-witness/config; }
+
+# require_own_files ADVICE: a copy of another installed host has the same passwords.
+require_own_files() {
+    installed=$(self_addrs /etc/pg-witness/config)
+    ! is_installed || printf '%s\n' "$installed" | grep -qxF "$(self_addrs pg-witness.json)" ||
+        refuse "this host was installed as $installed, or is a copy of that host, and would use its name and its vote. $1"
+}
 
 # files_with PATTERN: prints the configuration files of pg-witness that match.
 files_with() { grep -slE "$1" /etc/pg-witness/config /etc/pg-witness/conf.d/*.json || true; }
@@ -143,7 +154,8 @@ find_service() {
         reload() { kill -HUP "$(pid)"; }
         # The container's binary runs on the host, so that it outlasts the restart.
         maintain() { "/proc/$(pid)/exe" maintain "$@"; }
-        restarter=$engine
+        # Podman would otherwise leave conmon in the calling systemd job, which kills it when the job ends.
+        restart='env -u INVOCATION_ID '$engine' restart pg-witness'
     else
         witness() { pg-witness "$@"; }
         is_running() { systemctl -q is-active pg-witness; }
@@ -151,7 +163,7 @@ find_service() {
         service_account() { echo pg-witness; }
         reload() { systemctl reload pg-witness; }
         maintain() { pg-witness maintain "$@"; }
-        restarter=systemctl
+        restart='systemctl restart pg-witness'
     fi
 }
 

@@ -188,7 +188,10 @@ fn check_first_run(
     ports: &[u16],
 ) -> Vec<String> {
     let advice = after_a_mistake(cluster);
-    let mut checks = vec!["if ! is_installed; then".into()];
+    let mut checks = vec![
+        format!("require_own_files '{advice}'"),
+        "if ! is_installed; then".into(),
+    ];
     let mut own = format!(
         "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json /var/lib/pg-witness/{}",
         cluster.name

@@ -5,8 +5,23 @@
 # Succeeds if this host has a configuration that this script did not install as the main file.
 has_other_configuration() { ! is_installed && [ -n "$(files_with .)" ]; }
 
-# Prints the element of clusters in pg-witness.json, which the operator may have edited.
-print_cluster() { sed -n '/^  "clusters": \[/,/^  ]/{//!s/^    //p;}' pg-witness.json; }
+# Prints the element of clusters in pg-witness.json, which the operator may have edited or formatted differently.
+print_cluster() {
+    LC_ALL=C awk '{
+        sub(/^    /, "")
+        for (at = 1; at <= length($0); at++) {
+            c = substr($0, at, 1)
+            if (!is_quoted && c ~ /[[{]/ && ++depth == 3 && key == "clusters") is_inside = 1
+            if (is_inside) printf "%s", c
+            if (is_escaped) is_escaped = 0
+            else if (c == "\\") is_escaped = 1
+            else if (c == "\"") { is_quoted = !is_quoted; if (is_quoted && depth == 1) key = "" }
+            else if (is_quoted) { if (depth == 1) key = key c }
+            else if (c ~ /[]}]/ && --depth == 2 && is_inside) { print ""; exit }
+        }
+        if (is_inside) print ""
+    }' pg-witness.json
+}
 
 # is_installed_in FILE NAME: a successor has the old host's password, so only the whole text shows an earlier run.
 is_installed_in() {
@@ -60,6 +75,7 @@ add_site() {
     is_new=false
     if ! is_installed_in "$site" "$1"; then
         check_site "$@"
+        [ -n "$(print_cluster)" ] || refuse "pg-witness.json has no element in clusters; correct it, or generate the files again"
         is_new=true
         marker=/etc/pg-witness/$1.replaced
         rm -f "$marker"
@@ -71,9 +87,11 @@ add_site() {
     reload
     ! await 10 is_listening "$2" || return 0
     # An error can concern the file of another cluster, and a reload derives the keys of the added clusters one at a time.
-    witness check-config >/dev/null || true
-    echo "Waiting up to two minutes for the witness to start the cluster $1." >&2
-    ! await 110 is_listening "$2" || return 0
+    errors=$(witness check-config 2>&1 >/dev/null) || printf '%s\n' "$errors" >&2
+    if ! printf '%s\n' "$errors" | grep -v 'warning' | grep -qF "$site"; then
+        echo "Waiting up to two minutes for the witness to start the cluster $1." >&2
+        ! await 110 is_listening "$2" || return 0
+    fi
     if $is_new; then
         rm -f "$site" "$marker"
         reload

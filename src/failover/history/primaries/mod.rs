@@ -55,6 +55,9 @@ pub trait LossRecords {
     /// Returns the request in Patroni's `failover` key, if it is due.
     fn request(&self, path: &str) -> Option<Trigger>;
 
+    /// Returns the standby to which the holder of the maintenance lock switches over.
+    fn maintenance_successor(&self) -> Option<&str>;
+
     /// Returns the role that a server's member key reports now, and whether its PostgreSQL is running.
     fn report(&self, path: &str, server: &str) -> Option<(ReportedRole, bool)>;
 

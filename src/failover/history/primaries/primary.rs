@@ -267,16 +267,21 @@ impl Primary {
             .lost
             .filter(|_| cause != FailoverCause::Unknown)
             .map(|it| now.saturating_duration_since(it) + detection);
+        // Only a manual failover follows the loss of a key that its holder did not release.
+        let trigger = self.trigger.take();
+        let trigger =
+            trigger.filter(|it| cause == FailoverCause::Released || *it == Trigger::ManualFailover);
+        // A member that has just started has seen neither the request nor the release.
+        let is_of_maintenance = records.maintenance_successor() == Some(key.holder)
+            && matches!(cause, FailoverCause::Released | FailoverCause::Unknown)
+            && trigger.is_none_or(|it| it == Trigger::Switchover);
         Some(Failover {
             timeline: key.timeline,
             at: takeover.at,
             without_ms: without.map(ms),
             cause,
-            // Only a manual failover follows the loss of a key that its holder did not release.
-            trigger: self
-                .trigger
-                .take()
-                .filter(|it| cause == FailoverCause::Released || *it == Trigger::ManualFailover),
+            trigger,
+            is_of_maintenance,
             loss: Loss::new(was_synchronous, old_lsn, positions.min())
                 .except_for(records.asynchronous_committers(path)),
             ..failover(path, Some(&takeover.from), &self.last)
@@ -303,6 +308,7 @@ pub(super) fn failover(path: &str, from: Option<&str>, to: &str) -> Failover {
         at: SystemTime::UNIX_EPOCH,
         without_ms: None,
         cause: FailoverCause::Unknown,
+        is_of_maintenance: false,
         trigger: None,
         loss: Loss::default(),
     }

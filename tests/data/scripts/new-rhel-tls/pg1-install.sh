@@ -12,6 +12,7 @@ has_address pg1.example.org || refuse 'this host lacks the address pg1.example.o
 require_reverse_lookup pg2.example.org
 require_reverse_lookup witness.example.org
 find_package
+require_own_files 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \

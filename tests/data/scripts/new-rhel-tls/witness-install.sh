@@ -27,6 +27,7 @@ if has_other_configuration; then
 fi
 
 # Check that nothing remains of another installation.
+require_own_files 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \

@@ -10,6 +10,7 @@ cd "$(dirname "$0")"
 is_installed || is_system debian 12 || refuse 'these files are for Debian 12; generate them again with the right --os, or see pg-witness help other-systems. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 has_address 10.0.1.1 || refuse 'this host lacks the address 10.0.1.1; run the script on pg1. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 find_package
+require_own_files 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders

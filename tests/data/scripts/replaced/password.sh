@@ -37,9 +37,10 @@ restart_and_rejoin() {
     if is_shared; then
         reload
     elif can_lock; then
-        maintain --keep-patroni -- "$restarter" restart pg-witness
+        # shellcheck disable=SC2086 # The command has several words.
+        maintain --keep-patroni -- $restart
     else
-        "$restarter" restart pg-witness
+        $restart
     fi
     await 60 is_complete || refuse 'this member has not rejoined; see its log before you continue on another host'
 }

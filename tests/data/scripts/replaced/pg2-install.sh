@@ -13,6 +13,7 @@ is_installed() { cmp -s pg-witness.json /etc/pg-witness/config; }
 is_installed || is_system debian 12 || refuse 'these files are for Debian 12; both servers need the same system. After a mistake in replace-host, see pg-witness help replace-a-host'
 has_address 10.0.4.1 || refuse 'this host lacks the address 10.0.4.1; run the script on pg2. After a mistake in replace-host, see pg-witness help replace-a-host'
 find_package
+require_own_files 'After a mistake in replace-host, see pg-witness help replace-a-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders

@@ -273,7 +273,7 @@ fn sender_gets_one_receipt_in_each_update_stage() {
     let program = || VerifiedBinary::new(Release::of_this_system(), "");
     let idle = || UpdateStage::Idle;
     let waiting = || UpdateStage::Waiting(program());
-    let proof = VoteProof::begin(Vec::new());
+    let proof = VoteProof::begin(&[]);
     let on_trial = UpdateStage::OnTrial(program(), Trial::of_program(now), proof);
     let own = format!("pg-witness {} aarch64 state-format 1", Version::own());
     let endless = format!(
@@ -416,7 +416,7 @@ fn exit_during_a_trial_rolls_back_in_the_same_tick() {
         file: Some(folder.path().join("program")),
         ..VerifiedBinary::new(Release::of_this_system(), "")
     };
-    let proof = VoteProof::begin(Vec::new());
+    let proof = VoteProof::begin(&[]);
     updates.stage = UpdateStage::OnTrial(program, Trial::of_program(tick), proof);
     assert!(updates.ended("exit status 7", &mut witness, &Notes::default(), tick));
     assert!(witness.is_due(tick));

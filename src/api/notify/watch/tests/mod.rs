@@ -4,6 +4,7 @@ use super::*;
 use crate::appliance::update::events::UpdateStep;
 use crate::failover::{FailoverCause, VerdictReason, WritesReason};
 
+mod alarms;
 mod audit;
 
 const AFTER: Duration = Duration::from_secs(180);
@@ -19,6 +20,7 @@ fn failover(number: u64, from: Option<&str>) -> Failover {
         at: UNIX_EPOCH,
         without_ms: None,
         cause: FailoverCause::Expired,
+        is_of_maintenance: false,
         trigger: None,
         loss: Default::default(),
     }

@@ -33,11 +33,16 @@ struct FixedRecords {
     /// The creation time of a leader key that was handed over.
     handover: Option<f64>,
     request: Option<Trigger>,
+    successor: Option<&'static str>,
     recovery: Option<RecoveryRecord>,
     report: Option<(ReportedRole, bool)>,
 }
 
 impl LossRecords for FixedRecords {
+    fn maintenance_successor(&self) -> Option<&str> {
+        self.successor
+    }
+
     fn initialized(&self, _: &str) -> Option<i64> {
         self.initialized
     }

@@ -1,0 +1,255 @@
+//! Decides whether the maintenance of a host excuses a verdict, and raises the alarms about maintenance.
+//! Neither changes the verdict's answer.
+//!
+//! An excuse keeps monitoring quiet, so it needs evidence that the host's absence is the only problem.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use serde::Serialize;
+
+use super::observations::ago;
+use super::{
+    FailoverAnswer, Level, LogState, Note, Raft, RaftMember, Remedy, ScopeAssessment, Topic,
+    Verdict, VerdictReason,
+};
+use crate::config::ActionKind;
+use crate::patroni::Name;
+use crate::reactor::Instant;
+use crate::util::format::{ms, seconds};
+
+/// The time after which one host's maintenance is an alarm, and excuses nothing.
+const DURATION_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// The reasons that the departure, the absence or the return of one host can cause.
+const EFFECTS_OF_ABSENCE: [VerdictReason; 11] = [
+    VerdictReason::Ready,
+    VerdictReason::RaftLogUnknown,
+    VerdictReason::RaftLogBehind,
+    VerdictReason::MajorityUnknown,
+    VerdictReason::NoMajorityLeft,
+    VerdictReason::FailedOver,
+    VerdictReason::CandidateUnknown,
+    VerdictReason::SyncStandbyStalled,
+    VerdictReason::WritesLost,
+    VerdictReason::ReplayStalled,
+    VerdictReason::NoCandidate,
+];
+
+const REPAIR: ActionKind = ActionKind([
+    "repair-packages",
+    "An update of this host's packages was interrupted.",
+    "This runs dpkg --configure -a, and reinstalls half-unpacked packages. Afterwards, start pg-witness and Patroni.",
+]);
+const REPAIR_COMMAND: &str = "sh /usr/share/pg-witness/update-packages.sh --repair";
+
+/// The keys of the store about maintenance.
+#[derive(Debug, Clone, Default)]
+pub struct MaintenanceFacts {
+    /// The lock, if a member holds it.
+    pub lock: Option<HeldLock>,
+    /// The members whose last run has not succeeded, or not yet.
+    pub runs: Vec<RunReport>,
+}
+
+/// The maintenance lock.
+#[derive(Debug, Clone, Default)]
+pub struct HeldLock {
+    /// The holder's Raft address.
+    pub member: String,
+    /// The Patroni that the holder stops.
+    pub server: Option<Name>,
+    /// The time for which the lock has been held, at least.
+    pub duration: Duration,
+    /// Identifies the last write. It is `None` for a holder of version 0.8.0, whose `duration` restarts
+    /// with each renewal.
+    pub write: Option<u64>,
+}
+
+/// The last run of `pg-witness maintain` on one host.
+#[derive(Debug, Clone, Default)]
+pub struct RunReport {
+    /// The host's Raft address.
+    pub member: String,
+    /// The name of the host's Patroni.
+    pub server: Option<Name>,
+    /// The error of the last run that has ended, if that has failed.
+    pub failure: Option<Rc<str>>,
+    /// True if the last command that has begun on the host has not succeeded.
+    pub is_incomplete: bool,
+}
+
+/// The maintenance of the host that holds the lock.
+#[derive(Debug, Clone, Default, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub struct Maintenance {
+    /// The host's Raft address.
+    pub member: String,
+    /// The server on that host.
+    pub server: Option<Name>,
+    /// The duration so far, in milliseconds.
+    pub since_ms: u64,
+    /// True if the host may be absent, and the cluster has no other problem.
+    pub excused: bool,
+}
+
+/// A host whose last command in `pg-witness maintain` has not succeeded, or not yet.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct IncompleteUpdate {
+    /// The host's Raft address.
+    pub member: String,
+    /// The server on that host.
+    pub server: Option<Name>,
+}
+
+/// The earliest known start of the current maintenance. The store forgets the age of a key when it is
+/// reloaded.
+#[derive(Debug, Default)]
+pub(super) struct LockTimer(Option<(HeldLock, Instant)>);
+
+impl LockTimer {
+    fn observe(&mut self, lock: Option<&HeldLock>, now: Instant) -> Option<Duration> {
+        let (last, lock) = (self.0.take(), lock?);
+        let same = last.filter(|(it, _)| (&it.member, it.write) == (&lock.member, lock.write));
+        let began = ago(now, lock.duration).min(same.map_or(now, |(_, began)| began));
+        self.0 = Some((lock.clone(), began));
+        Some(now.saturating_duration_since(began).max(lock.duration))
+    }
+}
+
+impl MaintenanceFacts {
+    /// Returns the maintenance in progress.
+    pub(super) fn assess(
+        &self,
+        raft: &Raft,
+        scopes: &[ScopeAssessment],
+        timer: &mut LockTimer,
+        now: Instant,
+    ) -> Option<Maintenance> {
+        let duration = timer.observe(self.lock.as_ref(), now)?;
+        // An outdated copy of the store can still have a lock that has expired.
+        let lock = self.lock.as_ref().filter(|_| is_current(raft))?;
+        let mut maintenance = Maintenance {
+            member: lock.member.clone(),
+            server: lock.server.clone().or(server_on(raft, &lock.member)),
+            since_ms: ms(duration),
+            excused: false,
+        };
+        let existing = Vec::from_iter(scopes.iter().filter(|it| !it.scope.keys.abandoned));
+        maintenance.excused = duration <= DURATION_MAX
+            && maintenance.are_other_members_healthy(raft)
+            && !existing.is_empty()
+            && existing
+                .iter()
+                .all(|it| maintenance.is_only_problem(it, existing.len() == 1));
+        Some(maintenance)
+    }
+
+    /// Returns the alarms about runs that have failed.
+    pub(super) fn alarms(&self, raft: &Raft) -> impl Iterator<Item = Note> {
+        self.runs.iter().filter_map(|run| {
+            let why = run.failure.as_deref()?.trim_end_matches('.');
+            let server = run.server.clone().or(server_on(raft, &run.member));
+            let host = label(server.as_ref(), &run.member);
+            let mut text = format!("The maintenance of {host} has failed: {why}.");
+            let mut remedy = Remedy::from(format!(
+                "On {host}, correct the cause that journalctl -u pg-witness-maintain shows, and repeat the \
+                 maintenance: systemctl start pg-witness-maintain"
+            ));
+            if run.is_incomplete {
+                text += " Its packages may be half-installed.";
+                remedy.advice += ". If Patroni or pg-witness cannot start there, first run";
+                remedy.action = Some(REPAIR.action(&[], REPAIR_COMMAND.into()));
+            }
+            let note = Note::new(Level::Alarm, text).about(Topic::MaintenanceFailed);
+            Some(note.with_remedy(remedy))
+        })
+    }
+
+    /// Returns the hosts to which `maintain` must not switch over.
+    pub(super) fn incomplete_updates(&self, raft: &Raft) -> Vec<IncompleteUpdate> {
+        let update = |it: &RunReport| IncompleteUpdate {
+            member: it.member.clone(),
+            server: it.server.clone().or(server_on(raft, &it.member)),
+        };
+        self.runs
+            .iter()
+            .filter(|it| it.is_incomplete)
+            .map(update)
+            .collect()
+    }
+}
+
+impl Maintenance {
+    /// Returns the note about this maintenance, which is an alarm once it is overdue.
+    pub(super) fn note(&self) -> Note {
+        let (host, time) = (self.host(), seconds(self.since_ms));
+        let text = format!("{host} has been under maintenance for {time}.");
+        if self.since_ms <= ms(DURATION_MAX) {
+            return Note::new(Level::Advice, text).about(Topic::Maintenance);
+        }
+        let advice = format!(
+            "Check that {host} has booted. If pg-witness maintain still runs there, find out what its command \
+             waits for, or end that command"
+        );
+        let note = Note::new(
+            Level::Alarm,
+            text + " No other host can be updated meanwhile.",
+        );
+        note.about(Topic::MaintenanceOverdue)
+            .with_remedy(Remedy::from(advice))
+    }
+
+    /// Replaces the remedy of a verdict that this maintenance explains.
+    pub(super) fn excuse(&self, verdict: &mut Verdict) {
+        if self.excused && verdict.answer != FailoverAnswer::Yes {
+            verdict.is_excused = true;
+            verdict.remedy =
+                Some(format!("Wait until the maintenance of {} has ended", self.host()).into());
+        }
+    }
+
+    fn host(&self) -> String {
+        label(self.server.as_ref(), &self.member)
+    }
+
+    fn are_other_members_healthy(&self, raft: &Raft) -> bool {
+        let is_healthy = |it: &RaftMember| {
+            it.counts() && it.disk.is_none() && !matches!(it.log, LogState::Behind { .. })
+        };
+        let mut others = raft.members.iter().filter(|it| it.address != self.member);
+        others.all(is_healthy) && raft.cut_lines.iter().all(|it| it.contains(&self.member))
+    }
+
+    /// `is_alone`: whether the Raft group has no other PostgreSQL cluster.
+    fn is_only_problem(&self, assessed: &ScopeAssessment, is_alone: bool) -> bool {
+        let scope = &assessed.scope;
+        let is_primary_new = scope.primary_since_ms.is_some_and(|it| it < self.since_ms);
+        let is_requested = scope
+            .failovers
+            .last()
+            .is_some_and(|it| it.is_of_maintenance);
+        // A server is forgotten some time after its member key has expired.
+        let is_standby = self.server.as_ref().is_some_and(|name| {
+            scope.primary() != Some(name)
+                && (is_alone || scope.replicas().any(|it| it.name == *name))
+        });
+        EFFECTS_OF_ABSENCE.contains(&assessed.failover.reason)
+            && assessed.writes.level.is_none()
+            && (is_requested || !is_primary_new)
+            && (is_standby || assessed.standbys().any(|it| it.ready))
+    }
+}
+
+fn is_current(raft: &Raft) -> bool {
+    !raft.store_outdated && !raft.is_isolated()
+}
+
+fn server_on(raft: &Raft, member: &str) -> Option<Name> {
+    let mut members = raft.members.iter();
+    members.find(|it| it.address == member)?.name.clone()
+}
+
+fn label(server: Option<&Name>, member: &str) -> String {
+    server.map_or_else(|| format!("the host {member}"), ToString::to_string)
+}

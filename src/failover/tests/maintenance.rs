@@ -1,0 +1,169 @@
+//! The excuse that a host's maintenance gives, and the alarms about maintenance.
+
+use super::*;
+
+const STANDBY: &str = "10.0.0.2:5010";
+const PRIMARY: &str = "10.0.0.1:5010";
+
+pub(crate) fn lose_standby(case: &mut Case) {
+    case.remembered = |scope| lose_key(scope, 1, 40);
+    case.probe("b", "unhealthy", "refused");
+    case.unlink(STANDBY);
+}
+
+/// Assesses a cluster in which the host of `member` has held the lock for `seconds`.
+pub(crate) fn locked(case: Case, member: &str, seconds: u64) -> Assessment {
+    let mut facts = case.facts();
+    facts.maintenance.lock = Some(HeldLock {
+        member: member.into(),
+        server: None,
+        duration: Duration::from_secs(seconds),
+        write: Some(0),
+    });
+    evaluate(facts, &mut History::default(), Instant::now())
+}
+
+fn without_standby(change: Change) -> Case {
+    let mut case = Case::healthy();
+    lose_standby(&mut case);
+    change(&mut case);
+    case
+}
+
+fn fail_over(scope: &mut Scope, is_of_maintenance: bool) {
+    lose_key(scope, 1, 40);
+    (scope.previous_primary, scope.primary_since_ms) = (Some("b".into()), Some(45_000));
+    scope.failovers = vec![Failover {
+        is_of_maintenance,
+        ..failover_to_a(Some(3))
+    }];
+}
+
+#[test]
+fn only_the_absence_of_the_lock_holder_is_excused() {
+    let rows: [(&str, Change, &str, u64, bool); 11] = [
+        ("nothing else", |_| (), STANDBY, 60, true),
+        ("the last second", |_| (), STANDBY, 1800, true),
+        ("overdue", |_| (), STANDBY, 1801, false),
+        ("another host has the lock", |_| (), PRIMARY, 60, false),
+        (
+            "the witness has the lock",
+            |_| (),
+            "10.0.0.9:5010",
+            60,
+            false,
+        ),
+        (
+            "the primary fails",
+            |it| power_cut(it, 40),
+            STANDBY,
+            60,
+            false,
+        ),
+        (
+            "the quorum is lost",
+            |it| it.unlink(PRIMARY),
+            STANDBY,
+            60,
+            false,
+        ),
+        (
+            "a pause",
+            |it| it.config(r#""pause": true"#),
+            STANDBY,
+            60,
+            false,
+        ),
+        (
+            "commits wait",
+            |it| it.config(r#""synchronous_mode": true, "synchronous_mode_strict": true"#),
+            STANDBY,
+            60,
+            false,
+        ),
+        (
+            "its switchover",
+            |it| it.remembered = |it| fail_over(it, true),
+            STANDBY,
+            60,
+            true,
+        ),
+        (
+            "a failover",
+            |it| it.remembered = |it| fail_over(it, false),
+            STANDBY,
+            60,
+            false,
+        ),
+    ];
+    for (name, change, holder, seconds, is_excused) in rows {
+        let (plain, cluster) = (
+            without_standby(change).judged(),
+            locked(without_standby(change), holder, seconds),
+        );
+        let (before, after) = (&plain.failover, &cluster.failover);
+        assert_ne!(before.answer, FailoverAnswer::Yes, "{name}");
+        assert_eq!(
+            (after.answer, after.reason, &after.sentence),
+            (before.answer, before.reason, &before.sentence)
+        );
+        assert_eq!(after.is_excused, is_excused, "{name}");
+        let wait = Some("Wait until the maintenance of b has ended".into());
+        assert_eq!(
+            &after.remedy,
+            if is_excused { &wait } else { &before.remedy },
+            "{name}"
+        );
+        let mut alarms = cluster.alarms();
+        assert_eq!(
+            alarms.any(|it| it.is_about(Topic::MaintenanceOverdue)),
+            seconds > 1800,
+            "{name}"
+        );
+    }
+}
+
+#[test]
+fn renewals_of_version_0_8_do_not_prolong_the_excuse() {
+    let (mut history, start) = (History::default(), Instant::now());
+    let mut is_excused = |minute: u64, is_held: bool| {
+        let mut facts = without_standby(|_| ()).facts();
+        facts.maintenance.lock = is_held.then(|| HeldLock {
+            member: STANDBY.into(),
+            ..HeldLock::default()
+        });
+        let now = start + Duration::from_secs(60 * minute);
+        evaluate(facts, &mut history, now).failover.is_excused
+    };
+    let steps = [(0, true), (30, true), (31, true), (32, false), (33, true)];
+    assert_eq!(
+        steps.map(|(minute, is_held)| is_excused(minute, is_held)),
+        [true, true, false, false, true]
+    );
+}
+
+#[test]
+fn failed_run_is_an_alarm_that_leaves_the_verdict() {
+    for is_incomplete in [false, true] {
+        let mut facts = Case::healthy().facts();
+        facts.maintenance.runs = vec![RunReport {
+            member: STANDBY.into(),
+            server: None,
+            failure: Some("sh has failed".into()),
+            is_incomplete,
+        }];
+        let cluster = evaluate(facts, &mut History::default(), Instant::now());
+        assert_eq!(cluster.failover, Case::healthy().judged().failover);
+        let alarm = cluster.alarm().unwrap().with_next_step();
+        assert!(
+            alarm.starts_with("The maintenance of b has failed: sh has failed."),
+            "{alarm}"
+        );
+        assert_eq!(
+            alarm.ends_with("update-packages.sh --repair"),
+            is_incomplete
+        );
+        let servers = cluster.incomplete_updates.iter().flat_map(|it| &it.server);
+        assert_eq!(servers.map(|it| it.raw()).eq(["b"]), is_incomplete);
+    }
+}
