@@ -40,8 +40,8 @@ CATCH_UP = {
     "src/probe/privileges.sql": 0o644,
 }
 
-#: The command of the maintenance service, which is in the same directory and reads functions.sh.
-UPDATE_SCRIPT = "src/cli/maintain/update-packages.sh"
+#: The other scripts in that directory, which also need functions.sh.
+SCRIPTS = {"src/cli/maintain/update-packages.sh": 0o755, "src/cli/new_cluster/script/sizing.sh": 0o644}
 
 #: The files of image/systemd, each with its directory below lib/systemd.
 SYSTEMD = {
@@ -116,7 +116,7 @@ def lay(root, program, version, licences, debian_changelog):
     place(root / f"{doc}/examples/config.yml", (IMAGE / "debian/config.yml").read_bytes())
     for file in sorted((IMAGE / "monitoring").iterdir()):
         place(root / "usr/share/pg-witness/monitoring" / file.name, file.read_bytes())
-    for source, mode in {**CATCH_UP, UPDATE_SCRIPT: 0o755}.items():
+    for source, mode in {**CATCH_UP, **SCRIPTS}.items():
         place(root / "usr/share/pg-witness" / Path(source).name, (ROOT / source).read_bytes(), mode)
     for name, page in manual.pages(version).items():
         place(root / f"usr/share/man/man{name[-1]}/{name}.gz", compressed(page.encode()))

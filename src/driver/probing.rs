@@ -9,14 +9,18 @@ use futures_lite::future;
 
 use super::Driver;
 use crate::failover::Assessment;
+use crate::failover::arming::ArmingPace;
 use crate::member::Member;
 use crate::probe::Prober;
-use crate::reactor::{Instant, Timer};
+use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::LOG_REPORT_PERIOD;
 
 /// Interval between evaluations of whether a failover would succeed. A change in the list of
 /// PostgreSQL servers does not restart the interval, so frequent changes cannot prevent evaluations.
 const VERDICT_PERIOD: Duration = Duration::from_secs(10);
+
+/// The time for which an assessment waits for an early probe.
+const PROBE_TIME: Duration = Duration::from_secs(1);
 
 /// The number of assessments after a start or the return of a quorum in which a result of `maintain` is
 /// looked for. The command can still be waiting for its timeout when the quorum returns.
@@ -37,7 +41,7 @@ impl Driver {
     ) {
         self.prober.replace(Some(prober.clone()));
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
-        let mut result_rounds = RESULT_ROUNDS;
+        let (mut result_rounds, mut pace) = (RESULT_ROUNDS, ArmingPace::default());
         let mut period = Timer::some_time_after(VERDICT_PERIOD);
         loop {
             on_round(None);
@@ -71,9 +75,13 @@ impl Driver {
                 if asks_all {
                     asked = Instant::now();
                 }
+                if pace.is_probe_due(Instant::now()) {
+                    Box::pin(reactor::within(PROBE_TIME, prober.probe_now(&self.name))).await;
+                }
                 Box::pin(self.await_refresh(asks_all)).await;
                 let cluster = self.assess(&prober.reports(&self.name), prober.fresh());
                 in_doubt = cluster.needs_peer_reports();
+                pace.settles_at = cluster.postgresql.first().and_then(|it| it.settles_at);
                 on_round(Some(&cluster));
                 Box::pin(self.release_lock_after_reboot(&cluster)).await;
                 if !cluster.raft.quorum {
@@ -83,7 +91,8 @@ impl Driver {
                     Box::pin(self.deliver_run_result()).await;
                 }
             }
-            period = Timer::some_time_after(VERDICT_PERIOD);
+            let early = pace.early_round(Instant::now());
+            period = early.map_or_else(|| Timer::some_time_after(VERDICT_PERIOD), Timer::at);
         }
     }
 }

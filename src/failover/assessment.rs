@@ -7,6 +7,7 @@ use super::{
     AlarmGroup, Candidacy, CheckName, CheckState, Condition, Findings, IncompleteUpdate, Level,
     Maintenance, Note, Period, Raft, RaftState, Scope, Server, Verdict, WatchedCertificate, Writes,
 };
+use crate::reactor::Instant;
 
 /// The assessment of one Raft group and the PostgreSQL clusters whose keys it stores.
 #[derive(Debug, Clone, Default)]
@@ -48,6 +49,8 @@ pub struct ScopeAssessment {
     pub fast_failover: FastFailover,
     /// The state of stall failover.
     pub stall_failover: StallFailover,
+    /// The time from which both wait for a new probe, until they have it.
+    pub settles_at: Option<Instant>,
     /// Whether each enabled protection can act.
     pub protections: Protections,
     /// The findings that this member shares.

@@ -234,10 +234,14 @@ impl Maintenance {
             scope.primary() != Some(name)
                 && (is_alone || scope.replicas().any(|it| it.name == *name))
         });
+        // In its switchover, the primary stops reporting a position before it releases the leader key.
+        let primary = scope.primary_member();
+        let is_stopping = primary
+            .is_some_and(|it| Some(&it.name) == self.server.as_ref() && it.key.lsn.is_none());
         EFFECTS_OF_ABSENCE.contains(&assessed.failover.reason)
             && assessed.writes.level.is_none()
             && (is_requested || !is_primary_new)
-            && (is_standby || assessed.standbys().any(|it| it.ready))
+            && (is_standby || is_stopping || assessed.standbys().any(|it| it.ready))
     }
 }
 

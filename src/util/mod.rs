@@ -10,5 +10,6 @@ pub(crate) mod json;
 pub mod limits;
 pub mod logging;
 pub(crate) mod median;
+pub mod memory;
 pub mod secret;
 pub mod text;

@@ -57,6 +57,11 @@ impl NewHost {
 }
 
 impl NewCluster {
+    /// Returns `true` if each server's script sizes PostgreSQL for its host.
+    pub(super) fn is_sized(&self) -> bool {
+        self.existing.as_ref().is_none_or(|it| it.is_sized)
+    }
+
     /// Returns the name of the generated directory.
     pub(super) fn directory(&self) -> String {
         match &self.replaced {

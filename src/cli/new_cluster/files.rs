@@ -54,6 +54,11 @@ pub(super) fn installer(cluster: &NewCluster, host: &NewHost) -> Vec<File> {
     let mut files = vec![file(host, script::NAME, script::text(cluster, host))];
     if cluster.is_server(host) {
         files.push(file(host, "functions.sh", script::FUNCTIONS));
+        files.extend(
+            cluster
+                .is_sized()
+                .then(|| file(host, "sizing.sh", script::SIZING)),
+        );
     } else if !matches!(cluster.platform, Platform::Appliance(_)) {
         files.push(file(host, "functions.sh", script::FUNCTIONS));
         files.push(file(host, "site.sh", script::SITE));

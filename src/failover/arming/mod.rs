@@ -15,7 +15,7 @@ use super::{
     Verdict,
 };
 use crate::kv::Store;
-use crate::patroni::settings::FastFailoverSetting;
+use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::patroni::{Key, Name};
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
@@ -25,9 +25,11 @@ use crate::util::limits::ARMED_GRACE_TIME;
 
 mod estimate;
 mod guards;
+mod pace;
 pub(super) mod shared;
 pub(super) mod stall_failover;
 
+pub use self::pace::ArmingPace;
 pub use self::stall_failover::{Handover, StallFailover};
 
 codes! {
@@ -189,6 +191,14 @@ impl Arming {
         let (plan, checked) = self.plan.as_ref()?;
         let age = now.saturating_duration_since(*checked);
         (age <= ARMED_GRACE_TIME + plan.timeout).then_some(plan)
+    }
+
+    /// Returns the end of the settling, while arming waits for that or for the report that must follow it.
+    pub(super) fn settles_at(&self, scope: &Scope) -> Option<Instant> {
+        let is_enabled = matches!(scope.config.fast_failover, FastFailoverSetting::On(_))
+            || scope.config.stall_timeout != StallTimeout::Off;
+        let (_, since) = self.settling.filter(|_| is_enabled && !self.is_confirmed)?;
+        Some(since + scope.config.ttl())
     }
 
     /// Updates the plan, and returns the state. `is_alone`: whether the group has no other scope.

@@ -1,10 +1,24 @@
 //! Interprets the sync check: whether commits on the primary wait as the `sync` key says.
 
+use std::time::Duration;
+
 use crate::failover::protections::login_advice;
 use crate::failover::writes::Basis;
 use crate::failover::{
     Diagnosis, Facts, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
 };
+
+/// The time in which the check normally confirms a standby that the `sync` key has just named.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
+
+/// Returns `true` during that time. Nothing then suggests that the standby lacks commits.
+pub fn is_confirming(scope: &Scope, standby: &Server) -> bool {
+    scope.sync_state() == Some(SyncState::Pending)
+        && standby.is_in_sync()
+        && scope
+            .sync_in_force()
+            .is_some_and(|it| it.age < CONFIRMATION_TIME)
+}
 
 /// Returns the fault of a standby for which commits are not yet proven to wait.
 pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
@@ -12,6 +26,12 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
         .sync_state()
         .filter(|it| it.doubts_standby() && standby.could_be_in_sync())?;
     let primary = &scope.sync_in_force()?.leader;
+    if is_confirming(scope, standby) {
+        return Some(Diagnosis::new(
+            "is being confirmed as synchronous",
+            "Wait a few seconds",
+        ));
+    }
     let meanwhile = if standby.is_in_sync() {
         ""
     } else {

@@ -18,7 +18,7 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
-use super::notes::{cluster as notes, zones};
+use super::notes::{cluster as notes, tuning, zones};
 use super::standbys::Standbys;
 use super::{
     Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Maintenance, Note, Raft,
@@ -108,6 +108,7 @@ fn assess(
         stall_failover: history
             .arming
             .evaluate_handover(raft, &scope, standbys, is_alone, now),
+        settles_at: history.arming.settles_at(&scope).filter(|_| is_alone),
         failover,
         candidacies,
         scope,
@@ -133,6 +134,7 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(write_check::note(assessed));
         notes.extend(sync_check::note(&assessed.scope));
         notes.extend(sync_check::advice(facts, &assessed.scope));
+        notes.extend(tuning::small_buffers(facts, &assessed.scope));
         notes.extend(zones::note(&assessed.scope, &facts.member_zones));
         notes.extend(rejoining::notes(&assessed.scope, &assessed.failover));
         notes.extend(assessed.protections.notes());

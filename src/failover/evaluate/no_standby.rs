@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::candidates::nobody;
-use crate::failover::checks::{eligibility, rejoining, replication, standby};
+use crate::failover::checks::{eligibility, rejoining, replication, standby, sync_check};
 use crate::failover::standbys::{Candidacy, Standby, Standbys};
 use crate::failover::{
     CheckName, Diagnosis, FailoverAnswer, Scope, Server, Verdict, VerdictReason,
@@ -41,7 +41,7 @@ pub(super) fn failed_over(scope: &Scope, standbys: Standbys<'_>, primary: &str) 
     }
     let unreturned = || Diagnosis::new("has not returned", format!("Start Patroni on {former}"));
     let fault = standbys.candidacy(former).and_then(|it| it.fault.clone());
-    let risk = if standbys.any(|it| it.is_promoted) {
+    let risk = if standbys.any(|it| it.is_promoted) && !is_confirming(scope, standbys) {
         " Another failover now would lose writes."
     } else {
         ""
@@ -84,6 +84,8 @@ pub(super) fn no_candidate(
     } else if let Some(name) = too_soon.filter(|it| Some(*it) != scope.primary()) {
         let why = standby::early_expiry(name).within(|cause| format!("{}.", capital(cause)));
         Verdict::unknown(CandidateUnknown, &why)
+    } else if is_confirming(scope, standbys) {
+        Verdict::unknown(CandidateUnknown, &so(""))
     } else if standbys.iter().any(|it| is_stalled_in_sync(scope, it)) {
         let effect = " Commits wait for it, so no loss is expected, but its promotion hangs if its WAL receiver does.";
         Verdict::unknown(SyncStandbyStalled, &so(effect))
@@ -112,6 +114,16 @@ pub(super) fn no_candidate(
             &so(&format!(" If {primary} fails {when}, nobody takes over.")),
         )
     }
+}
+
+/// Returns `true` if a standby that has just rejoined lacks only the proof of the sync check.
+fn is_confirming(scope: &Scope, standbys: Standbys<'_>) -> bool {
+    standbys.iter().any(|it| {
+        let obstacle = it.candidacy.obstacle();
+        obstacle.is_some_and(|it| it.check.name == CheckName::Durability)
+            && standby::namesake(it.server).is_none()
+            && sync_check::is_confirming(scope, it.server)
+    })
 }
 
 /// Commits wait for such a standby, so none is lost. The fault may be in the primary or in the network,

@@ -3,7 +3,7 @@
 mod audit;
 pub(super) mod cluster;
 pub(super) mod configuration;
-mod tuning;
+pub(super) mod tuning;
 pub(super) mod zones;
 
 use serde::{Serialize, Serializer};
@@ -125,6 +125,8 @@ codes! {
         MemberSlotsTtl = "member-slots-ttl",
         /// `wal_keep_size` is too small for `pg_rewind`.
         WalKeepSize = "wal-keep-size",
+        /// `shared_buffers` is far too small for the memory of this host.
+        SmallBuffers = "small-buffers",
         /// No connection slots are reserved for `pg_rewind` and the checks.
         NoReservedConnections = "no-reserved-connections",
         /// `primary_start_timeout` delays fast failover.

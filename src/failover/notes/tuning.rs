@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::config::ActionKind;
-use crate::failover::{Level, Note, Raft, Remedy, Scope, Server, Topic};
+use crate::failover::{Facts, Level, Note, Raft, Remedy, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::release::{PatroniRelease, has};
 use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, catch_up};
@@ -24,6 +24,9 @@ const LIMITS_SLOTS: u32 = 130_000;
 
 /// The first version of PostgreSQL that has `reserved_connections`.
 const RESERVES_CONNECTIONS: u32 = 160_000;
+
+/// `shared_buffers` is far too small if it is less than the advised value by this factor.
+const BUFFERS_FACTOR: u64 = 6;
 
 pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
     let rules = [
@@ -136,6 +139,26 @@ fn wal_keep_size(scope: &Scope) -> Option<Note> {
                     is less than max_wal_size.";
         let remedy = Remedy::running("Run on a server", scope.patronictl().keep_wal(needed_mb));
         note(Topic::WalKeepSize, text, remedy)
+    })
+}
+
+/// Returns the advice for the server on this host. The manual's table of sizes has the same rule.
+pub(in crate::failover) fn small_buffers(facts: &Facts, scope: &Scope) -> Option<Note> {
+    let own = facts
+        .raft
+        .members
+        .iter()
+        .find(|it| it.this)?
+        .name
+        .as_ref()?;
+    let server = scope.members.iter().find(|it| it.name == *own)?;
+    let (current, memory) = server.settings.buffers_mb.zip(facts.memory_mb)?;
+    let advised = (memory.saturating_sub(512) / 4).min(8192);
+    (current <= advised / BUFFERS_FACTOR).then(|| {
+        let text = format!("shared_buffers is {current} MB on {own}, whose host has {memory} MB of memory.");
+        let advice = "If the other server has less memory, see pg-witness help tuning-one-server. Otherwise run";
+        let remedy = Remedy::running(advice, scope.patronictl().set_shared_buffers(advised));
+        note(Topic::SmallBuffers, text, remedy)
     })
 }
 

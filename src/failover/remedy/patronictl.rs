@@ -200,6 +200,14 @@ impl Patronictl<'_> {
         self.edit_config(&[["-p", &setting]], [helps, costs])
     }
 
+    /// Sets `shared_buffers` for both servers.
+    pub fn set_shared_buffers(self, megabytes: u64) -> RemedyAction {
+        let helps = "The database is larger than its buffers.";
+        let costs = "The value applies to both servers at their next restart; run pg-witness maintain on the standby first.";
+        let setting = format!("shared_buffers={megabytes}MB");
+        self.edit_config(&[["-p", &setting]], [helps, costs])
+    }
+
     /// Makes a crash of PostgreSQL cause a failover at once.
     pub fn skip_crash_recovery(self) -> RemedyAction {
         let helps = "Crash recovery takes longer than a failover.";

@@ -309,26 +309,35 @@ fn reverted_primary_is_an_alarm_and_no_remedy_discards_the_standby() {
 
 #[test]
 fn standby_is_not_in_sync_while_the_sync_check_is_pending() {
-    for (sync, reason, words) in [
+    for (sync, age_s, reason, words) in [
         (
             r#"{"leader": "a", "sync_standby": "b"}"#,
+            9,
+            "candidate-unknown",
+            "is being confirmed as synchronous.",
+        ),
+        (
+            r#"{"leader": "a", "sync_standby": "b"}"#,
+            10,
             "writes-lost",
             "latest writes are lost",
         ),
         (
             r#"{"leader": "a"}"#,
+            2,
             "no-candidate",
             "no failover or switchover",
         ),
     ] {
         let mut case = Case::healthy();
         case.set("sync", sync);
+        case.age("sync", age_s, 9);
         case.remembered = |scope| scope.sync_check = Some(SyncState::Pending.into());
         let verdict = case.judged().failover;
         assert_eq!(verdict.reason, reason);
         let sentence = &verdict.sentence;
         assert!(
-            sentence.contains("busy checkpoint") && sentence.contains(words),
+            sentence.contains("busy checkpoint") == (age_s != 9) && sentence.contains(words),
             "{sentence}"
         );
     }

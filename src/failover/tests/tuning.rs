@@ -188,3 +188,34 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server_and_on_a_primary() {
         assert_eq!(names.unwrap_or_default(), expected, "{config}");
     }
 }
+
+#[test]
+fn buffers_that_are_far_too_small_are_mentioned_on_their_own_host() {
+    for (own, memory_mb, is_mentioned) in [(1, 16_384, true), (1, 2_048, false), (2, 16_384, false)]
+    {
+        let mut case = Case::healthy();
+        case.set(
+            "config",
+            CONFIG.replace(
+                r#""parameters": {"#,
+                r#""parameters": {"shared_buffers": 16384, "#,
+            ),
+        );
+        for (at, member) in case.raft.members.iter_mut().enumerate() {
+            member.this = at == own;
+        }
+        case.raft.etcd3 = (own < 2).then(Etcd3Clients::default);
+        let facts = Facts {
+            memory_mb: Some(memory_mb),
+            ..case.facts()
+        };
+        let notes = evaluate(facts, &mut History::default(), Instant::now()).notes;
+        let note = notes.iter().find(|it| it.is_about(Topic::SmallBuffers));
+        let has_command = note.map(|it| it.with_next_step().ends_with("-p shared_buffers=3968MB"));
+        assert_eq!(
+            has_command,
+            is_mentioned.then_some(true),
+            "{own} {memory_mb}"
+        );
+    }
+}

@@ -41,6 +41,7 @@ impl Member {
             notes: self.advice().into_iter().chain(self.concerns()).collect(),
             member_zones: self.config.placement.member_zones.clone(),
             requires_sync_check,
+            memory_mb: crate::util::memory::host_mb(),
             maintenance: self.maintenance(),
             store_port_taken: self.store_port_remedy(),
         };

@@ -46,6 +46,8 @@ pub struct PostgresSettings {
     pub wal_keep_mb: i32,
     /// `max_wal_size`.
     pub max_wal_mb: i32,
+    /// `shared_buffers`, if it is given as a number of pages, as the probe reads it.
+    pub buffers_mb: Option<u64>,
 }
 
 /// The event on a synchronous standby for which a commit waits.
@@ -67,6 +69,8 @@ pub struct StandbyNames {
     count: usize,
     names: Vec<String>,
 }
+
+const PAGES_PER_MB: u64 = 128;
 
 impl PostgresSettings {
     /// Reads the settings from the dynamic configuration.
@@ -98,6 +102,9 @@ impl PostgresSettings {
                 .or_else(segments)
                 .unwrap_or(self.wal_keep_mb),
             max_wal_mb: size("max_wal_size").unwrap_or(self.max_wal_mb),
+            buffers_mb: text("shared_buffers").map_or(self.buffers_mb, |it| {
+                Some(it.parse::<u64>().ok()? / PAGES_PER_MB)
+            }),
             wal_sender_timeout: time("wal_sender_timeout").unwrap_or(self.wal_sender_timeout),
             synchronous_commit: text("synchronous_commit")
                 .map_or(self.synchronous_commit, |it| SynchronousCommit::parse(&it)),

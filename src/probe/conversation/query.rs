@@ -19,7 +19,7 @@ const QUERY: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL l
     SELECT json_object_agg(name, setting) FROM pg_settings \
     WHERE name IN ('default_transaction_read_only', 'recovery_min_apply_delay', 'synchronous_commit', \
     'synchronous_standby_names', 'wal_sender_timeout', 'max_slot_wal_keep_size', 'max_wal_size', \
-    'wal_keep_size', 'reserved_connections') \
+    'wal_keep_size', 'reserved_connections', 'shared_buffers') \
     AND source IN ('default', 'configuration file', 'command line'); \
     SELECT WHERE current_setting('reserved_connections', true) <> '0' \
     AND (SELECT count(*) FROM pg_stat_get_backend_idset() id WHERE pg_stat_get_backend_dbid(id) <> 0 \

@@ -53,8 +53,10 @@ pub(super) fn advice(notes: &[Note], detail: Detail) -> String {
         }
         return out;
     }
-    // Hosts of different sizes are a permanent choice, which needs no action.
-    let notes = || notes().filter(|note| !note.is_about(Topic::SizingDiffers));
+    // The size of a server is a permanent choice, which needs no action.
+    let notes = || {
+        notes().filter(|it| !it.is_about(Topic::SizingDiffers) && !it.is_about(Topic::SmallBuffers))
+    };
     for note in notes().filter(|note| !SUMMARIES.iter().any(|(it, _)| note.is_about(*it))) {
         // Ordinary tuning causes this note, and its consequence appears only after a failover.
         let shown = note

@@ -108,6 +108,7 @@ fn healthy() -> Assessment {
         writes: Writes::on(&"pg1".into()),
         raft,
         postgresql: vec![ScopeAssessment {
+            settles_at: None,
             findings: Default::default(),
             protections: Default::default(),
             stall_failover: Default::default(),

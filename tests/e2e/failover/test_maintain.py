@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from framework import clock
 from framework.patroni import services
-from framework.patroni.administration import await_redundancy
+from framework.patroni.administration import await_redundancy, status
 from framework.patroni.options import LIGHT
 from framework.patroni.scenario import ANY_ROLE, scenario
 
@@ -208,11 +208,9 @@ def test_failed_update_is_an_alarm_and_prevents_the_switchover(s):
 
     running = services.begin(s, standby, f"pg-witness maintain -- sh -c '{until('continue')}'")
     await_file(s, "began")
+    wait = f"Wait until the maintenance of {standby.name} has ended"
     for member in s.members.values():
-        wait = f"Wait until the maintenance of {standby.name} has ended"
-        services.await_served(
-            s, lambda it=member, wait=wait: wait in it.host.shell("pg-witness status", check=False).stdout, 30, wait
-        )
+        services.await_served(s, lambda it=member: wait in status(it), 30, lambda it=member: status(it))
         assert {"maintenance", "maintenance-failed"} <= set(notes(member))
         assert member.host.shell("pg-witness status --nagios", check=False).returncode == 1
     (s.folder / "continue").touch()

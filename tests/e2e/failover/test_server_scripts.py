@@ -11,7 +11,7 @@ import pytest
 import yaml
 from framework.network import Network
 from framework.paths import POSTGRES_BIN, ROOT
-from framework.patroni.host import Host
+from framework.patroni.host import Host, with_memory
 from framework.patroni.options import NEWEST
 from framework.process import Process, await_that
 
@@ -148,6 +148,31 @@ def test_busy_apt_is_awaited(host, tmp_path, lock, user):
     assert waiting.exit_status == 0 and "installed" in run(host, "dpkg -s mock"), log.read_text()
     failed = host.shell(script.replace("mock.deb", "absent.deb"), check=False)
     assert failed.returncode == 1 and "absent.deb" in failed.stderr, failed
+
+
+@pytest.mark.parametrize(
+    ("memory_mb", "limit_mb", "disk_gb", "expected"),
+    [
+        (1024, None, 10, "128MB 768MB 64MB 115 1GB 1GB"),
+        (16384, None, 40, "3968MB 12288MB 1024MB 515 2GB 2GB"),
+        (16384, 4096, 40, "896MB 3072MB 256MB 143 2GB 2GB"),
+        (1 << 20, None, 9000, "8192MB 786432MB 1024MB 515 4GB 4GB"),
+    ],
+)
+def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, limit_mb, disk_gb, expected):
+    script = lines_of(host, "--postgresql 17", r"sizing\.sh|size_memory|size_cluster")
+    limit = limit_mb << 20 if limit_mb else "max"
+    run(
+        host,
+        f"""set -e; {with_memory(memory_mb, "/var/lib/meminfo")}; mkdir -p /var/lib/postgresql
+        mount -t tmpfs -o size={disk_gb}g tmpfs /var/lib/postgresql; mount -t tmpfs tmpfs /sys/fs/cgroup
+        mkdir /sys/fs/cgroup/memory; echo {limit} | tee /sys/fs/cgroup/memory.max /sys/fs/cgroup/memory/memory.limit_in_bytes""",
+    )
+    assert " ".join(re.findall(r" = (\w+)", run(host, script))) == expected
+    file = host.path(f"{ORDERS}/pg1/patroni.yml")
+    sized = file.read_text()
+    run(host, script)
+    assert file.read_text() == sized
 
 
 def test_copy_of_another_installed_host_is_refused(host):

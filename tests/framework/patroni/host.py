@@ -25,6 +25,12 @@ findmnt --list --noheadings --output TARGET | while read -r it; do
 done
 mount -t overlay -o "lowerdir=/etc,upperdir=$1/etc,workdir=$1/work" overlay /etc"""
 
+
+def with_memory(megabytes: int, file: str) -> str:
+    """Returns the command that makes a host report this much memory, through a new `file`."""
+    return f'sed "1s/[0-9][0-9]*/{megabytes << 10}/" /proc/meminfo > "{file}"; mount --bind "{file}" /proc/meminfo'
+
+
 #: $1: an empty directory. $2: Patroni's bin directory. $3: pg-witness.
 _MOUNT = f"""set -e; umask 022
 {OVERLAY_ETC}
@@ -36,6 +42,7 @@ mount -t tmpfs tmpfs /dev/shm
 mkdir -p /etc/patroni /etc/pg-witness /run/postgresql {DATABASE_DISK} {ARCHIVE}
 mount -t tmpfs -o mode=755,size=8g tmpfs {DATABASE_DISK}
 mount -t tmpfs -o mode=755 tmpfs /run/postgresql
+{with_memory(1024, "$1/meminfo")}
 chown postgres: {DATABASE_DISK} /run/postgresql
 mkdir -p {ROOT_HOME}/.config/patroni; ln -s {PATRONI_CONFIG} {ROOT_HOME}/.config/patroni/patronictl.yaml
 echo mounted; exec sleep infinity"""

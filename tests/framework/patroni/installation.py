@@ -84,18 +84,21 @@ def install_node(s: "Cluster", node: Node) -> None:
 
 
 def prepare_server(node: Node, directory: Path) -> None:
-    """Runs the lines of a generated `install.sh` for the self-signed certificate, the start of PostgreSQL and the
-    kernel's keepalive, if it has any."""
-    script, functions = directory / "install.sh", "turn_ssl_on|provide_certificate|wrap_postgres|shorten_keepalive"
+    """Runs the lines of a generated `install.sh` for the self-signed certificate, the sizing, the start of PostgreSQL
+    and the kernel's keepalive, if it has any."""
+    script = directory / "install.sh"
+    functions = (
+        r"turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres|shorten_keepalive"
+    )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
         node.host.shell("\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines]))
 
 
 def copy_companions(source: Node, new: Node) -> None:
-    """Does for the self-signed certificate and the wrapper of PostgreSQL what a copy of /etc/patroni does."""
+    """Does for the self-signed certificate, the sizing and the wrapper of PostgreSQL what a copy of /etc/patroni does."""
     directory = source.host.path("/etc/patroni")
-    for file in (*directory.glob("self-signed.*"), *directory.glob("postgres")):
+    for file in (*directory.glob("self-signed.*"), *directory.glob("postgres"), *directory.glob("memory.conf")):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
 
 

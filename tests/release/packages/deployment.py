@@ -60,9 +60,9 @@ class Deployment:
         self.start_psycopg("pgbouncer", f"{local} port=6432 {safe_timeouts('psycopg').split()[0]}")
         self.start_psycopg("libpq", f"{self.case.addressed(recipe('libpq')[0][0])} password={PASSWORD}")
         self.start_jdbc("jdbc", f"jdbc:postgresql://127.0.0.1:5000/app?{safe_timeouts('JDBC')}")
-        (tls,) = re.findall(r"`(\?uselibpqcompat\S+)`", (ROOT / "src/manual/clients.md").read_text())
+        plain, tls = re.findall(r"`(\?(?:sslmode|uselibpqcompat)\S+)`", (ROOT / "src/manual/clients.md").read_text())
         # The writers have the application host's network, but not its files.
-        tls = tls.replace("/etc/haproxy", str(self.folder / "orders")) if self.case.tls else ""
+        tls = tls.replace("/etc/haproxy", str(self.folder / "orders")) if self.case.tls else plain
         self.start_writer(NodeApplication("node", self), f"postgresql://app:{PASSWORD}@127.0.0.1:5000/app{tls}", 0.05)
         self.await_writes()
 

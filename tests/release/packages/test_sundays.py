@@ -90,7 +90,7 @@ def monitored(d: Deployment) -> Iterator[Channels]:
     target = {"url": f"{url}/v2/enqueue", "format": "pagerduty", "token_file": "/etc/pg-witness/pagerduty"}
     config["notify"] = {"http": [target], "alive_url": f"{url}/alive", "after": AFTER_S}
     config["http"] = {"listen": "0.0.0.0:8272", "read_only": True}
-    d.witness.write("/etc/pg-witness/pagerduty", ROUTING_KEY)
+    d.witness.type(f"echo {ROUTING_KEY} | install -o pg-witness -m 600 /dev/stdin /etc/pg-witness/pagerduty")
     d.witness.write("/etc/pg-witness/config", json.dumps(config))
     d.witness.type("systemctl restart pg-witness")
     d.await_redundancy()

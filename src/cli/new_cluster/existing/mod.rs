@@ -62,6 +62,8 @@ pub(super) struct ExistingServer {
     pub(super) required_paths: BTreeMap<String, String>,
     /// The further files that the configurations of Patroni and pg-witness name, such as callbacks.
     pub(super) cluster_files: BTreeSet<String>,
+    /// True if `new-cluster` has sized the server for its host, so that a successor is sized for its own.
+    pub(super) is_sized: bool,
     pub(super) tablespaces: BTreeSet<String>,
     pub(super) locales: BTreeSet<String>,
     /// The name, database and plugin of each slot. A physical slot has only a name.
@@ -126,6 +128,7 @@ impl ExistingServer {
             outside_configuration: outside,
             required_paths,
             cluster_files: BTreeSet::new(),
+            is_sized: false,
             tablespaces,
             locales: names("locale"),
             slots: facts

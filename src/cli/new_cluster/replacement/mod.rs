@@ -167,7 +167,7 @@ impl Survivor {
     /// Returns `true` if the successor's script creates this file, which the survivor uses.
     fn is_installed_by_script(&self, path: &str) -> bool {
         match path.rsplit_once('/') {
-            Some(("/etc/patroni", "config.yml" | "pg_basebackup")) => true,
+            Some(("/etc/patroni", "config.yml" | "pg_basebackup" | "memory.conf")) => true,
             Some(("/etc/patroni", "self-signed.crt" | "self-signed.key")) => {
                 self.patroni_yml.contains(path)
             }

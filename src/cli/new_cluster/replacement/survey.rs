@@ -175,6 +175,9 @@ async fn open_port(plan: &Replacement, members: &MembersReply) -> Option<u16> {
     None
 }
 
+/// The settings that a server's script derives from its host's memory.
+const MEMORY_FILE: &str = "/etc/patroni/memory.conf";
+
 /// Inspects the primary as `--existing` does.
 fn database(survivor: &Survivor, patroni: &PatroniAccess) -> Result<ExistingServer, String> {
     let (socket, port) = (
@@ -184,6 +187,8 @@ fn database(survivor: &Survivor, patroni: &PatroniAccess) -> Result<ExistingServ
     let mut server =
         ExistingServer::describe(&inspect::facts(&[("PGHOST", socket), ("PGPORT", &port)])?);
     server.unit = disabled_unit();
+    server.is_sized = Path::new(MEMORY_FILE).exists();
+    server.outside_configuration.remove(MEMORY_FILE);
     let is_installed = |path: &str| survivor.is_installed_by_script(path);
     server.required_paths.retain(|it, _| !is_installed(it));
     let lines = survivor

@@ -29,6 +29,7 @@ pub(super) const TAKEOVER: &str = include_str!("takeover.sh");
 pub(super) const SESSIONS_SQL: &str = include_str!("sessions.sql");
 
 /// The further functions for a witness that already serves other clusters.
+pub(super) const SIZING: &str = include_str!("sizing.sh");
 pub(super) const SITE: &str = include_str!("site.sh");
 
 /// The argument with which the second server's script does everything except start Patroni.

@@ -113,6 +113,16 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
                 .into(),
         ]);
     }
+    let is_sized = cluster.is_sized();
+    let home = cluster.os.postgres_home();
+    if is_sized {
+        commands.extend([". ./sizing.sh".into(), "size_memory".into()]);
+    }
+    if existing.is_none() {
+        commands.push(format!(
+            "[ -e {DEFAULT_PATRONI_FILE} ] || size_cluster patroni.yml {home}"
+        ));
+    }
     let goal = if cluster.has_database(host) {
         "takeover"
     } else {
@@ -134,5 +144,6 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     if cluster.moved().is_none() {
         commands.push(format!("await_{goal} {}", host.name));
     }
+    commands.extend(is_sized.then(|| format!("check_disk {home}")));
     commands
 }

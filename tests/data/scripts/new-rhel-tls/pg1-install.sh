@@ -56,6 +56,9 @@ systemctl enable --now pg-witness
 for file in ca.crt server.crt server.key; do add postgres $file /etc/patroni/$file; done
 quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
+. ./sizing.sh
+size_memory
+[ -e /etc/patroni/config.yml ] || size_cluster patroni.yml /var/lib/pgsql
 exclude_from_automatic_updates
 wrap_base_backup
 wrap_postgres patroni.yml
@@ -66,6 +69,7 @@ systemctl enable patroni
 add postgres patroni.yml /etc/patroni/config.yml
 systemctl enable --now patroni
 await_patroni pg1
+check_disk /var/lib/pgsql
 
 report_dns pg2.example.org witness.example.org
 

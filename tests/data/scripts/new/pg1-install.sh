@@ -56,6 +56,9 @@ turn_ssl_on patroni.yml
 provide_certificate patroni.yml
 quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
+. ./sizing.sh
+size_memory
+[ -e /etc/patroni/config.yml ] || size_cluster patroni.yml /var/lib/postgresql
 exclude_from_automatic_updates
 wrap_base_backup
 wrap_postgres patroni.yml
@@ -66,5 +69,6 @@ systemctl enable patroni
 add postgres patroni.yml /etc/patroni/config.yml
 systemctl enable --now patroni
 await_patroni pg1
+check_disk /var/lib/postgresql
 
 echo 'pg1 is installed. When all hosts are, run on a server: pg-witness status'
