@@ -152,6 +152,7 @@ impl Driver {
                 && before.as_ref() != Some(&now)
             {
                 self.report_resolution(before.as_ref(), &now);
+                self.tell(|it| it.set_lacks_address(matches!(now, Resolution::AnotherMachine(_))));
                 before = Some(now);
             }
             Timer::after(limits::SELF_ADDR_PERIOD).await;

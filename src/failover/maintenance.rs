@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::observations::ago;
 use super::{
     FailoverAnswer, Level, LogState, Note, Raft, RaftMember, Remedy, ScopeAssessment, Topic,
-    Verdict, VerdictReason,
+    Trigger, Verdict, VerdictReason,
 };
 use crate::config::ActionKind;
 use crate::patroni::Name;
@@ -214,9 +214,8 @@ impl Maintenance {
     }
 
     fn are_other_members_healthy(&self, raft: &Raft) -> bool {
-        let is_healthy = |it: &RaftMember| {
-            it.counts() && it.disk.is_none() && !matches!(it.log, LogState::Behind { .. })
-        };
+        let is_healthy =
+            |it: &RaftMember| it.counts() && !matches!(it.log, LogState::Behind { .. });
         let mut others = raft.members.iter().filter(|it| it.address != self.member);
         others.all(is_healthy) && raft.cut_lines.iter().all(|it| it.contains(&self.member))
     }
@@ -225,10 +224,11 @@ impl Maintenance {
     fn is_only_problem(&self, assessed: &ScopeAssessment, is_alone: bool) -> bool {
         let scope = &assessed.scope;
         let is_primary_new = scope.primary_since_ms.is_some_and(|it| it < self.since_ms);
-        let is_requested = scope
-            .failovers
-            .last()
-            .is_some_and(|it| it.is_of_maintenance);
+        // After a restart, only the trigger of a switchover is known.
+        let is_requested = scope.failovers.last().is_some_and(|it| {
+            let is_from_here = it.from == self.server.as_ref().map(ToString::to_string);
+            it.is_of_maintenance || it.trigger == Some(Trigger::Switchover) && is_from_here
+        });
         // A server is forgotten some time after its member key has expired.
         let is_standby = self.server.as_ref().is_some_and(|name| {
             scope.primary() != Some(name)

@@ -55,7 +55,7 @@ pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period
 pub use self::maintenance::{HeldLock, IncompleteUpdate, Maintenance, MaintenanceFacts, RunReport};
 pub use self::notes::configuration::{ConfigurationFindings, ConfigurationReport};
 pub use self::notes::{AlarmGroup, Level, Note, NoteReason, Topic};
-pub use self::observations::{Receiving, Replaying, Replication, SenderView};
+pub use self::observations::{Faults, Receiving, Replaying, Replication, SenderView};
 pub use self::remedy::{Diagnosis, Patronictl, Remedy};
 pub use self::risk::{HostRole, LinkRisk, MachineRisk, Outcome, Risks, WhatIf};
 pub use self::standbys::Candidacy;

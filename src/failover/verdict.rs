@@ -128,6 +128,8 @@ pub struct Verdict {
     pub sentence: String,
     /// The remedy for the cause in that sentence. Both come from one [`Diagnosis`].
     pub remedy: Option<Remedy>,
+    /// A forced failover that loses commits, for the case that the remedy is impossible. A note shows it.
+    pub last_resort: Option<Remedy>,
     /// The checks that a Yes could not make, in words. A Yes is marked if there are any.
     pub unchecked: Vec<String>,
     /// The checks from which the verdict is derived.

@@ -100,6 +100,9 @@ pub struct Writes {
     /// The severity of an outage: a warning until the deadline for a failover, then an alarm. None if
     /// there is no outage.
     pub level: Option<Level>,
+    /// The sentence without its answer, if writes are not accepted.
+    #[serde(skip)]
+    pub cause: String,
     /// The next step, if the write check has found the cause of an outage. A note shows it.
     #[serde(skip)]
     pub remedy: Option<Remedy>,
@@ -117,6 +120,7 @@ impl Writes {
             answer,
             reason,
             basis: Basis::Expected,
+            cause: String::new(),
             sentence,
             server: None,
             since_ms: None,
@@ -141,6 +145,7 @@ impl Writes {
     pub fn no(reason: WritesReason, why: &str) -> Self {
         Self {
             level: Some(Level::Warning),
+            cause: why.into(),
             ..Self::new(WritesAnswer::No, reason, format!("No. {why}"))
         }
     }

@@ -17,7 +17,7 @@ impl fmt::Display for ProbeAnswer {
             | Self::ShuttingDown(error)
             | Self::NotAccepting(error) => error.fmt(f),
             Self::Refused => f.write_str("connection refused"),
-            Self::Unreachable(why) => write!(f, "unreachable: {why}"),
+            Self::Unreachable(why) | Self::Unresolved(why) => write!(f, "unreachable: {why}"),
             Self::Silent { connected: false } => f.write_str("connection timed out"),
             Self::Closed | Self::Silent { connected: true } => {
                 f.write_str("connected, but no answer")

@@ -159,6 +159,8 @@ pub enum ProbeAnswer {
     /// Unreachable: the name has no address, or the network reports an error. The text
     /// is ours or the system's.
     Unreachable(Rc<str>),
+    /// The lookup of the host name has failed. Reports call this unreachable too.
+    Unresolved(Rc<str>),
     /// The peer closed the connection without sending anything, as a proxy may.
     Closed,
     /// No complete response before the timeout.
@@ -264,7 +266,7 @@ impl ProbeAnswer {
             Self::ShuttingDown(_) => "shutting-down",
             Self::NotAccepting(_) => "not-accepting",
             Self::Refused => "refused",
-            Self::Unreachable(_) => "unreachable",
+            Self::Unreachable(_) | Self::Unresolved(_) => "unreachable",
             Self::Closed | Self::Silent { .. } => "silent",
             Self::NotPostgres(_) => "not-postgresql",
             Self::NoTarget(_) => "no-target",

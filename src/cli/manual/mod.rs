@@ -45,6 +45,7 @@ const START: &[ManualPage] = pages![
 const ADOPT: &[ManualPage] = pages!["existing-server", "migrating", "raft-setup"];
 
 const OPERATE: &[ManualPage] = pages![
+    "daily-use",
     "failover",
     "monitoring",
     "notifications",

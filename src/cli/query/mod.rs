@@ -18,6 +18,7 @@ use crate::reactor::{self, Instant};
 use crate::status::nagios;
 use crate::status::table::Detail;
 
+mod errors;
 pub(super) mod report;
 mod target;
 
@@ -166,6 +167,7 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
             let answer = answer?;
             let body = printed(&answer, look.detail);
             print(&body);
+            print(&quoted_errors(view, look, &place).unwrap_or_default());
             return Ok(match look.format {
                 Format::Nagios => nagios::exit_status(&body).into(),
                 _ if is_ready == Some(false) && says_yes(&answer) => commands::EXIT_NO.into(),
@@ -173,7 +175,10 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
             });
         }
         let text = match answer {
-            Ok(answer) => printed(&answer, look.detail),
+            Ok(answer) => {
+                printed(&answer, look.detail)
+                    + &quoted_errors(view, look, &place).unwrap_or_default()
+            }
             Err(failure) => format!("{}\n", Failure::from(failure)),
         };
         // Home and clear below, so that nothing flickers.
@@ -186,6 +191,15 @@ fn look_on(view: View, look: &QueryArgs, env: &Env) -> Result<ExitCode, QueryFai
         }
         std::thread::sleep(WATCH_PAUSE);
     }
+}
+
+/// Returns the errors of this host's server, if that is faulty and a person reads the status of this host.
+fn quoted_errors(view: View, look: &QueryArgs, place: &PagePlace) -> Option<String> {
+    let is_read =
+        view == View::Status && look.format == Format::Text && look.detail != Detail::Short;
+    (is_read && look.url.is_none() && errors::may_have_server()).then_some(())?;
+    let status = request_path(place, "GET", "/status.json").ok()?;
+    report::local_fault_age(&String::from_utf8_lossy(&status.body)).map(errors::paragraph)
 }
 
 fn says_yes(answer: &Response) -> bool {

@@ -20,6 +20,8 @@ pub struct ClusterReport {
     pub has_library_alarm: bool,
     /// The servers whose last command in `maintain` has not succeeded.
     pub incomplete_updates: Vec<String>,
+    /// True if this host's member is the DCS of a Patroni.
+    pub serves_patroni: bool,
     pub vote: VoteReport,
     /// The servers of all of its Patroni scopes.
     pub servers: Vec<ServerReport>,
@@ -48,6 +50,8 @@ pub struct ServerReport {
     /// True if a switchover of its scope is requested or scheduled.
     pub has_switchover: bool,
     pub has_library_error: bool,
+    /// Set if it does not run, stream or answer, with the age of that fault if it is known.
+    pub fault: Option<Option<Duration>>,
     /// The lag of a standby's replay, unless it is unknown.
     pub replay: Option<ReplayLag>,
     /// Patroni's `loop_wait` in its scope, which is the interval between two reports of that lag.
@@ -106,6 +110,7 @@ impl ClusterReport {
                 .objects("incomplete-updates")
                 .map(|it| text(&it, "server"))
                 .collect(),
+            serves_patroni: raft.object("etcd3").is_some(),
             vote: VoteReport {
                 votes: flag(&raft, "votes"),
                 has_quorum: flag(&raft, "quorum"),
@@ -120,6 +125,27 @@ impl ClusterReport {
     pub fn is_ready(&self) -> bool {
         self.no_failover.is_none() && self.no_writes.is_none()
     }
+}
+
+/// Returns the time since this host's server was last seen without a fault, if it has one. A fault that is
+/// older than the running pg-witness counts from its start.
+pub fn local_fault_age(status: &str) -> Option<Duration> {
+    let clusters = ClusterReport::all_in(status)?;
+    let mut local = clusters
+        .iter()
+        .flat_map(|it| &it.servers)
+        .filter(|it| it.is_local);
+    let age = match local.next() {
+        Some(server) => server.fault?,
+        // Its Patroni has not registered since the start.
+        None => clusters
+            .iter()
+            .any(|it| it.serves_patroni)
+            .then_some(None)?,
+    };
+    let (_, watcher) = status.split_once(r#""uptime-s":"#)?;
+    let uptime_s = watcher.split([',', '}']).next()?.parse().ok();
+    age.or(uptime_s.map(Duration::from_secs))
 }
 
 fn servers(scope: &Object<'_>, raft: &Object<'_>) -> Vec<ServerReport> {
@@ -141,6 +167,8 @@ fn servers(scope: &Object<'_>, raft: &Object<'_>) -> Vec<ServerReport> {
                 || own_address.starts_with(&(text(&server, "host") + ":")),
             has_switchover: scope.object("requested").is_some(),
             has_library_error: server.get::<String>(&["probe", "library-error"]).is_some(),
+            fault: flag(&server, "faulty")
+                .then(|| server.get(&["faulty-ms"]).map(Duration::from_millis)),
             replay: replay_lag(&server),
             loop_wait: Duration::from_secs(scope.get(&["loop-wait-s"]).unwrap_or(0)),
             name,

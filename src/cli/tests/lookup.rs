@@ -94,7 +94,10 @@ fn word_opens_its_section_or_lists_the_matches() {
         ("docker", "    containers "),
         ("password", "    changing-a-password "),
         ("files", "    appliance/files "),
-        ("switchover", "    interruptions-of-writes "),
+        ("switchover", "## Switchover\n"),
+        ("restart", "## Restarting PostgreSQL\n"),
+        ("pause", "## Pausing the failover\n"),
+        ("shutdown", "## Shutting the cluster down\n"),
         ("archiving-stalled", "    `notes`  "),
     ] {
         assert!(output(line).contains(expected), "{line}: {}", output(line));

@@ -87,6 +87,11 @@ impl Commands {
         format!("{NAME} status")
     }
 
+    /// Returns the command that tests the network from a host that has the package.
+    pub fn network_check_of_the_package() -> String {
+        format!("{NAME} check-config --online")
+    }
+
     /// Returns the command that validates an appliance's `file` on another host.
     pub fn check_for_an_appliance(file: &str) -> String {
         format!("{ON_A_BOARD}=1 {NAME} check-config {file}")

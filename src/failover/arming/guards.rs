@@ -119,7 +119,7 @@ fn find_witness(raft: &Raft) -> Result<&RaftMember, Disarmed> {
         (_, 3, ..) => {
             "all three members serve etcd3; remove the witness from Patroni's etcd3.hosts, and then its own section etcd3"
         }
-        _ => "it needs pg-witness with etcd3 on both servers, and one witness",
+        _ => "the cluster needs pg-witness with etcd3 on both servers, and one witness",
     };
     Err((ArmingState::NeedsEtcd3, why.into()))
 }
@@ -149,13 +149,13 @@ fn find_pair<'a>(
     require(
         replicas.next().is_none(),
         ArmingState::NotTwoServers,
-        "it needs exactly two servers",
+        "the cluster needs exactly two servers",
     )?;
     let oldest = PatroniRelease::FAST_FAILOVER;
     let is_recent = [primary, standby]
         .iter()
         .all(|it| it.gone || it.key.release >= Some(oldest));
-    let why = format!("it needs Patroni {oldest} or later on both servers");
+    let why = format!("both servers need Patroni {oldest} or later");
     require(is_recent, ArmingState::OldPatroni, &why)?;
     let sync = scope
         .sync_in_force()

@@ -99,7 +99,7 @@ fn election_bar(scope: &Scope, member: &Server) -> Option<Diagnosis> {
     if config.check_timeline && !config.standby_cluster {
         if member.key.timeline.is_none() {
             return Some(not_streaming(
-                name,
+                member,
                 "reports no timeline, which check_timeline requires",
             ));
         }
@@ -124,7 +124,7 @@ fn not_in_sync(scope: &Scope, member: &Server) -> Diagnosis {
         fault
     } else if !member.key.nosync {
         not_streaming(
-            name,
+            member,
             "is not in sync, which synchronous_mode requires for a promotion",
         )
     } else if member.wal.nosync_ms.is_some_and(is_recent) {
@@ -164,7 +164,7 @@ fn excessive_lag(scope: &Scope, member: &Server) -> Option<Diagnosis> {
         );
         Diagnosis::new(cause, advice)
     } else {
-        not_streaming(name, cause)
+        not_streaming(member, cause)
     })
 }
 

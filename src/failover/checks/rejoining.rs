@@ -1,47 +1,53 @@
-//! Recognizes a standby that Patroni cannot bring back without a new copy of the database.
+//! Advises on a standby that does not return to its primary.
 //!
-//! Patroni reports neither a failed rewind nor missing WAL, so both are inferred. The remedy deletes a
-//! data directory, and therefore names the log message that confirms the cause.
+//! Patroni reports neither a failed rewind nor missing WAL, and many other faults look the same from
+//! outside. One rule therefore covers them all, and the standby's own log decides.
 
 use super::{reverted, write_check};
+use crate::config::Commands;
 use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Topic, Verdict};
-use crate::patroni::State;
-use crate::util::format::{bytes, ms};
+use crate::util::format::{capital, ms, seconds};
 
-/// Returns the cause, in words that follow the server's name, and the command.
+/// The messages of Patroni and PostgreSQL after which only a new copy of the database helps.
+const NEEDS_COPY: &str = r#""forked off", "requested timeline", "highest timeline", "valid checkpoint", "already been removed", "system ID is invalid" or "Failed to rewind""#;
+
+/// Returns the fault of a standby whose Patroni reports, but which has not streamed for a `ttl` beside a
+/// running primary. The cause follows the server's name.
 pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
-    let primary = scope.primary_member()?;
-    let has_source = primary.is_running() && !primary.stale && !scope.config.paused;
-    if !has_source || server.stale || reverted::may_have_only_copy(scope, server) {
+    let time = server
+        .faults
+        .unstreamed_ms?
+        .min(scope.primary_since_ms.unwrap_or(u64::MAX));
+    if time <= ms(scope.config.ttl())
+        || scope.config.paused
+        || reverted::may_have_only_copy(scope, server)
+    {
         return None;
     }
-    let name = &server.name;
-    let action = scope.patronictl().reinit(&name.to_string());
-    let has_lost_source = has_lost_source(scope, server);
-    let is_rewinding =
-        server.key.state == State::Stopped && server.wal.failing_to_start_ms.is_none();
-    if has_lost_source && is_rewinding {
-        let source = &primary.name;
-        let cause =
-            format!("has not run since {source} restarted, which may have interrupted its rewind");
+    let (name, primary) = (&server.name, scope.primary()?);
+    let cause = format!("has not streamed for {}", seconds(time));
+    let read = capital(&server.read_errors())
+        + ". Without an error, wait: crash recovery and pg_rewind can take minutes";
+    if reverted::has_failed_after_restart(scope, server) {
         let advice = format!(
-            "Check Patroni's log on {name}. If pg_rewind began after the restart of {source}, wait for it. One that began before cannot complete, and the data directory needs a new copy. In that case, run on a server"
+            "{read}. {name} may have commits that {primary} has lost in its restart, so see pg-witness help \
+             a-reverted-primary before you replace its data"
         );
-        return Some(Diagnosis::new(cause, Remedy::running(&advice, action)));
+        return Some(Diagnosis::new(cause, advice));
     }
-    let (cause, message) = if has_lost_source || is_not_rewound(scope, server) {
-        let cause = "has not been rewound after the failover, and cannot follow the primary";
-        (cause.into(), r#""Failed to rewind" or "forked off""#)
-    } else {
-        let lag = bytes(unretained_lag(scope, server)?);
-        let cause = format!(
-            "does not replicate and lags by {lag}, so it may need WAL that the primary has removed"
-        );
-        (cause, r#""has already been removed""#)
+    // A member that has just started has not seen whether the standby had followed the primary.
+    let caution = match reverted::has_restarted(scope) {
+        true => &format!(
+            " If {primary} was reverted to a snapshot, see pg-witness help a-reverted-primary instead."
+        ),
+        false => "",
     };
+    let check = Commands::network_check_of_the_package();
     let advice = format!(
-        "Check the logs of Patroni and PostgreSQL on {name}. A rejected login, for example after a change of a password, or an invalid configuration needs no new copy: see pg-witness help changing-a-password. While pg_rewind is in progress, wait for it. Otherwise, if they say {message}, replace its data directory by a new copy. Run on a server"
+        "{read}. Correct any error that you can; for a timeout, run {check}.{caution} Otherwise, \
+         {NEEDS_COPY} means that {name} needs a new copy of the database. Only then, run on a server"
     );
+    let action = scope.patronictl().reinit(&name.to_string());
     Some(Diagnosis::new(cause, Remedy::running(&advice, action)))
 }
 
@@ -56,45 +62,4 @@ pub fn notes(scope: &Scope, verdict: &Verdict) -> impl Iterator<Item = Note> {
                 .with_remedy(why.remedy().cloned()),
         )
     })
-}
-
-/// A rewind fails if its source restarts. After a power cut, it does not even notice that for hours.
-fn has_lost_source(scope: &Scope, server: &Server) -> bool {
-    server.wal.has_lost_source
-        && scope.previous_primary.as_ref() == Some(&server.name)
-        && is_lasting(scope, scope.primary_since_ms.or(Some(u64::MAX)))
-}
-
-/// Patroni keeps a server stopped during a rewind. If that fails, it starts the server as it is, and
-/// PostgreSQL either exits or stays on the old timeline.
-fn is_not_rewound(scope: &Scope, server: &Server) -> bool {
-    // Only a timeline that began with a failover shows that the cluster has given up the server's WAL.
-    let failover = scope.failovers.last().filter(|it| it.from.is_some());
-    let Some(promoted) = failover.and_then(|it| it.timeline) else {
-        return false;
-    };
-    if scope.diverged_at(server).is_some() {
-        return server.key.timeline < Some(promoted) && is_lasting(scope, server.unreplicated_ms);
-    }
-    scope.previous_primary.as_ref() == Some(&server.name)
-        && scope.timeline() == Some(promoted)
-        && is_lasting(scope, server.wal.failing_to_start_ms)
-}
-
-/// Returns the lag of a stalled standby that does not stream, if it exceeds `wal_keep_size`.
-fn unretained_lag(scope: &Scope, server: &Server) -> Option<u64> {
-    let kept_bytes = u64::try_from(scope.settings.wal_keep_mb).ok()? << 20;
-    let is_stalled = server.is_running()
-        && server.key.replicates != Some(true)
-        && scope.diverged_at(server).is_none()
-        && is_lasting(scope, Some(server.wal.stalled_ms()));
-    server
-        .wal
-        .lag_bytes
-        .filter(|lag| is_stalled && *lag > kept_bytes)
-}
-
-/// Returns `true` if a state has lasted for a `ttl` under the present primary.
-fn is_lasting(scope: &Scope, time_ms: Option<u64>) -> bool {
-    time_ms.min(scope.primary_since_ms.or(time_ms)) > Some(ms(scope.config.ttl()))
 }

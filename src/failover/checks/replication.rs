@@ -24,8 +24,9 @@ pub fn receive(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
     const NAME: CheckName = CheckName::Receive;
     let name = &member.name;
     const SUBJECT: &str = "whether it receives WAL";
-    let failed = |why: &str| CheckFinding::failed(NAME, name, not_streaming(name, why));
-    let unknown = |cause: &str| CheckFinding::prevented(NAME, SUBJECT, &not_streaming(name, cause));
+    let failed = |why: &str| CheckFinding::failed(NAME, name, not_streaming(member, why));
+    let unknown =
+        |cause: &str| CheckFinding::prevented(NAME, SUBJECT, &not_streaming(member, cause));
     let (lag, lag_ms) = (
         bytes(member.wal.lag_bytes.unwrap_or(0)),
         member.wal.lag_ms.unwrap_or(0),

@@ -78,14 +78,34 @@ fn recent_decrease(scope: &Scope) -> Option<RevertedWal> {
 /// has not followed. Missing WAL cannot explain that, unlike a primary that has lost some.
 pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
     let is_so = || {
-        // A new cluster's primary takes the leader key before it reports a timeline.
-        let taken_over = scope.failovers.last()?.timeline.or(scope.first_timeline)?;
+        let taken_over = first_timeline(scope)?;
         let own = standby.key.timeline?;
         let (_, end) = scope.keys.switchpoints.iter().find(|it| it.0 == own)?;
         let has_followed = (taken_over..scope.timeline()?).contains(&own);
         Some(has_followed && standby.key.lsn?.saturating_add(SKIPPED_BYTES_MAX) >= *end)
     };
     is_so() == Some(true)
+}
+
+/// Returns the timeline on which the primary began. A new cluster's primary takes the leader key before it
+/// reports one.
+fn first_timeline(scope: &Scope) -> Option<u64> {
+    scope.failovers.last()?.timeline.or(scope.first_timeline)
+}
+
+/// Returns `true` unless a failover explains the primary's timeline. A revert begins a new one too.
+pub fn has_restarted(scope: &Scope) -> bool {
+    first_timeline(scope).is_none() || first_timeline(scope) != scope.timeline()
+}
+
+/// Returns `true` if a standby that had followed the primary has not run since that restarted. It reports no
+/// position by which a revert could be ruled out.
+pub fn has_failed_after_restart(scope: &Scope, standby: &Server) -> bool {
+    let followed = standby
+        .faults
+        .streamed_timeline
+        .filter(|_| standby.key.lsn.is_none());
+    followed.is_some() && first_timeline(scope) <= followed && followed < scope.timeline()
 }
 
 /// Returns `true` if the standby may have commits that the primary has lost.

@@ -18,11 +18,12 @@ pub fn fault(raft: &Raft, scope: &Scope, server: &Server) -> Option<Diagnosis> {
 /// Returns the state that Patroni reports, unless PostgreSQL runs.
 pub fn not_running(server: &Server) -> Option<Diagnosis> {
     let name = &server.name;
-    let logs = format!("If this lasts, check the logs of Patroni and PostgreSQL on {name}");
+    let read = server.read_errors();
+    let logs = format!("If this lasts, {read}");
     let correct = format!(
         "Correct the error that PostgreSQL logs on {name}, such as an invalid setting or pg_hba record, or \
-         a full disk. Patroni retries the start. If the error is in the dynamic configuration, use \
-         patronictl edit-config"
+         a full disk. To find it, {read}. Patroni retries the start. If the error is in the dynamic \
+         configuration, use patronictl edit-config"
     );
     // Between two failed starts, Patroni reports other states.
     let keeps_failing = server.wal.failing_to_start_ms.is_some();
@@ -46,11 +47,11 @@ pub fn not_running(server: &Server) -> Option<Diagnosis> {
 /// Patroni also reports this state once when it exits, so only a later sign shows that it runs.
 fn stopped(server: &Server) -> Diagnosis {
     let name = &server.name;
-    if server.wal.is_kept_stopped || server.patroni_within(server.key.age_ms).is_some() {
+    if server.faults.is_kept_stopped || server.patroni_within(server.key.age_ms).is_some() {
         let advice = format!(
             "Wait: Patroni on {name} keeps PostgreSQL stopped during crash recovery and pg_rewind, which \
-             can take minutes. Its log shows the current step. If the primary has restarted since \
-             pg_rewind began, see pg-witness help a-standby-that-cannot-rejoin"
+             can take minutes. If this lasts, {}",
+            server.read_errors()
         );
         return Diagnosis::new("is stopped, and its Patroni is running", advice);
     }

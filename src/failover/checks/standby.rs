@@ -4,15 +4,28 @@ use std::time::Duration;
 
 use super::quorum::{REPAIR_DNS, is_unresolved};
 use super::reverted;
+use crate::config::Commands;
 use crate::failover::{Diagnosis, Raft, RaftMember, Scope, Server};
 use crate::patroni::Name;
-use crate::util::format::seconds;
+use crate::util::format::{ms, seconds};
+use crate::util::limits::RECEIVE_STALL_TIME;
 
-/// Returns a fault that keeps a standby from receiving WAL.
-pub fn not_streaming(name: &Name, cause: impl Into<String>) -> Diagnosis {
-    let advice = format!(
-        "Check PostgreSQL's log on {name}: it must be able to stream from the primary. For a rejected login, see pg-witness help changing-a-password"
-    );
+/// Returns a fault of a standby's replication, with the advice for what was observed.
+pub fn not_streaming(server: &Server, cause: impl Into<String>) -> Diagnosis {
+    let name = &server.name;
+    let advice = if server.key.replicates != Some(true) {
+        format!("If this lasts, {}", server.read_errors())
+    } else if server.wal.lag_ms.unwrap_or(0) < ms(RECEIVE_STALL_TIME) {
+        format!(
+            "{name} streams and keeps up, so wait. If this lasts, undo any ALTER SYSTEM of synchronous_standby_names on \
+             the primary"
+        )
+    } else {
+        format!(
+            "{name} is connected, so wait if its disk is busy. Otherwise test its network, including the MTU, with {}",
+            Commands::network_check_of_the_package()
+        )
+    };
     Diagnosis::new(cause, advice)
 }
 
@@ -36,9 +49,7 @@ pub fn older_timeline(scope: &Scope, server: &Server) -> Option<Diagnosis> {
              pg-witness help a-standby-that-cannot-rejoin"
         )
     } else {
-        format!(
-            "Check PostgreSQL's log on {name}; if it has diverged, reinitialize it with patronictl reinit"
-        )
+        format!("If this lasts, {}", server.read_errors())
     };
     let cause = format!("is on timeline {own}, and the primary is on timeline {theirs}");
     (own < theirs).then(|| Diagnosis::new(cause, advice))
@@ -81,12 +92,15 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
     } else if members.iter().any(|it| !it.connected && it.is_pg_witness()) {
         let lost = super::quorum::if_host_is_lost(raft);
         format!(
-            "Start pg-witness and Patroni on {name}; if they are running, check its network{lost}"
+            "Start pg-witness and Patroni on {name}; if they are running, check its address and its network{lost}"
         )
     } else if server.responds() {
         format!("Start Patroni on {name}; if it is running, check its network. {IF_BLOCKED}")
     } else {
-        format!("Start Patroni on {name}; if it is running, check its network")
+        format!(
+            "Start Patroni on {name}; if it exits or is running, {}",
+            server.read_errors()
+        )
     };
     Some(Silence::Absent(Diagnosis::new(cause, advice)))
 }

@@ -17,7 +17,7 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
             commits::durability(scope, server),
         ];
         let mut candidacy = conclude(findings);
-        candidacy.fault = candidacy.fault.map(|it| cause(scope, server).unwrap_or(it));
+        candidacy.fault = candidacy.fault.map(|it| cause(scope, server, it));
         candidacy
     };
     let candidacies: Vec<_> = scope.replicas().map(alone).collect();
@@ -43,21 +43,30 @@ pub(super) fn consider(raft: &Raft, scope: &Scope) -> Vec<Candidacy> {
     all
 }
 
-/// Returns a fault that is more specific than the check that it makes fail. A disk is repaired before a
-/// new copy is made, which may then be needless.
-fn cause(scope: &Scope, server: &Server) -> Option<Diagnosis> {
+/// Returns the fault to report for a standby whose checks have found `checked`. The first that applies wins:
+///
+/// 1. A fault of its disk, which is repaired before a new copy is made.
+/// 2. A `ttl` without streaming, for which its own log has the cause.
+/// 3. The first check that has not passed, in the order of [`consider`].
+///
+/// Before any fault of a standby come those of this host and of the Raft group (`evaluate::of_group`), a
+/// second primary or none (`takeover::unsettled`), and an outage of the primary (`primary_fault`).
+fn cause(scope: &Scope, server: &Server, checked: Diagnosis) -> Diagnosis {
     let disk = write_check::disk_diagnosis(scope, server).filter(|_| !server.stale);
     match (disk, rejoining::obstacle(scope, server)) {
         // The write check repeats an error of the disk until PostgreSQL runs again.
         (Some(disk), Some(_)) => {
+            let repair = disk.remedy().map(ToString::to_string).unwrap_or_default();
             let advice = format!(
-                "{}. If {} does not rejoin then, see pg-witness help a-standby-that-cannot-rejoin",
-                disk.remedy()?,
-                server.name
+                "{repair}. If {} does not rejoin then, {}",
+                server.name,
+                server.read_errors()
             );
-            Some(Diagnosis::new(disk.cause(), advice))
+            Diagnosis::new(disk.cause(), advice)
         }
-        (disk, copy) => disk.or(copy),
+        (Some(disk), None) => disk,
+        (None, Some(stuck)) => stuck.within(|it| format!("{}, and {it}", checked.cause())),
+        (None, None) => checked,
     }
 }
 

@@ -21,9 +21,9 @@ use super::checks::{quorum, rejoining, reverted, sync_check, write_check};
 use super::notes::{cluster as notes, tuning, zones};
 use super::standbys::Standbys;
 use super::{
-    Assessment, Condition, Diagnosis, Facts, FailoverAnswer, History, Maintenance, Note, Raft,
-    RefusalCause, Scope, ScopeAssessment, Verdict, VerdictReason, WatchedCertificate, Writes,
-    arming, certificates, protections,
+    Assessment, Concern, Condition, Diagnosis, Facts, FailoverAnswer, History, Level, Maintenance,
+    Note, Raft, RefusalCause, Scope, ScopeAssessment, Server, Topic, Verdict, VerdictReason,
+    WatchedCertificate, Writes, arming, certificates, protections,
 };
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -43,6 +43,7 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     let verdict = worst(&postgresql)
         .unwrap_or_else(|| without_patroni(&facts.raft, of_group(&facts, PATIENCE, now)));
     let whole_group = Name::default();
+    let verdict = with_lost_address(verdict, &facts, &postgresql);
     let mut failover = history.answers.give(&whole_group, verdict, PATIENCE, now);
     let writes = worst_writes(&postgresql);
     let exists = |path: &Name| postgresql.iter().any(|it| it.scope.path == *path);
@@ -60,6 +61,13 @@ pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assess
     facts
         .notes
         .extend(maintenance.as_ref().map(Maintenance::note));
+    if maintenance
+        .as_ref()
+        .is_some_and(|it| it.member == facts.raft.self_addr)
+    {
+        // Its remedy would start Patroni during the update.
+        facts.notes.retain(|it| !it.is_about(Concern::StoreUnused));
+    }
     let notes = all_notes(&facts, &postgresql, &failover);
     if let Some(maintenance) = &maintenance {
         let of_scopes = postgresql.iter_mut().map(|it| &mut it.failover);
@@ -138,6 +146,13 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(zones::note(&assessed.scope, &facts.member_zones));
         notes.extend(rejoining::notes(&assessed.scope, &assessed.failover));
         notes.extend(assessed.protections.notes());
+        notes.extend(assessed.failover.last_resort.clone().map(|it| {
+            let note = Note::new(
+                Level::Warning,
+                "Force a failover only if the last primary cannot return.",
+            );
+            note.about(Topic::ForcedFailover).with_remedy(it)
+        }));
         if verdict.reason != VerdictReason::PrimaryReverted {
             notes.extend(reverted::note(&assessed.scope));
         }
@@ -172,6 +187,29 @@ fn of_group(facts: &Facts, deadline: Duration, now: Instant) -> Option<Verdict> 
         .or_else(|| two_groups::yielding(&facts.raft))
         .or_else(|| quorum::blind(&facts.raft))
         .or_else(|| refused(&facts.raft, deadline, now))
+}
+
+/// Puts a lost address first, if this host is cut off or its server is faulty. Behind NAT, it never had one.
+fn with_lost_address(verdict: Verdict, facts: &Facts, scopes: &[ScopeAssessment]) -> Verdict {
+    let raft = &facts.raft;
+    let mut servers = scopes.iter().flat_map(|it| &it.scope.members);
+    let is_own = |server: &Server| raft.members.iter().any(|it| it.this && it.is_on(server));
+    let is_affected = raft.is_isolated() || servers.any(|it| is_own(it) && it.faults.has_any);
+    let Some(remedy) = verdict
+        .remedy
+        .as_ref()
+        .filter(|_| facts.lacks_address && is_affected)
+    else {
+        return verdict;
+    };
+    let (_, cause) = verdict.answer_and_cause();
+    let why = Diagnosis::new(
+        format!("This host lacks the address of {}. {cause}", raft.self_addr),
+        remedy.after(
+            "Restore that address, which DHCP may have changed, unless this host is behind NAT",
+        ),
+    );
+    verdict.explained_by(&why)
 }
 
 /// The Patroni on this host then uses another DCS than its peers, which ends in split brain.

@@ -33,9 +33,13 @@ pub(super) fn failed_over(scope: &Scope, standbys: Standbys<'_>, primary: &str) 
             && !server.stale
             && Duration::from_millis(stalled.min(since)) > scope.config.failover_time()
     };
+    // A long rewind is no fault yet.
+    let fails_to_start = |it: &Server| {
+        it.wal.failing_to_start_ms.is_some() && rejoining::obstacle(scope, it).is_some()
+    };
     if scope
         .replicas()
-        .any(|it| is_broken(it) || rejoining::obstacle(scope, it).is_some())
+        .any(|it| is_broken(it) || fails_to_start(it))
     {
         return None;
     }

@@ -11,8 +11,7 @@ pub(super) fn diagnosis(raft: &Raft, assessed: &ScopeAssessment) -> Option<Diagn
     let (scope, writes) = (&assessed.scope, &assessed.writes);
     key_holder(scope).ok()?;
     if let Some(remedy) = &writes.remedy {
-        let cause = writes.sentence.trim_start_matches("No. ");
-        return Some(Diagnosis::new(cause, remedy.clone()));
+        return Some(Diagnosis::new(&writes.cause, remedy.clone()));
     }
     let is_at_fault = matches!(
         writes.reason,

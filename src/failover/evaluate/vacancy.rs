@@ -118,10 +118,14 @@ impl Vacancy {
             if let Some(verdict) = followed {
                 return verdict;
             }
-            let why = recovery(scope, standbys, &format!("{cause}{before}{but}"));
-            let no = Verdict::no(reason, &why);
+            let (why, last_resort) = recovery(scope, standbys, &format!("{cause}{before}{but}"));
+            let offering = |verdict| Verdict {
+                last_resort: last_resort.clone(),
+                ..verdict
+            };
+            let no = offering(Verdict::no(reason, &why));
             if standbys.any(|it| it.unknown || it.is_promoted) {
-                return Verdict::not_now(reason, &why).if_overdue(no);
+                return offering(Verdict::not_now(reason, &why)).if_overdue(no);
             }
             return no;
         }
@@ -272,21 +276,25 @@ fn repair(scope: &Scope, former: &Server) -> Remedy {
         .unwrap_or_else(|| unknown().into())
 }
 
-/// The operator can wait for the former primary, or force a failover and accept the loss.
-fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
+/// The operator can wait for the former primary, or force a failover and accept the loss. While that primary
+/// is absent and has the only copy of commits, the failover is returned apart, as the last resort.
+fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> (Diagnosis, Option<Remedy>) {
     let unready = nobody(standbys);
     let cause = format!("{vacancy} {}.", unready.cause());
     let former = former_primary(scope);
     let repair = former
         .filter(|it| has_returned(it))
         .map(|it| repair(scope, it));
-    let restart = match (&repair, former) {
+    let by_sync_key = scope.sync_in_force().map(|it| &it.leader);
+    let restart = match (&repair, former.map(|it| &it.name).or(by_sync_key)) {
         (Some(repair), _) => repair.advice.clone(),
-        (None, Some(former)) => format!("To avoid data loss, restart {}", former.name),
-        (None, None) => "To avoid data loss, start the former primary".into(),
+        (None, Some(name)) => {
+            format!("Start Patroni on {name}, the last primary, to avoid data loss")
+        }
+        (None, None) => "Start the last primary, to avoid data loss".into(),
     };
     if let Some(repair) = repair.as_ref().filter(|it| it.action.is_some()) {
-        return Diagnosis::new(cause, repair.clone());
+        return (Diagnosis::new(cause, repair.clone()), None);
     }
     // Patroni refuses a forced failover while the leader key is held. It must not be offered while the
     // former primary may still be running, or if the promotion would hang.
@@ -318,7 +326,10 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
             .and(unready.remedy())
             .filter(|it| it.advice != restart);
         let other = other.map(|it| it.after(&restart));
-        return Diagnosis::new(cause, other.unwrap_or_else(|| restart.into()));
+        return (
+            Diagnosis::new(cause, other.unwrap_or_else(|| restart.into())),
+            None,
+        );
     };
     let loss = match scope
         .keys
@@ -332,14 +343,6 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
         _ => "the commits after the primary's last report".into(),
     };
     let name = &standby.name;
-    let advice = format!("{restart}. To promote {name} instead and lose {loss}, run on {name}");
-    let advice = if scope.has_every_commit(standby) {
-        format!(
-            "Commits waited for {name}, so no loss of a synchronous commit is expected. To promote {name} and discard {loss}, run on {name}"
-        )
-    } else {
-        advice
-    };
     let is_refused =
         !is_listed(scope, standby) && !has(standby.key.release, PatroniRelease::FORCED_FAILOVER);
     let action = if is_refused {
@@ -347,7 +350,23 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> Diagnosis {
     } else {
         scope.patronictl().force_failover(&name.to_string())
     };
-    Diagnosis::new(cause, Remedy::running(&advice, action))
+    if scope.has_every_commit(standby) {
+        let advice = format!(
+            "Commits waited for {name}, so no loss of a synchronous commit is expected. To promote {name} and discard {loss}, run on {name}"
+        );
+        return (
+            Diagnosis::new(cause, Remedy::running(&advice, action)),
+            None,
+        );
+    }
+    let forced = Remedy::running(
+        &format!("To promote {name} instead and lose {loss}, run on {name}"),
+        action,
+    );
+    match repair {
+        Some(_) => (Diagnosis::new(cause, forced.after(&restart)), None),
+        None => (Diagnosis::new(cause, restart), Some(forced)),
+    }
 }
 
 pub(super) fn paused() -> Verdict {

@@ -21,6 +21,10 @@ codes! {
         ConnectionsExhausted = "connections-exhausted",
         /// PostgreSQL runs, and does not listen on its address.
         NotListening = "not-listening",
+        /// The REST API of the primary has stopped answering.
+        RestApiStopped = "rest-api-stopped",
+        /// The REST API of the primary has never answered. NAT can be the cause.
+        RestApiUnreached = "rest-api-unreached",
     }
 }
 

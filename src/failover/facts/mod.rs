@@ -48,6 +48,8 @@ pub struct Facts {
     pub requires_sync_check: bool,
     /// The problems that the member has found in itself and in its connections.
     pub notes: Vec<Note>,
+    /// Whether `self_addr` is known to be no address of this host.
+    pub lacks_address: bool,
     /// The memory of this host, in MB.
     pub memory_mb: Option<u64>,
     /// The maintenance lock, and the results of `pg-witness maintain`.

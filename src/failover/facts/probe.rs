@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::probe::audit::AuditReport;
-use crate::probe::rest_api::PatroniAnswer;
+use crate::probe::rest_api::{PatroniAnswer, RestApiError};
 use crate::probe::transport::Protection;
 use crate::probe::{Health, Login, ProbeAnswer, Report, ServerCertificates};
 use crate::reactor::Instant;
@@ -62,6 +62,8 @@ pub struct Probe {
     pub rest_api: Option<Rc<PatroniAnswer>>,
     /// The reason why there is none.
     pub rest_api_failure: Option<String>,
+    /// Whether the REST API was asked, and has failed for another reason than TLS.
+    pub is_rest_api_down: bool,
 }
 
 impl Probe {
@@ -112,6 +114,8 @@ impl Probe {
             certificates: report.certificates.clone(),
             rest_api_url: report.rest_api_url.as_deref().map(Into::into),
             rest_api: rest_api.and_then(|it| it.as_ref().ok().cloned()),
+            is_rest_api_down: report.rest_api_url.is_some()
+                && matches!(rest_api, Some(Err(RestApiError::Other(_)))),
             rest_api_failure: rest_api.and_then(|it| Some(it.as_ref().err()?.to_string())),
         }
     }
@@ -133,8 +137,7 @@ impl Probe {
 
     /// Returns `true` if the lookup of the server's host name has failed or timed out.
     pub fn is_unresolved(&self) -> bool {
-        let is_of_lookup = |why: &str| why.contains("lookup") || why.contains("does not resolve");
-        matches!(&self.answer, Some(ProbeAnswer::Unreachable(why)) if is_of_lookup(why))
+        matches!(self.answer, Some(ProbeAnswer::Unresolved(_)))
     }
 
     /// Returns the result in a few words.
@@ -150,6 +153,7 @@ impl Probe {
     pub fn message(&self) -> Option<&str> {
         match self.answer.as_ref()? {
             ProbeAnswer::Unreachable(why)
+            | ProbeAnswer::Unresolved(why)
             | ProbeAnswer::NotPostgres(why)
             | ProbeAnswer::NoTarget(why)
             | ProbeAnswer::TlsFailed(why) => Some(why),

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{Probe, Scope, Symptom, WriteChecks};
-use crate::failover::Replication;
+use crate::config::Commands;
+use crate::failover::{Faults, Replication};
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::settings::PostgresSettings;
 use crate::patroni::{self, Member, Name, ReportedRole, State};
@@ -58,6 +59,10 @@ pub struct Server {
     pub are_settings_probed: bool,
     /// The measurements of a standby's replication.
     pub wal: Replication,
+    /// Whether a server of its Raft group uses Patroni's own Raft, and so may lack pg-witness.
+    pub has_own_raft: bool,
+    /// The durations of its faults.
+    pub faults: Faults,
     /// The symptoms that this member has observed, or the one on the server's own host.
     pub symptoms: Vec<Symptom>,
 }
@@ -129,6 +134,18 @@ impl Server {
         self.probe
             .as_ref()
             .is_some_and(|it| it.health == Health::Healthy)
+    }
+
+    /// Returns the advice for finding the cause of this server's fault, as a clause.
+    pub fn read_errors(&self) -> String {
+        let name = &self.name;
+        match self.has_own_raft {
+            true => format!("read the errors in the logs of Patroni and PostgreSQL on {name}"),
+            false => format!(
+                "run {} on {name}, which quotes its errors",
+                Commands::status_of_the_package()
+            ),
+        }
     }
 
     /// Returns `true` if the server has this symptom.

@@ -64,9 +64,10 @@ impl LastAnswers {
 }
 
 /// The last answer about writes to one PostgreSQL cluster.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 struct LastWrites {
     answer: WritesAnswer,
+    server: Option<Name>,
     since: Instant,
     /// The last sign of a working primary. No outage is dated earlier.
     last_sign: Option<Instant>,
@@ -93,12 +94,14 @@ impl Outages {
             .map(|ms| ago(now, Duration::from_millis(ms)));
         let last = self.0.entry(path.clone()).or_insert(LastWrites {
             answer: writes.answer,
+            server: writes.server.clone(),
             since: now,
             last_sign: None,
             outage: None,
         });
-        if last.answer != writes.answer {
-            (last.answer, last.since) = (writes.answer, now);
+        // A fast failover can fall between two assessments.
+        if (last.answer, &last.server) != (writes.answer, &writes.server) {
+            (last.answer, last.server, last.since) = (writes.answer, writes.server.clone(), now);
         }
         let age = |at: Instant| now.saturating_duration_since(at);
         let since = match writes.answer {

@@ -70,6 +70,7 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
     of_primary(scope, &mut notes);
     notes.extend(scope.audit_notes());
     notes.extend(tuning::advice(raft, scope));
+    notes.extend(of_rest_api(scope));
     notes.extend(of_recent_failover(scope));
     notes.extend(of_strict_mode(assessed));
     notes.extend(of_synchronous_commit(scope));
@@ -106,6 +107,30 @@ pub fn observe(raft: &Raft, assessed: &ScopeAssessment) -> Vec<Note> {
         notes.push(Note::new(Level::Warning, text));
     }
     notes
+}
+
+/// A proxy finds the primary through its REST API, so nobody may reach a database that looks healthy.
+fn of_rest_api(scope: &Scope) -> Option<Note> {
+    let primary = scope.primary_member()?;
+    let levels = [
+        (Symptom::RestApiStopped, Level::Alarm),
+        (Symptom::RestApiUnreached, Level::Warning),
+    ];
+    let (_, level) = levels.into_iter().find(|(it, _)| primary.has(*it))?;
+    let name = &primary.name;
+    let text = format!(
+        "Patroni's REST API on the primary {name} fails, as seen from its own host, so HAProxy may admit no client."
+    );
+    let advice = format!(
+        "{}. If there is none to correct, and no firewall blocks \
+         the port, restart Patroni there",
+        format::capital(&primary.read_errors())
+    );
+    Some(
+        Note::new(level, text)
+            .about(Topic::RestApiFails)
+            .with_remedy(Remedy::from(advice)),
+    )
 }
 
 /// No check can see these differences, so this note is an operator's only lead to them.

@@ -64,8 +64,12 @@ codes! {
         SynchronousCommitOff = "synchronous-commit-off",
         /// Commits wait only for standbys in the primary's zone.
         SynchronousZone = "synchronous-zone",
-        /// A standby needs a new copy of the database.
+        /// A standby has not streamed for a `ttl`, and may need a new copy of the database.
         CannotRejoin = "cannot-rejoin",
+        /// The last primary is absent, and a forced failover would lose its latest commits.
+        ForcedFailover = "forced-failover",
+        /// The REST API of the primary keeps failing, as seen from its own host.
+        RestApiFails = "rest-api-fails",
         /// The certificate of a REST API is not verified.
         RestApiUnverified = "rest-api-unverified",
         /// A certificate expires within 30 days.

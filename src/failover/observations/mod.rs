@@ -5,17 +5,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::audit::AuditHistory;
+use self::faults::FaultHistory;
+pub use self::faults::Faults;
 use self::raft_logs::RaftLogs;
 pub use self::replication::{Receiving, Replaying, Replication, SenderView};
 use self::reverts::RevertHistory;
 use self::settings::ProbedSettings;
 use self::wal::{FormerStandby, WalHistory};
-use super::{Facts, Raft, Scope, Server};
+use super::{Facts, Probe, Raft, RaftMember, Scope, Server};
 use crate::patroni::Name;
 use crate::reactor::Instant;
 
 mod audit;
 mod bursts;
+mod faults;
 mod progress;
 mod raft_logs;
 mod replication;
@@ -23,7 +26,6 @@ mod reverts;
 mod senders;
 mod settings;
 mod starts;
-mod stops;
 pub(super) mod symptoms;
 mod wal;
 
@@ -41,6 +43,7 @@ pub struct Observations {
 struct ScopeHistory {
     wal: WalHistory,
     settings: ProbedSettings,
+    faults: FaultHistory,
     reverts: RevertHistory,
     audit: AuditHistory,
 }
@@ -89,6 +92,11 @@ impl Observations {
         for scope in scopes {
             resolve_names(scope);
             name_members(&mut cluster.raft, scope);
+            let has_own_raft = cluster.raft.members.iter().any(RaftMember::is_patroni);
+            scope
+                .members
+                .iter_mut()
+                .for_each(|it| it.has_own_raft = has_own_raft);
             if cluster.raft.store_outdated {
                 // The age of an old copy is not the silence of its owner.
                 for member in &mut scope.members {
@@ -98,6 +106,7 @@ impl Observations {
                 let history = self.scopes.entry(scope.path.clone()).or_default();
                 history.settings.observe(scope);
                 history.wal.observe(scope, now);
+                history.faults.observe(scope, now);
                 symptoms::observe(&cluster.raft, scope);
                 scope.revert_followers = history.reverts.observe(scope);
                 history.audit.observe(scope, now);
@@ -137,6 +146,10 @@ fn name_members(raft: &mut Raft, scope: &Scope) {
         if let [at] = *raft.members_of(scope, server)
             && let Some(member) = raft.members.get_mut(at).filter(|it| it.is_on(server))
         {
+            // An open connection looks up no name, and times out only later.
+            member.is_unresolved |= server
+                .probe_within(u64::MAX)
+                .is_some_and(Probe::is_unresolved);
             member.name.get_or_insert_with(|| server.name.clone());
         }
     }

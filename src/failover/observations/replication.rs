@@ -30,10 +30,6 @@ pub struct Replication {
     pub nosync_ms: Option<u64>,
     /// The time for which its starts have kept failing.
     pub failing_to_start_ms: Option<u64>,
-    /// Whether its Patroni has reported more than once that PostgreSQL is stopped.
-    pub is_kept_stopped: bool,
-    /// Whether the primary has restarted on a new timeline while this server reported that it does not run.
-    pub has_lost_source: bool,
     /// The lag that it has had repeatedly under the current load, in bytes.
     pub recurring_lag_bytes: u64,
 }

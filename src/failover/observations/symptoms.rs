@@ -20,6 +20,8 @@ pub(super) fn observe(raft: &Raft, scope: &mut Scope) {
         let has = |it: &Symptom| match it {
             // A firewall can refuse any one host.
             Symptom::NotListening => is_reported(*it) && !is_reached(scope, server),
+            Symptom::RestApiStopped => is_reported(*it),
+            Symptom::RestApiUnreached => is_reported(*it) && server.rest_api().is_none(),
             _ => is_reported(*it) || is_probed(scope, server, *it),
         };
         Vec::from_iter(Symptom::ALL.into_iter().filter(has))
@@ -65,6 +67,11 @@ fn is_probed(scope: &Scope, server: &Server, symptom: Symptom) -> bool {
         },
         Symptom::ConnectionsExhausted => {
             probe.used_reserved_slot || probe.is_full() && server.failed_probe().is_some()
+        }
+        Symptom::RestApiStopped | Symptom::RestApiUnreached => {
+            scope.is_primary(server)
+                && server.faults.rest_api_failing_ms > Some(ms(scope.config.ttl()))
+                && server.faults.has_rest_api_worked == (symptom == Symptom::RestApiStopped)
         }
         // A standby's own host cannot see whether others connect. If it never could itself, NAT may be the cause.
         Symptom::NotListening => {

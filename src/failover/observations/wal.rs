@@ -16,7 +16,6 @@ use super::bursts::BurstHistory;
 use super::progress::{Lead, PositionHistory, Sample};
 use super::senders::SenderHistory;
 use super::starts::FailedStarts;
-use super::stops::StopHistory;
 use crate::failover::{AtRisk, Receiving, Replaying, Scope, Server};
 use crate::patroni::Name;
 use crate::reactor::Instant;
@@ -63,7 +62,6 @@ struct ServerHistory {
     sender: SenderHistory,
     bursts: BurstHistory,
     starts: FailedStarts,
-    stops: StopHistory,
     /// The server's state when it last did not hold the leader key.
     as_standby: FormerStandby,
 }
@@ -130,18 +128,12 @@ impl WalHistory {
             loop_wait,
             now,
         };
-        let (members, is_first) = (&scope.members, self.servers.is_empty());
+        let members = &scope.members;
         self.servers
             .retain(|name, _| members.iter().any(|it| it.name == *name));
         let measured = members.iter().cloned().map(|mut member| {
             let history = self.servers.entry(member.name.clone()).or_default();
             history.observe(scope, &mut member, source);
-            if !scope.is_primary(&member) {
-                let reported = ago(now, member.key_age());
-                history
-                    .stops
-                    .observe(scope, &mut member, reported, is_first);
-            }
             member
         });
         scope.members = measured.collect();

@@ -15,7 +15,7 @@ use crate::probe::printable_if_any;
 use crate::probe::write_check::WriteState;
 
 /// The beginning of the obstacle that an upgrade of Patroni removes.
-const OLD_PATRONI: &str = "it needs Patroni 3.3.7, or 4.0.6 or later";
+const OLD_PATRONI: &str = "the servers need Patroni 3.3.7, or 4.0.6 or later";
 const UPGRADE_PATRONI: &str =
     "Upgrade Patroni, the standby first: see pg-witness help upgrading/patroni";
 

@@ -65,11 +65,7 @@ impl Protections {
                 titles
                     .join(" and ")
                     .replacen(" and ", ", ", titles.len().saturating_sub(2));
-            // Each obstacle is worded for one protection, also by the members that share it.
-            let cause = match why.cause().strip_prefix("it needs ") {
-                Some(need) if fault.len() > 1 => format!("they need {need}"),
-                _ => why.cause().into(),
-            };
+            let cause = why.cause();
             let text = format!("{} cannot act, because {cause}.", capital(&titles));
             let note = Note::new(Level::Alarm, text).about(Topic::ProtectionLapsed);
             Some(note.with_remedy(why.remedy().cloned()))

@@ -96,7 +96,7 @@ fn remedy_names_the_running_standby_if_both_member_keys_have_expired() {
     };
     assert_eq!(
         case.judged().failover.remedy.unwrap().to_string(),
-        "To avoid data loss, restart a. Start Patroni on b; if it is running, check its network. \
+        "Start Patroni on a, the last primary, to avoid data loss. Start Patroni on b; if it is running, check its network. \
          If Patroni has stopped logging, kill it and start it again"
     );
 }

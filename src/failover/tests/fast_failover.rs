@@ -379,7 +379,7 @@ fn absent_or_restarted_host_is_named_as_the_obstacle() {
                 (it.raft.members[1].version, it.raft.members[2].version) =
                     (Some("0.3.17".into()), None)
             },
-            "it needs pg-witness with etcd3 on both servers, and one witness",
+            "the cluster needs pg-witness with etcd3 on both servers, and one witness",
         ),
     ];
     for (change, expected) in rows {

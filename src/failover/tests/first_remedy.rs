@@ -200,7 +200,7 @@ fn failed_lookup_is_blamed_on_neither_a_process_nor_a_firewall() {
             answer(
                 c,
                 0,
-                ProbeAnswer::Unreachable("the DNS lookup timed out".into()),
+                ProbeAnswer::Unresolved("the DNS lookup timed out".into()),
             )
         },
     ];
@@ -230,21 +230,15 @@ fn after_steps(steps: &[(&str, u64)], is_reverted: bool) -> String {
 }
 
 #[test]
-fn rewind_is_awaited_unless_its_source_has_restarted() {
-    const FAILED: &str = "Check the logs of Patroni and PostgreSQL on b. A rejected login";
-    const COPY: &str = "Check Patroni's log on b. If pg_rewind began after";
+fn standby_that_does_not_stream_for_a_ttl_gets_one_advice() {
+    const READ: &str = "Run pg-witness status on b";
     for (steps, expected) in [
         (&[("stopped", 3)][..], "If Patroni on b has exited"),
-        (&[("stopped", 3), ("stopped", 3)], "Wait"),
-        (&[("streaming", 4), ("stopped", 4), ("stopped", 4)], "Wait"),
-        (&[("stopped", 3), ("stopped", 4)], COPY),
-        (&[("stopped", 3), ("starting", 3), ("starting", 4)], FAILED),
-        // The member on the primary's host has restarted too.
-        (&[("stopped", 4)], COPY),
-        (
-            &[("start failed", 3), ("stopped", 3), ("stopped", 4)],
-            FAILED,
-        ),
+        (&[("stopped", 3); 4], "Wait"),
+        (&[("stopped", 3); 5], READ),
+        (&[("starting", 4); 5], READ),
+        (&[("start failed", 3); 5], READ),
+        (&[("creating replica", 3); 5], "If this lasts"),
     ] {
         let remedy = after_steps(steps, false);
         assert!(remedy.starts_with(expected), "{steps:?}: {remedy}");

@@ -48,7 +48,7 @@ fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
                 third_server(it);
                 it.config(r#""synchronous_mode": true, "pg_witness": {"fast_failover": true, "stall_timeout": 10}"#);
             },
-            "stall failover cannot act, because they need exactly two servers",
+            "stall failover cannot act, because the cluster needs exactly two servers",
         ),
         (STANDBY, no_rest_api, "has not confirmed"),
         (

@@ -6,7 +6,7 @@ fn disconnected() -> String {
     replica("").replace(r#""replication_state": "streaming", "#, "")
 }
 
-/// Returns the verdict's sentence if `reinit` is offered after a minute. `a` has taken over from `b` on
+/// Returns the advice if `reinit` is offered after a minute. `a` has taken over from `b` on
 /// the timeline `promoted`.
 fn offer(change: Change, promoted: Option<u64>, is_reverted: bool) -> Option<String> {
     let (mut history, start) = (History::default(), Instant::now());
@@ -24,8 +24,12 @@ fn offer(change: Change, promoted: Option<u64>, is_reverted: bool) -> Option<Str
     });
     let remedy = verdict.remedy?;
     (remedy.action?.name == "patronictl reinit").then(|| {
-        assert!(remedy.advice.contains("A rejected login"));
-        verdict.sentence
+        assert!(
+            verdict.sentence.contains("has not streamed for 60 s"),
+            "{}",
+            verdict.sentence
+        );
+        remedy.advice
     })
 }
 
@@ -44,36 +48,46 @@ const FAR_BEHIND: Change = |it| {
 };
 
 #[test]
-fn cause_is_named_with_reinit_unless_the_primary_was_reverted() {
-    for (change, cause) in [
-        (FAILS_TO_START, "has not been rewound"),
-        (DIVERGED, "has not been rewound"),
-        (FAR_BEHIND, "WAL that the primary has removed"),
-    ] {
-        assert!(offer(change, Some(3), false).unwrap().contains(cause));
+fn every_cause_gets_the_same_advice_unless_the_primary_was_reverted() {
+    let stopped: Change = |it| it.set("members/b", r#"{"state": "stopped"}"#);
+    let advice = offer(stopped, Some(3), false).unwrap();
+    assert!(advice.contains("Without an error, wait") && !advice.contains("snapshot"));
+    for change in [stopped, FAILS_TO_START, DIVERGED, FAR_BEHIND] {
+        assert_eq!(offer(change, Some(3), false).as_ref(), Some(&advice));
         assert_eq!(offer(change, Some(3), true), None);
     }
 }
 
 #[test]
 fn timeline_that_no_failover_explains_may_be_that_of_a_reverted_primary() {
-    for change in [FAILS_TO_START, DIVERGED] {
-        assert_eq!(offer(change, Some(2), false), None);
-        assert_eq!(offer(change, None, false), None);
-    }
+    assert_eq!(offer(DIVERGED, Some(2), false), None);
+    assert!(
+        offer(FAILS_TO_START, Some(2), false)
+            .unwrap()
+            .contains("If a was reverted")
+    );
+
+    // The standby has followed the primary until that restarted.
+    let (mut history, start) = (History::default(), Instant::now());
+    let [.., verdict] = [0, 20, 40, 60].map(|second| {
+        let mut case = Case::healthy();
+        if second > 0 {
+            FAILS_TO_START(&mut case);
+        }
+        let mut facts = case.facts();
+        let scope = &mut facts.postgresql[0];
+        scope.failovers.push(failover_to_a(Some(3)));
+        scope.members[0].key.timeline = Some(3 + u64::from(second > 0));
+        evaluate(facts, &mut history, start + Duration::from_secs(second)).failover
+    });
+    let remedy = verdict.remedy.unwrap();
+    assert!(
+        remedy.action.is_none() && remedy.advice.contains("a-reverted-primary"),
+        "{remedy}"
+    );
 }
 
 #[test]
-fn long_rewind_and_short_lag_need_no_copy() {
-    let changes: [Change; 3] = [
-        |it| it.set("members/b", r#"{"state": "stopped"}"#),
-        |it| it.position("a", 5 << 30),
-        |it| {
-            it.set("members/b", disconnected());
-            it.position("a", 70 << 20);
-        },
-    ];
-    for change in changes {
-        assert_eq!(offer(change, Some(3), false), None);
-    }
+fn standby_that_streams_needs_no_copy() {
+    assert_eq!(offer(|it| it.position("a", 5 << 30), Some(3), false), None);
 }

@@ -54,7 +54,7 @@ fn no_failover_is_offered_while_a_standby_follows_a_primary_in_failsafe_mode() {
         case.rest_api("b", |it| it.is_failsafe_active = is_active);
         let verdict = case.judged().failover;
         assert_eq!(verdict.reason == VerdictReason::FailsafePrimary, is_active);
-        assert_eq!(verdict.remedy.unwrap().action.is_none(), is_active);
+        assert_eq!(verdict.last_resort.is_none(), is_active);
     }
 }
 

@@ -255,10 +255,17 @@ fn without_a_ready_standby_the_operator_can_wait_or_force_a_failover() {
         case.set("sync", r#"{"leader": "a"}"#);
         case.set("status", "67158960");
         case.set("members/b", replica("").replace("4.1.5", version));
+        let cluster = case.judged();
+        let first = "Start Patroni on a, the last primary, to avoid data loss";
+        assert_eq!(cluster.failover.remedy, Some(first.into()));
+        let note = cluster
+            .notes
+            .iter()
+            .find(|it| it.is_about(Topic::ForcedFailover));
         assert_eq!(
-            case.judged().failover.remedy.unwrap().to_string(),
+            note.unwrap().remedy.as_ref().unwrap().to_string(),
             format!(
-                "To avoid data loss, restart a. To promote b instead and lose at least 50 kB of WAL \
+                "To promote b instead and lose at least 50 kB of WAL \
                  (from 0/4000060 to 0/400C3B0), run on b: patronictl -c /etc/patroni/config.yml {command}"
             )
         );

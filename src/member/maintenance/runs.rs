@@ -32,7 +32,7 @@ fn alive_key(host: &Address) -> String {
 }
 
 codes! {
-    /// What has become of the operator's command.
+    /// The state of the operator's command.
     #[derive(Default)]
     pub(crate) enum CommandState {
         /// The run has not reached the command.

@@ -21,7 +21,7 @@ use crate::patroni::recovery_record::{self, RecoveryRecord};
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::timelines::switchpoint;
 use crate::patroni::{
-    Key, MemberKey, ReportedRole, Requested, Sync, host_and_port, leader_path, title,
+    Config, Key, MemberKey, ReportedRole, Requested, Sync, host_and_port, leader_path, title,
 };
 use crate::probe::Target;
 use crate::raft::local_state::Freed;
@@ -263,6 +263,10 @@ impl LossRecords for StoreRecords<'_> {
     fn request(&self, path: &str) -> Option<Trigger> {
         let request = Requested::parse(self.value(path, Key::Failover)?)?;
         Trigger::of_request(&request, reactor::wall_clock())
+    }
+
+    fn refresh_time(&self, path: &str) -> Duration {
+        Config::read(self.value(path, Key::Config), Duration::ZERO, || None).refresh_time()
     }
 
     fn maintenance_successor(&self) -> Option<&str> {

@@ -41,6 +41,7 @@ impl Member {
             notes: self.advice().into_iter().chain(self.concerns()).collect(),
             member_zones: self.config.placement.member_zones.clone(),
             requires_sync_check,
+            lacks_address: self.lacks_address,
             memory_mb: crate::util::memory::host_mb(),
             maintenance: self.maintenance(),
             store_port_taken: self.store_port_remedy(),
@@ -51,6 +52,11 @@ impl Member {
         self.servers.has_stall_failover = scopes.any(|it| it.stall_failover.enabled);
         self.postpone_transfer_if_unhealthy(&assessment);
         assessment
+    }
+
+    /// Records whether `self_addr` is known to be no address of this host.
+    pub(crate) fn set_lacks_address(&mut self, lacks_address: bool) {
+        self.lacks_address = lacks_address;
     }
 
     /// Replaces the problems of the configuration that the status reports.

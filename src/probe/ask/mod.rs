@@ -301,9 +301,9 @@ impl ProbeRunner {
     ) -> Result<(Stream, AddressLock<'_>, Instant), ProbeAnswer> {
         let resolved = before(deadline, self.resolve(host)).await;
         let resolved = resolved.unwrap_or_else(|| Err("the DNS lookup timed out".into()));
-        let mut addresses = resolved.map_err(ProbeAnswer::Unreachable)?;
+        let mut addresses = resolved.map_err(ProbeAnswer::Unresolved)?;
         if addresses.is_empty() {
-            return Err(ProbeAnswer::Unreachable(
+            return Err(ProbeAnswer::Unresolved(
                 "the host name does not resolve to an address".into(),
             ));
         }
@@ -397,7 +397,7 @@ fn informativeness(answer: &ProbeAnswer) -> u8 {
         ProbeAnswer::NotPostgres(_) | ProbeAnswer::TlsFailed(_) => 3,
         ProbeAnswer::Refused => 2,
         ProbeAnswer::Closed | ProbeAnswer::Silent { .. } => 1,
-        ProbeAnswer::Unreachable(_) | ProbeAnswer::NoTarget(_) => 0,
+        ProbeAnswer::Unreachable(_) | ProbeAnswer::Unresolved(_) | ProbeAnswer::NoTarget(_) => 0,
     }
 }
 

@@ -133,6 +133,8 @@ pub(super) struct ServerJson<'a> {
     replay_lag_bytes: Option<u64>,
     replay_lag_ms: Option<u64>,
     apply_delay_ms: u64,
+    faulty: bool,
+    faulty_ms: Option<u64>,
     last_seen_ms: u64,
     key: KeyLife,
     stale: bool,
@@ -169,6 +171,8 @@ impl<'a> ServerJson<'a> {
             replay_lsn: wal.replay_lsn,
             replay_lag_bytes: wal.replay_lag_bytes,
             replay_lag_ms: wal.replay_lag_ms,
+            faulty: server.faults.has_any,
+            faulty_ms: server.faults.since_ms,
             apply_delay_ms: ms(server.settings.apply_delay),
             last_seen_ms: server.last_seen_ms,
             key: KeyLife {

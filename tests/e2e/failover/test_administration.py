@@ -22,6 +22,7 @@ from framework.patroni.administration import (
     sql,
     status,
 )
+from framework.patroni.advice import install_journalctl
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.host import SCOPE
 from framework.patroni.runbook import Runbook
@@ -100,7 +101,8 @@ class Limitation(Harmless):
         assert self.manual in " ".join(limitations.split())
         await_that(lambda: re.search(self.lead, status(s.witness)), NOTICE_S, lambda: status(s.witness), every_s=2)
         if self.logged:
-            await_that(lambda: self.logged in old.log.read_text(), 60, s.describe)
+            install_journalctl(old)
+            await_that(lambda: self.logged in status(old), 60, lambda: status(old), every_s=2)
         else:
             assert not self.works(s), "this is no longer a limitation"
             s.await_well()
@@ -392,7 +394,7 @@ LIMITATIONS = [
             f"a password for {role}",
             in_sql(f"ALTER ROLE {role} PASSWORD 'changed'"),
             manual="is changed only in SQL",
-            lead="rejected login",
+            lead="which quotes its errors",
             logged=f'password authentication failed for user "{role}"',
             repair=lambda s, role=role: change_password(s, role),
         )
@@ -402,7 +404,7 @@ LIMITATIONS = [
         "root copies a file in the standby's data directory",
         on("standby", "cp $PGDATA/postgresql.conf $PGDATA/saved.conf"),
         manual="that `postgres` cannot read",
-        lead="[Cc]heck the logs",
+        lead="which quotes its errors",
         logged='saved.conf" for reading: Permission denied',
         repair=steps(
             on("primary", "rm $PGDATA/saved.conf"), lambda s: s.patronictl("reinit", "--force", SCOPE, s.standby().name)

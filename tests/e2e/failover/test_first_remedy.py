@@ -11,11 +11,11 @@ from datetime import UTC, datetime, timedelta
 
 from framework import generated
 from framework.patroni import faults
-from framework.patroni.administration import await_redundancy
+from framework.patroni.administration import await_redundancy, shell, sql, status
 from framework.patroni.advice import Operator
 from framework.patroni.cluster import await_that
-from framework.patroni.host import PATRONI_CONFIG
-from framework.patroni.node import POSTGRES_PORT
+from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, SCOPE
+from framework.patroni.node import POSTGRES_PORT, REST_PORT
 from framework.patroni.options import LIGHT, Addon
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
@@ -55,7 +55,97 @@ def slow_rewind(s, operator, primary, standby):
     await_that(lambda: rewinds(primary), 90, s.describe)
     s.endure(s.timing["ttl"])
     assert rewinds(primary)
-    operator.by_hand["^Wait"] = lambda _: s.heal()
+
+
+def long_rewind(s, operator, primary, standby):
+    slow_rewind(s, operator, primary, standby)
+    operator.await_advice("Without an error, wait")
+    assert "No error of Patroni or PostgreSQL" in status(primary), status(primary)
+    operator.by_hand["Without an error, wait"] = lambda _: s.heal()
+
+
+def fault_during_rewind(fault):
+    def stage(s, operator, primary, standby):
+        slow_rewind(s, operator, primary, standby)
+        with fault(s, primary):
+            s.heal()
+
+    return stage
+
+
+def power_cut_during_copy(s, operator, primary, standby):
+    faults.write_wal(s, 30)
+    standby.machine.run(
+        "nft", f"add rule inet cut any_in tcp sport {POSTGRES_PORT} limit rate over 2 mbytes/second drop"
+    )
+    s.patronictl("reinit", "--force", SCOPE, standby.name)
+    data = standby.host.path(DATA_DIR)
+    await_that(lambda: (data / "backup_label").exists() and (data / "base").exists(), 60, s.describe, every_s=0.02)
+    with faults.POWER_CUT(s, standby):
+        s.heal()
+
+
+def unreadable_key(s, operator, primary, standby):
+    primary.host.shell("chown root /etc/patroni/self-signed.key")
+    s.patronictl("switchover", "--force")
+    operator.by_hand["could not load private key"] = lambda _: primary.host.shell("chown postgres /etc/patroni/*.key")
+
+
+def promoted_by_hand(s, operator, primary, standby):
+    """Patroni demotes the server again, on a timeline that the primary does not have. The commits of a client
+    that has found it writable are lost, as "What never to do" says."""
+    standby.application.stop()
+    s.apply({"postgresql": {"use_pg_rewind": False}})
+    shell(standby, "runuser -u postgres -- $PGBIN/pg_ctl promote -D $PGDATA")
+
+
+def no_synchronous_names(s, operator, primary, standby):
+    reload = "SELECT pg_reload_conf()"
+    sql(primary, "ALTER SYSTEM SET synchronous_standby_names = ''", reload)
+    operator.by_hand["ALTER SYSTEM|postgresql.auto.conf"] = lambda _: sql(primary, "ALTER SYSTEM RESET ALL", reload)
+
+
+def slow_disk(s, operator, primary, standby):
+    """A stopped WAL receiver stands for one that waits for its disk."""
+    s.held.append(slow := ExitStack())
+    slow.enter_context(faults.RECEIVER_FROZEN(s, standby))
+    operator.by_hand["[Ww]ait"] = lambda _: slow.close()
+
+
+def wrong_mtu(s, operator, primary, standby):
+    standby.machine.run("nft", f"add rule inet cut any_in tcp sport {POSTGRES_PORT} meta length > 1400 drop")
+    faults.write_wal(s, 1)
+    operator.by_hand["check-config --online"] = lambda _: s.heal()
+
+
+def moved_by_dhcp(s, operator, primary, standby):
+    s.held.append(moved := ExitStack())
+    moved.enter_context(faults.ADDRESS_LOST(s, standby))
+    standby.stop()
+    standby.start()
+    await_that(lambda: "Restore that address" in status(standby), 90, lambda: status(standby), every_s=1)
+    operator.unaware.add(standby.name)
+    operator.by_hand["check its address"] = lambda _: moved.close()
+
+
+def rest_apis_fail(s, operator, primary, standby):
+    """The connections from each server's own host fail too."""
+    chain = f"chain in {{ type filter hook input priority 0; tcp dport {REST_PORT} reject with tcp reset; }}"
+    for node in (primary, standby):
+        node.machine.run("nft", f"table inet rest {{ {chain}; }}")
+    await_that(lambda: "WARNING" in status(s.witness, "--nagios"), 90, lambda: status(s.witness), every_s=1)
+    operator.by_hand["no firewall blocks"] = lambda _: [
+        it.machine.run("nft", "delete table inet rest") for it in (primary, standby)
+    ]
+
+
+def last_primary_boots_last(s, operator, primary, standby):
+    for member in (standby, primary, s.witness):
+        member.stop()
+    for member in (s.witness, standby):
+        member.start()
+    primary.store.start()
+    primary.application.start()
 
 
 def rewinds(node):
@@ -78,7 +168,6 @@ def interrupted_rewind(fault, hangs):
         s.application.await_writes(3, limit_s=120)
         assert ("pg_rewind exit code" not in primary.log.read_text()) == hangs
         await_that(lambda: "pg_rewind exit code" in primary.log.read_text(), KEEPALIVE_S + 15, s.describe)
-        operator.unaware.add(standby.name)
 
     return stage
 
@@ -191,6 +280,13 @@ def dns_down(s, operator, primary, standby):
     operator.by_hand["^Repair DNS"] = lambda _: s.addon(Dns).serve(s.first_addresses)
 
 
+def dns_and_primary_down(s, operator, primary, standby):
+    dns_down(s, operator, primary, standby)
+    primary.crash()
+    operator.unaware.add(primary.name)
+    operator.by_hand["^Repair DNS"] = lambda _: (s.addon(Dns).serve(s.first_addresses), primary.start())
+
+
 def standby_stops(s, operator, primary, standby):
     standby.patroni.stop()
 
@@ -209,13 +305,27 @@ def standby_stops_after_revert(s, operator, primary, standby):
 
 
 DISKS = {"disks": "shared"}
+READ, READ_STANDBY = (f"^Run pg-witness status on {{{it}}}.*new copy" for it in ("primary", "standby"))
 SITUATIONS = [
-    Situation("a long rewind", slow_rewind, "^Wait: Patroni on {primary}"),
+    Situation("a long rewind", long_rewind, READ, wrong="Start Patroni"),
+    *(
+        Situation(f"during a rewind: {fault}", fault_during_rewind(fault), READ, wrong="Start Patroni", copies=1)
+        for fault in (faults.HOST_STOPPED, faults.HOST_KILLED)
+    ),
+    Situation("a power cut during a copy", power_cut_during_copy, READ_STANDBY, wrong="Start Patroni", copies=1),
+    Situation("a former primary cannot read its key", unreadable_key, READ, wrong="Start Patroni|rewound"),
+    Situation("the standby is promoted by hand", promoted_by_hand, READ_STANDBY, wrong="rejected login", copies=1),
+    Situation("ALTER SYSTEM removes the standby", no_synchronous_names, "ALTER SYSTEM|auto.conf", wrong="login|reinit"),
+    Situation("the standby's disk is slow", slow_disk, "{standby}.*[Ww]ait", wrong="rejected login|Start Patroni"),
+    Situation("the MTU is wrong", wrong_mtu, "{standby}.*check-config --online", wrong="rejected login|Start Patroni"),
+    Situation("DHCP has moved the standby", moved_by_dhcp, "on {standby}; .*check its address", wrong="reinit"),
+    Situation("both REST APIs fail", rest_apis_fail, "^Run pg-witness status on {primary}.*firewall"),
+    Situation("the last primary boots last", last_primary_boots_last, "^Start Patroni on {primary}", wrong="reinit"),
     *(
         Situation(
             f"the source of a rewind: {fault}",
             interrupted_rewind(fault, hangs),
-            "^Check .* on {primary}.*new copy",
+            READ,
             wrong="Start Patroni",
             copies=1,
         )
@@ -229,6 +339,13 @@ SITUATIONS = [
     Situation("the postmaster is stopped", postmaster_stopped, "SIGCONT.*SIGKILL"),
     Situation("the postmaster hangs", postmaster_hangs, "SIGCONT.*SIGKILL"),
     Situation("DNS is down", dns_down, "^Repair DNS", wrong="Start p|Start P|firewall", options={"addons": (Dns,)}),
+    Situation(
+        "DNS and then the primary are down",
+        dns_and_primary_down,
+        "^Repair DNS",
+        wrong="Start p|Start P",
+        options={"addons": (Dns,)},
+    ),
     Situation("the standby stops", standby_stops, "^Start Patroni on {standby}", wrong="reinit"),
     Situation(
         "the standby stops after a revert",

@@ -25,7 +25,7 @@ def test_failed_rewind(s):
     old.host.shell(f"install -d -m 700 {DATA_DIR}/of-root")
     with faults.UNPLUGGED(s, old):
         s.await_failover(old)
-    await_cause(s, "has not been rewound")
+    await_cause(s, "has not streamed for")
     assert "Failed to rewind" in old.log.read_text()
     paste(s, "patronictl reinit")
     s.await_well()
@@ -38,7 +38,7 @@ def test_rewinds_are_left_off(s):
     s.apply({"postgresql": {"use_pg_rewind": False}})
     with faults.UNPLUGGED(s, old):
         s.await_failover(old)
-    await_cause(s, "has not been rewound")
+    await_cause(s, "has not streamed for")
     assert "forked off" in old.log.read_text()
     paste(s, "patronictl reinit")
     s.await_well()

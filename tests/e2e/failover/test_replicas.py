@@ -130,7 +130,7 @@ def test_replica_with_patroni(s):
     with pytest.raises(CommandFailed, match="grep"):
         wrong_host.run()
     assert len(s.member_set(s.witness)) == 3
-    await_alarm(s, "Fast failover and stall failover cannot act, because they need exactly two servers")
+    await_alarm(s, "Fast failover and stall failover cannot act, because the cluster needs exactly two servers")
     with faults.UNPLUGGED(s, replica.node):
         old.crash()
         s.await_failover(old)

@@ -106,17 +106,24 @@ def first_remedy(told: dict[str, Any]) -> Remedy:
     return Remedy()
 
 
+def install_journalctl(node: Node) -> None:
+    """Patroni's output, which includes PostgreSQL's, stands for its journal."""
+    node.host.install("/usr/local/bin/journalctl", f"#!/bin/sh\nexec tail -n 5000 {node.log}\n", mode="755")
+
+
 class Operator:
     """Follows the first remedy, and nothing else, until every host reports a Yes with accepted writes.
 
     A command runs as printed, on the server that the advice names. `by_hand` has the work that has no command, by a
-    pattern for the advice that asks for it. No host may give advice that matches a pattern in `wrong`."""
+    pattern for the advice that asks for it, or for an error that the status quotes. No host may give advice that matches a pattern in `wrong`."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster = cluster
         self.by_hand: dict[str, Callable[[re.Match[str]], object]] = {
             r"^Start Patroni on (\w+)": lambda found: cluster.nodes[found[1]].patroni.start()
         }
+        for node in cluster.nodes.values():
+            install_journalctl(node)
         self.wrong: list[str] = []
         #: The hosts that were down while the cause could be observed, and so cannot name it.
         self.unaware: set[str] = set()
@@ -144,7 +151,7 @@ class Operator:
         def has_lasted() -> bool:
             nonlocal since
             remedies = self.look()
-            if len(remedies) < len(self._cluster.members) or not all(
+            if not set(self._cluster.members) <= {*remedies, *self.unaware} or not all(
                 re.search(pattern, it.advice) for name, it in remedies.items() if name not in self.unaware
             ):
                 since = clock.now()
@@ -173,17 +180,23 @@ class Operator:
 
     def _follow(self, remedy: Remedy) -> bool:
         """Returns False if the remedy asks for nothing that this operator can do."""
+        errors = self._quoted_errors(remedy)
         for pattern, work in self.by_hand.items():
-            if found := re.search(pattern, remedy.advice):
+            if found := re.search(pattern, remedy.advice) or re.search(pattern, errors):
                 self._cluster.step(f"operator: {remedy.advice}")
                 work(found)
                 break
         else:
-            if not remedy.command:
+            conditions = re.findall(r'"(.+?)"', remedy.advice) if "Only then" in remedy.advice else [""]
+            if not remedy.command or not any(it in errors for it in conditions):
                 return False
             self._paste(remedy)
-        self.followed.append(remedy.advice)
+        self.followed.append(remedy.advice + errors)
         return True
+
+    def _quoted_errors(self, remedy: Remedy) -> str:
+        host = re.search(r"[Rr]un pg-witness status on (\w+), which quotes", remedy.advice)
+        return self._text(self._cluster.nodes[host[1]]).partition("PostgreSQL on this host:")[2] if host else ""
 
     def _paste(self, remedy: Remedy) -> None:
         text = self._text(self._cluster.witness)

@@ -55,7 +55,7 @@ pub struct Server {
     pub is_postgres_down: bool,
     /// Whether its WAL receiver is disconnected and cannot connect.
     pub is_receiver_down: bool,
-    /// Whether it replays WAL at a quarter of the rate at which the primary commits.
+    /// Whether the standby replays WAL at a quarter of the rate at which the primary commits.
     pub is_replay_slow: bool,
     /// The step before which Patroni stalls until this is changed.
     pub held_at: Option<Step>,

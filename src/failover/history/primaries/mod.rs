@@ -55,6 +55,9 @@ pub trait LossRecords {
     /// Returns the request in Patroni's `failover` key, if it is due.
     fn request(&self, path: &str) -> Option<Trigger>;
 
+    /// Returns the longest time between two refreshes of the leader key by a running Patroni.
+    fn refresh_time(&self, path: &str) -> Duration;
+
     /// Returns the standby to which the holder of the maintenance lock switches over.
     fn maintenance_successor(&self) -> Option<&str>;
 
@@ -187,7 +190,7 @@ impl Primaries {
         let mut changes = Vec::new();
         for (path, known) in &mut self.scopes {
             let key = keys.get(&**path);
-            let change = known.compare(key, current, moment);
+            let change = known.compare(key, current, moment, |it| it > records.refresh_time(path));
             known.note_trigger(path, records);
             known.note_sync(path, records);
             let recovered = records.recovery(path).map(|it| it.at);

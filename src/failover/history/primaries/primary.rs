@@ -32,6 +32,12 @@ pub(super) struct Primary {
     updated: f64,
     /// When the most recent holder was last seen to refresh the leader key.
     pub(super) refreshed: Option<Instant>,
+    /// The start and the end of its last silence, until it has run as the primary again.
+    silence: Option<(Instant, Instant)>,
+    /// Whether this primary held the leader key before this process started.
+    is_older: bool,
+    /// When this process first saw it refresh the leader key as a running primary.
+    watched_since: Option<Instant>,
     /// How much of the most recent holder's time as a running primary this process has seen.
     watched: Watched,
     /// Whether the leader key expired or was deleted, and when.
@@ -67,6 +73,10 @@ pub(super) struct Takeover {
     watched: Watched,
     /// When the old primary last refreshed or released the key, if this witness observed that.
     lost: Option<Instant>,
+    /// The start of a silence that preceded the release, as during a reboot within the `ttl`.
+    silent_since: Option<Instant>,
+    /// Whether the release came so soon after this process's start that the fault may be older.
+    is_just_watched: bool,
     /// The timestamp of the old primary's last renewal of the leader key, by which the record of a
     /// fast failover is looked up.
     renewed: f64,
@@ -87,6 +97,9 @@ impl Primary {
             recalled: false,
             updated: 0.0,
             refreshed: None,
+            silence: None,
+            is_older: false,
+            watched_since: None,
             watched: Watched::Never,
             freed: None,
             lsn: None,
@@ -112,18 +125,22 @@ impl Primary {
         Self {
             before: failover.from.as_deref().map(Into::into),
             recalled: true,
+            is_older: true,
             ..Self::new(&failover.to)
         }
     }
 
     /// Compares the leader key with its previous state, and returns the change, if any. `current`
-    /// is whether this witness receives changes as they happen.
+    /// is whether this witness receives changes as they happen. `is_late` tells whether a time without a
+    /// refresh is a silence.
     pub(super) fn compare(
         &mut self,
         key: Option<&LeaderKey<'_>>,
         current: bool,
         moment: Moment,
+        is_late: impl Fn(Duration) -> bool,
     ) -> Option<PrimaryChange> {
+        let is_late = |from: Instant, to: Instant| is_late(to.saturating_duration_since(from));
         let holder = key.map(|key| key.holder);
         let changed = holder != self.holder.as_deref();
         if !current {
@@ -144,6 +161,11 @@ impl Primary {
             self.refreshed = is_seen.then_some(moment.now);
             if same && is_seen && key.is_promoted && key.lsn.is_some() {
                 self.watched = Watched::ToTheEnd;
+                self.watched_since.get_or_insert(moment.now);
+                self.silence.take_if(|(_, end)| is_late(*end, moment.now));
+            }
+            if let Some(last) = refreshed.filter(|it| same && is_seen && is_late(*it, moment.now)) {
+                self.silence = Some((last, moment.now));
             }
         }
         self.updated = key.updated;
@@ -171,6 +193,16 @@ impl Primary {
             // Stall failover does this, and leaves a record.
             None => (FailoverCause::Unknown, Some(moment.now)),
         };
+        let released = lost.filter(|_| cause == FailoverCause::Released);
+        let (silence, is_older) = (self.silence.take(), std::mem::take(&mut self.is_older));
+        let watched_since = self.watched_since.take().filter(|_| is_older);
+        let silent_since = released.and_then(|at| {
+            let last = refreshed.filter(|it| is_late(*it, at));
+            silence.map(|(start, _)| start).or(last)
+        });
+        let is_just_watched = released
+            .zip(watched_since)
+            .is_some_and(|(at, since)| !is_late(since, at));
         let at = taken_at(key, is_seen, moment);
         let watched = std::mem::replace(&mut self.watched, Watched::Never);
         // If the leader key's previous holder was never promoted, the failover still counts from
@@ -180,6 +212,8 @@ impl Primary {
             cause,
             watched,
             lost: lost.filter(|_| is_seen),
+            silent_since,
+            is_just_watched,
             renewed,
             at,
             old_lsn: self.lsn.filter(|_| is_seen),
@@ -239,7 +273,9 @@ impl Primary {
         let positions = [fork, switchpoint, key.lsn].into_iter().flatten();
         // The positions alone would report a possible loss for a standby that had every commit.
         let can_judge = takeover.watched > Watched::Never || records.sync(path).is_none();
-        let old_lsn = takeover.old_lsn.filter(|_| can_judge);
+        let is_unrequested = matches!(self.trigger, None | Some(Trigger::Crash));
+        let has_missed_fault = takeover.is_just_watched && is_unrequested;
+        let old_lsn = takeover.old_lsn.filter(|_| can_judge && !has_missed_fault);
         let was_synchronous = old_lsn.is_some()
             && self
                 .in_sync
@@ -263,9 +299,11 @@ impl Primary {
             takeover.cause
         };
         let (cause, detection) = early.unwrap_or((cause, Duration::ZERO));
-        let without = takeover
-            .lost
-            .filter(|_| cause != FailoverCause::Unknown)
+        let silent_since = takeover
+            .silent_since
+            .filter(|_| early.is_none() && is_unrequested);
+        let without = (silent_since.or(takeover.lost))
+            .filter(|_| cause != FailoverCause::Unknown && (early.is_some() || !has_missed_fault))
             .map(|it| now.saturating_duration_since(it) + detection);
         // Only a manual failover follows the loss of a key that its holder did not release.
         let trigger = self.trigger.take();

@@ -27,7 +27,7 @@ wal_gb() { within 1 4 $(($(disk_mb "$1") / 16384)); }
 # Writes the settings that follow this host's memory. They take effect at PostgreSQL's next start.
 resize_memory() {
     memory=$(memory_mb)
-    write "$memory_file" "# For ${memory:?} MB of memory. patronictl edit-config overrides these; see pg-witness help sizing." \
+    write "${memory_file:?}" "# For ${memory:?} MB of memory. patronictl edit-config overrides these; see pg-witness help sizing." \
         "shared_buffers = $(within 128 8192 $(((memory - 512) / 4)))MB" \
         "effective_cache_size = $((memory * 3 / 4))MB" \
         "maintenance_work_mem = $(within 64 1024 $((memory / 16)))MB"

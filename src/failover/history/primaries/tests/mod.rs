@@ -39,6 +39,10 @@ struct FixedRecords {
 }
 
 impl LossRecords for FixedRecords {
+    fn refresh_time(&self, _: &str) -> Duration {
+        Duration::from_secs(4)
+    }
+
     fn maintenance_successor(&self) -> Option<&str> {
         self.successor
     }
@@ -535,6 +539,57 @@ fn host_that_never_saw_the_primary_run_estimates_only_an_asynchronous_loss() {
         assert_eq!(
             (failover.cause, failover.loss.kind),
             (FailoverCause::Expired, kind)
+        );
+    }
+}
+
+#[test]
+fn reboot_within_the_ttl_counts_from_the_last_refresh_before_it() {
+    // The seconds of the refreshes, the last of which the release follows.
+    let cases: [(&[u64], Option<u64>); 4] = [
+        (&[0, 2, 4, 6], Some(1_000)),
+        (&[0, 2, 4, 6, 20], Some(16_000)),
+        (&[0, 14, 16, 18, 20], Some(1_000)),
+        // This member is on the rebooted host.
+        (&[20], None),
+    ];
+    for (refreshes, without_ms) in cases {
+        let mut watch = Watch::after(vec![super::primary::failover(PATH, None, "pg1")]);
+        watch.see(0, "pg1", Some(1), None);
+        let seconds = Vec::from_iter(refreshes.iter().map(|it| CURRENT + it));
+        for second in &seconds {
+            watch.see(*second, "pg1", Some(1), None);
+        }
+        let last = seconds.last().unwrap();
+        watch.see(last + 1, "", None, Some(Freed::Released));
+        watch.see(last + 2, "pg2", Some(2), None);
+        let failover = watch.primaries.failovers().last().unwrap();
+        assert_eq!(failover.without_ms, without_ms, "{refreshes:?}");
+        assert_eq!(failover.loss.old_lsn.is_some(), without_ms.is_some());
+    }
+}
+
+#[test]
+fn only_the_requested_switchover_belongs_to_a_maintenance() {
+    for (successor, freed, expected) in [
+        (Some("pg2"), Freed::Released, true),
+        (Some("pg2"), Freed::Expired, false),
+        (None, Freed::Released, false),
+    ] {
+        let mut watch = Watch::new();
+        (watch.records.successor, watch.records.request) = (successor, Some(Trigger::Switchover));
+        watch.see(0, "pg1", Some(1), None);
+        watch.see(CURRENT, "pg1", Some(1), None);
+        watch.see(CURRENT + 1, "", None, Some(freed));
+        watch.see(CURRENT + 2, "pg2", Some(2), None);
+        assert_eq!(
+            watch
+                .primaries
+                .failovers()
+                .last()
+                .unwrap()
+                .is_of_maintenance,
+            expected
         );
     }
 }
