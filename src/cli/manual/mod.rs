@@ -42,7 +42,7 @@ const START: &[ManualPage] = pages![
     "many-sites"
 ];
 
-const ADOPT: &[ManualPage] = pages!["existing-server", "migrating", "raft-setup"];
+const ADOPT: &[ManualPage] = pages!["existing-server", "migrating", "raft-setup", "manual-setup"];
 
 const OPERATE: &[ManualPage] = pages![
     "daily-use",

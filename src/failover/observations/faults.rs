@@ -12,7 +12,7 @@ use crate::util::format::ms;
 /// The measurements of one server's faults.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// Whether it does not run, does not stream, or does not answer on its REST API.
+    /// Whether the server does not run, does not stream, or does not answer on its REST API.
     pub has_any: bool,
     /// The time since it last had none, unless that was before this process started.
     pub since_ms: Option<u64>,

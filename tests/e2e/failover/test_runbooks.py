@@ -79,7 +79,7 @@ def fail_over_to(s, new):
 def test_runbook_replace_data_node(s, address):
     primary, old = s.primary(), s.standby()
     before = json.dumps(dynamic_configuration(s))
-    book = Runbook(s, "maintenance.md", "Replacing a server by hand")
+    book = Runbook(s, "manual-setup.md", "Replacing a server by hand")
     old.crash()
     is_moved = address == "new address"
     new = s.add_server("new", 14 if is_moved else int(old.machine.address.rpartition(".")[2]), replaces=old)

@@ -228,7 +228,7 @@ def test_write_check_alone_reports_the_gap_and_does_not_arm(s):
 @scenario(**LIGHT, addons=(Earlier,))
 def test_runbook_enables_the_check(s):
     primary = s.primary()
-    Runbook(s, "failover.md", "Setting up the sync check", words={"CHECK_PASSWORD": "0123456789abcdef"}).run()
+    Runbook(s, "manual-setup.md", "Setting up the sync check", words={"CHECK_PASSWORD": "0123456789abcdef"}).run()
     assert json.loads(primary.host.path(WITNESS_CONFIG).read_text())["probe"]["sync_check"]
     with rejoining_during_a_checkpoint(s):
         await_status(s, PENDING)

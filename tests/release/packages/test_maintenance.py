@@ -73,7 +73,7 @@ def switch_over(d: Deployment) -> None:
 def test_stop_of_the_primary_is_preceded_by_a_checkpoint(d: Deployment) -> None:
     primary, standby = d.await_redundancy()
     began, words = clock.now(), {"upgrade -y": "install --reinstall postgresql-15"}
-    d.follow("Updating by hand", {"HOST": primary, "WITNESS": d.witness}, words)
+    d.follow("Updating by hand", {"HOST": primary, "WITNESS": d.witness}, words, page="manual-setup.md")
     assert d.await_redundancy()[0] is standby and "The checkpoint took" in journal(primary, began)
     assert max(d.gaps(began).values()) < 10
 

@@ -70,7 +70,7 @@ def test_only_a_manual_upgrade_replaces_postgresql(d):
     standby.type(r"sed -Ei '/^Package: (postgresql-15|hostname)$/,/^$/s/^Version: .*/&~/' /var/lib/dpkg/status")
     standby.fetch("unattended-upgrade")
     assert outdated() == {"postgresql-15"}
-    d.follow("Updating by hand", {"HOST": standby, "WITNESS": d.witness})
+    d.follow("Updating by hand", {"HOST": standby, "WITNESS": d.witness}, page="manual-setup.md")
     assert not outdated()
 
 
