@@ -83,8 +83,7 @@ fn from_journal(since: &str) -> Found {
 /// With `logging_collector`, PostgreSQL names its log file in `current_logfiles`.
 fn from_log_file(since: &str) -> Found {
     let file = || {
-        let directory =
-            PathBuf::from(PatroniServer::read(Path::new(DEFAULT_PATRONI_FILE))?.data_dir?);
+        let directory = PatroniServer::read(Path::new(DEFAULT_PATRONI_FILE))?.data_dir?;
         let names = tail(&directory.join("current_logfiles"))?;
         let name = names.lines().find_map(|it| it.strip_prefix("stderr "))?;
         Some(directory.join(name))
