@@ -97,7 +97,7 @@ PATRONI_AND_DCS = [
     Condition(
         "the standby's restore_command hangs",
         replaced_script("standby", RESTORE_WAL, "exec sleep 600"),
-        limit="a streaming standby does not run the command",
+        limits={"verdict": "a streaming standby does not run the command"},
     ),
     Condition(
         "synchronous_standby_names is *, without synchronous_mode",
@@ -202,15 +202,19 @@ POSTGRESQL = [
     Condition(
         "ALTER SYSTEM on the primary: no synchronous standby", alter_system("primary", "synchronous_standby_names = ''")
     ),
-    Condition("ALTER SYSTEM on the primary: synchronous_commit local", COMMIT_LOCAL, limit=NEEDS_LOGIN),
-    Condition("ALTER SYSTEM on the standby: read-only", STANDBY_READ_ONLY, limit=NEEDS_LOGIN),
+    Condition("ALTER SYSTEM on the primary: synchronous_commit local", COMMIT_LOCAL),
+    Condition(
+        "ALTER SYSTEM on the standby: read-only",
+        STANDBY_READ_ONLY,
+        limits={"verdict": NEEDS_LOGIN, "writes": NEEDS_LOGIN},
+    ),
 ]
 
 WITH_ACCESS = [
-    Condition("smart shutdown; pg_hba rejects the probe", both(probe_rejected, smart_shutdown), limit=NEEDS_HBA),
     Condition(
-        "no free connection; pg_hba rejects the probe", both(probe_rejected, connections_exhausted), limit=NEEDS_HBA
+        "smart shutdown; pg_hba rejects the probe", both(probe_rejected, smart_shutdown), limits={"verdict": NEEDS_HBA}
     ),
+    Condition("no free connection; pg_hba rejects the probe", both(probe_rejected, connections_exhausted)),
     Condition("none; the probe logs in", probe_logs_in, healthy=True, watch_s=30),
     Condition("synchronous_commit local on the primary; the probe logs in", both(probe_logs_in, COMMIT_LOCAL)),
     Condition("a read-only standby; the probe logs in", both(probe_logs_in, STANDBY_READ_ONLY)),

@@ -4,8 +4,8 @@ pastes the remedy, and compares all with what the application saw. `test_verdict
 import json
 import re
 import time
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
 
 from framework import clock
 
@@ -43,8 +43,8 @@ class Condition:
     make: Callable[[Cluster], object]
     #: The cluster is healthy: every sample must be Yes.
     healthy: bool = False
-    #: Why no witness can observe the fault. A wrong verdict, loss or `writes` is then reported without failing.
-    limit: str = ""
+    #: The topics, such as `verdict`, on which the status must be wrong, each with the documented reason.
+    limits: Mapping[str, str] = field(default_factory=dict)
     #: The name of the command that must be offered after the power cut.
     offers: str | None = None
     #: The manual's repair on the standby, without which the offered command cannot work. It runs after that command.
@@ -105,8 +105,10 @@ class Trial:
         self._check_aftermath(old, result, before)
         if result.then != TAKES_OVER:
             self._paste_remedy(old)
-        excused = ("verdict", "loss", "writes") if fault.limit else ()
-        failures = [f"{topic}: {text}" for topic, text in self._wrong.items() if topic not in excused]
+        failures = [f"{topic}: {text}" for topic, text in self._wrong.items() if topic not in fault.limits]
+        failures += [
+            f"{topic}: right, although {why}" for topic, why in fault.limits.items() if topic not in self._wrong
+        ]
         assert not failures, "; ".join(failures)
 
     def _note(self, topic: str, host: str, disagreement: str | None) -> None:
