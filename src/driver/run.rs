@@ -82,6 +82,7 @@ impl Driver {
                 .begin_empty(configured_members(&driver.config))
                 .await?;
         }
+        driver.tell(|it| it.set_memory_mb(crate::util::memory::host_mb()));
         driver.tell(|it| it.begin_recovery(lost));
         // The leader's member list is needed only to initialize an empty log.
         if driver.awaits_initial_members()

@@ -151,6 +151,7 @@ const IMPURE: &[&str] = &[
     "src/util/bugs.rs",
     "src/util/container.rs",
     "src/util/logging/",
+    "src/util/memory.rs",
 ];
 
 /// The pure parts of the directories in [`IMPURE`].

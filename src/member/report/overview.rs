@@ -42,7 +42,7 @@ impl Member {
             member_zones: self.config.placement.member_zones.clone(),
             requires_sync_check,
             lacks_address: self.lacks_address,
-            memory_mb: crate::util::memory::host_mb(),
+            memory_mb: self.memory_mb,
             maintenance: self.maintenance(),
             store_port_taken: self.store_port_remedy(),
         };
@@ -57,6 +57,11 @@ impl Member {
     /// Records whether `self_addr` is known to be no address of this host.
     pub(crate) fn set_lacks_address(&mut self, lacks_address: bool) {
         self.lacks_address = lacks_address;
+    }
+
+    /// Records the size of this host's memory.
+    pub(crate) fn set_memory_mb(&mut self, memory_mb: Option<u64>) {
+        self.memory_mb = memory_mb;
     }
 
     /// Replaces the problems of the configuration that the status reports.
