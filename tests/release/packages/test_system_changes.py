@@ -94,3 +94,13 @@ def test_patroni_does_not_start_without_its_volume(d):
         f"echo '/srv/volume {HOME} none bind 0 0' > /etc/fstab && systemctl daemon-reload && systemctl start patroni"
     )
     d.await_redundancy()
+
+
+def test_status_quotes_the_error_from_the_journal(d):
+    _, standby = d.await_redundancy()
+    # A translated log is not quoted.
+    standby.type("patronictl -c /etc/patroni/config.yml edit-config --force -p lc_messages=C")
+    standby.type("chown root /etc/patroni/*.key && systemctl restart patroni")
+    wait(d.members, lambda: "FATAL: could not load private key file" in standby.type("pg-witness status || true"))
+    standby.type("chown postgres /etc/patroni/*.key")
+    d.await_redundancy()
