@@ -1,6 +1,5 @@
 """What the benchmark of a working database needs from a cluster, and how a Patroni cluster provides it."""
 
-import urllib.request
 from abc import ABC, abstractmethod
 from pathlib import Path
 from typing import Any
@@ -12,7 +11,7 @@ from framework.patroni.application import Application
 from framework.patroni.cluster import Cluster
 from framework.patroni.cuts import await_whole
 from framework.patroni.failover_time import begin_raft_leadership, restart_exited
-from framework.patroni.node import REST_PORT, Member
+from framework.patroni.node import Member
 from framework.patroni.options import ROLES
 
 READ_PORT = 5001
@@ -101,14 +100,8 @@ class PatroniCluster(Contestant):
         await_protections()
 
     def may_promote(self, standby: Any) -> bool:
-        def ask() -> bool:
-            try:
-                with urllib.request.urlopen(f"http://{standby.machine.address}:{REST_PORT}/synchronous", timeout=2):
-                    return True
-            except OSError:
-                return False
-
-        return bool(self.outside.do(ask))
+        # `/cluster` reads the DCS. The standby's `/synchronous` would answer from a cache, up to one `loop_wait` late.
+        return self._s.well() not in (None, standby) and standby.running
 
     def switch_over(self, primary: Any, standby: Any) -> None:
         self._s.patronictl("switchover", "--force", "--leader", primary.name, "--candidate", standby.name)

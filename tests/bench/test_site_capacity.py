@@ -20,7 +20,7 @@ from framework.process import Process, await_that
 
 PAGE = "src/manual/many-sites.md"
 #: The columns of the manual's table.
-COUNTS = (1, 10)
+COUNTS = (1, 30)
 MEASURED_S = 60
 #: Batches begin 5 s after the last change of a key (S32).
 SETTLING_S = 10
