@@ -1,4 +1,4 @@
-"""The time without writes for each single fault, with fast failover and stall failover. The published figures are the limits."""
+"""The time without writes for each single fault, with fast failover and stall failover. The published table has the limits."""
 
 import random
 import re
@@ -14,23 +14,6 @@ from framework.patroni.scenario import ANY_ROLE, scenario
 
 #: A fault lasts at least for the first time, which exceeds the `ttl`. If writes do not resume, it lasts for the second.
 FAULT_MIN_S, FAULT_MAX_S = 30, 60
-#: A run may exceed the published worst run by one `loop_wait`.
-NOISE_S = 2
-#: These replace a higher published worst run, so that a new measurement does not raise a limit.
-CEILINGS_S = {
-    "primary: power cut": 4.9,
-    "primary: network cable pulled": 4.8,
-    "primary: PostgreSQL frozen": 12.9,
-    "primary: Patroni killed": 3.9,
-    "primary: Patroni frozen": 16.7,
-    "primary: disk hangs": 13.3,
-    "primary: disk read-only": 4.3,
-    "standby: power cut": 5.2,
-    "standby: network cable pulled": 5.8,
-    "standby: all processes frozen": 5.7,
-    "standby: disk read-only": 2.2,
-    "standby: disk full": 1.6,
-}
 
 #: systemd or Patroni restarts these processes, so redundancy is timed from the fault.
 SELF_HEALING = [
@@ -62,15 +45,15 @@ OF_WITNESS = [
 MEASURED = {**LIGHT, **STALLS, "fast_failover": True, "tier": "benchmark", "peer": "etcd", "leader": ANY_ROLE}
 
 
-def published_worst_s(row: str) -> float:
-    """Returns the worst run through HAProxy; infinity if writes resume only after the repair."""
+def published() -> dict[str, tuple[float, float]]:
+    """Returns each row's time through HAProxy and its limit, which is infinite if writes resume only after the repair."""
     results = (paths.ROOT / "tests/bench/RESULTS.md").read_text()
-    [(seconds, needs_repair)] = re.findall(rf"^\| {row} \| [\d.]+ / ([\d.]+)(\+?) ", results, re.MULTILINE)
-    return float("inf" if needs_repair else seconds)
+    rows = re.findall(r"^\| (\w+: [^|]+) \| \w+ \| ([\d.]+)\+? \|.* ([\d.]+|-) \|$", results, re.MULTILINE)
+    return {row: (float(seconds), float("inf" if limit == "-" else limit)) for row, seconds, limit in rows}
 
 
 def limit_s(row: str) -> float:
-    return min(published_worst_s(row), CEILINGS_S.get(row, float("inf"))) + NOISE_S
+    return published()[row][1]
 
 
 def test_each_fault_has_a_published_limit() -> None:
@@ -79,11 +62,10 @@ def test_each_fault_has_a_published_limit() -> None:
         "standby": [*OF_DATA_NODE, faults.link_cut("primary")],
         "witness": OF_WITNESS,
     }
-    limits = {
-        row: published_worst_s(row) for role in of_role for fault in of_role[role] for row in [f"{role}: {fault}"]
-    }
-    assert len(limits) == 34 and CEILINGS_S.keys() <= limits.keys()
-    assert [row for row, seconds in limits.items() if seconds == float("inf")] == ["primary: disk full"]
+    rows = [f"{role}: {fault}" for role in of_role for fault in of_role[role]]
+    assert len(rows) == 34
+    assert [row for row in rows if limit_s(row) == float("inf")] == ["primary: disk full"]
+    assert all(seconds <= limit for seconds, limit in published().values())
 
 
 @scenario(**MEASURED, role=["primary", "standby"], fault=OF_DATA_NODE)

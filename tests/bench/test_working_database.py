@@ -27,8 +27,8 @@ RUNS = 3
 RESUMED_S, FAULT_MAX_S = 3, 75
 #: No power cut of the primary and no switchover may stop the writes through HAProxy for longer.
 GOAL_S = 6
-#: A run may exceed the published worst run by one `loop_wait`.
-NOISE_S = 2
+#: A run may exceed the published worst run by one `loop_wait`, or by one further attempt of libpq.
+NOISE_S = 2.5
 
 
 @dataclass(frozen=True)
