@@ -188,7 +188,7 @@ def test_a_release_refuses_a_built_in_key(key, monkeypatch, tmp_path):
 
 @pytest.mark.parametrize("release", ["6.12.107+deb13-amd64", "6.12.107-amd64"])
 def test_a_system_is_signed_with_the_version_that_boards_read(release):
-    """As `a_system_is_newer_by_its_program_or_by_its_kernel` in src/appliance/update/mod.rs has it."""
+    """As `a_system_is_newer_by_its_program_or_by_its_kernel` in src/appliance/update/tests.rs has it."""
     assert kernel_version(release) == "6.12.107"
 
 
