@@ -27,8 +27,10 @@ RUNS = 3
 RESUMED_S, FAULT_MAX_S = 3, 75
 #: No power cut of the primary and no switchover may stop the writes through HAProxy for longer.
 GOAL_S = 6
-#: A run may exceed the published worst run by one `loop_wait`, or by one further attempt of libpq.
-NOISE_S = 2.5
+#: A run may exceed the published worst run by one `loop_wait`.
+NOISE_S = 2
+#: While the primary's host is dead, a slightly slower failover costs libpq one further attempt, which takes this long.
+ATTEMPT_S = 2.3
 
 
 @dataclass(frozen=True)
@@ -88,7 +90,8 @@ def test_pg_witness(s: Cluster, case: Case, tuning: str) -> None:
     if case in (POWER_CUT, LOCKED, SWITCHOVER):
         assert max(seen["HAProxy"]) <= GOAL_S, seen
     for route, worst_s in published_worst_s(case, tuning).items():
-        assert max(seen[route]) <= worst_s + NOISE_S, seen
+        margin_s = ATTEMPT_S if route == "libpq" and case in (POWER_CUT, LOCKED) else NOISE_S
+        assert max(seen[route]) <= worst_s + margin_s, seen
 
 
 @scenario(**README_CLUSTER, case=IN_README, kind="etcd")
