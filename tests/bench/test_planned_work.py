@@ -24,11 +24,10 @@ CEILINGS_S = {
     "switchover": (2.1, 3.8, 2.2, 2.6),
     "restart of the primary": (1.9, 2.4, 1.9, 2.0),
     "restart of the primary with 20 s of dirty buffers": (1.6, 2.4, 1.6, 1.6),
-    "reboot of the primary": (4.8, 6.8, 4.8, 5.2),
+    "reboot of the primary": (2.3, 2.5, 2.3, 2.3),
+    "reboot of the primary with 20 s of dirty buffers": (2.0, 2.3, 1.9, 1.9),
     "reboot of the standby": (0.1, 0.2, 0.2, 0.1),
 }
-#: The limit for the median of a primary's reboot. HikariCP retries after 6.8 s if a connection to the old primary times out.
-REBOOT_S = 7
 
 
 @dataclass(frozen=True)
@@ -72,11 +71,11 @@ def reload_and_cut_power(d: Deployment, primary: Machine, standby: Machine) -> N
 WORK = {
     "switchover": Work(lambda _, primary, __: primary.type("patronictl switchover --force"), 20, 2.5),
     "restart of the primary": Work(lambda _, primary, __: primary.type("systemctl restart patroni"), 3, 4),
-    "reboot of the primary": Work(reboot_primary, 8, REBOOT_S),
+    "reboot of the primary": Work(reboot_primary, 8, 4),
     "restart of the primary with 20 s of dirty buffers": Work(
         lambda _, primary, __: primary.type("systemctl restart patroni"), 1, 4, is_dirty=True
     ),
-    "reboot of the primary with 20 s of dirty buffers": Work(reboot_primary, 1, REBOOT_S, is_dirty=True),
+    "reboot of the primary with 20 s of dirty buffers": Work(reboot_primary, 1, 4, is_dirty=True),
     "reboot of the standby": Work(lambda _, __, standby: reboot(standby), 3, 1),
     "reboot of the witness": Work(lambda d, *_: reboot(d.witness), 3, 1),
     "restart of each pg-witness": Work(restart_pg_witness, 2, 1),

@@ -55,6 +55,20 @@ def test_reboot_writes_dirty_buffers_while_sessions_commit(d: Deployment) -> Non
     assert log.index("Stopped patroni") < log.index("Stopped target network-online")
 
 
+def test_primary_that_reboots_keeps_its_network_and_vote_for_a_second(d: Deployment) -> None:
+    primary, standby = d.await_redundancy()
+    began = clock.now()
+    primary.power_off()
+    d.await_promotion(standby)
+    primary.power_on()
+    log = primary("journalctl", "--output", "short-unix", "--since", f"@{began:.3f}").stdout
+
+    def time_of(message: str) -> float:
+        return next(float(line.split()[0]) for line in log.splitlines() if message in line)
+
+    assert time_of("Stopped patroni") + 1 <= time_of("Stopped pg-witness") <= time_of("Stopped target network-online")
+
+
 def test_crash_of_patroni_causes_no_checkpoint(d: Deployment) -> None:
     primary, _ = d.await_redundancy()
     began, before = clock.now(), started(primary)

@@ -51,6 +51,19 @@ def test_commands_find_the_password_in_the_credential(cluster):
     assert cluster.b.address in cluster.witness.debian("pg-witness", "raft", "members", cluster.a.address).stdout
 
 
+def test_only_a_requested_stop_is_delayed(cluster):
+    debian = cluster.witness.debian
+
+    def seconds_to_stop(command):
+        before = debian.unit("InvocationID")
+        debian("systemctl", *command.split(), "pg-witness")
+        await_that(lambda: debian.unit("InvocationID") != before and debian.unit("ActiveState") == ["active"], LIMIT_S, debian.journal)
+        began, ended = map(int, debian.unit("ActiveExitTimestampMonotonic", "InactiveEnterTimestampMonotonic"))
+        return (ended - began) / 1e6
+
+    assert 0 <= seconds_to_stop("kill --signal=KILL") < 1 <= seconds_to_stop("restart")
+
+
 def test_overlay_in_ram_is_recognized_inside_the_sandbox(cluster):
     debian = cluster.witness.debian
     debian("sh", "-ec", f"systemctl stop pg-witness; {overlayroot('/var/lib')}; systemctl start pg-witness")
