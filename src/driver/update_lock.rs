@@ -92,7 +92,7 @@ impl Driver {
                 RunResult::parse(&text)
             }
         };
-        let Some(result) = smol::unblock(read).await else {
+        let Some(result) = reactor::unblock(read).await else {
             return;
         };
         let record = RunRecord::read(&self.local.borrow().store, &self.me);

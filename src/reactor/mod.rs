@@ -53,6 +53,15 @@ pub async fn resolve(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     smol::unblock(move || resolve_blocking(&host, port)).await
 }
 
+/// Runs a blocking job on another thread. A simulation runs it at once, because its time would not wait for that thread.
+pub async fn unblock<T: Send + 'static>(job: impl FnOnce() -> T + Send + 'static) -> T {
+    #[cfg(feature = "test-hooks")]
+    if simulated::host().is_some() {
+        return job();
+    }
+    smol::unblock(job).await
+}
+
 /// Discards received data until the peer closes the connection. Yields after each read, so that a
 /// fast sender cannot starve other tasks.
 ///

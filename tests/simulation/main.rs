@@ -146,6 +146,15 @@ fn random_faults_violate_no_safety_rule() {
     }
 }
 
+#[test]
+fn the_same_seed_gives_the_same_log() {
+    let short = Plan {
+        kind: Some(Kind::TwoDataNodes),
+        ..plan(1)
+    };
+    assert_eq!(run(&short), run(&short));
+}
+
 /// S19: two Patronis never consider themselves leader at the same time, and the history of each
 /// contended key is linearizable.
 #[test]
@@ -174,16 +183,6 @@ fn the_leader_key_has_one_holder_while_disks_hang() {
 /// Simulations for `tests/run --long`.
 mod long {
     use super::*;
-
-    #[test]
-    #[ignore = "long; run tests/run --long"]
-    fn the_same_seed_gives_the_same_log() {
-        let short = Plan {
-            kind: Some(Kind::TwoDataNodes),
-            ..plan(1)
-        };
-        assert_eq!(run(&short), run(&short));
-    }
 
     /// Runs each operator action in isolation (S7, S13, S17).
     #[test]
