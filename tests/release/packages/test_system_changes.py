@@ -101,6 +101,8 @@ def test_status_quotes_the_error_from_the_journal(d):
     # A translated log is not quoted.
     standby.type("patronictl -c /etc/patroni/config.yml edit-config --force -p lc_messages=C")
     standby.type("chown root /etc/patroni/*.key && systemctl restart patroni")
-    wait(d.members, lambda: "FATAL: could not load private key file" in standby.type("pg-witness status || true"))
+    # With `--tls`, Patroni needs the key before PostgreSQL does.
+    error = "keyfile=/etc/patroni/server.key" if d.case.generator else "FATAL: could not load private key file"
+    wait(d.members, lambda: error in standby.type("pg-witness status || true"))
     standby.type("chown postgres /etc/patroni/*.key")
     d.await_redundancy()

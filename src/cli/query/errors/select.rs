@@ -73,7 +73,8 @@ const OF_PATRONI: [&str; 2] = [
 ];
 
 /// The lines without a prefix: the output of tools, and the last line of some tracebacks.
-const UNPREFIXED: [&str; 10] = [
+const UNPREFIXED: [&str; 11] = [
+    "patroni.api.RestApiConfigError: Failed to load REST API TLS configuration: ",
     "psycopg.OperationalError: ",
     "psycopg2.OperationalError: ",
     "pg_rewind: error: ",
