@@ -61,7 +61,9 @@ def test_only_a_requested_stop_is_delayed(cluster):
         began, ended = map(int, debian.unit("ActiveExitTimestampMonotonic", "InactiveEnterTimestampMonotonic"))
         return (ended - began) / 1e6
 
-    assert 0 <= seconds_to_stop("kill --signal=KILL") < 1 <= seconds_to_stop("restart")
+    assert seconds_to_stop("restart") >= 1
+    # This includes RestartSec=2.
+    assert seconds_to_stop("kill --signal=KILL") < 3
 
 
 def test_overlay_in_ram_is_recognized_inside_the_sandbox(cluster):
