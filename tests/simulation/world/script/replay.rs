@@ -10,9 +10,6 @@ use super::{Measured, Role, Rows, World};
 use crate::oracle::{Violation, ensure};
 use crate::sync_pair::SLOW_REPLAY_TIME;
 
-/// The time for which replay is slow before the outage. It then needs 90 s for its backlog.
-const LAG_TIME: Duration = seconds(30);
-
 const INTERRUPTION: Duration = seconds(5);
 
 /// The longest time without commits that such an interruption may cause.
@@ -20,6 +17,11 @@ const INTERRUPTION_COST_MAX: Duration = seconds(15);
 
 /// The time that a failover may take beyond the `ttl` or the replay, and Patroni's next loop.
 const PROMOTION_TIME_MAX: Duration = seconds(6);
+
+/// Returns the time after which the manual promises that slow replay has been noticed. Its lag grows by 3 s in 4 s.
+fn time_to_notice(loop_wait: Duration) -> Duration {
+    (seconds(10) + 2 * loop_wait) * 4 / 3 + loop_wait + seconds(10)
+}
 
 impl World {
     /// Measures the time from the start of an outage to the next commit on either server.
@@ -31,7 +33,7 @@ impl World {
         let row = self.begin_row(format!("{outage:?}, Raft leader {leader:?}"));
         let (pair, standby) = (self.registry.pair.clone(), self.hosts_of(roles)[1]);
         pair.change(standby, |it| it.is_replay_slow = true);
-        self.pass(LAG_TIME)?;
+        self.pass(time_to_notice(pair.settings.get().loop_wait))?;
 
         let (began, settings) = (simulated::passed(), pair.settings.get());
         let backlog = u32::try_from(pair.server(standby).postgres.backlog).unwrap();
