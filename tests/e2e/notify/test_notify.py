@@ -120,7 +120,9 @@ def test_a_problem_its_end_and_a_failover_are_notified(tmp_path, start, recorder
         await_event("failover-impossible: ")
         await_that(lambda: alerts() == ["PgWitnessFailoverImpossible"], LIMIT_S, alerts)
         assert not recorder.requests
-        # It remembers what it reported.
+        # It remembers what it reported. A kill before it has saved the delivery would repeat the notification.
+        await_that(lambda: "failover-impossible" not in (cluster.witness.data / "notifications").read_text(),
+                   LIMIT_S, cluster.describe)
         cluster.witness.restart()
         write(config=json.dumps({"loop_wait": 600, "ttl": 3600}), status=json.dumps({"optime": 1000}),
               members_pg1=member("primary", "running"), members_pg2=member("replica", "streaming"), leader="pg1")
