@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use event_listener::Event;
 use futures_lite::future;
 
 use super::Driver;
@@ -37,9 +38,28 @@ impl Driver {
     pub(crate) async fn keep_probed(
         &self,
         prober: &Prober,
-        mut on_round: impl FnMut(Option<&Assessment>),
+        on_round: impl FnMut(Option<&Assessment>),
     ) {
         self.prober.replace(Some(prober.clone()));
+        // The delivery reads a file. It runs beside the assessments, so that a hung disk does not stop them.
+        let result_due = Event::new();
+        let deliveries = async {
+            loop {
+                result_due.listen().await;
+                Box::pin(self.deliver_run_result()).await;
+            }
+        };
+        let assessments = self.keep_assessed(prober, on_round, &result_due);
+        future::or(deliveries, assessments).await;
+    }
+
+    /// Signals `result_due` whenever a result of `maintain` may await its delivery.
+    async fn keep_assessed(
+        &self,
+        prober: &Prober,
+        mut on_round: impl FnMut(Option<&Assessment>),
+        result_due: &Event,
+    ) {
         let (mut probed, mut in_doubt, mut asked) = (None, true, Instant::now());
         let (mut result_rounds, mut pace) = (RESULT_ROUNDS, ArmingPace::default());
         let mut period = Timer::some_time_after(VERDICT_PERIOD);
@@ -88,7 +108,7 @@ impl Driver {
                     result_rounds = RESULT_ROUNDS;
                 } else if let Some(left) = result_rounds.checked_sub(1) {
                     result_rounds = left;
-                    Box::pin(self.deliver_run_result()).await;
+                    result_due.notify(1);
                 }
             }
             let early = pace.early_round(Instant::now());

@@ -1,11 +1,15 @@
 """S23: a witness whose syncs take seconds, as on a worn card."""
 
+import json
+import os
 import threading
 import time
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 
 import pytest
+from framework.ports import free_port
 from framework.process import await_that
+from framework.raft.harness import Cluster
 from framework.slow_disk import slow_syncs
 
 pytestmark = pytest.mark.ours
@@ -79,3 +83,24 @@ def test_an_expiry_that_waits_for_the_disk_is_not_blamed_on_a_clock(cluster):
     with slow_syncs(cluster.witness.process, 3):
         await_that(lambda: "key expired: /brief" in cluster.witness.output(), 30, cluster.witness.output)
     assert "Check the clocks" not in cluster.witness.output()
+
+
+def test_probes_follow_the_members_while_the_read_of_a_maintenance_result_hangs(tmp_path):
+    """A pipe without data stands for the hung disk."""
+
+    def add_server(name):
+        url = f"postgres://127.0.0.1:{free_port()}/postgres"
+        value = json.dumps({"conn_url": url, "state": "running"})
+        cluster.must_write(cluster.a, f"/service/main/members/{name}", value)
+        await_that(lambda: f"{name} at" in cluster.witness.output(), 60, cluster.describe)
+
+    def open_once_read():
+        with suppress(OSError):
+            return os.open(result, os.O_WRONLY | os.O_NONBLOCK)
+
+    with Cluster(tmp_path) as cluster:
+        cluster.start()
+        os.mkfifo(result := cluster.witness.data / "maintenance")
+        add_server("pg1")
+        with open(await_that(open_once_read, 60, cluster.describe), "wb"):
+            add_server("pg2")
