@@ -223,9 +223,8 @@ fn followed_without_key(scope: &Scope) -> Option<Verdict> {
 
 fn without_dcs(scope: &Scope, primary: &Server) -> Verdict {
     let (name, age) = (&primary.name, seconds(primary.last_seen_ms));
-    let why = format!(
-        "{name} has not written to the DCS for {age}, and failsafe_mode keeps it the primary. Its \
-         replication cannot be checked."
+    let cause = format!(
+        "{name} has not written to the DCS for {age}, and failsafe_mode keeps it the primary."
     );
     let disk = write_check::disk_diagnosis(scope, primary);
     let advice = match disk.as_ref().and_then(Diagnosis::remedy) {
@@ -237,6 +236,12 @@ fn without_dcs(scope: &Scope, primary: &Server) -> Verdict {
             "Start pg-witness and Patroni on {name}; if they are running, check the network to its Raft port"
         ),
     };
+    let mut standbys = scope.members.iter().filter(|it| it.name != *name);
+    if standbys.all(|it| it.gone) {
+        let why = format!("{cause} No standby writes to the DCS either, so nobody takes over.");
+        return Verdict::no(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice));
+    }
+    let why = format!("{cause} Its replication cannot be checked.");
     Verdict::unknown(VerdictReason::FailsafePrimary, &Diagnosis::new(why, advice))
 }
 

@@ -106,6 +106,19 @@ const TABLE: &[Row3] = &[
         "yes/primary unknown/failsafe-primary",
     ),
     (
+        "failsafe_mode without the DCS and without the standby",
+        |c| {
+            c.remove("leader");
+            c.remembered = |scope| {
+                lose_key(scope, 0, 40);
+                lose_key_as(ReportedRole::Replica, scope, 1, 60);
+            };
+            c.config("\"failsafe_mode\": true");
+            c.rest_api("a", |it| it.is_primary = true);
+        },
+        "yes/primary no/failsafe-primary",
+    ),
+    (
         "a primary that has demoted itself",
         |c| {
             without_keys(c);

@@ -170,7 +170,7 @@ def lose_power_during_dpkg(d: Deployment, channels: Channels) -> None:
     # The fault of another host is not excused. Once the standby's key has expired, `failsafe_mode` keeps the primary.
     wait(d.members, lambda: f"members/{standby.name}" not in d.witness.type("pg-witness dcs list /"))
     primary.type("systemctl stop pg-witness")
-    wait(d.members, lambda: " UNKNOWN - " in channels.nagios_line() and "failover-impossible" in channels.incidents())
+    wait(d.members, lambda: " CRITICAL - " in channels.nagios_line() and "failover-impossible" in channels.incidents())
     primary.type("systemctl start pg-witness")
 
     standby.cut_power()
