@@ -28,6 +28,12 @@ def take_snapshot(s, node):
         node.host.shell(f"cp -a {DATA_DIR} {DATA_DIR}.snapshot && rm {DATA_DIR}.snapshot/postmaster.pid")
 
 
+def restore_snapshot(node):
+    """The lock file of the socket outlasts the data directory, and names the killed postmaster."""
+    node.await_reaping()
+    node.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+
+
 def revert(s, primary, segments, first_record_bytes=256):
     """Returns the applications, which it has stopped. The restart skips to the next WAL segment, so only the loss of
     several `segments` lowers the position."""
@@ -47,7 +53,7 @@ def revert(s, primary, segments, first_record_bytes=256):
         for application in running:
             application.stop()
         primary.has_application = False
-        primary.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+        restore_snapshot(primary)
     return running
 
 
@@ -111,7 +117,7 @@ def lose_both_servers(s, reverted):
     for node in s.nodes.values():
         node.crash()
         node.has_application = False
-    reverted.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
+    restore_snapshot(reverted)
     reverted.machine.plug()
     reverted.store.start()
     await_that(

@@ -175,10 +175,13 @@ class Node(Member):
         """What must live while it runs, in the order in which it starts."""
         return [self.store, self.patroni] if self.store else [self.patroni]
 
-    def start(self):
-        # Patroni would mistake a killed postmaster that init has not reaped yet for a running one.
+    def await_reaping(self) -> None:
+        """Patroni and PostgreSQL would mistake a killed postmaster that init has not reaped yet for a running one."""
         deadline = clock.now() + 3
         await_that(lambda: not self.postgres.is_zombie() or clock.now() > deadline, 10, "init")
+
+    def start(self):
+        self.await_reaping()
         self.machine.plug()
         for program in self.programs():
             program.start()
