@@ -110,9 +110,14 @@ impl Driver {
             .record_reply(&peer, asked, reply.unwrap_or(Err(NoReply::Late)))
             .ok();
         self.tell(|it| it.on_refreshed(&peer, was_linked, status.as_ref()));
-        if is_pending && was_linked {
-            let reported = request.await.ok().map(|it| it.latencies);
-            self.tell(|it| it.note_late_result(&peer, asked, reported));
+        if is_pending {
+            // A lookup at a silent name server fails only after the refresh has ended.
+            let reply = request.await;
+            self.tell(|it| it.note_lookup(&peer, reply.as_ref().err()));
+            if was_linked {
+                let reported = reply.ok().map(|it| it.latencies);
+                self.tell(|it| it.note_late_result(&peer, asked, reported));
+            }
         }
     }
 

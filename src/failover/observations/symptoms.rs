@@ -68,8 +68,10 @@ fn is_probed(scope: &Scope, server: &Server, symptom: Symptom) -> bool {
         Symptom::ConnectionsExhausted => {
             probe.used_reserved_slot || probe.is_full() && server.failed_probe().is_some()
         }
+        // A restart of Patroni does not repair DNS, which has its own note.
         Symptom::RestApiStopped | Symptom::RestApiUnreached => {
             scope.is_primary(server)
+                && !probe.is_unresolved()
                 && server.faults.rest_api_failing_ms > Some(ms(scope.config.ttl()))
                 && server.faults.has_rest_api_worked == (symptom == Symptom::RestApiStopped)
         }

@@ -71,14 +71,6 @@ impl Member {
         let (has_answered, took) = (error.is_none(), self.since(asked));
         if let Some(link) = self.links.get_mut(peer) {
             link.report.has_answered = has_answered;
-            match error {
-                // The request may have timed out during the lookup.
-                Some(NoReply::Late) => {}
-                Some(NoReply::Unreachable(why)) => {
-                    link.report.is_unresolved = why.kind() == UNRESOLVED
-                }
-                _ => link.report.is_unresolved = false,
-            }
             let is_unlinked = has_answered && link.connection.is_none();
             let since = &mut link.report.answers_unlinked;
             *since = is_unlinked.then(|| since.unwrap_or(asked));
@@ -87,7 +79,20 @@ impl Member {
                 link.last_answer_time = took;
             }
         }
+        self.note_lookup(peer, error);
         self.note_responder(peer, error);
+    }
+
+    /// Records whether a request to `peer` has failed in the lookup of its host name.
+    pub(crate) fn note_lookup(&mut self, peer: &Address, error: Option<&NoReply>) {
+        if let Some(link) = self.links.get_mut(peer) {
+            link.report.is_unresolved = match error {
+                // The request may have timed out during the lookup.
+                Some(NoReply::Late) => return,
+                Some(NoReply::Unreachable(why)) => why.kind() == UNRESOLVED,
+                _ => false,
+            };
+        }
     }
 
     /// Handles the result of a `status` request, sent at `asked`, that checks the peer's identity

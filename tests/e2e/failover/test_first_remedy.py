@@ -280,6 +280,16 @@ def dns_down(s, operator, primary, standby):
     operator.by_hand["^Repair DNS"] = lambda _: s.addon(Dns).serve(s.first_addresses)
 
 
+def dns_silent(s, operator, primary, standby):
+    """Each lookup times out. With glibc, those of `dns_down` fail at once. After a `ttl`, no host blames a REST API."""
+    for member in s.members.values():
+        member.machine.run(
+            "nft", "table inet dns { chain in { type filter hook input priority 0; udp dport 53 drop; }; }"
+        )
+    dns_down(s, operator, primary, standby)
+    s.endure(2 * s.timing["ttl"])
+
+
 def dns_and_primary_down(s, operator, primary, standby):
     dns_down(s, operator, primary, standby)
     primary.crash()
@@ -338,7 +348,10 @@ SITUATIONS = [
     Situation("the primary's disk is full", primarys_disk_full, "^Switch over to {standby}", options=DISKS),
     Situation("the postmaster is stopped", postmaster_stopped, "SIGCONT.*SIGKILL"),
     Situation("the postmaster hangs", postmaster_hangs, "SIGCONT.*SIGKILL"),
-    Situation("DNS is down", dns_down, "^Repair DNS", wrong="Start p|Start P|firewall", options={"addons": (Dns,)}),
+    *(
+        Situation(name, stage, "^Repair DNS", wrong="Start p|Start P|firewall", options={"addons": (Dns,)})
+        for name, stage in (("DNS is down", dns_down), ("DNS is silent", dns_silent))
+    ),
     Situation(
         "DNS and then the primary are down",
         dns_and_primary_down,
