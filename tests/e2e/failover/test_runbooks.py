@@ -186,7 +186,7 @@ def raise_timeline(s):
 def test_runbook_major_upgrade(s):
     raise_timeline(s)
     primary, before = s.primary(), dynamic_configuration(s)
-    settings = "SELECT * FROM pg_db_role_setting"
+    settings = "SELECT * FROM pg_db_role_setting ORDER BY setdatabase, setrole"
     old_settings, old_id = s.query(primary, settings), dcs(s.witness, "get initialize")
     book = Runbook(
         s,
