@@ -288,6 +288,14 @@ def dns_silent(s, operator, primary, standby):
         )
     dns_down(s, operator, primary, standby)
     s.endure(2 * s.timing["ttl"])
+    serve = operator.by_hand["^Repair DNS"]
+
+    def repair(found):
+        for member in s.members.values():
+            member.machine.run("nft", "flush table inet dns")
+        serve(found)
+
+    operator.by_hand["^Repair DNS"] = repair
 
 
 def dns_and_primary_down(s, operator, primary, standby):
