@@ -219,8 +219,10 @@ def test_write_check_alone_reports_the_gap_and_does_not_arm(s):
         await_status(s, "its latest writes are lost")
         early_release.await_reason(s, "no-synchronous-standby")
         with old.machine.partitioned([new.machine, s.witness.machine], "drop"):
-            first_commit(new.application, new, clock.now())
+            # The demotion can come after the promotion, as "Fencing the old primary" says.
+            await_that(lambda: said(s.witness.log, f"key expired: /service/{SCOPE}/leader"), 60, s.describe)
             old.crash()
+            first_commit(new.application, new, clock.now())
     assert judgement.lost_writes(s), "the gap that the status reported has lost no commit"
     assert early_release.await_history(s, s.witness, new)["loss"]["kind"] != "synchronous"
 
