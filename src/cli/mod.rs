@@ -55,6 +55,7 @@ mod server_env;
 mod update;
 mod upload;
 mod watch_shutdown;
+mod wrap_postgres;
 
 /// What the command line asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -104,6 +105,8 @@ pub enum Invocation {
     WatchShutdown(PathBuf, bool),
     /// End the readers that delay the promotion of that Patroni's server.
     EndReaders(PathBuf),
+    /// Install the script through which that Patroni starts its server.
+    WrapPostgres(PathBuf),
     /// Write the files of a new cluster.
     NewCluster(new_cluster::args::NewCluster),
     /// Write the files of a cluster whose first server is the PostgreSQL on this host.
@@ -193,6 +196,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::ServerEnv(file) => server_env::main(&file),
         Invocation::EndReaders(file) => end_readers::main(&file),
+        Invocation::WrapPostgres(file) => wrap_postgres::main(&file),
         Invocation::WatchShutdown(file, is_foreground) => {
             watch_shutdown::main(&file, is_foreground)
         }
@@ -320,6 +324,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
         "env" => Invocation::ServerEnv(patroni_file(arguments)),
         "end-readers" => Invocation::EndReaders(patroni_file(arguments)),
+        "wrap-postgres" => Invocation::WrapPostgres(patroni_file(arguments)),
         "watch-shutdown" => {
             Invocation::WatchShutdown(patroni_file(arguments), arguments.has(options::FOREGROUND))
         }

@@ -84,6 +84,20 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "wrap-postgres",
+        summary: "Install the script that checks each start of PostgreSQL.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "A server's install script and the catch-up script run this command, and then name \
+             /etc/patroni/postgres in bin_name. FILE is Patroni's configuration, by default \
+             /etc/patroni/config.yml.",
+            "If PostgreSQL is running, the command first runs the checks, and exempts each address \
+             and tablespace that would prevent a start. See pg-witness help the-wrapper-of-postgres.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "completions",
         summary: "Print a shell completion script.",
         forms: &[("bash|zsh|fish", "")],

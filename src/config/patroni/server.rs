@@ -49,6 +49,8 @@ pub struct PatroniAccess {
     pub config_dir: PathBuf,
     /// The first directory of the Unix socket, if the file names one.
     pub socket: Option<String>,
+    /// The value that Patroni gives PostgreSQL's `listen_addresses`.
+    pub listen_addresses: String,
     /// PostgreSQL's port.
     pub port: u16,
     /// The name of the superuser, if the file has it.
@@ -85,12 +87,14 @@ impl PatroniAccess {
             &file,
             &["postgresql", "parameters", "unix_socket_directories"],
         );
-        let port = postgresql("listen").and_then(|it| it.rsplit_once(':')?.1.parse().ok());
+        let listen = postgresql("listen").unwrap_or_default();
+        let (addresses, port) = listen.rsplit_once(':').unwrap_or((listen, ""));
         Ok(Self {
             rest_api,
             config_dir: postgresql("config_dir").unwrap_or(data_dir).into(),
             socket: sockets.and_then(|it| Some(it.split(',').next()?.trim().into())),
-            port: port.unwrap_or(POSTGRESQL_PORT),
+            listen_addresses: addresses.replace(['[', ']'], ""),
+            port: port.parse().unwrap_or(POSTGRESQL_PORT),
             data_dir: data_dir.into(),
             bin_dir: postgresql("bin_dir").unwrap_or_default().into(),
             superuser: superuser("username").map(Into::into),

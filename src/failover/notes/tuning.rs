@@ -233,18 +233,29 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
         .members
         .iter()
         .filter(|it| !it.gone && !it.key.nofailover);
-    let mut due = servers
-        .filter(|it| runs.is_due(it.name.raw(), scope.is_primary(it)))
-        .peekable();
-    due.peek()?;
-    let names = Name::join(due.map(|it| &it.name), " and ");
-    let text = format!(
-        "The catch-up script, which adds the newer settings of new-cluster, has yet to run on {names}."
-    );
+    let names_where = |is_due: &dyn Fn(&Server) -> bool| {
+        let mut due = servers.clone().filter(|it| is_due(it)).peekable();
+        due.peek()?;
+        Some(Name::join(due.map(|it| &it.name), " and "))
+    };
+    let text = |script: &str, names| {
+        format!(
+            "{script}, which adds the newer settings of new-cluster, has yet to run on {names}."
+        )
+    };
+    let is_earlier = |it: &Server| runs.needs_earlier_script(it.name.raw(), scope.is_primary(it));
+    if let Some(names) = names_where(&is_earlier) {
+        let text = text("The catch-up script of version 0.9.0", names);
+        let advice =
+            "Take it from the package of that version: see pg-witness help the-catch-up-script";
+        return Some(note(Topic::CatchUpDue, text, advice.into()));
+    }
+    let names = names_where(&|it| runs.is_due(it.name.raw()))?;
+    let text = text("The catch-up script", names);
     let kind = ActionKind([
         "catch-up",
         "An earlier version has generated the cluster.",
-        "Patroni reloads its configuration. Some of the settings take effect at PostgreSQL's next restart.",
+        "Patroni reloads its configuration. PostgreSQL keeps running.",
     ]);
     let action = kind.action(
         &[&scope.name().to_string()],

@@ -164,16 +164,31 @@ fn only_logical_slots_that_patroni_copies_are_noted() {
 }
 
 #[test]
-fn catch_up_script_is_named_until_it_has_run_on_each_server_and_on_a_primary() {
+fn catch_up_script_is_named_until_it_has_run_on_each_server() {
     const MAP: &str = "patroni_local postgres replicator";
     for (map, record, expected) in [
-        (MAP, "null", "a and b."),
-        (MAP, r#"{"generated": 1, "servers": [2]}"#, "a and b."),
-        (MAP, r#"{"servers": {"b": 2}}"#, "a."),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 1}}"#, "b."),
-        (MAP, r#"{"primary": 1, "servers": {"a": 2, "b": 2}}"#, "a."),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 3}}"#, ""),
-        (MAP, r#"{"generated": 2}"#, ""),
+        (MAP, "null", "0.9.0 a and b."),
+        (MAP, r#"{"generated": 1, "servers": [2]}"#, "0.9.0 a and b."),
+        (MAP, r#"{"servers": {"b": 2}}"#, "0.9.0 a."),
+        (
+            MAP,
+            r#"{"primary": 2, "servers": {"a": 3, "b": 1}}"#,
+            "0.9.0 b.",
+        ),
+        (
+            MAP,
+            r#"{"primary": 1, "servers": {"a": 3, "b": 3}}"#,
+            "0.9.0 a.",
+        ),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 3}}"#, "a."),
+        (
+            MAP,
+            r#"{"primary": 2, "servers": {"a": 3, "replaced": 2}}"#,
+            "b.",
+        ),
+        (MAP, r#"{"generated": 2}"#, "a and b."),
+        (MAP, r#"{"generated": 2, "servers": {"a": 3, "b": 4}}"#, ""),
+        (MAP, r#"{"generated": 3}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();
@@ -184,7 +199,10 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server_and_on_a_primary() {
         case.set("config", &config);
         let notes = case.judged().notes;
         let note = notes.iter().find(|it| it.is_about(Topic::CatchUpDue));
-        let names = note.map(|it| it.text.split_once(" run on ").unwrap().1);
+        let names = note.map(|it| match it.text.split_once(" run on ").unwrap() {
+            (script, names) if script.contains("0.9.0") => format!("0.9.0 {names}"),
+            (_, names) => names.into(),
+        });
         assert_eq!(names.unwrap_or_default(), expected, "{config}");
     }
 }

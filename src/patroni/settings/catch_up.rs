@@ -4,12 +4,15 @@
 use super::IDENT_MAP;
 use crate::util::json::Object;
 
-/// The section with the record. `new-cluster` writes its key `generated`, and the script writes `servers`,
-/// and on a primary also `primary`. Each value is a revision.
+/// The section with the record. `new-cluster` writes its key `generated`, and the script writes `servers`.
+/// That of version 0.9.0 also writes `primary` on a primary. Each value is a revision.
 pub const SECTION: &str = "pg_witness_catch_up";
 
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
-pub const REVISION: u64 = 2;
+pub const REVISION: u64 = 3;
+
+/// The revision of version 0.9.0. The script has only the later steps.
+const BASE_REVISION: u64 = 2;
 
 /// The script's path on a server.
 pub const SCRIPT: &str = "/usr/share/pg-witness/catch-up.sh";
@@ -20,8 +23,9 @@ const SERVERS_MAX: usize = 32;
 /// The runs of the script in a cluster that an earlier `new-cluster` has generated or converted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatchUpRuns {
-    servers: Vec<String>,
-    has_run_on_a_primary: bool,
+    generated: u64,
+    primary: u64,
+    servers: Vec<(String, u64)>,
 }
 
 impl CatchUpRuns {
@@ -31,21 +35,32 @@ impl CatchUpRuns {
         postgresql.strings_with("pg_ident", IDENT_MAP).next()?;
         let section = config.object(SECTION).unwrap_or_default();
         let servers = section.object("servers").unwrap_or_default();
-        let mut names = servers.names(SERVERS_MAX);
-        names.retain(|it| is_current(&servers, it));
-        (!is_current(&section, "generated")).then(|| Self {
-            servers: names,
-            has_run_on_a_primary: is_current(&section, "primary"),
-        })
+        let revision = |object: &Object<'_>, key: &str| object.get::<u64>(&[key]).unwrap_or(0);
+        let names = servers.names(SERVERS_MAX);
+        let runs = Self {
+            generated: revision(&section, "generated"),
+            primary: revision(&section, "primary"),
+            servers: Vec::from_iter(names.iter().map(|it| (it.clone(), revision(&servers, it)))),
+        };
+        (runs.generated < REVISION).then_some(runs)
     }
 
-    /// Returns `true` if the script must run on this server. Some steps need a primary, so the script
-    /// can be due again after a switchover.
-    pub fn is_due(&self, server: &str, is_primary: bool) -> bool {
-        !self.servers.iter().any(|it| it == server) || (is_primary && !self.has_run_on_a_primary)
+    /// Returns `true` if the script must run on this server.
+    pub fn is_due(&self, server: &str) -> bool {
+        self.revision_of(server) < REVISION
     }
-}
 
-fn is_current(object: &Object<'_>, key: &str) -> bool {
-    object.get::<u64>(&[key]).is_some_and(|it| it >= REVISION)
+    /// Returns `true` if the script of version 0.9.0 must run on this server first. Some of its steps need
+    /// a primary. Once both servers have run it, a replacement gets the settings with its files.
+    pub fn needs_earlier_script(&self, server: &str, is_primary: bool) -> bool {
+        let finished = self.servers.iter().filter(|it| it.1 >= BASE_REVISION);
+        let has_own_steps = self.revision_of(server) >= BASE_REVISION || finished.count() >= 2;
+        let has_shared_steps = !is_primary || self.primary >= BASE_REVISION;
+        self.generated < BASE_REVISION && !(has_own_steps && has_shared_steps)
+    }
+
+    fn revision_of(&self, server: &str) -> u64 {
+        let run = self.servers.iter().find(|it| it.0 == server);
+        run.map_or(0, |it| it.1)
+    }
 }

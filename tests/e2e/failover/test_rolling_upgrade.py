@@ -8,8 +8,8 @@ from framework.patroni.cluster import await_that
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
-#: Version 0.8.0.
-PREVIOUS = "ce13469"
+#: Version 0.9.0.
+PREVIOUS = "cbb3fb9"
 #: The order of upgrading.md.
 ORDER = ("witness", "standby", "primary")
 

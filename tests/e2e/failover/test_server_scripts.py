@@ -107,19 +107,35 @@ def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation
     [
         "\ufeffpostgresql:\r\n    # é\r\n    listen: localhost,10.0.0.1:5432\r\n",
         "postgresql:\n  bin_name:\n    initdb: x\n  listen: 'localhost, 10.0.0.1'\n",
-        '{"postgresql": {"listen": "localhost,10.0.0.1", "bin_name": {"initdb": "x"}}}',
+        '{"postgresql": {"listen": "10.0.0.1", "bin_name": {"initdb": "x"}}}',
     ],
 )
 def test_wrapper_is_named_in_any_layout(host, text):
     script, file = lines_of(host, "", "^wrap_postgres"), host.path(f"{ORDERS}/pg1/patroni.yml")
+    run(host, script)
     file.write_bytes(text.encode())
-    run(host, script)
-    run(host, script)
+    for _ in range(2):
+        run(host, script.replace("wrap_postgres", "name_postgres_wrapper"))
     edited, expected = file.read_bytes().decode(), yaml.safe_load(text)
     (wrapper,) = re.findall(r"[./]+/etc/patroni/postgres", edited)
     expected["postgresql"].setdefault("bin_name", {})["postgres"] = wrapper
     assert yaml.safe_load(edited) == expected and set(text.splitlines()[1:]) <= set(edited.splitlines())
     assert "PostgreSQL" in run(host, f"{POSTGRES_BIN}/{wrapper} --version")
+
+
+def test_running_server_whose_address_is_only_routed_is_exempted(host):
+    text = "restapi: {listen: 'a:8008'}\npostgresql:\n  data_dir: /var/lib/data\n"
+    text += "  listen: 192.0.2.7:5432\n  connect_address: 192.0.2.7:5432\n"
+    host.install("/etc/patroni/config.yml", text, "postgres")
+    run(host, "ip route add local 192.0.2.0/24 dev lo; install -D -o postgres /dev/null /var/lib/data/postmaster.pid")
+    assert "lacks the address 192.0.2.7" in run(host, "pg-witness wrap-postgres")
+    wrapper = f"{POSTGRES_BIN}/{'../' * 10}etc/patroni/postgres"
+    start = f"runuser -u postgres -- {wrapper} --version --listen_addresses=192.0.2.7"
+    assert "PostgreSQL" in run(host, start)
+
+    run(host, "rm /etc/patroni/not-required")
+    assert run(host, "pg-witness wrap-postgres") == ""
+    assert "lacks the address 192.0.2.7" in host.shell(start, check=False).stderr
 
 
 def setups_apt_get():

@@ -254,39 +254,18 @@ python() { $(sed -n '1s/^#!//p' "$(command -v patroni || echo /opt/patroni/bin/p
 postgres_wrapper=../../../../../../../../../../etc/patroni/postgres
 
 # The settings for this host's memory. A rewind or a new copy would replace a file in the data directory.
+# shellcheck disable=SC2034 # sizing.sh uses it.
 memory_file=/etc/patroni/memory.conf
 
-# wrap_postgres FILE: makes PostgreSQL include $memory_file, and refuse to start without its own address. If listen in
-# Patroni's FILE has several addresses, PostgreSQL would otherwise bind only the others, and run where no client can reach it.
+# wrap_postgres FILE: lets the Patroni with that FILE start PostgreSQL through the wrapper.
 wrap_postgres() {
-    install_postgres_wrapper
+    install_postgres_wrapper "$1"
     name_postgres_wrapper "$1"
 }
 
 install_postgres_wrapper() {
-    create /etc/patroni/postgres install -m 755 /dev/stdin <<END
-#!/bin/sh
-# Starts PostgreSQL, unless this host lacks the address in connect_address. Patroni then tries again.
-# See pg-witness help a-server-without-its-address.
-set -f
-IFS=', '
-include="include_if_exists = '$memory_file'"
-for option; do
-    # The files of a new or restored database lack this line. See pg-witness help sizing.
-    case \$option in --config-file=*/postgresql.conf)
-        base=\${option#*=} && base=\${base%.conf}.base.conf
-        [ ! -e $memory_file ] || [ ! -f "\$base" ] || grep -qF "\$include" "\$base" ||
-            { printf '\\n%s\\n' "\$include" >> "\$base" && sync "\$base"; } ;;
-    esac
-    case \$option in --listen_addresses=*) ;; *) continue ;; esac
-    for address in \${option#*=}; do
-        grep -s '^[^#]*connect_address' /etc/patroni/config.yml | grep -qwF -e "\$address" || continue
-        assigned=\$(PATH=\$PATH:/usr/sbin ip -o address show to "\$address" -tentative 2>/dev/null) || continue
-        [ -n "\$assigned" ] || { echo "FATAL:  this host lacks the address \$address" >&2; exit 1; }
-    done
-done
-exec "\${0%$postgres_wrapper}postgres" "\$@"
-END
+    mkdir -p /etc/patroni
+    pg-witness wrap-postgres "$1"
     PATH=$PATH:/usr/sbin command -v ip >/dev/null ||
         echo 'Note: until you install the command ip, PostgreSQL can start without its address, and stay unreachable.'
 }
@@ -294,20 +273,19 @@ END
 # name_postgres_wrapper FILE: inserts the key into the text, which keeps its comments and layout. An existing key is kept.
 name_postgres_wrapper() {
     python '
-import os, sys, yaml
-file, wrapper, memory_file = sys.argv[1:]
+import sys, yaml
+file, wrapper = sys.argv[1:]
 text = open(file, newline="").read()
 def child(mapping, name):
     return next((value for key, value in mapping.value if key.value == name), None)
 section = child(yaml.compose(text), "postgresql")
 names = child(section, "bin_name")
-is_needed = "," in child(section, "listen").value or os.path.exists(memory_file)
-if not is_needed or names and (not names.value or child(names, "postgres")):
+if names and (not names.value or child(names, "postgres")):
     sys.exit()
 mapping, entry = (names, f"postgres: {wrapper}") if names else (section, f"bin_name: {{postgres: {wrapper}}}")
 first = mapping.value[0][0].start_mark
 separator = ", " if mapping.flow_style else ("\r\n" if "\r\n" in text else "\n") + " " * first.column
-open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" $postgres_wrapper $memory_file
+open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" $postgres_wrapper
 }
 
 # Files with later names take precedence at a boot.

@@ -4,7 +4,7 @@ use super::snapshots::assert_snapshots;
 use super::{FUNCTIONS, SITE, TAKEOVER, text};
 use crate::cli::new_cluster::tests::{ORDERS, ordered};
 use crate::cli::new_cluster::{ClusterSecrets, files, patroni, write};
-use crate::patroni::settings::{catch_up, pre_promote};
+use crate::patroni::settings::catch_up;
 
 /// Runs the lines of the first server's script that contain `word`, after `prelude`, and returns
 /// their output.
@@ -188,31 +188,13 @@ fn script_names_the_hosts_that_only_dns_resolves() {
 }
 
 #[test]
-fn catch_up_script_has_the_values_of_new_cluster() {
-    let script = include_str!("catch-up.sh");
-    let value = |name: &str| {
-        let (_, rest) = script.split_once(&format!("{name}=")).unwrap();
-        rest.split_whitespace()
-            .next()
-            .unwrap()
-            .parse::<u64>()
-            .unwrap()
-    };
-    let generated = |version| {
-        let cluster = ordered(&format!("{ORDERS} --postgresql {version}")).unwrap();
-        patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default())
-    };
-    let version = value("doubled_locks_version");
-    let locks = format!("max_locks_per_transaction: {}\n", value("doubled_locks"));
-    assert!(generated(version).contains(&locks) && !generated(version - 1).contains(&locks));
-    let record = format!(
-        "{}: {{generated: {}}}",
-        catch_up::SECTION,
-        value("revision")
-    );
-    assert!(generated(version).contains(&record));
-    assert!(script.contains(&format!("\"{}: {{", catch_up::SECTION)));
-    assert!(script.contains(&format!("pre_promote=\"{}\"\n", pre_promote::generated())));
+fn catch_up_script_has_the_revision_of_new_cluster() {
+    let (script, cluster) = (include_str!("catch-up.sh"), ordered(ORDERS).unwrap());
+    let generated = patroni::text(&cluster, &cluster.servers[0], &ClusterSecrets::default());
+    let (section, revision) = (catch_up::SECTION, catch_up::REVISION);
+    assert!(generated.contains(&format!("{section}: {{generated: {revision}}}")));
+    assert!(script.contains(&format!("\nrevision={revision}\n")));
+    assert!(script.contains(&format!("\"{section}: {{")));
 }
 
 #[test]

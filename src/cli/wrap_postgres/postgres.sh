@@ -1,0 +1,69 @@
+#!/bin/sh
+# Written by pg-witness wrap-postgres. Starts PostgreSQL, unless this host lacks the address in connect_address or the
+# files of a tablespace. Patroni then tries again. See pg-witness help the-wrapper-of-postgres.
+#
+# This script must not need pg-witness, whose package can be downgraded or removed.
+memory_file=/etc/patroni/memory.conf
+not_required=/etc/patroni/not-required
+
+# In a trial, Patroni's file is on standard input, the script prints each item that is missing, and starts nothing.
+if [ "$1" = --trial ]; then is_trial=true config=-; else is_trial=false config=/etc/patroni/config.yml; fi
+
+# lacks ITEM DESCRIPTION: refuses the start, unless ITEM is a line of $not_required.
+lacks() {
+    ! grep -qsxF -e "$1" $not_required || return 0
+    ! $is_trial || { echo "$1"; return; }
+    printf 'FATAL:  this host lacks %s\n' "$2" >&2
+    exit 1
+}
+
+# The files of a new or restored database lack this line. See pg-witness help sizing.
+include_memory_file() {
+    include="include_if_exists = '$memory_file'" base=${1%.conf}.base.conf
+    [ ! -e $memory_file ] || [ ! -f "$base" ] || grep -qF "$include" "$base" ||
+        { printf '\n%s\n' "$include" >> "$base" && sync "$base"; }
+}
+
+# With several addresses, PostgreSQL would bind only the others, and run where no client can reach it.
+require_address() {
+    advertised=$(grep -s '^[^#]*connect_address' $config)
+    set -f
+    IFS=', '
+    for address in $1; do
+        printf '%s\n' "$advertised" | grep -qwF -e "$address" || continue
+        assigned=$(PATH=$PATH:/usr/sbin ip -o address show to "$address" -tentative 2>/dev/null) || continue
+        [ -n "$assigned" ] || lacks "address $address" "the address $address"
+    done
+    unset IFS
+    set +f
+}
+
+# PostgreSQL would start and stream without those files. After its promotion, pg_rewind would delete the other server's.
+# A new volume has lost+found, and an upgraded tablespace can keep the subdirectory of the former version.
+require_tablespaces() {
+    version=$(cat "$1/PG_VERSION" 2>/dev/null) || return 0
+    for link in "$1"/pg_tblspc/[0-9]*; do
+        [ -L "$link" ] || continue
+        for files in "$link/PG_${version}_"*; do [ ! -d "$files" ] || continue 2; done
+        tablespace="tablespace ${link##*/}"
+        lacks "$tablespace" "the files of $tablespace in $(readlink "$link"); see pg-witness help a-missing-tablespace"
+    done
+}
+
+data_dir='' previous=''
+for option; do
+    case $option in
+        --config-file=*/postgresql.conf) include_memory_file "${option#*=}" ;;
+        --listen_addresses=*) require_address "${option#*=}" ;;
+        # This option only prints a setting.
+        -C) data_dir='' ;;
+    esac
+    [ "$previous" != -D ] || data_dir=$option
+    previous=$option
+done
+# Crash recovery in single-user mode needs the files too.
+[ -z "$data_dir" ] || require_tablespaces "$data_dir"
+! $is_trial || exit 0
+
+# Patroni has appended this script's path in bin_name to bin_dir.
+exec "${0%../../../../../../../../../../etc/patroni/postgres}postgres" "$@"
