@@ -119,6 +119,12 @@ fn lagging_replay_prevents_the_release() {
     play(Script::ReplayLags, 0..2, |_| {});
 }
 
+/// S30
+#[test]
+fn standby_is_refused_while_the_sync_check_fails() {
+    play(Script::SyncCheckFails, [0], |_| {});
+}
+
 /// S26: each staged race between a release and a primary that drops its standby.
 #[test]
 fn a_release_that_races_with_the_primary_loses_no_commit() {

@@ -108,6 +108,7 @@ impl Plan {
                 PrimaryFails
                     | PrimaryFalters
                     | ReplayLags
+                    | SyncCheckFails
                     | PrimaryIsHealthy
                     | PrimaryCannotConnect
                     | ReleaseRace

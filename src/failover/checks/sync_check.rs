@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::failover::protections::login_advice;
 use crate::failover::writes::Basis;
 use crate::failover::{
     Diagnosis, Facts, Level, Note, Remedy, Scope, Server, SyncState, Topic, Writes, WritesReason,
@@ -40,11 +39,9 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
     if let Some(why) = &scope.sync_check.as_ref()?.detail {
         return Some(Diagnosis::new(
             format!(
-                "is not yet confirmed as synchronous: the sync check waits for a session on {primary} ({why}){meanwhile}"
+                "is not yet confirmed as synchronous: the sync check fails on {primary} ({why}){meanwhile}"
             ),
-            format!(
-                "Check that PostgreSQL on {primary} responds and has four free connections; see pg-witness help sync-check"
-            ),
+            repair(why),
         ));
     }
     Some(Diagnosis::new(
@@ -57,6 +54,22 @@ pub fn pending(scope: &Scope, standby: &Server) -> Option<Diagnosis> {
             standby.name
         ),
     ))
+}
+
+/// Returns the remedy for the check's `error`, which may come from another member as text.
+pub fn repair(error: &str) -> String {
+    let step = [
+        ("probe.allow", "Add the servers' addresses to probe.allow"),
+        ("pg_hba.conf", "Admit the check's role in pg_hba.conf"),
+        ("SQLSTATE 28P01", "Correct the password of the check's role"),
+        ("SQLSTATE 28000", "Let the check's role log in"),
+        ("SQLSTATE 42501", "Grant the missing privilege"),
+        ("SQLSTATE 53300", "Free four connections for the check"),
+    ]
+    .into_iter()
+    .find_map(|(words, step)| error.contains(words).then_some(step));
+    let step = step.unwrap_or("If this lasts, correct that error");
+    format!("{step}; see pg-witness help repairing-the-sync-check")
 }
 
 /// Returns the answer if commits wait for a standby that Patroni has removed.
@@ -88,13 +101,11 @@ pub fn note(scope: &Scope) -> Option<Note> {
         .as_deref()
         .unwrap_or_default();
     let text = format!(
-        "The sync check cannot run on {} ({why}), so a standby can become synchronous before commits \
-         wait for it.",
+        "The sync check cannot run on {} ({why}), so it cannot confirm a standby.",
         primary.name
     );
-    let advice = format!("{}; see pg-witness help sync-check", login_advice(why));
     let note = Note::new(Level::Warning, text).about(Topic::SyncCheckUnusable);
-    Some(note.with_remedy(Remedy::from(advice)))
+    Some(note.with_remedy(Remedy::from(repair(why))))
 }
 
 /// Returns the advice for a cluster that could use the check. The witness knows only whether any member runs it.

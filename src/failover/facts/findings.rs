@@ -35,7 +35,7 @@ pub struct Findings {
     pub fast_failover: Option<ArmingFinding>,
     /// The state of stall failover, under the same conditions.
     pub stall_failover: Option<ArmingFinding>,
-    /// The reason why the member's sync check would give way, as a clause.
+    /// The reason why the member's sync check could not confirm a standby, as a clause.
     pub sync_check_obstacle: Option<Rc<str>>,
     /// The primary, if the member's login has found that its `synchronous_commit` waits for no standby.
     pub asynchronous_primary: Option<Name>,

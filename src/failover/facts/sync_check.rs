@@ -13,7 +13,7 @@ codes! {
         Pending = "pending",
         /// Patroni has removed the standby, and commits still wait for it.
         StillWaits = "still-waits",
-        /// The check cannot run.
+        /// The check cannot run, and no standby waits for it.
         Unusable = "unusable",
     }
 }
@@ -31,7 +31,7 @@ impl SyncState {
 pub struct SyncResult {
     /// The conclusion.
     pub state: SyncState,
-    /// The reason why the check cannot run, or has no session yet; bounded and printable.
+    /// The reason why the check fails; bounded and printable.
     pub detail: Option<Rc<str>>,
 }
 

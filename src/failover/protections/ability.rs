@@ -4,6 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use super::Protection;
 use crate::failover::arming::{ArmingState, shared};
+use crate::failover::checks::sync_check;
 use crate::failover::observations::symptoms;
 use crate::failover::{
     Diagnosis, Facts, FailoverAnswer, Findings, Raft, Remedy, Scope, ScopeAssessment, Server,
@@ -142,7 +143,7 @@ fn unable_check(why: &str) -> Ability {
     let advice = if why.starts_with(OLD_PATRONI) {
         UPGRADE_PATRONI.into()
     } else {
-        format!("{}; see pg-witness help sync-check", login_advice(why))
+        sync_check::repair(why)
     };
     let advice =
         format!("{advice}. To accept this state instead, turn the check off in the section probe");

@@ -344,6 +344,22 @@ fn standby_is_not_in_sync_while_the_sync_check_is_pending() {
 }
 
 #[test]
+fn standby_that_a_failing_sync_check_refuses_is_a_no_with_the_cause() {
+    let mut case = Case::healthy();
+    case.set("sync", r#"{"leader": "a"}"#);
+    case.remembered = |scope| {
+        scope.sync_check = Some(crate::failover::SyncResult {
+            state: SyncState::Pending,
+            detail: Some("permission denied (SQLSTATE 42501)".into()),
+        });
+    };
+    let verdict = case.judged().failover;
+    assert_eq!(verdict.answer, FailoverAnswer::No);
+    assert!(verdict.sentence.contains("fails on a (permission denied"));
+    assert!(format!("{verdict:?}").contains("Grant the missing privilege"));
+}
+
+#[test]
 fn commits_that_wait_for_a_removed_standby_are_an_outage() {
     let mut case = Case::healthy();
     case.set("sync", r#"{"leader": "a"}"#);

@@ -2,7 +2,7 @@
 //! S30 (proven synchronous standby). `probe::sync_check` obtains the proof.
 //!
 //! After each write of `sync`, and while Patroni tries to name a first standby, the check runs until
-//! commits behave as that key says.
+//! commits behave as that key says. Without a proof, a first standby is refused for any length of time.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::patroni::{Config, Key, MemberKey, Sync};
 use crate::probe::sync_check::CommitBehaviour;
 use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
-use crate::util::limits::{SYNC_PROOF_AGE_MAX, SYNC_REFUSAL_TIME_MAX, WRITE_RESULTS_MAX};
+use crate::util::limits::{SYNC_PROOF_AGE_MAX, WRITE_RESULTS_MAX};
 
 mod task;
 
@@ -21,6 +21,9 @@ pub(super) use self::task::SyncChecks;
 
 /// The time in which the check normally succeeds. It is reported as pending only afterwards.
 const USUAL_TIME: Duration = Duration::from_secs(2);
+
+/// The reason why a proof is too old whenever Patroni needs it.
+const SLOW_SAMPLES: &str = "its queries take more than a second";
 
 /// One version of a `sync` key, with the primary that must behave accordingly.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +37,8 @@ pub struct SyncSubject {
     has_standby: bool,
     /// Whether commits wait even without a standby in the key.
     is_strict: bool,
-    /// Whether the primary's Patroni recovers from a refused write of that key.
+    /// Whether the primary's Patroni recovers from a refused write of that key. That is assumed while
+    /// it has no member key, which it writes again in its next cycle.
     tolerates_refusal: bool,
     /// The time after which a Patroni that has not repeated its write has given it up.
     retry_time: Duration,
@@ -56,6 +60,7 @@ impl SyncSubject {
     pub fn of(store: &Store, path: &str) -> Option<Self> {
         let sync = Sync::parse(store.value(&Key::Sync.at(path))?)?;
         let primary = store.value(&Key::Member(sync.leader.raw()).at(path));
+        let has_member_key = primary.is_some();
         let primary = MemberKey::parse(primary.unwrap_or_default());
         let config = store.value(&Key::Config.at(path));
         let config = Config::read(config, Duration::ZERO, || primary.release());
@@ -68,7 +73,7 @@ impl SyncSubject {
             is_strict: config.synchronous_mode_strict,
             tolerates_refusal: primary
                 .release()
-                .is_some_and(|it| it.corrects_standby_names()),
+                .map_or(!has_member_key, |it| it.corrects_standby_names()),
             retry_time: config.ttl(),
         })
     }
@@ -77,20 +82,11 @@ impl SyncSubject {
     /// replacement of a standby never does, because commits may be waiting for that write.
     pub fn needs_proof_for(&self, written: &str) -> bool {
         let names_standby = Sync::parse(written).is_some_and(|it| !it.standbys.is_empty());
-        let can_prove = self.tolerates_refusal && self.host.is_some();
-        names_standby && !self.has_standby && can_prove && !planted(Bug::SyncWithoutProof)
+        names_standby
+            && !self.has_standby
+            && self.tolerates_refusal
+            && !planted(Bug::SyncWithoutProof)
     }
-}
-
-/// The decision about a write that names the first synchronous standby.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Admission {
-    /// Commits are proven to wait for a standby that has all earlier ones.
-    Admit,
-    /// The write must fail, and Patroni repeats it.
-    Refuse,
-    /// The write proceeds without a proof, for this reason.
-    GiveWay(String),
 }
 
 /// The progress of the check for one subject.
@@ -128,18 +124,12 @@ impl SyncProgress {
         self.result.as_ref().map(|it| it.state)
     }
 
-    /// Decides on a write for which [`SyncSubject::needs_proof_for`] holds.
-    pub fn admit(&mut self, behaviour: &CommitBehaviour, now: Instant) -> Admission {
+    /// Returns `true` if a write for which [`SyncSubject::needs_proof_for`] holds may proceed. Otherwise
+    /// it must fail, and Patroni repeats it.
+    pub fn admits(&mut self, behaviour: &CommitBehaviour, now: Instant) -> bool {
         let first = self.refused.map_or(now, |(first, _)| first);
         self.refused = Some((first, now));
-        match behaviour {
-            CommitBehaviour::Waits(at) if now < *at + SYNC_PROOF_AGE_MAX => Admission::Admit,
-            CommitBehaviour::Unobservable(why) => Admission::GiveWay(why.to_string()),
-            _ if now >= first + SYNC_REFUSAL_TIME_MAX => {
-                Admission::GiveWay("it has not succeeded within its time limit".into())
-            }
-            _ => Admission::Refuse,
-        }
+        matches!(behaviour, CommitBehaviour::Waits(at) if now < *at + SYNC_PROOF_AGE_MAX)
     }
 
     /// Updates the result from the check's current `behaviour`.
@@ -156,34 +146,34 @@ impl SyncProgress {
         }
         let must_wait = subject.has_standby || self.is_refusing();
         let since = self.refused.map_or(self.began, |(first, _)| first);
-        let state = match behaviour {
+        let is_late = must_wait && now >= since + USUAL_TIME;
+        let explained = |state, why: &str| SyncResult {
+            state,
+            detail: Some(why.into()),
+        };
+        let pending = |why| is_late.then(|| explained(SyncState::Pending, why));
+        // The failure of the primary does not supply a proof that was missing.
+        let is_doubted =
+            self.is_refusing() || subject.has_standby && self.state() == Some(SyncState::Pending);
+        self.result = match behaviour {
             // An older proof may be of a configuration that Patroni has replaced since.
             CommitBehaviour::Waits(at) if subject.has_standby && *at >= self.began => {
-                SyncState::Confirmed
+                Some(SyncState::Confirmed.into())
             }
-            _ if subject.is_strict && !must_wait => SyncState::Confirmed,
-            CommitBehaviour::Completes if !must_wait => SyncState::Confirmed,
-            CommitBehaviour::StillWaits => SyncState::StillWaits,
-            CommitBehaviour::Delayed(why) if now < since + SYNC_REFUSAL_TIME_MAX => {
-                let (state, detail) = (SyncState::Pending, Some(why.clone()));
-                let is_late = must_wait && now >= since + USUAL_TIME;
-                return self.result = is_late.then_some(SyncResult { state, detail });
+            _ if subject.is_strict && !must_wait => Some(SyncState::Confirmed.into()),
+            CommitBehaviour::Completes if !must_wait => Some(SyncState::Confirmed.into()),
+            CommitBehaviour::StillWaits => Some(SyncState::StillWaits.into()),
+            CommitBehaviour::Unobservable(why) if !is_doubted => {
+                Some(explained(SyncState::Unusable, why))
             }
-            // The failure of the primary does not supply the missing proof.
-            CommitBehaviour::Unobservable(_) | CommitBehaviour::Delayed(_)
-                if subject.has_standby && self.state() == Some(SyncState::Pending) =>
-            {
-                return;
-            }
-            CommitBehaviour::Unobservable(why) | CommitBehaviour::Delayed(why) => {
-                let (state, detail) = (SyncState::Unusable, Some(why.clone()));
-                return self.result = Some(SyncResult { state, detail });
+            CommitBehaviour::Unobservable(why) | CommitBehaviour::Delayed(why) => pending(why),
+            CommitBehaviour::Waits(at) if is_late && now >= *at + SYNC_PROOF_AGE_MAX => {
+                pending(SLOW_SAMPLES)
             }
             CommitBehaviour::Waits(_) => return,
-            _ if must_wait && now >= since + USUAL_TIME => SyncState::Pending,
+            _ if is_late => Some(SyncState::Pending.into()),
             _ => return,
         };
-        self.result = Some(state.into());
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use event_listener::Event;
 use futures_lite::future::or;
 
-use super::{Admission, SyncProgress, SyncSubject};
+use super::{SyncProgress, SyncSubject};
 use crate::interventions::Interventions;
 use crate::probe::Prober;
 use crate::probe::sync_check::{CommitBehaviour, SyncCheck};
@@ -35,6 +35,9 @@ struct ScopeCheck {
 
 impl ScopeCheck {
     fn behaviour(&self) -> CommitBehaviour {
+        if self.subject.host.is_none() {
+            return CommitBehaviour::Delayed("its member key has no valid conn_url".into());
+        }
         let running = self.running.as_ref();
         running.map(SyncCheck::behaviour).unwrap_or_default()
     }
@@ -147,24 +150,20 @@ impl Interventions {
         let Some(check) = scopes.iter_mut().find(|it| is_meant(&it.subject)) else {
             return true;
         };
-        // An earlier failure, as during the promotion, is no reason to give way.
+        // The pause after an earlier failure, as during the promotion, must not delay the standby.
         let is_first = !check.progress.is_refusing();
         check
             .running
             .take_if(|it| is_first && matches!(it.behaviour(), CommitBehaviour::Unobservable(_)));
-        let admission = check.progress.admit(&check.behaviour(), Instant::now());
+        let is_admitted = check.progress.admits(&check.behaviour(), Instant::now());
         check.advance(&prober, Instant::now());
         self.sync_checks.started.notify(1);
-        let name = &self.driver.name;
-        match &admission {
-            Admission::Refuse if is_first => log::info!(
-                "{name}: sync check: the standby becomes synchronous once commits are seen to wait for it"
-            ),
-            Admission::GiveWay(why) => log::warn!(
-                "{name}: sync check: the standby becomes synchronous without proof that commits wait for it: {why}"
-            ),
-            _ => {}
+        if is_first && !is_admitted {
+            log::info!(
+                "{}: sync check: the standby becomes synchronous once commits are seen to wait for it",
+                self.driver.name
+            );
         }
-        admission != Admission::Refuse
+        is_admitted
     }
 }

@@ -54,49 +54,51 @@ fn only_a_first_standby_needs_a_proof() {
 }
 
 #[test]
-fn standby_is_refused_until_a_fresh_proof_a_failure_or_the_time_limit() {
-    use CommitBehaviour::{Completes, Unknown, Unobservable, Waits};
-    let start = Instant::now();
-    let decide = |behaviour: CommitBehaviour, after: Duration| {
-        let mut progress = SyncProgress::new(None, start);
-        assert_eq!(progress.admit(&Unknown, start), Admission::Refuse);
-        progress.admit(&behaviour, start + after)
-    };
-    assert_eq!(
-        decide(Waits(start + seconds(2)), seconds(2)),
-        Admission::Admit
+fn first_standby_needs_a_proof_while_the_primary_has_no_member_key() {
+    let mut store = TestStore::new();
+    set(&mut store, &Key::Sync.at(PATH), ALONE, 0);
+    assert!(
+        SyncSubject::of(&store.0, PATH)
+            .unwrap()
+            .needs_proof_for(PAIR)
     );
-    assert_eq!(
-        decide(Waits(start + seconds(1)), seconds(2)),
-        Admission::Refuse
-    );
-    assert_eq!(decide(Completes, seconds(2)), Admission::Refuse);
-    let failed = decide(Unobservable("wrong password".into()), seconds(2));
-    assert_eq!(failed, Admission::GiveWay("wrong password".into()));
-    assert!(matches!(
-        decide(Unknown, SYNC_REFUSAL_TIME_MAX),
-        Admission::GiveWay(_)
-    ));
 }
 
 #[test]
-fn delayed_check_refuses_and_reports_its_reason_until_the_time_limit() {
+fn standby_is_refused_with_the_cause_until_a_fresh_proof() {
+    use CommitBehaviour::{Completes, Delayed, Unknown, Unobservable, Waits};
     let (subject, start) = (cluster(ALONE, "4.1.5").1, Instant::now());
-    let full = CommitBehaviour::Delayed("too many clients".into());
-    let mut progress = SyncProgress::new(None, start);
-    for (after, is_refused, state) in [
-        (seconds(0), true, None),
-        (seconds(2), true, Some(SyncState::Pending)),
-        (SYNC_REFUSAL_TIME_MAX, false, Some(SyncState::Unusable)),
+    for (behaviour, cause) in [
+        (Unknown, None),
+        (Completes, None),
+        (Delayed("too many clients".into()), Some("too many clients")),
+        (Unobservable("no password".into()), Some("no password")),
+        (Waits(start), Some(SLOW_SAMPLES)),
     ] {
-        let admission = progress.admit(&full, start + after);
-        assert_eq!(admission == Admission::Refuse, is_refused);
-        progress.observe(&subject, &full, start + after);
-        let detail = Some("too many clients".into());
-        assert_eq!(
-            progress.result,
-            state.map(|state| SyncResult { state, detail })
-        );
+        let mut progress = SyncProgress::new(Some(SyncState::Confirmed.into()), start);
+        let mut now = start;
+        while now < start + seconds(86_400) {
+            now += seconds(10);
+            assert!(!progress.admits(&behaviour, now), "{behaviour:?}");
+            progress.observe(&subject, &behaviour, now);
+        }
+        let (state, detail) = (SyncState::Pending, cause.map(Into::into));
+        assert_eq!(progress.result, Some(SyncResult { state, detail }));
+        assert!(progress.admits(&Waits(now), now));
+    }
+}
+
+#[test]
+fn named_standby_is_doubted_only_after_a_temporary_failure() {
+    use CommitBehaviour::{Delayed, Unobservable};
+    let (subject, start) = (cluster(PAIR, "4.1.5").1, Instant::now());
+    for (behaviour, expected) in [
+        (Delayed("too many clients".into()), SyncState::Pending),
+        (Unobservable("no password".into()), SyncState::Unusable),
+    ] {
+        let mut progress = SyncProgress::new(None, start);
+        progress.observe(&subject, &behaviour, start + seconds(86_400));
+        assert_eq!(progress.state(), Some(expected));
     }
 }
 
@@ -124,7 +126,7 @@ fn check_ends_when_patroni_gives_up_its_standby_and_commits_complete() {
     use CommitBehaviour::{Completes, StillWaits, Unknown};
     let (subject, start) = (cluster(ALONE, "4.1.5").1, Instant::now());
     let mut progress = SyncProgress::new(Some(SyncState::Confirmed.into()), start);
-    progress.admit(&Unknown, start);
+    progress.admits(&Unknown, start);
     for (at, behaviour, expected) in [
         (2, Unknown, SyncState::Pending),
         (40, StillWaits, SyncState::StillWaits),

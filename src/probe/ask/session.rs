@@ -109,8 +109,8 @@ impl Session {
         Ok(rows)
     }
 
-    /// Runs a simple query, and returns `true` if the server has sent a warning. That is the only sign
-    /// that a cancel request has ended a commit's wait for the standby.
+    /// Runs a simple query, and returns `true` if the server has warned about a commit's wait for the
+    /// standby. That is the only sign that a cancel request has ended the wait.
     ///
     /// # Errors
     /// The query failed, or the session has ended.

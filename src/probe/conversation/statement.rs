@@ -74,7 +74,8 @@ pub struct Response {
     /// The rows before the last one.
     pub earlier_rows: Vec<Row>,
     error: Option<ServerError>,
-    /// Whether the server has sent a notice or a warning.
+    /// Whether the server has sent a warning that may concern a commit's wait for the standby. Others
+    /// can accompany every commit, as before a transaction ID wraparound.
     pub has_notice: bool,
 }
 
@@ -111,8 +112,9 @@ impl Response {
                     self.error = Some(error);
                 }
                 Ok(Some(Message::NoticeResponse(body))) => {
-                    self.has_notice = true;
                     let notice = verdict::read(body.fields());
+                    let routine = notice.as_ref().and_then(|it| it.routine.as_deref());
+                    self.has_notice |= routine.is_none_or(|it| it.starts_with("SyncRep"));
                     let crash = notice.filter(|it| &*it.sqlstate == CRASH_SHUTDOWN);
                     self.error = self.error.take().or(crash);
                 }

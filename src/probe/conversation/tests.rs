@@ -207,6 +207,20 @@ fn errors_behind_the_authentication_count() {
 }
 
 #[test]
+fn only_a_warning_from_another_routine_leaves_a_commit_confirmed() {
+    for (routine, expected) in [
+        ("RSyncRepWaitForLSN\0", true),
+        ("", true),
+        ("RGetNewTransactionId\0", false),
+    ] {
+        let mut response = statement::Response::default();
+        let body = format!("SWARNING\0C01000\0Mtext\0{routine}\0");
+        response.on_bytes(&message(b'N', body.as_bytes()));
+        assert_eq!(response.has_notice, expected, "{routine}");
+    }
+}
+
+#[test]
 fn terminate_is_sent_only_after_authentication() {
     let welcome = [
         request(0, b""),

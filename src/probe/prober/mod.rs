@@ -137,7 +137,8 @@ impl Prober {
 
     /// Starts the sync check on the server at `host`.
     pub fn start_sync_check(&self, host: Host) -> SyncCheck {
-        let options = self.inner.settings.borrow().options.clone();
+        let inner = Rc::downgrade(&self.inner);
+        let options = move || Some(inner.upgrade()?.settings.borrow().options.clone());
         SyncCheck::start(self.inner.session_runner.clone(), host, options)
     }
 

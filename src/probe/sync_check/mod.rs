@@ -10,14 +10,15 @@
 //! 2. A further commit returns. It began after every commit that has skipped the wait, so a synchronous
 //!    standby has flushed all of those.
 //!
-//! A reload voids the proof. `task` has the I/O, `sql` the statements, `proof` draws the conclusions,
-//! and `failure` decides which errors are worth waiting for.
+//! A reload voids the proof. `task` has the I/O, `sql` the statements, and `proof` draws the conclusions.
 
 use std::rc::Rc;
 
+use super::ask::session::LoginFailure;
+use super::conversation::statement::StatementError;
+use super::verdict;
 use crate::reactor::Instant;
 
-mod failure;
 mod proof;
 mod sql;
 mod task;
@@ -40,4 +41,31 @@ pub enum CommitBehaviour {
     Delayed(Rc<str>),
     /// The check cannot run, for this reason. It is bounded and printable.
     Unobservable(Rc<str>),
+}
+
+impl CommitBehaviour {
+    /// Describes a failed login. A silent server to which this process has never logged in may be behind
+    /// a firewall.
+    fn of_login(failure: LoginFailure, has_logged_in: bool) -> Self {
+        let answer = match failure {
+            LoginFailure::Rejected(why) => return Self::Unobservable(why),
+            LoginFailure::Interrupted(why) => return Self::Delayed(why),
+            LoginFailure::Unavailable(answer) => answer,
+        };
+        // A postmaster that cannot fork sends no SQLSTATE.
+        let error = answer.error().filter(|it| !it.sqlstate.is_empty());
+        Self::failed(error.map_or(has_logged_in, verdict::is_temporary), &answer)
+    }
+
+    fn of_statement(error: StatementError) -> Self {
+        Self::failed(error.is_temporary(), &error)
+    }
+
+    fn failed(is_temporary: bool, why: &impl ToString) -> Self {
+        if is_temporary {
+            Self::Delayed(why.to_string().into())
+        } else {
+            Self::Unobservable(why.to_string().into())
+        }
+    }
 }

@@ -97,9 +97,6 @@ pub const SYNC_SAMPLE_INTERVAL: Duration = Duration::from_millis(150);
 /// empty `synchronous_standby_names`, set it again and write `sync`.
 pub const SYNC_PROOF_AGE_MAX: Duration = Duration::from_secs(1);
 
-/// How long a standby is refused for lack of that proof.
-pub const SYNC_REFUSAL_TIME_MAX: Duration = Duration::from_secs(30 * 60);
-
 /// The time before the first audit of a server, which is often still starting.
 pub const AUDIT_DELAY: Duration = Duration::from_secs(12);
 

@@ -1,12 +1,14 @@
 """The sync check: Patroni records a standby as synchronous only when commits wait for it."""
 
 import json
+import re
 from contextlib import ExitStack, contextmanager
 
 import pytest
 from contract import built
 from framework import clock, paths
 from framework.patroni import early_release, faults, judgement
+from framework.patroni.administration import change_password
 from framework.patroni.cluster import await_that
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
@@ -156,17 +158,87 @@ def test_check_costs_at_most_two_loops_and_checkpoints_do_not_withhold_redundanc
     checkpoints.kill()
 
 
+def repair(s, step):
+    """Opens the section of the manual that the status names, and runs one of its steps."""
+    command = re.search(r"pg-witness help repairing-[\w-]+", " ".join(page(s, "status.txt").split()))[0]
+    assert "Repairing the sync check" in s.witness.host.shell(command).stdout
+    book = Runbook(s, "failover.md", "Repairing the sync check")
+    book.skip(through=step - 1)
+    book.run(through=step)
+
+
+@contextmanager
+def refused_after_a_restart(s, *words):
+    """Restarts the standby, and requires that it is synchronous only after the repair in the `with`."""
+    primary, standby = s.primary(), s.standby()
+    with faults.PATRONI_STOPPED(s, standby):
+        await_no_names(s, primary)
+    for expected in (PENDING, *words):
+        await_status(s, expected)
+    await_refusals(primary, 2)
+    s.application.await_writes(2)
+    assert not recorded_standby(s)
+    assert (cluster(s)["failover"]["answer"], cluster(s)["writes"]["answer"] == "no") == ("no", False)
+    yield
+    await_status(s, "(in sync) takes over")
+    s.await_unchanged(primary)
+
+
+@scenario(**LIGHT, mode=rotate("on", "quorum"))
+def test_standby_is_refused_until_the_role_is_repaired(s, mode):
+    s.configure({"synchronous_mode": mode})
+    primary = s.await_well()
+    functions = "pg_logical_emit_message|pg_stat_get_(activity|backend_.*)|set_config|pg_show_all_settings"
+    hardening = (
+        "DO $$DECLARE f regprocedure; BEGIN "
+        f"FOR f IN SELECT oid FROM pg_proc WHERE proname ~ '^({functions})$' LOOP "
+        "EXECUTE format('REVOKE ALL ON FUNCTION %s FROM PUBLIC', f); END LOOP; END$$; "
+        "REVOKE SELECT ON pg_settings FROM PUBLIC"
+    )
+    for statement, *words in [
+        (hardening, "permission denied", "Grant the missing privilege"),
+        ("ALTER ROLE write_check NOLOGIN", "not permitted to log in", "Let the check's role log in"),
+        ("ALTER ROLE write_check VALID UNTIL '2020-01-01'", "Correct the password"),
+        ("ALTER ROLE write_check CONNECTION LIMIT 1", "too many connections for role"),
+    ]:
+        s.query(primary, statement, "postgres")
+        with refused_after_a_restart(s, *words):
+            repair(s, 1)
+
+
 @scenario(**LIGHT)
-def test_check_gives_way_with_a_warning_if_the_login_fails(s):
+def test_standby_is_refused_until_the_password_is_repaired(s):
+    """The check that is running must use the reloaded password."""
+    s.query(s.primary(), "DROP OWNED BY write_check; DROP ROLE write_check", "postgres")
+    with refused_after_a_restart(s, "password authentication failed", "Correct the password"):
+        repair(s, 1)
+        change_password(s, "write_check")
+
+
+@scenario(**LIGHT, dynamic={"synchronous_mode_strict": True})
+def test_strict_mode_commits_while_the_standby_is_refused(s):
     primary, standby = s.primary(), s.standby()
     s.query(primary, "ALTER ROLE write_check NOLOGIN")
     with faults.PATRONI_STOPPED(s, standby):
-        await_no_names(s, primary)
+        await_that(lambda: s.query(primary, "SHOW synchronous_standby_names") == "*", 60, s.describe)
+    await_refusals(primary, 2)
+    s.application.await_writes(2)
+    primary.store.restart()
+    await_refusals(primary, 2)
+    await_status(s, "not permitted to log in")
+    assert not recorded_standby(s)
+    repair(s, 4)
     s.await_unchanged(primary)
-    assert said(primary.store.log, "becomes synchronous without proof")
-    await_status(s, "The sync check cannot run")
-    s.query(primary, "ALTER ROLE write_check LOGIN")
-    await_that(lambda: "sync check" not in page(s, "status.txt"), 90, lambda: page(s, "status.txt"), every_s=1)
+
+
+@scenario(**LIGHT)
+def test_standby_is_refused_until_idle_sessions_are_ended(s):
+    primary = s.primary()
+    # As with PostgreSQL 14 and 15.
+    if int(s.query(primary, "SHOW server_version_num")) >= 160000:
+        s.query(primary, "REVOKE pg_use_reserved_connections FROM write_check")
+    with faults.CONNECTIONS_EXHAUSTED(s, primary), refused_after_a_restart(s, "Free four connections"):
+        repair(s, 3)
 
 
 @scenario(**LIGHT)
@@ -175,13 +247,12 @@ def test_standby_is_refused_while_the_check_finds_no_free_connection(s):
     # The limit does not apply to superusers, such as Patroni.
     s.query(primary, "ALTER DATABASE postgres CONNECTION LIMIT 1")
     with rejoining_during_a_checkpoint(s):
-        await_status(s, "the sync check waits for a session")
+        await_status(s, "the sync check fails on")
         await_refusals(primary, 2)
         assert not recorded_standby(s)
         s.query(primary, "ALTER DATABASE postgres CONNECTION LIMIT -1")
         await_status(s, "only after a busy checkpoint")
     await_status(s, "(in sync) takes over")
-    assert not said(primary.store.log, "without proof")
 
 
 @scenario(**LIGHT)

@@ -117,6 +117,24 @@ def test_short_wait_for_a_prompt_standby_is_seen(server, primary, check):
     await_result(check(server), "Waits")
 
 
+def test_wait_is_seen_if_the_commit_is_faster_than_the_observers_planner(server, primary, check):
+    admin, _ = primary
+    # A fast network and fast disks have the same effect as this delay before the observer's first sample.
+    admin.execute("ALTER FUNCTION pg_conf_load_time() RENAME TO real_load_time")
+    admin.execute(
+        "CREATE FUNCTION pg_catalog.pg_conf_load_time() RETURNS timestamptz LANGUAGE sql "
+        "AS 'SELECT real_load_time() FROM pg_sleep(0.15)'"
+    )
+    set_names(admin, "pg_receivewal", "sync")
+    await_result(check(server), "Waits")
+
+
+def test_check_commits_with_a_read_only_default(server, primary, check):
+    primary[0].execute("ALTER ROLE scrammer SET default_transaction_read_only = on")
+    set_names(primary[0], "pg_receivewal", "sync")
+    await_result(check(server), "Waits")
+
+
 def test_hidden_wait_events_are_reported(server, check):
     start(server, track_activities="off")
     results = check(server)

@@ -16,11 +16,12 @@ use std::rc::{Rc, Weak};
 use std::time::Duration;
 
 use event_listener::Event;
-use pg_witness::config::Etcd3Config;
+use pg_witness::config::{Etcd3Config, LoginHost, ProbeConfig};
 use pg_witness::driver::Driver;
 use pg_witness::interventions::Interventions;
 use pg_witness::probe::Prober;
 use pg_witness::reactor::simulated;
+use pg_witness::util::secret::Secret;
 use smol::future::or;
 
 use crate::gateway::Gateway;
@@ -45,6 +46,8 @@ pub struct Settings {
     pub is_idle: bool,
     /// Whether `pre_promote` runs `end-readers`.
     pub has_hook: bool,
+    /// Whether the servers have `probe.sync_check`. No login of that check succeeds.
+    pub has_sync_check: bool,
 }
 
 /// The state of one server, and the faults that a script sets there.
@@ -206,7 +209,13 @@ impl SyncPair {
     ) {
         let interventions = Interventions::new(member.clone());
         let gateway = etcd3.map(|it| Gateway::new(interventions.clone(), &it));
-        let prober = Rc::new(Prober::default());
+        let sync_check = gateway.is_some() && self.settings.get().has_sync_check;
+        let prober = Rc::new(Prober::new(&ProbeConfig {
+            sync_check,
+            password: Secret::new("password").filter(|_| sync_check),
+            login_to: vec![LoginHost::Network("0.0.0.0/0".parse().unwrap())],
+            ..ProbeConfig::default()
+        }));
         self.probers
             .borrow_mut()
             .insert(host, Rc::downgrade(&prober));

@@ -25,6 +25,7 @@ mod races;
 mod recovery;
 mod releases;
 mod replay;
+mod sync_check;
 mod thin_line;
 mod troubles;
 mod uplink;
@@ -84,6 +85,8 @@ pub enum Script {
     PrimaryFalters,
     /// The primary is interrupted or fails while its standby lags in replay.
     ReplayLags,
+    /// The sync check cannot log in while the standby waits to become synchronous.
+    SyncCheckFails,
     /// The primary stays healthy while single links and the witness fail.
     PrimaryIsHealthy,
     /// The standby loses its power while the primary's host cannot open connections.
@@ -117,7 +120,7 @@ pub enum Script {
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 27] = [
+    pub const ALL: [Self; 28] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -131,6 +134,7 @@ impl Script {
         Self::PrimaryFails,
         Self::PrimaryFalters,
         Self::ReplayLags,
+        Self::SyncCheckFails,
         Self::PrimaryIsHealthy,
         Self::PrimaryCannotConnect,
         Self::ReleaseRace,
@@ -203,6 +207,7 @@ impl World {
             Script::PrimaryFails => self.primary_fails(rows),
             Script::PrimaryFalters => self.primary_falters(),
             Script::ReplayLags => self.replay_lags(rows),
+            Script::SyncCheckFails => self.sync_check_fails(rows),
             Script::PrimaryIsHealthy => self.primary_is_healthy(rows),
             Script::PrimaryCannotConnect => self.primary_cannot_connect(rows),
             Script::ReleaseRace => self.release_race(rows),

@@ -68,6 +68,7 @@ impl World {
             wal_sender_timeout: seconds(*[5, 60].choose(&mut self.rng).unwrap()),
             is_idle: may_be_idle && self.rng.random(),
             has_hook: self.plan.script == Some(super::Script::ReplayLags),
+            has_sync_check: self.plan.script == Some(super::Script::SyncCheckFails),
         };
         journal::write(&format!("WORLD {settings:?}"));
         let first = self.rng.random_range(0..2);
