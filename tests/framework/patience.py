@@ -11,12 +11,14 @@ import psycopg
 
 class Patience:
     """Ends the connection of a statement that takes longer than `limit_s`; for one
-    statement at a time."""
+    statement at a time. With `cancel_s`, it sends one cancel request after that time, as a driver's query timeout does."""
 
-    def __init__(self, limit_s):
+    def __init__(self, limit_s, cancel_s=0):
         self._limit_s = limit_s
         self._waiting = None  # (since when, the connection)
         threading.Thread(target=self._watch, daemon=True).start()
+        if cancel_s:
+            threading.Thread(target=self._cancel, args=(cancel_s,), daemon=True).start()
 
     def row(self, connection, sql, arguments=()):
         """The first row that the statement gives. psycopg.Error when it took too long."""
@@ -25,6 +27,20 @@ class Patience:
             return connection.execute(sql, arguments).fetchone()
         finally:
             self._waiting = None
+
+    def _cancel(self, after_s: float) -> None:
+        cancelled = None
+        while True:
+            time.sleep(0.1)
+            waiting = self._waiting
+            if waiting is None or waiting is cancelled or time.monotonic() - waiting[0] < after_s:
+                continue
+            cancelled = waiting
+            try:
+                waiting[1].cancel_safe(timeout=after_s)
+                print(f"{time.time():.3f} sent a cancel request", flush=True)
+            except psycopg.Error:
+                pass
 
     def _watch(self):
         while True:

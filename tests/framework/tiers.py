@@ -50,7 +50,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--soak-minutes", metavar="N", type=float, default=2, help="the duration of each soak test (default: 2)"
     )
     group.addoption("--faults", metavar="N", type=int, help="the number of faults of the nemesis, from --seed on")
-    group.addoption("--stalls", action="store_true", help="with --faults, add hung disks and stall failover")
+    group.addoption("--episodes", metavar="N", type=int, help="the number of its mixed episodes, from --seed on")
+    group.addoption(
+        "--kinds", metavar="KIND,...", help="with --episodes, any of blackout, revert, revert-host, cancel and overlap"
+    )
+    group.addoption(
+        "--stalls", action="store_true", help="with --faults or --episodes, add hung disks and stall failover"
+    )
 
 
 def shard(text: str) -> tuple[int, int]:

@@ -1,6 +1,7 @@
-"""Seeded random faults that overlap. `--faults`, `--seed` and `--stalls` choose other schedules."""
+"""Seeded random faults. `--faults`, `--episodes`, `--kinds`, `--seed` and `--stalls` choose other schedules."""
 
 from framework.patroni.nemesis import campaign
+from framework.patroni.nemesis.mixed import DEFAULT_KINDS, MixedSchedule, mixed_schedules, parse_kinds
 from framework.patroni.nemesis.schedule import Schedule, schedules
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import scenario
@@ -13,6 +14,7 @@ def case(schedule, **keywords):
     return {
         "schedule": schedule,
         "fast_failover": schedule.is_fast,
+        "stall_failover": schedule.is_fast and isinstance(schedule, MixedSchedule),
         **(STALLS if schedule.has_stalls else {}),
         **keywords,
     }
@@ -22,9 +24,13 @@ def cases(config):
     seed = config.getoption("--seed") or 1 + 4 * config.getoption("--turn")
     if count := config.getoption("--faults"):
         return [case(it) for it in schedules(seed, count, config.getoption("--stalls"))]
+    if count := config.getoption("--episodes"):
+        kinds = parse_kinds(config.getoption("--kinds") or ",".join(DEFAULT_KINDS))
+        return [case(it) for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))]
     return [
         case(SHORT, tier="default"),
         *map(case, schedules(seed, 30)),
+        *(case(MixedSchedule(seed + index, 6)) for index in range(2)),
         case(Schedule(seed + 2, 6, has_stalls=True)),
         case(Schedule(seed + 3, 6, has_stalls=True), production=True),
     ]

@@ -1,6 +1,6 @@
 """An application that writes all the time and remembers what was acknowledged.
 
-As a program (on its machine): application.py NAME JOURNAL CONNINFO PAUSE_S PATIENCE_S BATCH_MB.
+As a program (on its machine): application.py NAME JOURNAL CONNINFO PAUSE_S PATIENCE_S BATCH_MB CANCEL_S.
 It commits one row after the other, and reads the file CONNINFO before each connection. The
 journal has a line for each commit that was acknowledged: see `Write`."""
 
@@ -58,6 +58,8 @@ class Application:
         self.conninfo_file = folder / f"{name}.conninfo"
         #: These take effect at the next start.
         self.pause_s, self.patience_s, self.batch_mb = pause_s, PATIENCE_S, batch_mb
+        #: The query timeout, which sends a cancel request; 0 for none.
+        self.cancel_s = 0
         self._parsed = []
         self._offset = 0
         self.process = None
@@ -77,7 +79,7 @@ class Application:
 
     def _command(self):
         return [paths.python(), __file__, self.name, self.journal, self.conninfo_file, self.pause_s, self.patience_s,
-                self.batch_mb]
+                self.batch_mb, self.cancel_s]
 
     def ended(self):
         if self.process is not None:
@@ -133,8 +135,8 @@ def _parse(client, line):
     return Write(client, float(begin), float(end), int(id_), server, int(timeline, 16), int(lsn))
 
 
-def write(name, journal, conninfo_file, pause_s, patience_s, batch_mb):
-    patience = Patience(patience_s)
+def write(name, journal, conninfo_file, pause_s, patience_s, batch_mb, cancel_s):
+    patience = Patience(patience_s, cancel_s)
     insert = INSERT.format(source=f"FROM load_batch({batch_mb})" if batch_mb else "")
     # What was under way when we ended may be committed: never the same id again.
     id_ = max((int(line.split()[2]) for line in open(journal) if line.endswith("\n")), default=0) + 10
@@ -158,4 +160,5 @@ def write(name, journal, conninfo_file, pause_s, patience_s, batch_mb):
 
 
 if __name__ == "__main__":
-    write(sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4]), float(sys.argv[5]), int(sys.argv[6]))
+    write(sys.argv[1], sys.argv[2], sys.argv[3], float(sys.argv[4]), float(sys.argv[5]), int(sys.argv[6]),
+          float(sys.argv[7]))

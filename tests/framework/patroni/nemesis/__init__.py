@@ -1,2 +1,2 @@
-"""Random overlapping faults on the reference cluster. `schedule` derives them from a seed, `faults` injects and
-repairs them, `campaign` checks the cluster after each episode, and `summary` tabulates the runs."""
+"""Random faults on the reference cluster. `schedule` and `mixed` derive them from a seed, `injector` injects and
+repairs them, and `campaign` checks the cluster after each episode."""

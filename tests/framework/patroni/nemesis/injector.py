@@ -16,9 +16,12 @@ from ..host import PATRONI_CONFIG, SCOPE
 from ..parts import Program
 from . import schedule
 from .schedule import HANG, KILL, PAUSE, POWER_CUT, STOP, Episode, Injection
+from .snapshot import Snapshot
 
 #: systemd's default `TimeoutStopSec`, after which it kills the process.
 STOP_LIMIT_S = 90
+#: The time in which a server that has every commit must resume writes, with a quorum and without the other server.
+COMMIT_LIMIT_S = 90
 
 #: The fault for each part and kind of a schedule. A host is powered off after its programs have stopped.
 FAULTS = {
@@ -55,13 +58,15 @@ def _until(condition: Callable[[], object], limit_s: float) -> Steps:
 class Injector:
     """Runs one episode on a cluster that is redundant."""
 
-    def __init__(self, s: Cluster) -> None:
-        self._s, self._began = s, clock.now()
+    def __init__(self, s: Cluster, snapshot: Snapshot | None = None) -> None:
+        self._s, self._began, self._snapshot = s, clock.now(), snapshot
         primary = s.await_well()
         self._members = {schedule.PRIMARY: primary, schedule.STANDBY: s.other(primary), schedule.WITNESS: s.witness}
         self._machines = {schedule.CLIENT: s.outside, **{role: it.machine for role, it in self._members.items()}}
         #: The faults that have been injected. PostgreSQL may be down throughout the time of its fault.
         self.injected: list[Injection] = []
+        #: The faults whose repair has waited in vain for a commit.
+        self.without_commit: list[Injection] = []
 
     def run(self, episode: Episode) -> None:
         """Returns when every fault has been repaired."""
@@ -97,12 +102,37 @@ class Injector:
         self._supervise(at_once=True)
         self._s.step(f"fault on {self._machines[fault.role].name}, {fault}")
         self.injected.append(fault)
-        special = {schedule.PARTITION: self._partition, schedule.SWITCHOVER: self._switch_over}
+        special = {
+            schedule.PARTITION: self._partition,
+            schedule.SWITCHOVER: self._switch_over,
+            schedule.REVERT: self._revert,
+        }
         inject = self._condition if fault.kind in CONDITIONS else special.get(fault.kind, self._hit)
         with ExitStack() as repairs:
             yield from inject(fault, repairs)
             yield from self._at(fault.end_s)
+            if fault.awaits_commit:
+                yield from self._await_commit(fault)
             self._s.step(f"repair on {self._machines[fault.role].name}, {fault}")
+
+    def _await_commit(self, fault: Injection) -> Steps:
+        since, address = clock.now(), self._machines[fault.role].address
+
+        def has_committed() -> bool:
+            latest = [write for application in self._s.applications() for write in application.acknowledged()[-1:]]
+            return any(write.begin > since and write.server != address for write in latest)
+
+        yield from _until(has_committed, COMMIT_LIMIT_S)
+        if not has_committed():
+            self._s.step(f"no commit: {self._s.witness.host.shell('pg-witness status -v', check=False).stdout}")
+            self.without_commit.append(fault)
+
+    def _revert(self, fault: Injection, repairs: ExitStack) -> Steps:
+        assert self._snapshot and self._snapshot.node is self._members[fault.role]
+        repairs.enter_context(faults.POWER_CUT(self._s, self._snapshot.node))
+        # A simultaneous power cut of the other server comes first.
+        yield
+        self._snapshot.restore()
 
     def _condition(self, fault: Injection, repairs: ExitStack) -> Steps:
         repairs.enter_context(CONDITIONS[fault.kind](self._s, self._members[fault.role]))

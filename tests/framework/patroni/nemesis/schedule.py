@@ -22,6 +22,8 @@ HOST, PATRONI, POSTGRESQL, DCS, HAPROXY, DISK, CHECKPOINTER = (
     "disk",
     "checkpointer",
 )
+#: A power cut, after which a server boots from a snapshot of its database's `DISK`, or of the whole `HOST`.
+REVERT = "revert"
 #: The conditions that some episodes have besides their faults.
 LOST_ADDRESS, SLOW_REPLAY, FULL_POOLS = CONDITIONS = ("lost address", "slow replay", "full pools")
 #: The roles of the hosts when an episode begins.
@@ -58,10 +60,13 @@ class Injection:
     #: For a partition: the roles of the unreachable hosts, and `drop`, `reject` or `one way`.
     peers: tuple[str, ...] = ()
     how: str = ""
+    #: Whether the repair also waits until another server has acknowledged a commit, which must happen.
+    awaits_commit: bool = False
 
     def __str__(self) -> str:
         peers = f" from {', '.join(self.peers)} ({self.how})" if self.peers else ""
-        return f"{self.start_s:.1f} to {self.end_s:.1f} s: {self.kind} of the {self.role}'s {self.part}{peers}"
+        until = " and a commit" if self.awaits_commit else ""
+        return f"{self.start_s:.1f} to {self.end_s:.1f} s{until}: {self.kind} of the {self.role}'s {self.part}{peers}"
 
     def conflicts_with(self, other: "Injection") -> bool:
         """Returns True if both act on one process, so that one repair would end both."""
@@ -85,6 +90,11 @@ class Episode:
     faults: tuple[Injection, ...]
     #: When a batch load starts, if there is one.
     batch_s: float | None
+    kind: str = "overlap"
+    #: Whether it begins only when fast failover is armed, if the cluster has that.
+    needs_arming: bool = True
+    #: The least age of the snapshot that a `REVERT` restores.
+    snapshot_age_s: float = 0
 
 
 @dataclass(frozen=True)
@@ -95,6 +105,7 @@ class Schedule:
     faults: int = FAULTS_PER_SEED
     #: Whether disks hang and checkpoints are busy too. The cluster then has fast failover and stall failover.
     has_stalls: bool = False
+    has_cancelling_client: bool = False
 
     def __str__(self) -> str:
         return f"seed {self.seed}, {self.faults} faults" + (", with stalls" if self.has_stalls else "")
