@@ -28,6 +28,7 @@ mod arguments;
 pub(crate) mod check_config;
 mod checkpoint;
 mod commands;
+mod commit_guard;
 mod completions;
 mod configured;
 mod dcs;
@@ -99,6 +100,8 @@ pub enum Invocation {
     Maintain(maintain::MaintainArgs),
     /// Prepare the stop of the Patroni that has this configuration.
     Checkpoint(PathBuf),
+    /// Install the commit guard for the server of that Patroni.
+    InstallCommitGuard(PathBuf),
     /// Print the variables that describe the server in this Patroni configuration.
     ServerEnv(PathBuf),
     /// Watch the shutdown of that Patroni's server; in this process, if the flag is set.
@@ -193,6 +196,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Adopt { cluster, config } => adopt::main(&to_run(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
+        Invocation::InstallCommitGuard(file) => commit_guard::main(&file),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::ServerEnv(file) => server_env::main(&file),
         Invocation::EndReaders(file) => end_readers::main(&file),
@@ -321,6 +325,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
         "maintain" => Invocation::Maintain(maintain::parse(arguments)?),
+        "install-commit-guard" => Invocation::InstallCommitGuard(patroni_file(arguments)),
         "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
         "env" => Invocation::ServerEnv(patroni_file(arguments)),
         "end-readers" => Invocation::EndReaders(patroni_file(arguments)),

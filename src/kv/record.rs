@@ -45,6 +45,8 @@ pub enum Field {
     Symptoms,
     /// The findings of a member's audit, each on a line: the topic's code, a space, and the text.
     Audit,
+    /// The first server that a member has found to lack the commit guard.
+    Unguarded,
     /// The time at which a host's maintenance began.
     Began,
     /// The server on a host that is or was under maintenance.
@@ -75,6 +77,7 @@ impl Field {
             Self::AsynchronousPrimary => "asynchronous_primary",
             Self::Symptoms => "symptoms",
             Self::Audit => "audit",
+            Self::Unguarded => "unguarded",
             Self::Began => "began",
             Self::Server => "server",
             Self::Successor => "successor",

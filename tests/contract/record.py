@@ -30,7 +30,7 @@ FORMS = [
     "dcs list -c witness.yml", "dcs get sync -c witness.yml", "dcs delete missing --force --if-exists --address 10.77.0.11:1",
     "new-cluster orders pg1=10.77.0.11 pg2=10.77.0.12 witness=10.77.0.13", "checkpoint missing.yml",
     "env missing.yml", "watch-shutdown missing.yml", "replace-host pg2", "replace-host witness=10.77.0.14",
-    "end-readers missing.yml", "maintain -c missing.yml",
+    "end-readers missing.yml", "install-commit-guard missing.yml", "maintain -c missing.yml",
 ]
 OPTIONS = [
     "--json", "--verbose", "--short", "--watch", "--nagios", "--online", "--back", "--write", "--cluster stereo", "--output json",

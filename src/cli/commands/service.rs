@@ -70,6 +70,20 @@ pub(super) const COMMANDS: &[CliCommand] = &[
         exit_codes: &[],
     },
     CliCommand {
+        name: "install-commit-guard",
+        summary: "Install the module that keeps a cancel request from losing a commit.",
+        forms: &[("[FILE]", "")],
+        details: &[
+            "A server's install script and the catch-up script run this command as root. FILE is \
+             Patroni's configuration, by default /etc/patroni/config.yml.",
+            "If PostgreSQL is running without the guard, the command reloads it, so that each new \
+             session has the guard. If that is impossible, it prints the reason, and still succeeds. \
+             See pg-witness help the-commit-guard.",
+        ],
+        options: &[],
+        exit_codes: &[],
+    },
+    CliCommand {
         name: "end-readers",
         summary: "End the queries that delay a promotion.",
         forms: &[("[FILE]", "")],

@@ -1,15 +1,15 @@
 //! `pg-witness wrap-postgres`: installs the script through which Patroni starts PostgreSQL. Its checks
 //! must never keep a server from starting that has run without them.
 
-use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 
 use super::failure::Failure;
-use super::output::print;
+use super::output::{print, replace_file};
 use crate::config::PatroniAccess;
 
 const SCRIPT: &str = include_str!("postgres.sh");
@@ -63,17 +63,9 @@ fn missing_items(file: &Path, patroni: &PatroniAccess) -> io::Result<String> {
     }
 }
 
-/// Replaces the file by renaming, so that a concurrent start or a power cut finds a whole one.
 fn install(path: &str, text: &str, mode: u32) -> Result<(), Failure> {
-    let write = || {
-        let partial = format!("{path}.partial");
-        let mut file = File::create(&partial)?;
-        file.write_all(text.as_bytes())?;
-        file.set_permissions(Permissions::from_mode(mode))?;
-        file.sync_all()?;
-        fs::rename(partial, path)
-    };
-    write().map_err(|error: io::Error| Failure::Failed(format!("cannot write {path}: {error}")))
+    replace_file(Path::new(path), text.as_bytes(), mode)
+        .map_err(|error| Failure::Failed(format!("cannot write {path}: {error}")))
 }
 
 #[cfg(test)]

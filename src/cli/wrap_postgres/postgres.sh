@@ -5,6 +5,7 @@
 # This script must not need pg-witness, whose package can be downgraded or removed.
 memory_file=/etc/patroni/memory.conf
 not_required=/etc/patroni/not-required
+commit_guard=/etc/patroni/commit-guard
 
 # In a trial, Patroni's file is on standard input, the script prints each item that is missing, and starts nothing.
 if [ "$1" = --trial ]; then is_trial=true config=-; else is_trial=false config=/etc/patroni/config.yml; fi
@@ -50,11 +51,21 @@ require_tablespaces() {
     done
 }
 
-data_dir='' previous=''
+# Loads the commit guard only in a tested version that runs with it. See pg-witness help how-the-commit-guard-is-loaded.
+preload_commit_guard() {
+    [ ! -s $commit_guard.conf ] || true > $commit_guard.conf
+    [ -e $commit_guard.so ] || return 0
+    libraries="$commit_guard.so${LD_PRELOAD:+ $LD_PRELOAD}"
+    case $(LD_PRELOAD=$libraries "$postgres" --version) in
+        *') 1'[4-9][!0-9]*) export LD_PRELOAD="$libraries" ;;
+    esac
+}
+
+data_dir='' previous='' is_start=false
 for option; do
     case $option in
         --config-file=*/postgresql.conf) include_memory_file "${option#*=}" ;;
-        --listen_addresses=*) require_address "${option#*=}" ;;
+        --listen_addresses=*) require_address "${option#*=}"; is_start=true ;;
         # This option only prints a setting.
         -C) data_dir='' ;;
     esac
@@ -66,4 +77,6 @@ done
 ! $is_trial || exit 0
 
 # Patroni has appended this script's path in bin_name to bin_dir.
-exec "${0%../../../../../../../../../../etc/patroni/postgres}postgres" "$@"
+postgres=${0%../../../../../../../../../../etc/patroni/postgres}postgres
+! $is_start || preload_commit_guard
+exec "$postgres" "$@"

@@ -19,7 +19,7 @@ impl Server {
     }
 
     fn starts(&self, arguments: &str) -> bool {
-        let script = SCRIPT.replace(NOT_REQUIRED, "not-required");
+        let script = SCRIPT.replace("=/etc/patroni/", "=");
         let output = Command::new("sh")
             .args(["-c", &script.replace("\nexec ", "\n: "), WRAPPER])
             .args(arguments.split(' '))

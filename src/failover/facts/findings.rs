@@ -41,6 +41,8 @@ pub struct Findings {
     pub asynchronous_primary: Option<Name>,
     /// The symptoms of the servers on the member's own host.
     pub symptoms: Vec<(Symptom, Name)>,
+    /// The first server on which the member's audit has found the commit guard turned on, but not loaded.
+    pub unguarded: Option<Name>,
     /// The findings of the member's audit.
     pub audit: Vec<AuditFinding>,
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::Protection;
+use super::{Protection, commit_guard};
 use crate::failover::arming::{ArmingState, shared};
 use crate::failover::checks::sync_check;
 use crate::failover::observations::symptoms;
@@ -29,7 +29,7 @@ pub(super) enum Ability {
     Unable(Diagnosis),
 }
 
-pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 4] {
+pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 5] {
     let (raft, wall) = (&facts.raft, UNIX_EPOCH + Duration::from_secs(facts.clock_s));
     let (scope, fast, stall) = (
         &assessed.scope,
@@ -57,6 +57,7 @@ pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection
         (Protection::StallFailover, stall_failover),
         (Protection::SyncCheck, of_sync_check(assessed)),
         (Protection::WriteCheck, write_check),
+        (Protection::CommitGuard, commit_guard::ability(assessed)),
     ]
     .map(|(it, ability)| {
         (
@@ -186,6 +187,7 @@ pub(in crate::failover) fn findings(facts: &Facts, assessed: &ScopeAssessment) -
         sync_check_obstacle: obstacle.as_deref().and_then(printable_if_any),
         asynchronous_primary: writer.filter(is_asynchronous).map(|it| it.name.clone()),
         symptoms: symptoms::of_this_host(raft, scope),
+        unguarded: commit_guard::unguarded(scope),
         audit: scope.audit.clone(),
     }
 }

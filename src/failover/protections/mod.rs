@@ -13,6 +13,7 @@ use crate::reactor::Instant;
 use crate::util::format::capital;
 
 mod ability;
+mod commit_guard;
 
 pub(super) use self::ability::{findings, login_advice};
 
@@ -26,6 +27,7 @@ enum Protection {
     StallFailover,
     SyncCheck,
     WriteCheck,
+    CommitGuard,
 }
 
 impl Protection {
@@ -35,6 +37,7 @@ impl Protection {
             Self::StallFailover => "stall failover",
             Self::SyncCheck => "the sync check",
             Self::WriteCheck => "the write check",
+            Self::CommitGuard => "the commit guard",
         }
     }
 }

@@ -3,6 +3,7 @@
 use super::fast_failover::{Timeline, VERSIONS};
 use super::*;
 use crate::failover::arming::{ArmingState, KeyVersions};
+use crate::probe::audit::AuditReport;
 
 const STANDBY: usize = 1;
 const WITNESS: usize = 2;
@@ -127,6 +128,32 @@ fn planned_work_other_faults_and_an_older_members_silence_raise_no_alarm() {
             "{row}"
         );
     }
+}
+
+fn audit_without_guard(case: &mut Case) {
+    let mut report = AuditReport::new(Instant::now());
+    report.lacks_commit_guard = true;
+    case.probes[1].1.audit = Some(report.into());
+}
+
+#[test]
+fn server_without_the_commit_guard_is_a_lapse_on_each_host_of_a_synchronous_cluster() {
+    let shared: Change =
+        |it| it.remembered = |scope| share(scope, |it| it.unguarded = Some("b".into()));
+    for (this, change) in [(STANDBY, audit_without_guard as Change), (WITNESS, shared)] {
+        let mut timeline = Timeline::new(this);
+        assert_eq!(alarms(&during(&mut timeline, 0..=290, change)), [""; 0]);
+        let found = alarms(&during(&mut timeline, 300..=340, change)).concat();
+        let cause = "The commit guard cannot act, because PostgreSQL on b has not loaded it";
+        assert!(found.starts_with(cause), "{found}");
+        assert!(found.ends_with(": pg-witness install-commit-guard"));
+        assert!(during(&mut timeline, 350..=400, |_| ()).is_protected());
+    }
+    let cluster = during(&mut Timeline::new(STANDBY), 0..=400, |it| {
+        audit_without_guard(it);
+        it.config("{}");
+    });
+    assert_eq!(alarms(&cluster), [""; 0]);
 }
 
 #[test]

@@ -39,6 +39,10 @@ fn encode(findings: &Findings, wall: f64) -> Value {
         .text(Field::StallFailover, &arming(&findings.stall_failover))
         .text(Field::AsynchronousPrimary, primary.map_or("", Name::raw))
         .text(Field::Symptoms, &String::from_iter(symptoms))
+        .text(
+            Field::Unguarded,
+            findings.unguarded.as_ref().map_or("", Name::raw),
+        )
         .text(Field::Audit, &String::from_iter(audit))
         .build()
 }
@@ -68,6 +72,7 @@ fn decode(stored: Record<'_>) -> Findings {
         sync_check_obstacle: text(Field::Detail).and_then(printable_if_any),
         asynchronous_primary: text(Field::AsynchronousPrimary).map(Name::from),
         symptoms: symptoms.collect(),
+        unguarded: text(Field::Unguarded).map(Name::from),
         audit: audit.collect(),
     }
 }
@@ -126,6 +131,7 @@ mod tests {
             sync_check_obstacle: Some("wrong password".into()),
             asynchronous_primary: Some("pg1".into()),
             symptoms: Symptom::ALL.map(|it| (it, "pg 2".into())).into(),
+            unguarded: Some("pg2".into()),
             audit: vec![
                 AuditFinding::new(Topic::RoleExpired, "two\r\nlines"),
                 AuditFinding::new(Topic::StandbyDiffers, &"é ".repeat(900)),

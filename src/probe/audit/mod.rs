@@ -26,6 +26,8 @@ pub struct AuditReport {
     pub unarchived_since: Option<Instant>,
     /// The server's message, if the session could not load a library.
     pub library_error: Option<Rc<str>>,
+    /// Whether `pg_witness.commit_guard` is on, although the session has not loaded the commit guard.
+    pub lacks_commit_guard: bool,
     /// The fault of `pg_hba.conf`, if the audit may check that file.
     pub hba_fault: Option<HbaFault>,
     /// The first few settings with which a database or role does not wait for the standby.
@@ -45,6 +47,7 @@ impl AuditReport {
             at,
             unarchived_since: None,
             library_error: None,
+            lacks_commit_guard: false,
             hba_fault: None,
             asynchronous: Vec::new(),
             asynchronous_count: 0,

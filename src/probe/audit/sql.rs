@@ -33,6 +33,11 @@ pub(super) fn library_error(error: &ServerError) -> Option<Rc<str>> {
     .then(|| error.message.clone())
 }
 
+/// Returns `true` if the commit guard is turned on, but not loaded. A setting that no module has defined has a
+/// value, but no row.
+pub(super) const LACKS_COMMIT_GUARD: &str = "SELECT current_setting('pg_witness.commit_guard', true) ~* '^(on|t|y|1)' \
+    AND NOT EXISTS (SELECT FROM pg_show_all_settings() WHERE name = 'pg_witness.commit_guard')";
+
 /// Returns an [`ArchiverSample`], or no row unless the server is a primary that archives.
 pub(super) const ARCHIVER: &str = "SELECT concat_ws(' ', archived_count, last_archived_time, stats_reset), \
     pg_walfile_name(pg_current_wal_flush_lsn()), last_archived_wal, bytes, \
@@ -141,11 +146,12 @@ pub(super) fn asynchronous(rows: &[Row]) -> (Vec<AsynchronousSetting>, usize) {
     )
 }
 
-/// Matches the settings that depend on the host or on the server's role, and those of one transaction.
+/// Matches the settings that depend on the host or on the server's role, and those of one transaction. A
+/// missing commit guard has an alarm of its own.
 const MUST_DIFFER: &str = "^(listen_addresses|port|cluster_name|synchronous_standby_names|\
     synchronized_standby_slots|hot_standby_feedback|restore_command|archive_cleanup_command|\
     primary_.*|recovery_(target.*|min_apply_delay|end_command)|.*_(file|dir|directory|directories)|\
-    transaction_(isolation|read_only|deferrable)|plpgsql[.].*)$";
+    transaction_(isolation|read_only|deferrable)|(plpgsql|pg_witness)[.].*)$";
 
 /// Returns the query for the inventory of the settings that need a restart, or of the others.
 /// `reset_val` is not affected by [`PREAMBLE`]. `shared_preload_libraries` is hidden from this role, so

@@ -72,6 +72,10 @@ impl Auditor {
         report.roles = rows.iter().filter_map(sql::role).collect();
         let rows = query(session, sql::ASYNCHRONOUS).await?.unwrap_or_default();
         (report.asynchronous, report.asynchronous_count) = sql::asynchronous(&rows);
+        let rows = query(session, sql::LACKS_COMMIT_GUARD)
+            .await?
+            .unwrap_or_default();
+        report.lacks_commit_guard = rows.iter().flatten().any(sql::is_true);
         read_hba(session, report).await?;
         let rows = query(session, sql::HAS_DATABASE_VERSIONS).await?.ok()?;
         let collations = sql::collations(rows.iter().flatten().any(sql::is_true));

@@ -1,29 +1,21 @@
 """The statements of clients.md about Go's drivers, with Debian's packages of them."""
 
-import os
 import shlex
-import subprocess
-from pathlib import Path
+from concurrent.futures import ThreadPoolExecutor
 
-from framework.patroni.cluster import APPLICATION_PASSWORD
-from framework.patroni.drivers import safe_timeouts
+from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.drivers import build_go_client, safe_timeouts
 from framework.patroni.installation import PROXY_PORT
 from framework.patroni.options import LIGHT
 from framework.patroni.scenario import scenario
 
-SOURCE = Path(__file__).with_name("commit.go")
 #: The name under which each driver registers with database/sql.
 DRIVERS = {"pgx": "pgx", "lib/pq": "postgres"}
 
 
 @scenario(**LIGHT, dynamic={"synchronous_mode_strict": True})
-def test_only_lib_pq_reports_an_unreplicated_commit_as_a_success(s):
-    binary, variables = (
-        s.folder / "commit",
-        {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"},
-    )
-    assert not subprocess.check_output(["gofmt", "-l", SOURCE])
-    subprocess.run(["go", "build", "-o", binary, SOURCE], env=variables, check=True)
+def test_pgx_gives_up_a_waiting_commit_and_lib_pq_awaits_it(s):
+    binary = build_go_client(s.folder)
 
     def commit(driver, connection=None):
         proxy = f"host=127.0.0.1 port={PROXY_PORT} user=app dbname=app password={APPLICATION_PASSWORD} {safe_timeouts(driver)}"
@@ -33,8 +25,12 @@ def test_only_lib_pq_reports_an_unreplicated_commit_as_a_success(s):
     for driver in DRIVERS:
         assert commit(driver) == "success"
         assert "unrecognized configuration parameter" in commit(driver, s.conninfo([s.primary().machine.address]))
-    standby = s.standby()
+    primary, standby = s.primary(), s.standby()
     standby.stop()
-    assert commit("lib/pq") == "success"
-    assert "deadline exceeded" in commit("pgx")
-    standby.start()
+    with ThreadPoolExecutor() as pool:
+        lib_pq = pool.submit(commit, "lib/pq")
+        overdue = "SELECT 1 FROM pg_stat_activity WHERE query ~ '^SELECT lo_create' AND now() - query_start > '4s'"
+        await_that(lambda: s.query(primary, f"{overdue} AND wait_event = 'SyncRep'"), 30, "the waiting commit")
+        assert "deadline exceeded" in commit("pgx") and not lib_pq.done()
+        standby.start()
+        assert lib_pq.result() == "success"

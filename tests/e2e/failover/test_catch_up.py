@@ -93,12 +93,13 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     await_due(s, None)
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
-    assert postmasters(s) == before
+    assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
 
     change_to(s, built.program(PREVIOUS), ORDER)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
     fail_over_early(s)
+    assert s.await_well() and all(map(s.has_commit_guard, s.nodes.values()))
 
 
 @scenario(**LIGHT, addons=(PreviousRelease,), formed=False)
@@ -124,7 +125,9 @@ def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     await_due(s, None)
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
+    settings["parameters"]["pg_witness.commit_guard"] = "on"
     assert postmasters(s) == before and dynamic(s)["postgresql"] == settings
+    assert all(map(s.has_commit_guard, s.nodes.values()))
     assert shell(standby, f"stat -c %U:%a {PATRONI_CONFIG}") == "postgres:600"
 
     create_tablespace(s)

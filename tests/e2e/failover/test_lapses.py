@@ -18,6 +18,7 @@ from framework.patroni.early_release import (
 from framework.patroni.host import SCOPE
 from framework.patroni.options import LIGHT
 from framework.patroni.production import Production
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import page
 from framework.patroni.witness_log import said
@@ -60,6 +61,21 @@ def test_role_that_cannot_log_in_is_one_alarm(s):
     await_reason(s, "armed")
     s.query(primary, "ALTER ROLE write_check LOGIN")
     await_end(s)
+
+
+@scenario(**RECOMMENDED, ending=["remedy", "off"])
+def test_server_without_the_commit_guard_is_a_lapse(s, ending):
+    standby = s.standby()
+    standby.host.shell("rm /etc/patroni/commit-guard.so")
+    s.patronictl("restart", "--force", SCOPE, standby.name)
+    await_alarm(s, f"The commit guard cannot act, because PostgreSQL on {standby.name} has not loaded it")
+    if ending == "off":
+        Runbook(s, "clients.md", "Turning the commit guard off").run()
+    else:
+        status = s.witness.host.shell("pg-witness status").stdout
+        standby.host.shell(re.search(r"pg-witness install-.*", status)[0])
+    await_end(s)
+    assert s.has_commit_guard(standby) == (ending == "remedy")
 
 
 @scenario(**RECOMMENDED, ends_degraded=True)

@@ -10,16 +10,18 @@ from statistics import median
 from framework import clock
 from framework.patroni import early_release, faults, judgement, production, stalls
 from framework.patroni.application import Application
-from framework.patroni.cluster import await_that
-from framework.patroni.drivers import JdbcApplication, NodeApplication, safe_timeouts
+from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.drivers import JdbcApplication, NodeApplication, build_go_client, safe_timeouts
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import DATABASE_DISK
 from framework.patroni.installation import PROXY_PORT
 from framework.patroni.node import POSTGRES_PORT, RAFT_PORT
 from framework.patroni.options import LIGHT
 from framework.patroni.production import Production
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster
+from framework.process import Process
 
 PRODUCTION = {**LIGHT, "production": True, "fast_failover": True, "stall_failover": True}
 
@@ -91,25 +93,47 @@ def _start_drivers(s, primary):
     return cancelling
 
 
-@scenario(**PRODUCTION, fault=faults.DISK_HANGS)
-@scenario(**LIGHT, production=True, fault=faults.PARTITIONED)
-def test_only_a_query_timeout_that_cancels_loses_commits(s, fault):
+def _waits_for_the_standby(node, role):
+    """Reads the titles of the processes, because the postmaster accepts no session."""
+    pids = ",".join(map(str, node.machine.pids()))
+    return re.search(rf" {role} .* waiting for", node.host.shell(f"ps -ww -o args -p {pids}").stdout)
+
+
+@scenario(**PRODUCTION, fault=faults.DISK_HANGS, guard=["on", "off"])
+@scenario(**LIGHT, production=True, fault=faults.PARTITIONED, guard=["on", "off"])
+def test_query_timeouts_lose_commits_only_without_the_commit_guard(s, fault, guard):
     old, new = s.primary(), s.standby()
+    if guard == "off":
+        Runbook(s, "clients.md", "Turning the commit guard off").run()
+    program = build_go_client(s.folder)
+    s.query(old, f"CREATE TABLE go (); GRANT ALL ON go TO {s.role}")
+    connection = f"host={old.machine.address} user={s.role} dbname={s.database} password={APPLICATION_PASSWORD}"
     cancelling = _start_drivers(s, old)
     if s.options.stall_failover:
         stalls.await_reason(s, "armed")
     with ExitStack() as late_shutdown:
         with fault(s, old):
             began = clock.now()
+            lib_pq = Process(
+                [program, "postgres", connection, "INSERT INTO go DEFAULT VALUES"], s.folder / "lib-pq.log", s.outside
+            )
             first_commit(s.proxied, new, began)
             if fault is faults.DISK_HANGS:
                 # When the disk returns, the cancelled commit races with the immediate shutdown. This lets it win.
                 late_shutdown.enter_context(faults.POSTMASTER_FROZEN(s, old))
-        await_that(lambda: cancelling[0].first_after(began + 1), 60, "the cancelled commit")
-    await_that(lambda: s.well() is new, 150, s.describe)
+        if guard == "off":
+            await_that(lambda: cancelling[0].first_after(began + 1) and not lib_pq.alive(), 60, "the cancelled commits")
+        elif fault is faults.DISK_HANGS:
+            await_that(lambda: _waits_for_the_standby(old, s.role), 60, "the waiting commits")
+    await_that(lambda: s.well() is new and not lib_pq.alive(), 150, s.describe)
     lost = Counter(write.client.rstrip("0123456789") for write in judgement.lost_writes(s))
-    s.seen = dict(lost)
-    assert "cancelling-direct" in lost, "the manual warns of a loss that no longer occurs"
+    result = lib_pq.log.read_text().strip()
+    s.seen = {**lost, "lib/pq": result}
+    assert s.query(new, "SELECT count(*) FROM go") == "0"
+    if guard == "on":
+        assert not lost and result != "success"
+        return
+    assert "cancelling-direct" in lost and result == "success", "the manual warns of a loss that no longer occurs"
     for application in cancelling:
         application.forget()
 

@@ -53,6 +53,7 @@ def test_old_host_stays_out(s, role, address):
     replacement.change_password(s, directory)
     replacement.assert_only_the_new_password_works(s, directory)
     assert s.await_well() is survivor and s.proxied.longest_silence_s(began) < 3
+    assert all(map(s.has_commit_guard, s.nodes.values()))
 
     if role != "witness":
         # The leader key has the old server's name when that server returns.

@@ -200,6 +200,7 @@ def test_runbook_major_upgrade(s):
     book.report()
     assert s.await_well() is primary
     assert all(s.query(node, "SHOW server_version_num").startswith("18") for node in s.nodes.values())
+    assert all(map(s.has_commit_guard, s.nodes.values()))
     assert dcs(s.witness, "get initialize") != old_id
     assert (dynamic_configuration(s), s.query(primary, settings)) == (before, old_settings)
     acknowledged = {

@@ -410,6 +410,11 @@ class Cluster:
         members = [member.raft_address for member in self.members.values()]
         return self.outside.do(lambda: read_store(members, self.password, 15))
 
+    def has_commit_guard(self, node: Node) -> bool:
+        """Returns whether a new session of that server has the commit guard, turned on."""
+        query = "SELECT setting FROM pg_settings WHERE name = 'pg_witness.commit_guard'"
+        return bool(self.query(node, query, "postgres") == "on")
+
     def query(self, node, sql, database=None):
         """The rows of a node's PostgreSQL, as psql prints them."""
         done = self.outside.run(

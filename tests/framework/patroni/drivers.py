@@ -1,6 +1,8 @@
 """Writers with other drivers than psycopg, and the manual's safe timeouts for each."""
 
+import os
 import re
+import subprocess
 from pathlib import Path
 from typing import Any, Protocol
 
@@ -28,6 +30,15 @@ def safe_timeouts(driver: str) -> str:
     found = re.search(rf"^\| {driver} \| `(.*)` \|$", (paths.ROOT / "src/manual/clients.md").read_text(), re.MULTILINE)
     assert found, f"clients.md has no timeouts for {driver}"
     return found[1]
+
+
+def build_go_client(directory: Path) -> Path:
+    """Builds commit.go with Debian's packages of its drivers, and returns the binary."""
+    source, binary = Path(__file__).with_name("commit.go"), directory / "commit"
+    variables = {**os.environ, "GO111MODULE": "off", "GOPATH": "/usr/share/gocode", "CGO_ENABLED": "0"}
+    assert not subprocess.check_output(["gofmt", "-l", source])
+    subprocess.run(["go", "build", "-o", binary, source], env=variables, check=True)
+    return binary
 
 
 class JdbcApplication(Application):

@@ -3,6 +3,7 @@ make all changes to Patroni's file."""
 
 import json
 import re
+import shutil
 import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -84,11 +85,12 @@ def install_node(s: "Cluster", node: Node) -> None:
 
 
 def prepare_server(node: Node, directory: Path) -> None:
-    """Runs the lines of a generated `install.sh` for the self-signed certificate, the sizing, the start of PostgreSQL
-    and the kernel's keepalive, if it has any."""
+    """Runs the lines of a generated `install.sh` for the self-signed certificate, the sizing, the start of PostgreSQL,
+    the commit guard and the kernel's keepalive, if it has any."""
     script = directory / "install.sh"
     functions = (
         r"turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres|shorten_keepalive"
+        r"|pg-witness install-commit-guard"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
@@ -96,10 +98,12 @@ def prepare_server(node: Node, directory: Path) -> None:
 
 
 def copy_companions(source: Node, new: Node) -> None:
-    """Does for the self-signed certificate, the sizing and the wrapper of PostgreSQL what a copy of /etc/patroni does."""
+    """Does for the self-signed certificate, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
     directory = source.host.path("/etc/patroni")
     for file in (*directory.glob("self-signed.*"), *directory.glob("postgres"), *directory.glob("memory.conf")):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
+    for file in directory.glob("commit-guard.so"):
+        shutil.copy(file, new.host.path("/etc/patroni"))
 
 
 def install_haproxy(s: "Cluster") -> Program:

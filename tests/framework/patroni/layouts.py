@@ -1,6 +1,7 @@
 """Clusters with another version of PostgreSQL, or converted from a server in Debian's layout."""
 
 import json
+from collections.abc import Callable
 from pathlib import Path
 
 from framework.paths import POSTGRES_BIN
@@ -51,7 +52,7 @@ def start_single_server(s: Cluster, bin_dir: Path, *settings: str) -> Node:
     return node
 
 
-def convert(s: Cluster) -> None:
+def convert(s: Cluster, before_restart: Callable[[], None] = lambda: None) -> None:
     """Starts the cluster with the files of `new-cluster --existing`. Their scripts need systemd, so this function replaces them."""
     first, second = s.nodes.values()
     hosts = " ".join(f"{name}={address}" for name, address in s.first_addresses.items())
@@ -71,6 +72,7 @@ def convert(s: Cluster) -> None:
         f"umask 022; install -d -o postgres -g postgres -m 700 {DATA} && tar -xPf {s.generated}/pg2/*.tar"
     )
     _start(s)
+    before_restart()
     s.patronictl("restart", SCOPE, first.name, "--force")
     s.application.await_writes(3)
     s.await_well()

@@ -37,6 +37,8 @@ def survive_a_power_cut(d):
     primary, standby = d.await_redundancy("fast failover is armed")
     assert primary.sql("SHOW server_version").startswith("19")
     assert primary.sql("SHOW max_locks_per_transaction") == "128"
+    for server in d.servers:
+        assert server.sql("SELECT setting FROM pg_settings WHERE name = 'pg_witness.commit_guard'") == "on"
     for host in d.members:
         wait(
             d.members,

@@ -9,6 +9,7 @@ use self::facts::Facts;
 use super::address::HostAddress;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
+use crate::cli::commit_guard;
 use crate::probe::privileges_sql;
 use crate::util::text::{escaped, is_harmful};
 
@@ -101,12 +102,14 @@ impl ExistingServer {
             .names("file")
             .chain(facts.included.iter().map(String::as_str));
         let outside = included
-            .filter(|it| !is_in(it, config_dir))
+            .filter(|it| !is_in(it, config_dir) && *it != commit_guard::SESSION_FILE)
             .chain([config_dir]);
         let outside =
             BTreeSet::from_iter(outside.filter(|it| !is_in(it, data_dir)).map(String::from));
         let used = facts.rows("access");
         let used = used.filter(|[it, ..]| !is_in(it, data_dir) && !is_in(it, config_dir));
+        // Each server's script installs the guard for its own processor.
+        let used = used.filter(|[it, ..]| *it != commit_guard::MODULE);
         let required_paths =
             BTreeMap::from_iter(used.map(|[path, test, _]| (path.into(), test.into())));
         let names = |kind| BTreeSet::from_iter(facts.names(kind).map(String::from));

@@ -139,6 +139,15 @@ reload_patroni() {
     fi
 }
 
+add_commit_guard() {
+    report=$(pg-witness install-commit-guard)
+    [ -z "$report" ] || echo "$report"
+    ! has "$report" Changed: || has_changed=true
+    ! has "$dynamic" postgresql.parameters.pg_witness.commit_guard= || return 0
+    apply "postgresql: {parameters: {pg_witness.commit_guard: 'on'}}"
+    changed 'with pg_witness.commit_guard in the dynamic configuration, the status reports a server that lacks the guard.'
+}
+
 # The status names each server that this record lacks.
 record_run() { apply "pg_witness_catch_up: {servers: {$(quoted "$name"): $revision}}"; }
 
@@ -157,6 +166,7 @@ require_earlier_steps
 
 update_wrapper
 reload_patroni
+add_commit_guard
 
 record_run
 print_remaining_steps

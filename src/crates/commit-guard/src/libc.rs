@@ -1,0 +1,63 @@
+//! The functions of the C library. Their constants are the same in glibc and musl, on x86-64 and aarch64.
+
+use core::ffi::{CStr, c_char, c_int, c_void};
+use core::ptr::{NonNull, null_mut};
+
+const SIGINT: c_int = 2;
+const SIG_BLOCK: c_int = 0;
+const SIG_UNBLOCK: c_int = 1;
+const RTLD_LAZY: c_int = 1;
+
+/// The handle with which `dlsym` searches the executable and its libraries.
+pub const RTLD_DEFAULT: *mut c_void = null_mut();
+
+type SignalSet = [u64; 16];
+
+static ONLY_SIGINT: SignalSet = {
+    let mut set = [0; 16];
+    set[0] = 1 << (SIGINT - 1);
+    set
+};
+
+unsafe extern "C" {
+    #[cfg(not(test))]
+    pub safe fn abort() -> !;
+    safe fn raise(signal: c_int) -> c_int;
+    fn sigprocmask(how: c_int, set: *const SignalSet, old: *mut SignalSet) -> c_int;
+    fn dlopen(path: *const c_char, flags: c_int) -> *mut c_void;
+    fn dlsym(library: *mut c_void, name: *const c_char) -> *mut c_void;
+    pub fn atoi(text: *const c_char) -> c_int;
+    pub fn snprintf(buffer: *mut c_char, size: usize, format: *const c_char, ...) -> c_int;
+}
+
+/// Blocks or unblocks SIGINT. The handler of a pending signal runs before this function returns.
+pub fn set_sigint_blocked(is_blocked: bool) {
+    let how = if is_blocked { SIG_BLOCK } else { SIG_UNBLOCK };
+    // SAFETY: the set has the size of `sigset_t`, and the former mask is not requested.
+    unsafe { sigprocmask(how, &ONLY_SIGINT, null_mut()) };
+}
+
+pub fn raise_sigint() {
+    raise(SIGINT);
+}
+
+/// Loads a library for the rest of the process's life.
+///
+/// # Safety
+/// `path` is a C string, and names no library whose constructors harm the process.
+pub unsafe fn open(path: *const c_char) -> Option<NonNull<c_void>> {
+    // SAFETY: the caller's guarantee.
+    NonNull::new(unsafe { dlopen(path, RTLD_LAZY) })
+}
+
+/// Returns the address of a function or variable, if `library` has it.
+///
+/// # Safety
+/// `library` is [`RTLD_DEFAULT`] or from [`open`]. `T` is that function's type, or a pointer to that variable's.
+pub unsafe fn symbol<T: Copy>(library: *mut c_void, name: &CStr) -> Option<T> {
+    const { assert!(size_of::<T>() == size_of::<*mut c_void>()) };
+    // SAFETY: the handle is valid, and the name is a C string.
+    let address = NonNull::new(unsafe { dlsym(library, name.as_ptr()) })?;
+    // SAFETY: the address is not null, and the caller guarantees its type.
+    Some(unsafe { core::mem::transmute_copy(&address) })
+}
