@@ -51,9 +51,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     group.addoption("--faults", metavar="N", type=int, help="the number of faults of the nemesis, from --seed on")
     group.addoption("--episodes", metavar="N", type=int, help="the number of its mixed episodes, from --seed on")
-    group.addoption(
-        "--kinds", metavar="KIND,...", help="with --episodes, any of blackout, revert, revert-host, cancel and overlap"
-    )
+    group.addoption("--kinds", metavar="KIND,...", help="with --episodes, the kinds that tests/README.md lists")
     group.addoption(
         "--stalls", action="store_true", help="with --faults or --episodes, add hung disks and stall failover"
     )

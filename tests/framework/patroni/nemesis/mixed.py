@@ -19,11 +19,12 @@ from .schedule import (
     Schedule,
 )
 
-BLACKOUT, REVERT_DATA, REVERT_HOST, CANCEL, OVERLAP = "blackout", "revert", "revert-host", "cancel", "overlap"
+BLACKOUT, REBOOT, CANCEL, OVERLAP = "blackout", "reboot", "cancel", "overlap"
+REVERT_DATA, REVERT_HOST = "revert", "revert-host"
 #: The frequency of each kind of episode.
-WEIGHTS = {BLACKOUT: 6, REVERT_DATA: 6, REVERT_HOST: 2, CANCEL: 4, OVERLAP: 1}
+WEIGHTS = {BLACKOUT: 7, REBOOT: 5, REVERT_DATA: 5, REVERT_HOST: 2, CANCEL: 5, OVERLAP: 1}
 #: The kinds that are drawn unless others are chosen.
-DEFAULT_KINDS = (BLACKOUT, OVERLAP)
+DEFAULT_KINDS = (BLACKOUT, REBOOT, OVERLAP)
 
 #: A violation ends the remaining episodes of its cluster, and the WAL that a snapshot must copy grows with each one.
 EPISODES_PER_SEED = 10
@@ -68,6 +69,8 @@ class MixedSchedule:
             return Schedule(seed, has_stalls=self.has_stalls).episodes()[0]
         if kind == BLACKOUT:
             episode = _blackout(rng)
+        elif kind == REBOOT:
+            episode = _reboot(rng)
         elif kind == CANCEL:
             episode = _cancel(rng)
         else:
@@ -102,6 +105,17 @@ def _blackout(rng: random.Random) -> Episode:
         faults.append(Injection(POWER_CUT, role, HOST, FIRST_FAULT_S, boot_s, awaits_commit=awaits_commit))
         boot_s += 0 if is_together else rng.uniform(0, 6)
     return Episode(tuple(rng.sample(faults, 3)), None, needs_arming=False)
+
+
+def _reboot(rng: random.Random) -> Episode:
+    """The primary or both servers lose power briefly, and keep their disks. One may boot only after commits have resumed."""
+    roles = rng.choice(((PRIMARY,), (PRIMARY, STANDBY), (PRIMARY, STANDBY)))
+    late = rng.choice((None, rng.choice(roles)))
+    faults = tuple(
+        Injection(POWER_CUT, role, HOST, FIRST_FAULT_S, FIRST_FAULT_S + rng.uniform(0.5, 4), awaits_commit=role == late)
+        for role in roles
+    )
+    return Episode(faults, None, needs_arming=False)
 
 
 def _revert(rng: random.Random, part: str) -> Episode:
