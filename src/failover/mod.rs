@@ -46,9 +46,9 @@ pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::evaluate;
 pub use self::facts::{
     ArmingFinding, AuditFinding, Counters, Disk, DiskFault, Etcd3Clients, Facts, Findings,
-    LogState, Probe, Raft, RaftMember, RaftState, RefusalCause, RevertedWal, RivalGroup, Role,
-    Scope, Seen, Server, StoreCertificates, StoreClient, Symptom, SyncResult, SyncState,
-    WriteChecks, WriteObservation,
+    LogState, MarkAbsence, MarkRecord, MarkRefusal, Probe, Raft, RaftMember, RaftState,
+    RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
+    StoreClient, StoredMark, Symptom, SyncResult, SyncState, WriteChecks, WriteObservation,
 };
 pub(crate) use self::history::primaries;
 pub use self::history::{Failover, FailoverCause, History, Loss, LossKind, Period, Trigger};

@@ -82,6 +82,8 @@ codes! {
         Paused = "paused",
         /// No server holds the leader key.
         NoPrimary = "no-primary",
+        /// A server is refused the leader key, because it lacks acknowledged commits.
+        LacksCommits = "lacks-commits",
         /// The primary does not renew the leader key.
         PrimarySilent = "primary-silent",
         /// `failsafe_mode` keeps the primary running without the DCS.

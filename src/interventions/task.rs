@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::commit_mark::{MarkTests, Markings};
 use super::isolated_primary::IsolationSignal;
 use super::sync_check::SyncChecks;
 use crate::driver::Driver;
@@ -17,6 +18,8 @@ pub struct Interventions {
     pub(crate) driver: Rc<Driver>,
     pub(super) isolation: IsolationSignal,
     pub(super) sync_checks: SyncChecks,
+    pub(super) markings: Markings,
+    pub(super) mark_tests: MarkTests,
     pub(super) throttles: LogThrottles,
 }
 
@@ -27,6 +30,8 @@ impl Interventions {
             driver,
             isolation: IsolationSignal::default(),
             sync_checks: SyncChecks::default(),
+            markings: Markings::default(),
+            mark_tests: MarkTests::default(),
             throttles: LogThrottles::default(),
         })
     }

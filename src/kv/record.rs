@@ -27,6 +27,8 @@ pub enum Field {
     /// After a fencing write of `sync`, the log index of Patroni's last write. Unlike `Written`, it
     /// does not let a compare-and-swap with that index succeed.
     Settled,
+    /// In the record of Patroni's `status` key, the mark as JSON.
+    Mark,
     /// The explanation of a check's result.
     Detail,
     /// The reason why the member that ran a write check could not observe its session.
@@ -68,6 +70,7 @@ impl Field {
             Self::Lease => "lease",
             Self::Written => "written",
             Self::Settled => "settled",
+            Self::Mark => "mark",
             Self::Detail => "detail",
             Self::ObserverError => "observer_error",
             Self::StillCommits => "still_commits",

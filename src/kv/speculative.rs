@@ -24,12 +24,12 @@ const UNCHANGED_SINCE: &str = "pgWitnessUnchangedSince";
 
 /// Returns the argument with which the leader rejects a write if one of the `keys` has been written after
 /// the entry `read_at`.
-pub fn unchanged_since(read_at: LogIndex, keys: [&str; 2]) -> (&'static str, Value) {
+pub fn unchanged_since(read_at: LogIndex, keys: &[&str]) -> (&'static str, Value) {
     let read_at = Value::Int(i64::try_from(read_at.get()).unwrap_or(i64::MAX));
-    let [first, second] = keys.map(Value::str);
+    let keys = keys.iter().map(|it| Value::str(it));
     (
         UNCHANGED_SINCE,
-        Value::Tuple([read_at, first, second].into()),
+        Value::Tuple([read_at].into_iter().chain(keys).collect()),
     )
 }
 

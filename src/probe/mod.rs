@@ -10,7 +10,7 @@
 //! TLS is used by libpq's rules ([`transport`]). The login is optional and never sends a password in
 //! clear text. Unless the certificate is verified, an impostor could still run guesses against the
 //! SCRAM or MD5 exchange, so the role should have no privileges. The same login serves the optional
-//! [`write_check`] and [`sync_check`], the [`audit`], and the observation of [`readers`].
+//! [`write_check`] and [`sync_check`], the [`mark`], the [`audit`], and the observation of [`readers`].
 //!
 //! This file defines the results; a [`Prober`] keeps them. Single-threaded; no borrow
 //! of a cell spans an await.
@@ -25,6 +25,7 @@ pub mod audit;
 mod certificates;
 pub mod conversation;
 mod format;
+pub mod mark;
 mod privileges;
 mod prober;
 mod readers;

@@ -123,6 +123,8 @@ bugs! {
     ReportedLeaderIgnored = "reported-leader-ignored",
     /// The `sync` key names a standby without proof that commits wait for it (S30).
     SyncWithoutProof = "sync-without-proof",
+    /// A server may lead although it lacks the mark (S33).
+    MarkIgnored = "mark-ignored",
     /// A member whose disk refuses writes acknowledges the entries in its memory (S31).
     MemoryAcknowledges = "memory-acknowledges",
     /// A witness never becomes a voter, however long it follows its leader.

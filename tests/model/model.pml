@@ -16,6 +16,9 @@
 #ifdef RECOVERY
 #include "recovery.pml"
 #endif
+#ifdef MARK
+#include "mark.pml"
+#endif
 
 /* ---- PostgreSQL and its client ---- */
 
@@ -223,6 +226,9 @@ init {
 #ifndef NO_RELEASE
         run witness();
 #endif
+#ifdef MARK
+        run mark();
+#endif
 #ifdef RECOVERY
         run recovery()
 #endif
@@ -231,6 +237,11 @@ end:
 #ifdef REACH_FAILOVER
     /* Shows that the preconditions leave a failover possible, beside an old primary that still runs. */
     atomic { was_released && holder == 1 && node[0].primary && node[1].primary && is_acknowledged -> assert(false) }
+#elif defined(REVERT_RAM)
+    /* The resumed primary lacks the commit at once, but acknowledges nothing while it waits for its standby. */
+    atomic { is_acknowledged && holder != NOBODY && node[holder].primary && !node[holder].has_commit && !node[holder].is_enforced ->
+        printf("LOST: node %d commits alone, and lacks the commit\n", holder);
+        assert(false) }
 #else
     atomic { is_acknowledged && holder != NOBODY && node[holder].primary && !node[holder].has_commit ->
         printf("LOST: node %d is the primary, has the leader key, and lacks the commit\n", holder);

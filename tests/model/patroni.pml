@@ -106,8 +106,33 @@ inline choose_plan() {
 #define may_recreate (last_holder == me && may_acquire)
 #endif
 
-#define creates_key (is_free && (step == RENEW && may_recreate || step == ACQUIRE && may_acquire))
-#define writes_key (step == RENEW && holder == me || creates_key)
+/* The mark: the store's rule for the three requests of src/interventions/commit_mark. */
+#ifdef UNTESTED_TAKE
+#define may_take true
+#else
+#define may_take shows_mark(me)
+#endif
+#if defined(UNTESTED_REBIND) || !defined(MARK)
+#define may_keep(n) true
+#else
+#define may_keep(n) (!is_unbound[n] || shows_mark(n))
+#endif
+#ifdef UNTESTED_ALONE
+#define may_drop(n) true
+#else
+#define may_drop(n) shows_mark(n)
+#endif
+#define is_refused(n) (holder == n && ((node[n].plan & 15) == RENEW && !may_keep(n) || (node[n].plan & 15) == DROP && !may_drop(n)))
+
+inline refuse(n) {
+    printf("node %d lacks the mark, and its leader key is deleted\n", n);
+    delete_leader_key();
+    end_cycle(n)
+}
+
+#define claims_key (is_free && (step == RENEW && may_recreate || step == ACQUIRE && may_acquire))
+#define creates_key (claims_key && may_take)
+#define writes_key (step == RENEW && holder == me && may_keep(me) || creates_key)
 
 /* The sync check: the store's rule for naming a first standby, in src/interventions/sync_check. */
 #ifdef NO_SYNC_CHECK
@@ -115,7 +140,7 @@ inline choose_plan() {
 #else
 #define may_name (sync_standby || PROMPT_RELOAD || node[me].is_enforced && has_caught_up)
 #endif
-#define writes_sync ((step == DROP || step == NAME && may_name) && node[me].view.is_current)
+#define writes_sync ((step == DROP && may_drop(me) || step == NAME && may_name) && node[me].view.is_current)
 
 inline begin_as_holder() {
     printf("node %d reads that it has the leader key\n", me);
@@ -142,6 +167,9 @@ inline put_leader_key() {
 #ifndef STALE_RELOAD
     /* A2: the cache has caught up when Patroni learns that it has won the race. */
     if :: step == ACQUIRE -> read_store(node[me].cache) :: else fi;
+#endif
+#ifdef MARK
+    is_unbound[me] = 0;
 #endif
     write_leader_key(me);
     node[me].cache.leader_key = me;
@@ -188,9 +216,15 @@ end:
 
     :: d_step { writes_key -> put_leader_key() }
 
+#ifdef MARK
+    :: d_step { !has_reverted && !shows_mark(me) && (claims_key || holder == me && (step == RENEW || step == DROP)) ->
+        printf("REFUSED: node %d has an intact disk\n", me);
+        assert(false) }
+#endif
+
 #ifndef RAFT
     /* A put may go to another store than the one that granted its lease, which the next renewal reaches. */
-    :: d_step { step == RENEW && holder == me ->
+    :: d_step { step == RENEW && holder == me && may_keep(me) ->
         printf("node %d writes the leader key under a new lease\n", me);
         write_leader_key(me);
         node[me].lease_is_blind = 1;

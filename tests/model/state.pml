@@ -86,6 +86,17 @@ bit rewrite_pending;    /* A rewrite of `sync` is under way, with the current ve
 bit index_is_current;   /* The leader key still has the index that was read before that rewrite. */
 bit delete_pending;     /* A deletion or a handover of the leader key is in flight, with the current index. */
 
+/* ---- The mark ---- */
+
+#ifdef MARK
+bit is_marked;          /* The stored mark covers the tracked commit. */
+bit has_reverted;       /* A server has lost that commit. */
+bit is_unbound[2];      /* The node's next renewal of the leader key is a put under a new lease. */
+#define shows_mark(n) (!is_marked || node[n].has_commit)
+#else
+#define shows_mark(n) true
+#endif
+
 /* ---- Variants ---- */
 
 /* Other stores have no sync check, so their variants assume that the checkpointer is never busy. */
@@ -199,6 +210,9 @@ inline delete_leader_key() {
 /* The key has no lease, so the standby's next renewal is a put on condition that the key has its name. */
 inline hand_over_leader_key() {
     holder = 1 - holder;
+#ifdef MARK
+    is_unbound[holder] = 1;
+#endif
 #ifndef HOLDER_NOT_RECORDED
     /* The guard refuses the old primary's updates, and the Raft leader those that it has already admitted. */
     last_holder = holder;

@@ -119,6 +119,12 @@ fn lagging_replay_prevents_the_release() {
     play(Script::ReplayLags, 0..2, |_| {});
 }
 
+/// S33: each server, reverted or intact, boots first.
+#[test]
+fn only_a_reverted_server_is_refused() {
+    play(Script::ServerReturns, 0..4, |_| {});
+}
+
 /// S30
 #[test]
 fn standby_is_refused_while_the_sync_check_fails() {

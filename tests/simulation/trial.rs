@@ -108,6 +108,8 @@ impl Plan {
                 PrimaryFails
                     | PrimaryFalters
                     | ReplayLags
+                    | MarkedPrimaryFalters
+                    | ServerReturns
                     | SyncCheckFails
                     | PrimaryIsHealthy
                     | PrimaryCannotConnect

@@ -29,23 +29,42 @@ pub fn put(
     condition: Option<&WriteCondition>,
     now: Stamp,
 ) -> Arc<[u8]> {
-    let created = old.and_then(|old| old.get(Field::Created)).cloned();
-    let created = created.unwrap_or(Value::Float(now.0));
-    let stored = stored(Value::str(value), created, lease, now);
+    let stored = stored(Value::str(value), created(old, now), lease, now);
     command::set(&key.into(), &stored.build(), &arguments(condition))
 }
 
-/// Creates a key if it is absent. The Raft leader rejects the command if that key or `other_key` has
-/// been written after the entry `read_at`.
+/// Writes Patroni's `status` key with a `mark`, unless the key has changed since `old` was read. The Raft
+/// leader rejects a mark if `leader_key` has been written after the entry `read_at`.
+pub fn put_status(
+    (key, value): (&str, &str),
+    old: Option<Record<'_>>,
+    mark: Option<&str>,
+    (read_at, leader_key): (LogIndex, &str),
+    now: Stamp,
+) -> Arc<[u8]> {
+    let mut stored = stored(Value::str(value), created(old, now), None, now);
+    let mut arguments = match old {
+        Some(old) => Vec::from_iter(old.unless_changed()),
+        None => arguments(Some(&WriteCondition::Absent)),
+    };
+    if let Some(mark) = mark {
+        stored = stored.text(Field::Mark, mark);
+        arguments.push(unchanged_since(read_at, &[leader_key]));
+    }
+    command::set(&key.into(), &stored.build(), &arguments)
+}
+
+/// Creates a key if it is absent. The Raft leader rejects the command if that key or one of `others`
+/// has been written after the entry `read_at`.
 pub fn create(
     (key, value): (&str, &str),
     lease: KeyLease,
-    (read_at, other_key): (LogIndex, &str),
+    (read_at, others): (LogIndex, &[&str]),
     now: Stamp,
 ) -> Arc<[u8]> {
     let stored = stored(Value::str(value), Value::Float(now.0), lease, now);
     let mut arguments = arguments(Some(&WriteCondition::Absent));
-    arguments.push(unchanged_since(read_at, [key, other_key]));
+    arguments.push(unchanged_since(read_at, &[&[key], others].concat()));
     command::set(&key.into(), &stored.build(), &arguments)
 }
 
@@ -109,6 +128,11 @@ pub fn delete(keys: &KeyRange, condition: Option<&WriteCondition>) -> Arc<[u8]> 
 pub fn barrier() -> Arc<[u8]> {
     let never = [("prevIndex", Value::Int(-1))];
     command::delete(&"/pg-witness/barrier".into(), &never)
+}
+
+fn created(old: Option<Record<'_>>, now: Stamp) -> Value {
+    let created = old.and_then(|old| old.get(Field::Created)).cloned();
+    created.unwrap_or(Value::Float(now.0))
 }
 
 fn stored(value: Value, created: Value, lease: KeyLease, now: Stamp) -> NewRecord {
@@ -217,7 +241,7 @@ mod tests {
                 tail.append(next, &call_of(entry).unwrap().unwrap());
                 next = next.next();
             }
-            let creation = create(("k", "a"), Some(LEASE), (index(read_at), "sync"), NOW);
+            let creation = create(("k", "a"), Some(LEASE), (index(read_at), &["sync"]), NOW);
             let found = tail.is_outdated(next, &call_of(&creation).unwrap().unwrap());
             assert_eq!(found, expected, "{} entries, {read_at}", entries.len());
         }
@@ -226,7 +250,7 @@ mod tests {
     #[test]
     fn committed_creation_is_applied_whenever_it_was_read() {
         let mut store = Store::new(Instant::now());
-        let creation = || create(("k", "a"), None, (LogIndex::FIRST, "sync"), NOW);
+        let creation = || create(("k", "a"), None, (LogIndex::FIRST, &["sync"]), NOW);
         let sync = put(("sync", "b"), None, None, None, NOW);
         let effects = applied(&mut store, &[sync, creation(), creation()]);
         assert_eq!(effects, ["set", "set", "nothing"]);

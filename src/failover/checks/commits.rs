@@ -2,7 +2,7 @@
 //! earlier commits it would lose.
 
 use super::standby::namesake;
-use super::{CheckFinding, sync_check};
+use super::{CheckFinding, mark, sync_check};
 use crate::failover::standbys::Standbys;
 use crate::failover::{
     CheckName, CheckState, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason,
@@ -119,6 +119,9 @@ pub fn would_complete(scope: &Scope, candidate: &Server) -> CheckFinding {
 pub fn durability(scope: &Scope, member: &Server) -> CheckFinding {
     const NAME: CheckName = CheckName::Durability;
     let name = &member.name;
+    if let Some(fault) = mark::obstacle(scope, member) {
+        return CheckFinding::failed(NAME, name, fault).aged(member.last_seen_ms);
+    }
     let primary = scope.primary_member();
     let probe_age_ms = primary.map_or(0, Server::probe_age_ms);
     let waits = scope.settings.synchronous_commit != SynchronousCommit::None;

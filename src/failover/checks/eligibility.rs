@@ -3,7 +3,7 @@
 //! `tests/integration/patroni_differential.rs` compares them with that code.
 
 use super::standby::{Silence, namesake, not_streaming, older_timeline, silence};
-use super::{CheckFinding, server, sync_check};
+use super::{CheckFinding, mark, server, sync_check};
 use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Raft, Remedy, Scope, Server, SyncState};
 use crate::patroni::SyncMode;
@@ -27,7 +27,10 @@ pub fn check(raft: &Raft, scope: &Scope, member: &Server) -> CheckFinding {
             Silence::Absent(fault) => CheckFinding::failed(NAME, name, fault),
             Silence::Unheard(obstacle) => CheckFinding::prevented(NAME, &subject, &obstacle),
         }
-    } else if let Some(fault) = local_bar(scope, member).or_else(|| election_bar(scope, member)) {
+    } else if let Some(fault) = local_bar(scope, member)
+        .or_else(|| mark::obstacle(scope, member))
+        .or_else(|| election_bar(scope, member))
+    {
         CheckFinding::failed(NAME, name, fault)
     } else if member.rest_api().is_none() {
         let subject = format!("the watchdog of {name}");

@@ -11,6 +11,7 @@
 pub(super) mod commits;
 pub(super) mod eligibility;
 pub(super) mod liveness;
+pub(super) mod mark;
 pub(super) mod quorum;
 pub(super) mod rejoining;
 pub(super) mod replication;

@@ -9,6 +9,7 @@
 mod candidates;
 mod no_standby;
 mod primary_fault;
+mod refused;
 mod takeover;
 mod two_groups;
 mod vacancy;
@@ -149,7 +150,7 @@ fn all_notes(facts: &Facts, postgresql: &[ScopeAssessment], verdict: &Verdict) -
         notes.extend(assessed.failover.last_resort.clone().map(|it| {
             let note = Note::new(
                 Level::Warning,
-                "Force a failover only if the last primary cannot return.",
+                "Force a failover only if the server with the latest commits cannot return.",
             );
             note.about(Topic::ForcedFailover).with_remedy(it)
         }));

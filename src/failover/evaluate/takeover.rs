@@ -73,13 +73,13 @@ pub(super) fn verdict(
 
 /// An absent server makes most checks fail. Marks those, if the verdict reports the absence.
 fn mark_implied(raft: &Raft, scope: &Scope, verdict: &Verdict, checks: &mut [Check]) {
-    use VerdictReason::{FailedOver, NoCandidate, NoPrimary, PrimarySilent};
+    use VerdictReason::{FailedOver, LacksCommits, NoCandidate, NoPrimary, PrimarySilent};
     let is_absent = |server: &&Server| {
         matches!(silence(raft, scope, server), Some(Silence::Absent(_)))
             || !server.is_running()
             || scope.previous_primary.as_ref() == Some(&server.name) && verdict.reason == FailedOver
     };
-    let is_vacant = matches!(verdict.reason, NoPrimary | PrimarySilent);
+    let is_vacant = matches!(verdict.reason, NoPrimary | LacksCommits | PrimarySilent);
     let has_no_standby = matches!(verdict.reason, NoCandidate | FailedOver)
         && scope.replicas().all(|it| is_absent(&it));
     let absent = scope.members.iter().filter(is_absent);

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::candidates::nobody;
+use super::refused;
+use crate::config::RemedyAction;
 use crate::failover::checks::eligibility::{is_listed, local_bar, may_race};
-use crate::failover::checks::write_check;
+use crate::failover::checks::{mark, write_check};
 use crate::failover::standbys::{Standby, Standbys};
 use crate::failover::{CheckName, Diagnosis, Remedy, Scope, Server, Verdict, VerdictReason};
 use crate::patroni::release::{PatroniRelease, has};
@@ -114,8 +116,9 @@ impl Vacancy {
             (", but", ", then")
         };
         let followed = followed_without_key(scope);
+        let refused = refused::verdict(scope, &cause);
         if names.is_empty() {
-            if let Some(verdict) = followed {
+            if let Some(verdict) = refused.or(followed) {
                 return verdict;
             }
             let (why, last_resort) = recovery(scope, standbys, &format!("{cause}{before}{but}"));
@@ -129,7 +132,9 @@ impl Vacancy {
             }
             return no;
         }
-        let overdue = if let Some(former) = unobserved_primary(scope) {
+        let overdue = if let Some(verdict) = refused {
+            verdict
+        } else if let Some(former) = unobserved_primary(scope) {
             let name = &former.name;
             let why = format!(
                 "{cause}, and {names} does not take over. failsafe_mode may keep {name} the primary, \
@@ -348,14 +353,8 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> (Diagnosis,
         _ => "the commits after the primary's last report".into(),
     };
     let name = &standby.name;
-    let is_refused =
-        !is_listed(scope, standby) && !has(standby.key.release, PatroniRelease::FORCED_FAILOVER);
-    let action = if is_refused {
-        scope.patronictl().end_synchronous_mode()
-    } else {
-        scope.patronictl().force_failover(&name.to_string())
-    };
-    if scope.has_every_commit(standby) {
+    let action = forced_failover(scope, standby);
+    if scope.has_every_commit(standby) && !mark::is_behind(scope, standby) {
         let advice = format!(
             "Commits waited for {name}, so no loss of a synchronous commit is expected. To promote {name} and discard {loss}, run on {name}"
         );
@@ -371,6 +370,15 @@ fn recovery(scope: &Scope, standbys: Standbys<'_>, vacancy: &str) -> (Diagnosis,
     match repair {
         Some(_) => (Diagnosis::new(cause, forced.after(&restart)), None),
         None => (Diagnosis::new(cause, restart), Some(forced)),
+    }
+}
+
+/// Returns the command that promotes a server whatever it lacks.
+pub(super) fn forced_failover(scope: &Scope, server: &Server) -> RemedyAction {
+    if is_listed(scope, server) || has(server.key.release, PatroniRelease::FORCED_FAILOVER) {
+        scope.patronictl().force_failover(&server.name.to_string())
+    } else {
+        scope.patronictl().end_synchronous_mode()
     }
 }
 

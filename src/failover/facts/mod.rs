@@ -4,6 +4,7 @@ mod certificates;
 mod disk;
 mod findings;
 mod links;
+mod mark;
 mod probe;
 mod raft;
 mod scope;
@@ -18,6 +19,7 @@ pub use self::certificates::{StoreCertificates, StoreClient};
 pub use self::disk::DiskFault;
 pub use self::findings::{ArmingFinding, AuditFinding, Findings, Symptom};
 pub(super) use self::links::Failed;
+pub use self::mark::{MarkAbsence, MarkRecord, MarkRefusal, StoredMark};
 pub use self::probe::Probe;
 pub use self::raft::{
     Counters, Disk, Etcd3Clients, LogState, Raft, RaftMember, RaftState, RefusalCause, RivalGroup,

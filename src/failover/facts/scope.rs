@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{AuditFinding, Findings, Role, Seen, Server, SyncResult, SyncState};
+use super::{AuditFinding, Findings, MarkRecord, Role, Seen, Server, SyncResult, SyncState};
 use crate::failover::arming::KeyVersions;
 use crate::failover::{Failover, Patronictl};
 use crate::patroni::settings::{PostgresSettings, SynchronousCommit};
@@ -24,6 +24,8 @@ pub struct Scope {
     pub settings: PostgresSettings,
     /// The result of the sync check, if a member runs it.
     pub sync_check: Option<SyncResult>,
+    /// The mark, and the servers that were refused for lack of it.
+    pub mark: MarkRecord,
     /// The findings of this member's audit.
     pub audit: Vec<AuditFinding>,
     /// The findings of the other members that are reachable, by their Raft addresses.

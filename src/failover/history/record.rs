@@ -57,6 +57,8 @@ codes! {
         Crash = "crash",
         /// Patroni was stopped, and shut PostgreSQL down.
         Shutdown = "shutdown",
+        /// pg-witness deleted the leader key of a server that had not shown the mark, as after its reboot.
+        MarkNotShown = "mark-not-shown",
         /// An operator ran `recover`. The primary may be the same as before.
         Recovery = "recovery",
     }
@@ -253,6 +255,9 @@ impl Failover {
             (Some(Trigger::Recovery), _) => {
                 "An operator ran recover after the loss of the quorum.".into()
             }
+            (Some(Trigger::MarkNotShown), _) => format!(
+                "{from} lost the leader key, because it had restarted and could not show that it had all commits."
+            ),
             (Some(Trigger::Crash), _) => format!(
                 "Patroni on {from} gave up the leader key without a request, as it does when PostgreSQL crashes."
             ),

@@ -29,7 +29,7 @@ pub(super) enum Ability {
     Unable(Diagnosis),
 }
 
-pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 5] {
+pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection, Ability); 6] {
     let (raft, wall) = (&facts.raft, UNIX_EPOCH + Duration::from_secs(facts.clock_s));
     let (scope, fast, stall) = (
         &assessed.scope,
@@ -55,6 +55,14 @@ pub(super) fn of_each(facts: &Facts, assessed: &ScopeAssessment) -> [(Protection
             of_arming(raft, assessed, fast.reason, &fast.obstacle),
         ),
         (Protection::StallFailover, stall_failover),
+        (
+            Protection::Mark,
+            scope
+                .mark
+                .failure
+                .as_deref()
+                .map_or(Ability::Able, of_failed_mark),
+        ),
         (Protection::SyncCheck, of_sync_check(assessed)),
         (Protection::WriteCheck, write_check),
         (Protection::CommitGuard, commit_guard::ability(assessed)),
@@ -125,6 +133,12 @@ fn of_sync_check(assessed: &ScopeAssessment) -> Ability {
     let mut all = [&assessed.findings].into_iter().chain(shared);
     let obstacle = all.find_map(|it| it.sync_check_obstacle.as_deref());
     obstacle.map_or(Ability::Able, unable_check)
+}
+
+fn of_failed_mark(error: &str) -> Ability {
+    unable_check(&format!(
+        "the probe's role cannot commit on the primary: {error}"
+    ))
 }
 
 fn of_write_check(scope: &Scope) -> Ability {

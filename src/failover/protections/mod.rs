@@ -25,6 +25,7 @@ const LAPSE_TIME: Duration = Duration::from_secs(300);
 enum Protection {
     FastFailover,
     StallFailover,
+    Mark,
     SyncCheck,
     WriteCheck,
     CommitGuard,
@@ -35,6 +36,7 @@ impl Protection {
         match self {
             Self::FastFailover => "fast failover",
             Self::StallFailover => "stall failover",
+            Self::Mark => "the mark",
             Self::SyncCheck => "the sync check",
             Self::WriteCheck => "the write check",
             Self::CommitGuard => "the commit guard",

@@ -19,6 +19,7 @@ mod durability;
 mod fast_failover;
 mod first_remedy;
 pub(crate) mod maintenance;
+mod mark;
 mod notes;
 mod progress;
 mod promises;

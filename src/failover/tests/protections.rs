@@ -41,7 +41,17 @@ fn share(scope: &mut Scope, change: fn(&mut Findings)) {
 
 #[test]
 fn lapse_is_an_alarm_after_five_minutes_and_leaves_the_verdict() {
-    let rows: [(usize, Change, &str); 8] = [
+    let rows: [(usize, Change, &str); 9] = [
+        (
+            WITNESS,
+            |it| {
+                it.remembered = |scope| {
+                    share(scope, |_| ());
+                    scope.mark.failure = Some("denied".into());
+                }
+            },
+            "The mark cannot act, because the probe's role cannot commit on the primary: denied",
+        ),
         (WITNESS, third_server, "exactly two servers"),
         (
             WITNESS,

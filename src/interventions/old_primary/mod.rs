@@ -110,9 +110,9 @@ impl<'a> ClusterKeys<'a> {
         }
     }
 
-    /// Returns the full name of the `sync` key.
-    pub fn sync_key(&self) -> String {
-        Key::Sync.at(self.path)
+    /// Returns the full name of one of the keys.
+    pub fn full_name(&self, key: Key<'_>) -> String {
+        key.at(self.path)
     }
 
     /// Decides a claim, whether or not the leader key exists in this state of the store.

@@ -60,7 +60,7 @@ impl HandoverCommands {
             let absent = ("prevExist", Value::Bool(false));
             (
                 None,
-                vec![absent, unchanged_since(applied, [&leader_key, &sync_key])],
+                vec![absent, unchanged_since(applied, &[&leader_key, &sync_key])],
             )
         };
         Some(Self {

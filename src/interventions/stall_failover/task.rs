@@ -43,6 +43,7 @@ impl Interventions {
             Timer::after(STALL_POLL_INTERVAL).await;
             // Boxed to keep this mostly idle task small.
             if let Some(handover) = self.due_handover(prober)
+                && Box::pin(self.admits_handover(handover.path.raw(), handover.standby.raw())).await
                 && let Some(handover) = Box::pin(self.confirmed(handover, prober)).await
             {
                 Box::pin(self.hand_over(&handover, prober)).await;

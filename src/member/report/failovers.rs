@@ -11,7 +11,7 @@ use pysyncobj::address::Address;
 
 use super::{release_records, sync_results};
 use crate::failover::primaries::{LeaderKey, LossRecords, Moment, Primaries, PrimaryChange};
-use crate::failover::{Failover, FailoverCause, History, Trigger};
+use crate::failover::{Failover, FailoverCause, History, MarkRecord, Trigger};
 use crate::kv::{Field, Record, Store};
 use crate::member::Member;
 use crate::member::event::BackgroundTask;
@@ -254,6 +254,10 @@ impl StoreRecords<'_> {
 impl LossRecords for StoreRecords<'_> {
     fn initialized(&self, path: &str) -> Option<i64> {
         self.0.record(&Key::Initialize.at(path))?.written()
+    }
+
+    fn mark(&self, path: &str) -> MarkRecord {
+        MarkRecord::read(self.0, path)
     }
 
     fn recovery(&self, path: &str) -> Option<RecoveryRecord> {

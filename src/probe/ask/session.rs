@@ -109,15 +109,15 @@ impl Session {
         Ok(rows)
     }
 
-    /// Runs a simple query, and returns `true` if the server has warned about a commit's wait for the
-    /// standby. That is the only sign that a cancel request has ended the wait.
+    /// Runs a simple query, and returns its last row unless the server has warned about a commit's wait for
+    /// the standby. That is the only sign that a cancel request has ended the wait.
     ///
     /// # Errors
     /// The query failed, or the session has ended.
-    pub async fn warns(&self, query: &str) -> Result<bool, StatementError> {
+    pub async fn commit(&self, query: &str) -> Result<Option<Row>, StatementError> {
         let mut response = Response::default();
-        self.exchange(query, &mut response).await?;
-        Ok(response.has_notice)
+        let row = self.exchange(query, &mut response).await?;
+        Ok((!response.has_notice).then_some(row))
     }
 
     async fn exchange(&self, query: &str, response: &mut Response) -> Result<Row, StatementError> {

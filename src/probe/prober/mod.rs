@@ -12,10 +12,12 @@ use smol::lock::Semaphore;
 use self::server::{Server, ServerAddresses};
 use super::ask::{ProbeOptions, ProbeRunner};
 use super::audit::{AuditReport, Auditor};
+use super::mark::{self, Mark, Marker, Possession};
 use super::schedule::Schedule;
 use super::sync_check::SyncCheck;
 use super::{Health, MemberReport, ProbeAnswer, Report, Target};
 use crate::config::{ProbeConfig, shown};
+use crate::patroni::MemberKey;
 use crate::patroni::conn_url::{self, Host, UrlError};
 use crate::util::limits;
 
@@ -34,7 +36,7 @@ struct Inner {
     /// Servers by their addresses. Servers that no cluster lists any more are removed.
     servers: RefCell<BTreeMap<ServerAddresses, Weak<Server>>>,
     runner: ProbeRunner,
-    /// Opens the sessions of the write check and the sync check, which must not wait for a probe of the same address.
+    /// Opens the sessions of the two checks and of the mark, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,
     /// Opens the sessions of the audit and of `readers`, which must delay neither a probe nor a check.
     audit_runner: Rc<ProbeRunner>,
@@ -130,7 +132,7 @@ impl Prober {
         self.inner.settings.borrow().requires_sync_check
     }
 
-    /// Returns `true` if the sync check runs. The write check permits its commits too.
+    /// Returns `true` if the sync check runs, and marks are committed. The write check permits those commits too.
     pub fn checks_sync(&self) -> bool {
         self.requires_sync_check() || self.checks_writes()
     }
@@ -140,6 +142,41 @@ impl Prober {
         let inner = Rc::downgrade(&self.inner);
         let options = move || Some(inner.upgrade()?.settings.borrow().options.clone());
         SyncCheck::start(self.inner.session_runner.clone(), host, options)
+    }
+
+    /// Commits a mark if one is needed, and tells the write check of that server.
+    ///
+    /// # Errors
+    /// The login or the commit has failed, for this reason. It is bounded and printable.
+    pub async fn commit_mark(&self, marker: &mut Marker) -> Result<Option<Mark>, Rc<str>> {
+        let mut servers = self.inner.servers();
+        servers.retain(|it| it.is_at(&marker.host));
+        if !servers.iter().all(|it| it.may_commit_mark()) {
+            return Ok(None);
+        }
+        let options = self.inner.settings.borrow().options.clone();
+        let servers = Vec::from_iter(servers.into_iter().map(|it| Rc::downgrade(&it)));
+        let mark = marker.commit(&self.inner.session_runner, options).await?;
+        for server in servers
+            .iter()
+            .filter(|_| mark.is_some())
+            .filter_map(Weak::upgrade)
+        {
+            server.on_mark();
+        }
+        Ok(mark)
+    }
+
+    /// Tests whether the server with this name and member key has the mark. `is_author`: whether that server
+    /// has committed it.
+    pub async fn examine(
+        &self,
+        server: (&str, &MemberKey<'_>),
+        mark: Mark,
+        is_author: bool,
+    ) -> Possession {
+        let options = self.inner.settings.borrow().options.clone();
+        mark::examine(&self.inner.session_runner, options, server, mark, is_author).await
     }
 
     /// Returns one audit with the current settings. The future does not keep the prober alive.

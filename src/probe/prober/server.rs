@@ -85,6 +85,28 @@ impl Server {
         }
     }
 
+    /// Returns `true` if the sessions of the checks connect to `host`.
+    pub(super) fn is_at(&self, host: &Host) -> bool {
+        self.addresses.0.first() == Some(host)
+    }
+
+    /// Returns `false` while the role may not exist, or the write check needs the server to stay idle.
+    pub(super) fn may_commit_mark(&self) -> bool {
+        let write_check = self.write_check.borrow();
+        !self.defers_login.get()
+            && !write_check
+                .as_ref()
+                .is_some_and(WriteCheck::suspends_commits)
+    }
+
+    /// Records that a mark was committed.
+    pub(super) fn on_mark(&self) {
+        self.write_check
+            .borrow()
+            .iter()
+            .for_each(WriteCheck::on_mark);
+    }
+
     /// Applies the settings to the write check and the audit. A running audit keeps its schedule.
     pub(super) fn configure_sessions(self: &Rc<Self>, inner: &Rc<Inner>) {
         self.configure_write_check(inner);

@@ -107,7 +107,7 @@ impl Shared {
                 let (own, writer) = (self.clone(), writer.clone());
                 commit = Some(reactor::spawn(async move {
                     Timer::after(delay).await;
-                    let is_complete = writer.warns(sql::COMMIT).await.map(|warns| !warns);
+                    let is_complete = writer.commit(sql::COMMIT).await.map(|row| row.is_some());
                     let is_complete = is_complete.map_err(CommitBehaviour::of_statement)?;
                     own.proof
                         .borrow_mut()

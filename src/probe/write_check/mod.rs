@@ -3,6 +3,7 @@
 //! Three loops run for each server, and each has at most one session:
 //!
 //! * The *writer* commits one empty logical message at an interval. That needs no table and no privilege.
+//!   A [mark](super::mark) within that interval replaces the commit.
 //! * The *observer* reads the writer's wait event, and whether WAL is flushed.
 //! * The *login* opens a new session and writes a temporary file, because a commit succeeds despite a
 //!   frozen postmaster, exhausted connection slots or a full data directory.

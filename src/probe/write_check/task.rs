@@ -80,6 +80,18 @@ impl WriteCheck {
     pub(in crate::probe) fn report(&self) -> Option<WriteReport> {
         self.shared.record.borrow().report(Instant::now())
     }
+
+    /// Returns `true` while any WAL of ours would hide whether the applications commit.
+    pub(in crate::probe) fn suspends_commits(&self) -> bool {
+        self.shared
+            .record
+            .borrow()
+            .is_postmaster_silent(Instant::now())
+    }
+
+    pub(in crate::probe) fn on_mark(&self) {
+        self.shared.record.borrow_mut().on_mark(Instant::now());
+    }
 }
 
 impl Shared {
@@ -153,8 +165,15 @@ impl Shared {
                 Timer::after(WRITE_SAMPLE_INTERVAL).await;
                 continue;
             }
+            let is_proven = self
+                .record
+                .borrow()
+                .is_commit_proven(interval, Instant::now());
             self.record.borrow_mut().on_commit_sent(Instant::now());
-            let result = self.writer.run(sql::COMMIT).await;
+            let result = self
+                .writer
+                .run(if is_proven { sql::ROLE } else { sql::COMMIT })
+                .await;
             let result = result.map(|row| Commit::parse(&row));
             self.record
                 .borrow_mut()

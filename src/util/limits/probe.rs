@@ -97,6 +97,15 @@ pub const SYNC_SAMPLE_INTERVAL: Duration = Duration::from_millis(150);
 /// empty `synchronous_standby_names`, set it again and write `sync`.
 pub const SYNC_PROOF_AGE_MAX: Duration = Duration::from_secs(1);
 
+/// The interval between two marks while transactions end.
+pub const MARK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The longest test for the mark. Patroni's request waits for it.
+pub const MARK_TEST_TIME_MAX: Duration = Duration::from_secs(4);
+
+/// The age up to which the result of that test is reused. One takeover has two requests that need it.
+pub const MARK_RESULT_AGE_MAX: Duration = Duration::from_secs(1);
+
 /// The time before the first audit of a server, which is often still starting.
 pub const AUDIT_DELAY: Duration = Duration::from_secs(12);
 

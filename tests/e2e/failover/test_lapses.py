@@ -57,7 +57,7 @@ def test_role_that_cannot_log_in_is_one_alarm(s):
     await_reason(s, "armed")
     s.query(primary, "ALTER ROLE write_check NOLOGIN")
     s.query(primary, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename = 'write_check'")
-    await_alarm(s, "Stall failover, the sync check and the write check cannot act")
+    await_alarm(s, "Stall failover, the mark, the sync check and the write check cannot act")
     await_reason(s, "armed")
     s.query(primary, "ALTER ROLE write_check LOGIN")
     await_end(s)

@@ -1,4 +1,4 @@
-"""Snapshots of a data node that are restored into a running cluster."""
+"""Snapshots of a data node that are restored into a cluster without the mark. `test_mark.py` has those with it."""
 
 import subprocess
 
@@ -6,32 +6,31 @@ from framework import paths
 from framework.patroni import advice, faults, judgement
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, SCOPE
-from framework.patroni.options import LIGHT
+from framework.patroni.options import LIGHT, Addon
 from framework.patroni.parts import Program
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
+from framework.patroni.snapshots import restore_snapshot, take_snapshot
 from framework.patroni.trouble import cluster, page
 
 #: The sizes of two WAL records: a logical message without its content, and a checkpoint.
 MESSAGE_HEADER_BYTES, CHECKPOINT_BYTES = 51, 120
-RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
+
+
+class WithoutMark(Addon):
+    def install(self):
+        for node in self.cluster.nodes.values():
+            self.cluster.edit(node, lambda config: config["probe"].update(sync_check=False))
+
+
+UNMARKED = {**LIGHT, "addons": (WithoutMark,)}
+FAST = {**UNMARKED, "fast_failover": True}
 
 
 def await_verdict(s, reason):
     await_that(
         lambda: cluster(s).get("failover", {}).get("reason") == reason, 60, lambda: page(s, "status.txt"), every_s=0.5
     )
-
-
-def take_snapshot(s, node):
-    with faults.POSTGRES_FROZEN(s, node):
-        node.host.shell(f"cp -a {DATA_DIR} {DATA_DIR}.snapshot && rm {DATA_DIR}.snapshot/postmaster.pid")
-
-
-def restore_snapshot(node):
-    """The lock file of the socket outlasts the data directory, and names the killed postmaster."""
-    node.await_reaping()
-    node.host.shell(f"rm -r {DATA_DIR} && mv {DATA_DIR}.snapshot {DATA_DIR}")
 
 
 def revert(s, primary, segments, first_record_bytes=256):
@@ -66,7 +65,7 @@ def await_alarm_without_reinit(s):
 
 def await_rewind(s, standby, message):
     """Patroni compares the timelines at the latest when it starts."""
-    assert f"| `{message}` |" in (paths.ROOT / "src/manual/recovery.md").read_text()
+    assert f"| `{message}` |" in (paths.ROOT / "src/manual/manual-setup.md").read_text()
     await_verdict(s, "primary-reverted")
     await_that(lambda: s.roles()[s.other(standby).name] == "primary", 60, s.describe)
     if "running pg_rewind" not in standby.log.read_text():
@@ -76,7 +75,7 @@ def await_rewind(s, standby, message):
 
 def keep_data_of(s, standby):
     primary = s.other(standby)
-    Runbook(s, "recovery.md", "Keeping the standby's data", {"pg1": primary, "pg2": standby}).run()
+    Runbook(s, "manual-setup.md", "Keeping the standby's data", {"pg1": primary, "pg2": standby}).run()
     Runbook(s, "recovery.md", "Resetting the system ID", {"pg1": standby, "pg2": primary, "witness": s.witness}).run()
 
 
@@ -87,14 +86,14 @@ def missing_commits(dump, applications):
     } - rows
 
 
-@scenario(**LIGHT)
+@scenario(**UNMARKED)
 def test_reverted_primary_is_critical_and_the_dump_has_the_standbys_commits(s):
     """Patroni starts no rewind, because the standby's position is below the start of the new timeline."""
     primary, standby = s.primary(), s.standby()
     dump = s.folder / "standby.sql"
     running = revert(s, primary, segments=0)
     await_alarm_without_reinit(s)
-    Runbook(s, "recovery.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
+    Runbook(s, "manual-setup.md", "A reverted primary", {"pg2": standby}, {"/root/standby.sql": str(dump)}).run()
     assert not missing_commits(dump, running)
     s.patronictl("reinit", "--force", "--wait", SCOPE, standby.name, limit_s=120)
     for application in {*running, primary.application}:
@@ -136,7 +135,7 @@ def lose_both_servers(s, reverted):
     return running
 
 
-@scenario(**RECOMMENDED)
+@scenario(**FAST)
 def test_running_standby_takes_over_from_a_reverted_primary(s):
     primary, standby = s.primary(), s.standby()
     for application in revert(s, primary, segments=3):
@@ -145,7 +144,7 @@ def test_running_standby_takes_over_from_a_reverted_primary(s):
     assert "lost commits" not in page(s, "status.json")
 
 
-@scenario(**RECOMMENDED, standby_is=["down", "started"])
+@scenario(**FAST, standby_is=["down", "started"])
 def test_revert_is_reported_after_the_key_has_expired(s, standby_is):
     primary, standby = s.primary(), s.standby()
     running = lose_both_servers(s, primary)
@@ -163,13 +162,13 @@ def test_revert_is_reported_after_the_key_has_expired(s, standby_is):
     assert s.await_well() is standby and "lost commits" not in page(s, "status.json")
 
 
-@scenario(**RECOMMENDED, ends_degraded=True)
+@scenario(**FAST, ends_degraded=True)
 def test_reverted_standby_that_boots_first_loses_commits(s):
     lose_both_servers(s, s.standby())
     assert judgement.lost_writes(s), "the guarantee names a loss that no longer occurs"
 
 
-@scenario(**LIGHT)
+@scenario(**UNMARKED)
 def test_standby_keeps_its_commits_after_a_failed_rewind(s):
     primary, standby = s.primary(), s.standby()
     running = revert(s, primary, segments=3)
@@ -183,7 +182,7 @@ def test_standby_keeps_its_commits_after_a_failed_rewind(s):
     assert s.await_well() is standby
 
 
-@scenario(**LIGHT)
+@scenario(**UNMARKED)
 def test_revert_remains_an_alarm_after_a_successful_rewind(s):
     primary, standby = s.primary(), s.standby()
     dump = s.folder / "standby.sql"
@@ -191,7 +190,7 @@ def test_revert_remains_an_alarm_after_a_successful_rewind(s):
     running = revert(s, primary, segments=3, first_record_bytes=CHECKPOINT_BYTES)
     await_rewind(s, standby, "pg_rewind exit code=0")
     assert s.await_well() is primary
-    Runbook(s, "recovery.md", "A reverted primary", words={"/root/standby.sql": str(dump)}).run()
+    Runbook(s, "manual-setup.md", "A reverted primary", words={"/root/standby.sql": str(dump)}).run()
     assert missing_commits(dump, running)
     await_verdict(s, "ready")
     assert f"{primary} has lost commits" in page(s, "status.txt")

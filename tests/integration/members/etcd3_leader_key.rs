@@ -226,7 +226,8 @@ fn raft_leader_rejects_a_creation_that_was_checked_before_another_member_led() {
         let rig = Rig::new();
         let (witness, _followers) = leading(&rig, &addresses()).await;
         let client = Fake::client(&witness.address).await;
-        let creation = |read_at| command::create((KEY, "old"), None, (read_at, "sync"), Stamp(1.5));
+        let creation =
+            |read_at| command::create((KEY, "old"), None, (read_at, &["sync"]), Stamp(1.5));
         let before = client.write(command::barrier()).await.index;
         let [taken, given_up] = tenure("new");
         client.write(taken).await;

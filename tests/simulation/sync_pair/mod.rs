@@ -8,6 +8,7 @@
 mod dcs;
 mod patroni;
 mod postgres;
+mod sessions;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::BTreeMap;
@@ -46,8 +47,10 @@ pub struct Settings {
     pub is_idle: bool,
     /// Whether `pre_promote` runs `end-readers`.
     pub has_hook: bool,
-    /// Whether the servers have `probe.sync_check`. No login of that check succeeds.
+    /// Whether the servers have `probe.sync_check`.
     pub has_sync_check: bool,
+    /// Whether the probe's login succeeds, which the sync check and the mark need.
+    pub has_login: bool,
 }
 
 /// The state of one server, and the faults that a script sets there.
@@ -64,6 +67,8 @@ pub struct Server {
     pub held_at: Option<Step>,
     /// Whether Patroni has reached that step.
     pub is_held: bool,
+    /// Whether its disk has ever returned to an older state.
+    pub was_reverted: bool,
     /// The longest random stall of Patroni before a step.
     pub stall_max: Duration,
 }
@@ -106,6 +111,11 @@ impl SyncPair {
     pub fn change(&self, host: IpAddr, change: impl FnOnce(&mut Server)) {
         change(&mut self.server_mut(host));
         self.changed.notify(usize::MAX);
+    }
+
+    /// Returns the disk of a server that is off to a snapshot that ends at `end`.
+    pub fn revert(&self, host: IpAddr, end: Position) {
+        self.change(host, |it| (it.postgres.end, it.was_reverted) = (end, true));
     }
 
     async fn until(&self, host: IpAddr, holds: impl Fn(Server) -> bool) {
@@ -166,7 +176,7 @@ impl SyncPair {
         end.timeline == commit.timeline && end.commits >= commit.commits
     }
 
-    /// Counts the releases in new lines of the log, and checks S26.
+    /// Counts the releases in new lines of the log, and checks S26 and S33.
     pub fn watch(&self, lines: &[String], registry: &Registry) -> Result<(), Violation> {
         let Some(hosts) = self.hosts.get() else {
             return Ok(());
@@ -176,6 +186,11 @@ impl SyncPair {
             .update(|it| it + count("fast failover: released"));
         self.defeats
             .update(|it| it + count("fast failover: the release"));
+        let is_intact = hosts.iter().all(|it| !self.server(*it).was_reverted);
+        ensure(
+            !is_intact || count("mark: a server may not lead") == 0,
+            || "S33: a server with an intact disk was refused".into(),
+        )?;
         for member in hosts.into_iter().filter_map(|host| registry.witness(host)) {
             let applied = member.local_state_for_tests().borrow().applied.get();
             if applied > self.holder.borrow().0 {

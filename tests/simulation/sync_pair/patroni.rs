@@ -156,6 +156,9 @@ impl Patroni<'_> {
             config["postgresql"] = json!({"pre_promote": "pg-witness end-readers"});
         }
         self.dcs.set(&self.keys, "config", &config).await;
+        if settings.has_login {
+            self.dcs.set(&self.keys, "initialize", &json!(7311)).await;
+        }
         if pair.server(host).postgres.is_primary {
             self.process_sync_replication().await;
         } else if self.write_sync(false).await.is_some() {
@@ -244,7 +247,10 @@ fn member_value(pair: &SyncPair, host: IpAddr) -> Value {
 /// Returns the response to `GET /patroni`.
 fn status(pair: &SyncPair, host: IpAddr) -> Value {
     let (mut value, postgres) = (description(pair, host), pair.server(host).postgres);
-    let (lsn, replayed) = (postgres.end.lsn(), postgres.replayed().lsn());
+    let (mut lsn, replayed) = (postgres.end.lsn(), postgres.replayed().lsn());
+    if pair.settings.get().has_login {
+        lsn = postgres.reported_lsn();
+    }
     value["patroni"] = json!({"version": "4.1.5", "name": name(host)});
     value["xlog"] = match postgres.is_primary {
         true => json!({"location": lsn}),

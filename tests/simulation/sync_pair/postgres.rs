@@ -8,7 +8,7 @@ use std::time::Duration;
 use pg_witness::reactor::{self, TcpListener, TcpStream, Timer, within};
 use smol::future::or;
 
-use super::{OnDrop, SyncPair};
+use super::{OnDrop, SyncPair, sessions};
 use crate::ha::{ASKS_FOR_PASSWORD, serve};
 
 /// The interval between two commits, and between two messages of a WAL sender.
@@ -22,6 +22,8 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Replication has its own port here, so that the port for the probe needs no startup packet.
 const REPLICATION_PORT: u16 = 5433;
+
+const SEGMENT_BYTES: u64 = 16 << 20;
 
 /// A position in the WAL. Timeline 0 is the empty WAL.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -88,6 +90,8 @@ pub struct Postgres {
     /// Whether Patroni has pointed it to the other server.
     pub follows: bool,
     pub is_streaming: bool,
+    /// Whether crash recovery has skipped to the next WAL segment, and the server has not streamed since.
+    pub has_skipped: bool,
 }
 
 impl Postgres {
@@ -95,8 +99,14 @@ impl Postgres {
     pub fn demote(&mut self) {
         *self = Self {
             end: self.end,
+            has_skipped: self.is_primary || self.has_skipped,
             ..Self::default()
         };
+    }
+
+    /// Returns the WAL position that a session sees.
+    pub fn reported_lsn(&self) -> u64 {
+        self.end.lsn() + if self.has_skipped { SEGMENT_BYTES } else { 0 }
     }
 
     /// Returns the position up to which it has replayed its WAL.
@@ -119,14 +129,20 @@ pub fn promote(pair: &SyncPair, host: IpAddr) {
         let mut forks = pair.forks.borrow_mut();
         forks.push(server.postgres.end);
         server.postgres.demote();
-        server.postgres.is_primary = true;
+        (server.postgres.is_primary, server.postgres.has_skipped) = (true, false);
         server.postgres.end.timeline = u32::try_from(forks.len()).unwrap();
     });
 }
 
 /// Runs the server on this host until it is dropped.
 pub async fn run(pair: &Rc<SyncPair>, host: IpAddr) {
-    let probes = serve(host, 5432, || Some(ASKS_FOR_PASSWORD.to_vec()));
+    let probes = async {
+        if pair.settings.get().has_login {
+            sessions::serve(pair, host).await;
+        } else {
+            serve(host, 5432, || Some(ASKS_FOR_PASSWORD.to_vec())).await;
+        }
+    };
     let may_not_receive = |it: super::Server| it.is_receiver_down || !it.postgres.follows;
     let receiver = pair.supervise(host, may_not_receive, async || {
         receive(pair, host).await;
@@ -155,6 +171,21 @@ async fn commit(pair: &SyncPair, host: IpAddr) {
         Timer::after(COMMIT_INTERVAL).await;
     }
     std::future::pending().await
+}
+
+/// Commits once, and returns the commit when it is acknowledged. A demotion ends the wait.
+pub async fn commit_synchronously(pair: &SyncPair, host: IpAddr) -> Option<Position> {
+    pair.server_mut(host).postgres.end.commits += 1;
+    let commit = pair.server(host).postgres.end;
+    loop {
+        let postgres = Some(pair.server(host).postgres);
+        let postgres = postgres.filter(|it| it.is_primary && it.end.timeline == commit.timeline)?;
+        if postgres.waits_since.is_none() || postgres.flushed >= Some(commit.commits) {
+            acknowledge(pair, host);
+            return Some(commit);
+        }
+        Timer::after(COMMIT_INTERVAL / 4).await;
+    }
 }
 
 fn acknowledge(pair: &SyncPair, host: IpAddr) {
@@ -208,6 +239,7 @@ async fn receive(pair: &SyncPair, host: IpAddr) -> Option<()> {
         pair.server_mut(host).postgres = Postgres {
             end,
             is_streaming: true,
+            has_skipped: false,
             ..postgres
         };
         if pair.server(host).is_replay_slow {

@@ -25,6 +25,7 @@ mod races;
 mod recovery;
 mod releases;
 mod replay;
+mod reverts;
 mod sync_check;
 mod thin_line;
 mod troubles;
@@ -85,6 +86,10 @@ pub enum Script {
     PrimaryFalters,
     /// The primary is interrupted or fails while its standby lags in replay.
     ReplayLags,
+    /// Like `PrimaryFalters`, with the sync check and the mark.
+    MarkedPrimaryFalters,
+    /// A server returns from a power cut with an older disk, or with an intact one.
+    ServerReturns,
     /// The sync check cannot log in while the standby waits to become synchronous.
     SyncCheckFails,
     /// The primary stays healthy while single links and the witness fail.
@@ -120,7 +125,7 @@ pub enum Script {
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 28] = [
+    pub const ALL: [Self; 30] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -134,6 +139,8 @@ impl Script {
         Self::PrimaryFails,
         Self::PrimaryFalters,
         Self::ReplayLags,
+        Self::MarkedPrimaryFalters,
+        Self::ServerReturns,
         Self::SyncCheckFails,
         Self::PrimaryIsHealthy,
         Self::PrimaryCannotConnect,
@@ -205,7 +212,8 @@ impl World {
             Script::NodeReturns => self.node_returns(rows),
             Script::WrongClock => self.wrong_clock(rows),
             Script::PrimaryFails => self.primary_fails(rows),
-            Script::PrimaryFalters => self.primary_falters(),
+            Script::PrimaryFalters | Script::MarkedPrimaryFalters => self.primary_falters(),
+            Script::ServerReturns => self.server_returns(rows),
             Script::ReplayLags => self.replay_lags(rows),
             Script::SyncCheckFails => self.sync_check_fails(rows),
             Script::PrimaryIsHealthy => self.primary_is_healthy(rows),

@@ -10,6 +10,7 @@ use crate::driver::client::Committed;
 use crate::interventions::old_primary::held_key::Holder;
 use crate::interventions::old_primary::{Claim, ClusterKeys, Refusal, Ruling};
 use crate::member::replication::client::StoreView;
+use crate::patroni::Key;
 use crate::util::text;
 
 impl Etcd3Service {
@@ -22,6 +23,9 @@ impl Etcd3Service {
             if holder()? == Holder::Other {
                 return Err(Etcd3Error::LeaderKeyHeld);
             }
+        }
+        if !self.admits_holder(put).await? {
+            return Err(Etcd3Error::LeaderKeyHeld);
         }
         for _ in 0..RENEWALS_MAX {
             let written = if holder()? == Holder::Nobody {
@@ -52,11 +56,10 @@ impl Etcd3Service {
         Err(Etcd3Error::Unavailable)
     }
 
-    /// Creates a leader key if it is absent. Returns `None` if the claim is refused (S27).
+    /// Creates a leader key if it is absent. Returns `None` if the claim is refused (S27, S33).
     ///
     /// The Raft leader rejects the write if the keys on which the ruling depends have changed since.
-    /// A successful acquisition therefore takes one commit, which matters with a slow disk. A Raft
-    /// leader of release 0.3.0 or earlier accepts the write without that check.
+    /// A successful acquisition therefore takes one commit, which matters with a slow disk.
     pub(super) async fn create_leader_key(
         &self,
         put: &Put,
@@ -68,6 +71,7 @@ impl Etcd3Service {
             let lease = self.lease_of(put)?;
             let (ruling, creation) = self.view(|view| prepare(&view, put, claim, lease))?;
             match ruling {
+                Ruling::Allow if !self.admits_claimant(put).await? => return Ok(None),
                 Ruling::Allow => match self.commit_put(put, creation).await {
                     Err(Etcd3Error::TooManyRequests) => {}
                     created => return created.map(Some).map_err(as_retried),
@@ -101,7 +105,8 @@ impl Etcd3Service {
 /// Returns the ruling on a claim, and the command that creates the key, from one state of the store.
 fn prepare(view: &StoreView<'_>, put: &Put, claim: Claim, lease: KeyLease) -> (Ruling, Arc<[u8]>) {
     let keys = ClusterKeys::new(view.store, &put.key, &put.value);
-    let (pair, read) = ((&*put.key, &*put.value), (view.applied, &*keys.sync_key()));
-    let creation = command::create(pair, lease, read, stamp());
+    let [sync, status] = [Key::Sync, Key::Status].map(|it| keys.full_name(it));
+    let read = (view.applied, &[&*sync, &*status][..]);
+    let creation = command::create((&put.key, &put.value), lease, read, stamp());
     (keys.decide(claim, view.holders.get(&put.key)), creation)
 }

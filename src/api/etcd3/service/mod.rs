@@ -36,6 +36,7 @@ use crate::util::text;
 mod claiming;
 mod fenced;
 mod leasing;
+mod marked;
 mod sync_key;
 
 /// Limits the keys of a lease that are written at once, and the attempts of a renewal or a
@@ -254,7 +255,7 @@ impl Etcd3Service {
                 let put = if leader_key::is_claim(put) {
                     self.put_leader_key(put).await?
                 } else {
-                    self.put(put, None).await?
+                    self.put_with_mark(put).await?
                 };
                 Ok(response::written(
                     self.header_at(put.index)?,
@@ -386,6 +387,11 @@ impl Etcd3Service {
             return Ok((self.header_at(created.index)?, done));
         }
         if !self.admits_sync(tried).await? {
+            return Ok((self.header_now()?, None));
+        }
+        if let Operation::Put(put) = &tried.operation
+            && !self.admits_holder(put).await?
+        {
             return Ok((self.header_now()?, None));
         }
         let key = tried.operation.key();

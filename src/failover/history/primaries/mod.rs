@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 
 use self::primary::{Primary, failover, taken_at};
 use super::{Failover, FailoverCause, Trigger};
-use crate::failover::{Scope, Server};
+use crate::failover::{MarkRecord, Scope, Server};
 use crate::patroni::recovery_record::RecoveryRecord;
 use crate::patroni::servers::PostgresServer;
 use crate::patroni::{Name, ReportedRole, Sync};
@@ -73,6 +73,9 @@ pub trait LossRecords {
 
     /// Returns the `sync` key, without its standbys while the sync check has not confirmed them.
     fn sync(&self, path: &str) -> Option<Sync>;
+
+    /// Returns the mark, and the servers that were refused for lack of it.
+    fn mark(&self, path: &str) -> MarkRecord;
 
     /// Returns the log index at which Patroni has written the key `initialize`.
     fn initialized(&self, path: &str) -> Option<i64>;
@@ -193,6 +196,7 @@ impl Primaries {
             let change = known.compare(key, current, moment, |it| it > records.refresh_time(path));
             known.note_trigger(path, records);
             known.note_sync(path, records);
+            known.note_mark(path, records);
             let recovered = records.recovery(path).map(|it| it.at);
             known.wal.set_origin((records.initialized(path), recovered));
             if let Some(key) = key {

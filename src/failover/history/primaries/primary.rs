@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use super::reverted::WalWatch;
 use super::{LeaderKey, LossRecords, Moment, PrimaryChange};
-use crate::failover::{Failover, FailoverCause, Loss, Trigger};
+use crate::failover::{Failover, FailoverCause, Loss, StoredMark, Trigger};
 use crate::patroni::{Name, ReportedRole, scope_of};
 use crate::raft::local_state::Freed;
 use crate::reactor::Instant;
@@ -48,6 +48,8 @@ pub(super) struct Primary {
     pub(super) wal: WalWatch,
     /// The synchronous standbys of the last promoted primary.
     in_sync: Vec<Name>,
+    /// The last mark that was stored before the leader key's most recent holder stored its own.
+    mark: Option<StoredMark>,
     /// The evidence for the trigger of the change of primary that is pending or in progress.
     trigger: Option<Trigger>,
     /// The failover in progress, if the leader key's new holder has not been promoted yet.
@@ -105,6 +107,7 @@ impl Primary {
             lsn: None,
             wal: WalWatch::default(),
             in_sync: Vec::new(),
+            mark: None,
             trigger: None,
             takeover: None,
         }
@@ -236,6 +239,13 @@ impl Primary {
         }
     }
 
+    /// Remembers the mark during a failover, because the new primary replaces it.
+    pub(super) fn note_mark(&mut self, path: &str, records: &dyn LossRecords) {
+        let mark = self.takeover.as_ref().and_then(|_| records.mark(path).mark);
+        let inherited = mark.filter(|it| it.is_abandoned || *it.author != *self.last);
+        self.mark = inherited.or(self.mark.take().filter(|_| self.takeover.is_some()));
+    }
+
     /// Collects the evidence for the trigger, which lasts only seconds: the new primary deletes the
     /// request, and the old one restarts as a standby.
     pub(super) fn note_trigger(&mut self, path: &str, records: &dyn LossRecords) {
@@ -252,7 +262,16 @@ impl Primary {
         };
         // A crashed primary also reports that it is not running, before it is demoted.
         let is_certain = |it: &Trigger| *it != Trigger::Shutdown;
+        let by_refusal = || {
+            let record = records.mark(path);
+            record
+                .refusal(&former.clone().into())
+                .map(|_| Trigger::MarkNotShown)
+        };
+        // A server is also refused after it has lost the key for another reason.
+        let is_first = self.trigger.is_none();
         let certain = request.or(self.trigger.filter(is_certain));
+        let certain = certain.or_else(|| by_refusal().filter(|_| is_first));
         self.trigger = certain.or_else(by_report).or(self.trigger);
     }
 
@@ -270,13 +289,19 @@ impl Primary {
         let parent = key.timeline.and_then(|it| it.checked_sub(1));
         let switchpoint = parent.and_then(|it| records.switchpoint(path, it));
         let fork = records.diverged_at(path, &self.last);
-        let positions = [fork, switchpoint, key.lsn].into_iter().flatten();
+        let new_lsn = [fork, switchpoint, key.lsn].into_iter().flatten().min();
+        let lacks_mark = (self.mark.take())
+            .is_some_and(|it| it.is_abandoned || new_lsn.is_some_and(|at| at < it.lsn));
         // The positions alone would report a possible loss for a standby that had every commit.
         let can_judge = takeover.watched > Watched::Never || records.sync(path).is_none();
-        let is_unrequested = matches!(self.trigger, None | Some(Trigger::Crash));
+        let is_unrequested = matches!(
+            self.trigger,
+            None | Some(Trigger::Crash | Trigger::MarkNotShown)
+        );
         let has_missed_fault = takeover.is_just_watched && is_unrequested;
         let old_lsn = takeover.old_lsn.filter(|_| can_judge && !has_missed_fault);
         let was_synchronous = old_lsn.is_some()
+            && !lacks_mark
             && self
                 .in_sync
                 .iter()
@@ -320,7 +345,7 @@ impl Primary {
             cause,
             trigger,
             is_of_maintenance,
-            loss: Loss::new(was_synchronous, old_lsn, positions.min())
+            loss: Loss::new(was_synchronous, old_lsn, new_lsn)
                 .except_for(records.asynchronous_committers(path)),
             ..failover(path, Some(&takeover.from), &self.last)
         })

@@ -43,6 +43,8 @@ pub(super) struct CheckRecord {
     file_fault: Option<Instant>,
     /// When the commit in progress was sent.
     commit_sent: Option<Instant>,
+    /// When the last mark was committed on this server.
+    marked: Option<Instant>,
     /// The results of the last commit and the last file. A disk error remains until a success, because
     /// the server may have crashed on it.
     commit: Option<Finding>,
@@ -103,6 +105,17 @@ impl CheckRecord {
             Ok(Err(error)) => record_failure(&mut self.file, &error, true),
             Err(_) => {}
         }
+    }
+
+    pub(super) fn on_mark(&mut self, now: Instant) {
+        self.marked = Some(now);
+    }
+
+    /// Returns `true` if a mark stands in for the next commit, so that the marks add no WAL. Each commit of a
+    /// write check causes a mark, even on an idle server.
+    pub(super) fn is_commit_proven(&self, interval: Duration, now: Instant) -> bool {
+        matches!(self.commit, Some((WriteState::Commits, _)))
+            && self.marked.is_some_and(|it| now < it + interval)
     }
 
     pub(super) fn on_commit_sent(&mut self, now: Instant) {

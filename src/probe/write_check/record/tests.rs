@@ -284,3 +284,14 @@ fn crash_is_reported_if_the_server_does_not_return_within_the_patience() {
     it.commit(Ok(Commit::Done));
     assert_eq!(it.result(), (WriteState::Commits, None));
 }
+
+#[test]
+fn recent_mark_replaces_a_commit_only_after_a_successful_one() {
+    let (mut it, interval) = (Timeline::new(), Duration::from_secs(2));
+    assert!(!it.record.is_commit_proven(interval, it.now));
+    it.record.on_mark(it.now);
+    assert!(it.record.is_commit_proven(interval, it.now));
+    assert!(!it.record.is_commit_proven(interval, it.now + interval));
+    it.commit(Err(StatementError::Failed(error("ERROR", "53100"))));
+    assert!(!it.record.is_commit_proven(interval, it.now));
+}

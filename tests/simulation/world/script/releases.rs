@@ -8,7 +8,7 @@ use pg_witness::reactor::simulated::{self, network, network::Line};
 use rand::RngExt as _;
 use rand::seq::IndexedRandom as _;
 
-use super::{Measured, Role, Roles, Rows, World};
+use super::{Measured, Role, Roles, Rows, Script, World};
 use crate::journal;
 use crate::oracle::{Violation, ensure};
 use crate::sync_pair::{Server, Settings};
@@ -61,14 +61,19 @@ impl World {
     /// Starts a pair and its witness.
     pub(super) fn start_pair(&mut self, may_be_idle: bool) {
         let [ttl, loop_wait, retry_timeout] = TIMERS_S.choose(&mut self.rng).unwrap().map(seconds);
+        let has_login = matches!(
+            self.plan.script,
+            Some(Script::ServerReturns | Script::MarkedPrimaryFalters)
+        );
         let settings = Settings {
             ttl,
             loop_wait,
             retry_timeout,
             wal_sender_timeout: seconds(*[5, 60].choose(&mut self.rng).unwrap()),
             is_idle: may_be_idle && self.rng.random(),
-            has_hook: self.plan.script == Some(super::Script::ReplayLags),
-            has_sync_check: self.plan.script == Some(super::Script::SyncCheckFails),
+            has_hook: self.plan.script == Some(Script::ReplayLags),
+            has_sync_check: has_login || self.plan.script == Some(Script::SyncCheckFails),
+            has_login,
         };
         journal::write(&format!("WORLD {settings:?}"));
         let first = self.rng.random_range(0..2);
@@ -197,6 +202,7 @@ impl World {
             self.registry.pair.change(host, |server| {
                 *server = Server {
                     postgres: server.postgres,
+                    was_reverted: server.was_reverted,
                     ..Server::default()
                 };
             });

@@ -6,6 +6,7 @@ use crate::failover::checks::reverted::is_left_behind;
 use crate::patroni::servers::of_store;
 
 mod causes;
+mod mark;
 mod reverted;
 
 const PATH: &str = "/service/main";
@@ -37,6 +38,7 @@ struct FixedRecords {
     successor: Option<&'static str>,
     recovery: Option<RecoveryRecord>,
     report: Option<(ReportedRole, bool)>,
+    mark: MarkRecord,
 }
 
 impl LossRecords for FixedRecords {
@@ -50,6 +52,10 @@ impl LossRecords for FixedRecords {
 
     fn initialized(&self, _: &str) -> Option<i64> {
         self.initialized
+    }
+
+    fn mark(&self, _: &str) -> MarkRecord {
+        self.mark.clone()
     }
 
     fn recovery(&self, _: &str) -> Option<RecoveryRecord> {

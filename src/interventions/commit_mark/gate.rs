@@ -1,0 +1,177 @@
+//! Tests a server for the mark when it asks to lead, and records the result: S33 (no primary without the
+//! mark). The decisions are made in the parent module.
+
+use std::cell::RefCell;
+
+use pysyncobj::command;
+
+use super::{Decision, LeadRequest, ReplayProgress, decide, is_chosen, with_refusal};
+use crate::driver::client::ExecuteError;
+use crate::failover::{MarkAbsence, MarkRecord, StoredMark};
+use crate::interventions::Interventions;
+use crate::kv::{Field, NewRecord};
+use crate::patroni::{Key, MemberKey};
+use crate::probe::Prober;
+use crate::probe::mark::Possession;
+use crate::reactor::{Instant, wall_seconds};
+use crate::util::format::{lsn, shown};
+use crate::util::limits::{ETCD3_WRITE_TIME_MAX, MARK_RESULT_AGE_MAX};
+
+/// The tests of one Raft group.
+#[derive(Default)]
+pub(in crate::interventions) struct MarkTests {
+    /// The last result. It is locked during a test, so that a request which Patroni repeats after a timeout
+    /// gets the result of the first.
+    last: smol::lock::Mutex<Option<TestResult>>,
+    replay: RefCell<ReplayProgress>,
+}
+
+struct TestResult {
+    /// The full name of the server's member key, and the mark.
+    subject: (String, StoredMark),
+    possession: Possession,
+    at: Instant,
+}
+
+impl Interventions {
+    /// Returns the prober if this member may commit marks, and tests servers for them.
+    fn mark_prober(&self) -> Option<Prober> {
+        self.driver.prober().filter(Prober::checks_sync)
+    }
+
+    /// Returns `true` if this member stores marks, and tests servers for them.
+    pub(crate) fn keeps_marks(&self) -> bool {
+        self.mark_prober().is_some()
+    }
+
+    /// Returns `false` if this request of `server` must fail.
+    ///
+    /// # Errors
+    /// The mark could not be stored as abandoned, so the request must be repeated.
+    pub(crate) async fn admits_leader(
+        &self,
+        path: &str,
+        server: &str,
+        request: LeadRequest,
+    ) -> Result<bool, ExecuteError> {
+        let Some((mark, possession)) = self.test_for_mark(path, server).await else {
+            return Ok(true);
+        };
+        let is_chosen = self
+            .driver
+            .view_store(|it| is_chosen(it.store, path, server));
+        let (name, shown, at) = (&self.driver.name, shown(server), lsn(mark.lsn));
+        match decide(request, possession, is_chosen.ok_or(ExecuteError::Unknown)?) {
+            Decision::Admit if possession == Possession::Unknown => {
+                log::warn!("{name}: mark: a server could not be tested, and is admitted: {shown}");
+            }
+            Decision::Admit => {}
+            Decision::Abandon => {
+                let abandon = |mut record: MarkRecord| {
+                    record.mark.as_mut()?.is_abandoned = true;
+                    Some(record)
+                };
+                self.change_mark_record(path, abandon).await?;
+                log::warn!(
+                    "{name}: mark: deleted, because an operator lets a server lead without it: {shown}, {at}"
+                );
+            }
+            Decision::Refuse => {
+                self.report_refusal(path, server, possession, &at).await;
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Returns `false` if the leader key must not be handed to `standby`.
+    pub(in crate::interventions) async fn admits_handover(
+        &self,
+        path: &str,
+        standby: &str,
+    ) -> bool {
+        let tested = self.test_for_mark(path, standby).await;
+        let is_refused = tested
+            .is_some_and(|(_, it)| decide(LeadRequest::Rebind, it, false) == Decision::Refuse);
+        if is_refused && let Some(times) = self.throttles.count("handover without mark") {
+            let (name, standby) = (&self.driver.name, shown(standby));
+            log::warn!(
+                "{name}: stall failover: no handover, because the standby has not shown the mark: {standby}{times}"
+            );
+        }
+        !is_refused
+    }
+
+    /// Returns the mark that `server` needs, if there is one, and the result of the test.
+    async fn test_for_mark(&self, path: &str, server: &str) -> Option<(StoredMark, Possession)> {
+        let (prober, key) = (self.mark_prober()?, Key::Member(server).at(path));
+        let (mark, member) = self.driver.view_store(|it| {
+            let mark = MarkRecord::read(it.store, path).required()?.clone();
+            Some((mark, it.store.value(&key).unwrap_or_default().to_owned()))
+        })??;
+        let subject = (key, mark.clone());
+        let mut last = self.mark_tests.last.lock().await;
+        last.take_if(|it| it.subject != subject || it.at.elapsed() > MARK_RESULT_AGE_MAX);
+        if last.is_none() {
+            let member = MemberKey::parse(&member);
+            // Boxed, so that its memory is only allocated while it runs.
+            let test =
+                Box::pin(prober.examine((server, &member), mark.mark(), mark.author == server));
+            let possession = test.await;
+            *last = Some(TestResult {
+                subject,
+                possession,
+                at: Instant::now(),
+            });
+        }
+        Some((mark, last.as_ref()?.possession))
+    }
+
+    /// Logs a refusal, and stores it for the status of every member. Patroni's next request repeats that.
+    async fn report_refusal(&self, path: &str, server: &str, possession: Possession, at: &str) {
+        let refusal =
+            (self.mark_tests.replay.borrow_mut()).refusal(server, possession, Instant::now());
+        if let Some(times) = self.throttles.count(refusal.reason.as_str()) {
+            let why = match refusal.reason {
+                MarkAbsence::NotRunning => "its PostgreSQL is not running yet",
+                MarkAbsence::Replaying => "it has not replayed its WAL up to the mark",
+                MarkAbsence::Lacks => "it lacks the mark",
+            };
+            let (name, server) = (&self.driver.name, shown(server));
+            log::warn!("{name}: mark: a server may not lead, because {why}: {server}, {at}{times}");
+        }
+        let _ = self
+            .change_mark_record(path, |it| with_refusal(it, refusal))
+            .await;
+    }
+
+    /// Writes `status` again with the same value, unless `change` returns `None`.
+    async fn change_mark_record(
+        &self,
+        path: &str,
+        change: impl FnOnce(MarkRecord) -> Option<MarkRecord>,
+    ) -> Result<(), ExecuteError> {
+        let key = Key::Status.at(path);
+        let command = self.driver.view_store(|it| {
+            let (status, record) = (it.store.record(&key)?, MarkRecord::read(it.store, path));
+            record.required()?;
+            let changed = NewRecord::default()
+                .copy(Field::Value, status)?
+                .copy(Field::Created, status)?
+                .time(Field::Updated, wall_seconds())
+                .text(Field::Mark, &change(record)?.encode()?);
+            Some(command::set(
+                &key.as_str().into(),
+                &changed.build(),
+                &[status.unless_changed()?],
+            ))
+        });
+        let Some(command) = command.ok_or(ExecuteError::Unknown)? else {
+            return Ok(());
+        };
+        let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await?;
+        (committed.changes > 0)
+            .then_some(())
+            .ok_or(ExecuteError::Refused)
+    }
+}

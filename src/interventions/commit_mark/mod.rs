@@ -1,0 +1,194 @@
+//! Decides whether a server may lead, given the mark: S33 (no primary without the mark). Pure.
+//!
+//! Patroni believes the `sync` key, and cannot know that a disk has returned to an older state. The
+//! primary's pg-witness therefore commits marks (`probe::mark`), and stores the latest with Patroni's next
+//! write of `status`. A mark is an acknowledged synchronous commit like any other, so with intact disks every
+//! server that Patroni may promote has it.
+//!
+//! A wrong refusal leaves the cluster without a primary. A server that cannot be tested is therefore
+//! admitted, and so is one that an operator has chosen. The latter abandons a mark that it has not shown.
+
+use std::time::Duration;
+
+use crate::failover::{MarkAbsence, MarkRecord, MarkRefusal, StoredMark};
+use crate::kv::Store;
+use crate::patroni::conn_url::{self, Host};
+use crate::patroni::{Config, Key, MemberKey, Requested, SyncMode};
+use crate::probe::mark::{Possession, Shortfall};
+use crate::reactor::Instant;
+use crate::util::bugs::{Bug, planted};
+use crate::util::limits::STATUS_MEMBERS_MAX;
+
+mod gate;
+mod marking;
+
+pub(super) use self::gate::MarkTests;
+pub(super) use self::marking::Markings;
+
+/// The time for which replay must stand still before a server is reported to lack the mark. It is refused
+/// either way.
+const REPLAY_END_TIME: Duration = Duration::from_secs(5);
+
+/// The requests of Patroni at which a server is tested. A renewal of the lease is none, so that a restart of
+/// PostgreSQL alone keeps the leader key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LeadRequest {
+    /// It creates the leader key.
+    Take,
+    /// It puts its leader key under a new lease, as after a reboot within the `ttl`.
+    Rebind,
+    /// It writes a `sync` key without a standby, after which it can acknowledge commits alone.
+    Alone,
+}
+
+/// The decision about one request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Decision {
+    Admit,
+    /// The request proceeds after the mark is stored as abandoned.
+    Abandon,
+    Refuse,
+}
+
+/// Decides on a request. `is_chosen` is the result of [`is_chosen`].
+pub(super) fn decide(request: LeadRequest, possession: Possession, is_chosen: bool) -> Decision {
+    match possession {
+        _ if planted(Bug::MarkIgnored) => Decision::Admit,
+        Possession::Has => Decision::Admit,
+        _ if is_chosen => Decision::Abandon,
+        // Patroni promotes only the holder of the key. An operator may have ended the pause at once.
+        Possession::Lacks(it) if it.is_promoted && request == LeadRequest::Take => {
+            Decision::Abandon
+        }
+        Possession::Unknown => Decision::Admit,
+        Possession::Lacks(_) | Possession::NotRunning => Decision::Refuse,
+    }
+}
+
+/// Returns `true` if an operator has accepted that `server` may lack commits: by a pause, by asynchronous
+/// replication, or by a forced failover, which `recover` requests too. A switchover accepts no loss.
+pub(super) fn is_chosen(store: &Store, path: &str, server: &str) -> bool {
+    let config = config(store, path, server);
+    let request = store
+        .value(&Key::Failover.at(path))
+        .and_then(Requested::parse);
+    let is_forced = request.is_some_and(|it| {
+        it.from.is_none() && it.scheduled_at.is_none() && it.to.is_some_and(|it| it == server)
+    });
+    is_forced || config.paused || config.synchronous_mode == SyncMode::Off
+}
+
+/// Returns the dynamic configuration as `server` applies it.
+fn config(store: &Store, path: &str, server: &str) -> Config {
+    let release = || member_key(store, path, server).release();
+    Config::read(store.value(&Key::Config.at(path)), Duration::ZERO, release)
+}
+
+fn member_key<'a>(store: &'a Store, path: &str, server: &str) -> MemberKey<'a> {
+    MemberKey::parse(
+        store
+            .value(&Key::Member(server).at(path))
+            .unwrap_or_default(),
+    )
+}
+
+/// One server's possession of the leader key, from one put of it to the next. A mark is stored only in the
+/// tenure in which it was committed, because the server's data may be replaced between two.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Tenure {
+    pub(super) primary: String,
+    pub(super) host: Host,
+    /// The log index of the put.
+    since: i64,
+    /// Patroni's `ttl`.
+    pub(super) ttl: Duration,
+}
+
+impl Tenure {
+    /// Returns the current tenure, if the cluster at `path` is synchronous.
+    pub(super) fn of(store: &Store, path: &str) -> Option<Self> {
+        let leader = store.record(&Key::Leader.at(path))?;
+        let primary = leader.value()?;
+        let config =
+            Some(config(store, path, primary)).filter(|it| it.synchronous_mode != SyncMode::Off)?;
+        let hosts = conn_url::hosts(&member_key(store, path, primary).conn_url()?).ok()?;
+        Some(Self {
+            primary: primary.into(),
+            host: hosts.into_iter().next()?,
+            since: leader.written()?,
+            ttl: config.ttl(),
+        })
+    }
+}
+
+/// Returns the record to store with Patroni's write of `status`. `own` has the results of the current
+/// tenure. The mark only rises, so that a primary whose state was reverted cannot lower it.
+pub(super) fn next_record(store: &Store, path: &str, own: MarkRecord) -> MarkRecord {
+    let holder = store.value(&Key::Leader.at(path)).unwrap_or_default();
+    if config(store, path, holder).synchronous_mode == SyncMode::Off {
+        return MarkRecord::default();
+    }
+    let stored = MarkRecord::read(store, path);
+    let is_higher = |new: &StoredMark| stored.required().is_none_or(|old| new.xid > old.xid);
+    if own.mark.as_ref().is_some_and(is_higher) {
+        return own;
+    }
+    MarkRecord {
+        failure: own.failure,
+        ..stored
+    }
+}
+
+/// Returns the record with this refusal, unless it has that already.
+pub(super) fn with_refusal(mut record: MarkRecord, refusal: MarkRefusal) -> Option<MarkRecord> {
+    if record.refusals.contains(&refusal) {
+        return None;
+    }
+    record.refusals.retain(|it| it.server != refusal.server);
+    record.refusals.insert(0, refusal);
+    record.refusals.truncate(STATUS_MEMBERS_MAX);
+    Some(record)
+}
+
+/// The replay of the server that was last refused. After a restart, an intact standby shows the mark only
+/// when it has replayed its WAL again.
+#[derive(Debug, Default)]
+pub(super) struct ReplayProgress(Option<(String, u64, Instant)>);
+
+impl ReplayProgress {
+    /// Returns the refusal to report for `server`.
+    pub(super) fn refusal(
+        &mut self,
+        server: &str,
+        possession: Possession,
+        now: Instant,
+    ) -> MarkRefusal {
+        let (reason, next_xid) = match possession {
+            Possession::Lacks(it) if self.advances(server, it, now) => {
+                (MarkAbsence::Replaying, None)
+            }
+            Possession::Lacks(it) => (MarkAbsence::Lacks, it.next_xid),
+            _ => {
+                self.0 = None;
+                (MarkAbsence::NotRunning, None)
+            }
+        };
+        MarkRefusal {
+            server: server.into(),
+            reason,
+            next_xid,
+        }
+    }
+
+    fn advances(&mut self, server: &str, shortfall: Shortfall, now: Instant) -> bool {
+        shortfall.replayed.is_some_and(|replayed| {
+            self.0
+                .take_if(|(name, at, _)| (&**name, *at) != (server, replayed));
+            let (_, _, since) = self.0.get_or_insert((server.into(), replayed, now));
+            now < *since + REPLAY_END_TIME
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,169 @@
+use pysyncobj::Value;
+
+use super::Decision::{Abandon, Admit, Refuse};
+use super::LeadRequest::{Alone, Rebind, Take};
+use super::*;
+use crate::probe::mark::Mark;
+
+const PATH: &str = "/service/orders";
+const INITIALIZE: (&str, &str) = ("initialize", "7311");
+const STATUS: (&str, &str) = ("status", r#"{"optime":1}"#);
+const SYNCHRONOUS: (&str, &str) = ("config", r#"{"synchronous_mode":true}"#);
+const LEADER: (&str, &str) = ("leader", "pg1");
+const PRIMARY: (&str, &str) = (
+    "members/pg1",
+    r#"{"conn_url":"postgres://10.0.0.1:5432/postgres"}"#,
+);
+
+/// Returns a store whose keys were written in the given order, and whose `status` has this record.
+fn store(keys: &[(&str, &str)], record: &MarkRecord) -> Store {
+    let pairs = keys.iter().zip(10..).map(|((key, value), index)| {
+        let mark = record.encode().filter(|_| *key == "status");
+        let fields = [("value", Value::str(value)), ("index", Value::Int(index))];
+        let fields = fields
+            .into_iter()
+            .chain(mark.map(|it| ("mark", Value::str(&it))));
+        (Value::str(&format!("{PATH}/{key}")), Value::dict(fields))
+    });
+    Store::load(pairs, Instant::now())
+}
+
+fn marked(xid: u64) -> MarkRecord {
+    let (lsn, timeline) = (xid * 100, 1);
+    MarkRecord {
+        mark: Some(StoredMark::new("pg\"1", Mark { xid, lsn, timeline })),
+        ..MarkRecord::default()
+    }
+}
+
+fn lacking(replayed: Option<u64>, is_promoted: bool) -> Possession {
+    Possession::Lacks(Shortfall {
+        replayed,
+        next_xid: Some(7),
+        is_promoted,
+    })
+}
+
+#[test]
+fn server_without_the_mark_leads_only_if_it_is_untested_or_chosen() {
+    // The decisions on Take, Rebind and Alone, and on each of them for a chosen server.
+    for (possession, expected, if_chosen) in [
+        (Possession::Has, [Admit; 3], Admit),
+        (Possession::Unknown, [Admit; 3], Abandon),
+        (Possession::NotRunning, [Refuse; 3], Abandon),
+        (lacking(None, false), [Refuse; 3], Abandon),
+        (lacking(None, true), [Abandon, Refuse, Refuse], Abandon),
+    ] {
+        let decisions =
+            |is_chosen| [Take, Rebind, Alone].map(|it| decide(it, possession, is_chosen));
+        assert_eq!(
+            (decisions(false), decisions(true)),
+            (expected, [if_chosen; 3]),
+            "{possession:?}"
+        );
+    }
+}
+
+#[test]
+fn operator_accepts_a_loss_by_force_pause_or_asynchronous_mode() {
+    for (key, expected) in [
+        (INITIALIZE, false),
+        (("failover", r#"{"member":"pg2"}"#), true),
+        (
+            ("failover", r#"{"member":"pg2","pg_witness_recovery":{}}"#),
+            true,
+        ),
+        (("failover", r#"{"member":"pg1"}"#), false),
+        (("failover", r#"{"leader":"pg1","member":"pg2"}"#), false),
+        (
+            (
+                "failover",
+                r#"{"member":"pg2","scheduled_at":"2030-01-01T00:00:00+00:00"}"#,
+            ),
+            false,
+        ),
+        (
+            ("config", r#"{"synchronous_mode":true,"pause":true}"#),
+            true,
+        ),
+        (("config", "{}"), true),
+    ] {
+        let keys = Vec::from_iter(
+            [key]
+                .into_iter()
+                .chain((key.0 != "config").then_some(SYNCHRONOUS)),
+        );
+        let store = store(&keys, &MarkRecord::default());
+        assert_eq!(is_chosen(&store, PATH, "pg2"), expected, "{key:?}");
+    }
+}
+
+#[test]
+fn stored_mark_only_rises_until_it_is_abandoned() {
+    let next = |stored, own| {
+        next_record(
+            &store(&[INITIALIZE, SYNCHRONOUS, STATUS], &stored),
+            PATH,
+            own,
+        )
+    };
+    assert_eq!(next(marked(5), marked(6)), marked(6));
+    assert_eq!(next(marked(5), marked(4)), marked(5));
+    assert_eq!(next(marked(5), MarkRecord::default()), marked(5));
+    let mut abandoned = marked(5);
+    abandoned.mark.as_mut().unwrap().is_abandoned = true;
+    assert_eq!(abandoned.required(), None);
+    assert_eq!(next(abandoned, marked(4)), marked(4));
+}
+
+#[test]
+fn mark_ends_with_its_database_and_with_synchronous_mode() {
+    for keys in [
+        &[SYNCHRONOUS, STATUS, INITIALIZE][..],
+        &[SYNCHRONOUS, STATUS],
+        &[INITIALIZE, ("config", "{}"), STATUS],
+    ] {
+        let next = next_record(&store(keys, &marked(5)), PATH, MarkRecord::default());
+        assert_eq!(next, MarkRecord::default(), "{keys:?}");
+    }
+}
+
+#[test]
+fn each_put_of_the_leader_key_begins_a_tenure() {
+    let tenure = |keys: &[_]| Tenure::of(&store(keys, &MarkRecord::default()), PATH);
+    let first = tenure(&[SYNCHRONOUS, LEADER, PRIMARY]);
+    assert!(first.is_some() && first != tenure(&[SYNCHRONOUS, PRIMARY, LEADER]));
+    assert_eq!(
+        (tenure(&[LEADER, PRIMARY]), tenure(&[SYNCHRONOUS, PRIMARY])),
+        (None, None)
+    );
+}
+
+#[test]
+fn refusal_is_stored_once_and_ends_with_its_mark() {
+    let refusal = ReplayProgress::default().refusal("pg2", lacking(None, false), Instant::now());
+    let record = with_refusal(marked(5), refusal.clone()).unwrap();
+    let store = store(&[INITIALIZE, SYNCHRONOUS, STATUS], &record);
+    assert_eq!(MarkRecord::read(&store, PATH), record);
+    assert_eq!(next_record(&store, PATH, marked(5)), record);
+    assert_eq!(next_record(&store, PATH, marked(6)), marked(6));
+    assert_eq!(with_refusal(record, refusal), None);
+}
+
+#[test]
+fn server_lacks_the_mark_once_its_replay_stands_still() {
+    use MarkAbsence::{Lacks, NotRunning, Replaying};
+    let (mut progress, start) = (ReplayProgress::default(), Instant::now());
+    for (at_s, possession, expected) in [
+        (0, lacking(Some(10), false), Replaying),
+        (6, lacking(Some(20), false), Replaying),
+        (10, lacking(Some(20), false), Replaying),
+        (11, lacking(Some(20), false), Lacks),
+        (12, Possession::NotRunning, NotRunning),
+        (13, lacking(Some(20), false), Replaying),
+        (14, lacking(None, false), Lacks),
+    ] {
+        let refusal = progress.refusal("pg2", possession, start + Duration::from_secs(at_s));
+        assert_eq!(refusal.reason, expected, "{at_s}");
+    }
+}

@@ -1,0 +1,238 @@
+"""The mark: a server that lacks acknowledged commits does not lead, and an intact one always may."""
+
+import re
+
+from framework.patroni import advice, faults, judgement
+from framework.patroni.cluster import await_that
+from framework.patroni.host import DATA_DIR, SCOPE
+from framework.patroni.options import LIGHT, NEWEST, RELEASES
+from framework.patroni.runbook import Runbook
+from framework.patroni.scenario import rotate, scenario
+from framework.patroni.snapshots import restore_snapshot, take_snapshot
+from framework.patroni.trouble import cluster, page
+
+RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
+#: The window that the manual states.
+WINDOW_S = 6
+REFUSAL = "lacks the mark"
+
+
+def age_snapshot(s, *nodes):
+    """Takes snapshots, and returns when they lack commits that are older than the window."""
+    for node in nodes:
+        take_snapshot(s, node)
+    s.await_well()
+    s.application.await_writes(3)
+    s.endure(WINDOW_S)
+
+
+def lose_both_servers(s, *reverted):
+    age_snapshot(s, *reverted)
+    for node in s.nodes.values():
+        node.machine.unplug()
+    for node in s.nodes.values():
+        node.crash()
+    for node in reverted:
+        restore_snapshot(node)
+
+
+def await_refusal(s, *refused):
+    """Returns the status on the witness, once every running host names the refused servers."""
+    hosts = [s.witness, *refused]
+
+    def is_reported():
+        for node in refused:
+            node.supervise()
+        verdicts = [advice.status(host).get("failover", {}) for host in hosts]
+        names = " and ".join(sorted(map(str, refused)))
+        return all(it.get("reason") == "lacks-commits" and f"{names} may not lead" in it["sentence"] for it in verdicts)
+
+    await_that(is_reported, 120, lambda: page(s, "status.txt"), every_s=1)
+    assert s.primary() is None and "no loss" not in page(s, "status.txt?verbose")
+    return advice.status(s.witness)
+
+
+def run_forced_failover(s, told):
+    """Runs the command that accepts the loss, on the host that the status names."""
+    (place,) = [it for it in (told["failover"], *told["notes"]) if "lose those commits" in (it["remedy"] or "")]
+    node, command = s.nodes[re.search(r"run on (\w+):", place["remedy"])[1]], place["action"]["command"]
+    assert command in page(s, "status.txt")
+    node.host.shell(command)
+    advice.await_role(s, node, "primary")
+    return node
+
+
+def accept_loss(s):
+    assert judgement.lost_writes(s)
+    for application in [it for it in s.applications() if it.journal.exists()]:
+        was_running = application.process
+        application.forget()
+        if was_running:
+            application.start()
+
+
+def restore_redundancy(s):
+    """A reverted server may need a new copy of the database, which the status must advise."""
+    operator = advice.Operator(s)
+    operator.followed.append("the other server was started")
+    operator.restore_redundancy()
+
+
+def refusals(s):
+    return [line for node in s.nodes.values() for line in node.store.log.read_text().splitlines() if REFUSAL in line]
+
+
+@scenario(**RECOMMENDED, reverted="standby", tier="default")
+@scenario(**RECOMMENDED, reverted="primary")
+@scenario(**LIGHT, reverted=["primary", "standby"], patroni=rotate(*RELEASES[:-1]))
+@scenario(**LIGHT, reverted=["primary", "standby"], dynamic={"synchronous_mode": "quorum"})
+def test_reverted_server_that_boots_first_waits_for_the_other(s, reverted):
+    old = s.in_role(reverted)
+    intact = s.other(old)
+    lose_both_servers(s, old)
+    old.start()
+    told = await_refusal(s, old)
+    assert told["failover"]["remedy"].startswith(f"Start pg-witness and Patroni on {intact}")
+    intact.start()
+    advice.await_role(s, intact, "primary")
+    restore_redundancy(s)
+    assert s.await_well() is intact
+
+
+@scenario(**LIGHT, patroni=rotate(NEWEST, *RELEASES[:-1]))
+def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
+    primary, standby = s.primary(), s.standby()
+    age_snapshot(s, primary)
+    with faults.HOST_KILLED(s, primary):
+        restore_snapshot(primary)
+    advice.await_role(s, standby, "primary")
+    restore_redundancy(s)
+    assert f"{primary} lost the leader key, because it had restarted" in s.witness.host.shell("pg-witness history").stdout
+
+
+@scenario(**LIGHT)
+def test_primary_whose_data_is_reverted_under_its_lease_is_deposed(s):
+    primary, standby = s.primary(), s.standby()
+    age_snapshot(s, primary)
+    with faults.PATRONI_FROZEN(s, primary), faults.POSTGRES_KILLED(s, primary):
+        primary.host.shell(f"mv {DATA_DIR} {DATA_DIR}.lost && mkdir {DATA_DIR}")
+        restore_snapshot(primary)
+    advice.await_role(s, standby, "primary")
+    restore_redundancy(s)
+
+
+@scenario(**RECOMMENDED, way=["failover", "pause", "recover"])
+def test_operator_can_promote_a_refused_server(s, way):
+    primary, standby = s.primary(), s.standby()
+    lose_both_servers(s, standby)
+    standby.start()
+    told = await_refusal(s, standby)
+    if way == "failover":
+        assert run_forced_failover(s, told) is standby
+    elif way == "pause":
+        s.patronictl("pause", "--wait")
+        s.query(standby, "SELECT pg_promote()")
+        s.patronictl("resume")
+    else:
+        book = Runbook(s, "recovery.md", "Loss of quorum")
+        book.skip()
+        s.witness.crash()
+        advice.while_stopped(book, standby, f"pg-witness recover --accept-loss {SCOPE}")
+    advice.await_role(s, standby, "primary")
+    s.application.await_writes(5)
+    assert "none expected" not in standby.host.shell("pg-witness history").stdout
+    accept_loss(s)
+    if way == "recover":
+        s.witness.start()
+        primary.machine.plug()
+        primary.store.start()
+        for member in (s.witness, primary):
+            advice.reset(book, member)
+    # The new primary has its own mark, which it must show again.
+    s.patronictl("restart", "--force", SCOPE, standby.name)
+    primary.start()
+    await_that(lambda: s.roles()[primary.name] != "down" or "pg_rewind" in primary.log.read_text(), 120, s.describe)
+    assert s.primary() is standby
+    s.patronictl("reinit", "--force", SCOPE, primary.name)
+    assert s.await_well() is standby
+
+
+@scenario(**LIGHT)
+def test_status_offers_the_newer_of_two_reverted_servers(s):
+    """Crash recovery puts the older snapshot of the primary at the higher WAL position."""
+    primary, standby = s.primary(), s.standby()
+    take_snapshot(s, primary)
+    s.application.await_writes(10)
+    lose_both_servers(s, standby)
+    restore_snapshot(primary)
+    for node in s.nodes.values():
+        node.start()
+    await_refusal(s, primary, standby)
+    await_that(lambda: all(REFUSAL in it.store.log.read_text() for it in s.nodes.values()), 60, s.describe)
+    assert run_forced_failover(s, await_refusal(s, primary, standby)) is standby
+    accept_loss(s)
+    restore_redundancy(s)
+
+
+@scenario(**LIGHT, patroni=rotate(NEWEST, *RELEASES[:-1]))
+def test_intact_primary_keeps_the_key_through_restarts(s):
+    primary = s.primary()
+    s.endure(WINDOW_S)
+    for fault in (faults.DCS_KILLED, faults.PATRONI_KILLED, faults.POSTGRES_KILLED):
+        with fault(s, primary):
+            pass
+        s.application.await_writes(15)
+        s.await_unchanged(primary)
+    s.patronictl("restart", "--force", SCOPE, primary.name)
+    s.application.await_writes(5)
+    s.await_unchanged(primary)
+    assert "mark: a server" not in primary.store.log.read_text()
+
+
+@scenario(**LIGHT, obstacle=["full pools", "broken login"])
+def test_intact_servers_lead_without_a_login(s, obstacle):
+    primary, standby = s.primary(), s.standby()
+    s.endure(WINDOW_S)
+    if obstacle == "broken login":
+        s.query(primary, "ALTER ROLE write_check NOLOGIN")
+        with faults.POWER_CUT(s, primary):
+            s.await_failover(primary)
+            s.query(standby, "ALTER ROLE write_check LOGIN")
+    else:
+        with faults.CONNECTIONS_EXHAUSTED(s, primary), faults.POWER_CUT(s, standby):
+            await_that(lambda: s.view(primary).get(standby.name) != "sync_standby", 60, s.describe)
+            s.application.await_writes(5)
+    assert not refusals(s)
+
+
+@scenario(**LIGHT, ends_degraded=True)
+def test_standby_with_a_long_replay_is_awaited_and_then_leads(s):
+    primary, standby = s.primary(), s.standby()
+    s.query(primary, "CREATE TABLE bulk (id int PRIMARY KEY); INSERT INTO bulk SELECT generate_series(1, 1500000)")
+    s.endure(WINDOW_S)
+    for node in s.nodes.values():
+        node.crash()
+    standby.machine.plug()
+    standby.store.start()
+    await_that(lambda: cluster(s).get("failover", {}).get("reason") == "no-primary", 90, s.describe, every_s=1)
+    standby.start()
+    advice.await_role(s, standby, "primary")
+    assert not refusals(s) and not judgement.lost_writes(s)
+
+
+@scenario(**LIGHT, commits_per_s=0)
+@scenario(**RECOMMENDED, commits_per_s=1)
+@scenario(**RECOMMENDED, parameters={"synchronous_commit": "local"}, commits_per_s=1)
+def test_idle_cluster_commits_no_more_than_its_write_checks(s, commits_per_s):
+    primary, time_s = s.primary(), 20
+    applications = [it for it in s.applications() if it.process]
+    for application in applications:
+        application.stop()
+    s.endure(WINDOW_S)
+    next_xid = "SELECT txid_snapshot_xmax(txid_current_snapshot())"
+    before = int(s.query(primary, next_xid))
+    s.endure(time_s)
+    # The first ANALYZE of the application's table, and the phases of the checks.
+    assert int(s.query(primary, next_xid)) - before <= commits_per_s * time_s + 3
+    for application in applications:
+        application.start()
