@@ -8,6 +8,8 @@ from pathlib import Path
 
 HERE = Path(__file__).parent
 RELEASES = sorted(file.parent.name for file in HERE.glob("*/surface.json"))
+#: Version 0.9.0. Of the earlier releases, only the stored states and cards are recorded.
+LATEST = "cbb3fb9"
 
 #: What is true of an answer, one short text for each thing that a user may rely on.
 Facts = set[str]

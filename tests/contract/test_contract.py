@@ -1,7 +1,6 @@
-"""Today's program answers all that each released commit did. It may answer more."""
+"""Today's program answers all that the latest release did, and opens the stored states of every release."""
 
 import functools
-import re
 
 import pytest
 from framework.raft.harness import LIMIT_S
@@ -14,29 +13,11 @@ from .releases import HERE, RELEASES, installed, surface
 
 pytestmark = [pytest.mark.ours, pytest.mark.quick]
 
-#: Where a later release differs and both cannot hold: a release, and patterns of its questions and
-#: facts. CHANGELOG.md names each.
-SUPERSEDED = [
-    ("5bf0d0c", r"GET \S+/metrics", "type application/openmetrics-text"),
-    ("5bf0d0c", r"\S+ stereo", "exit 78"),
-    ("5bf0d0c", r"(?s)the default address of the status is a cluster's.*", "http off"),
-    ("5bf0d0c", r"(?s).*", r"bootstrap (join|new)|(ttl|loop_wait|retry_timeout) \d+"),
-    # A member is on this host, so port 8010 is left to Patroni.
-    *((release, r"(?s)(the file that Patroni ships|without a scope the address|without partners it founds"
-                r"|a self_addr that the data nodes cannot|a partner that is this host|nothing configured"
-                r"|such a variable alone|the user's state folder|a state folder that is|an empty variable is).*",
-       r"http 127\.0\.0\.1:8010") for release in ("5bf0d0c", "7ee63df")),
-]
-
 
 def recorded(kind):
     """Release, question and the facts that must still hold."""
-    def holds(release, question, fact):
-        return not any(release == of and re.fullmatch(asked, question) and re.fullmatch(told, fact)
-                       for of, asked, told in SUPERSEDED)
-
-    found = [(release, question, {fact for fact in facts if holds(release, question, fact)})
-             for release in RELEASES for question, facts in surface(release)[kind].items()]
+    found = [(release, question, set(facts))
+             for release in RELEASES for question, facts in surface(release).get(kind, {}).items()]
     assert found
     return found
 

@@ -1,6 +1,6 @@
 """The README's cluster changes from the previous release to this one and back, one host at a time, while clients write."""
 
-from contract import built
+from contract import built, releases
 from framework import clock, paths
 from framework.patroni import early_release, stalls
 from framework.patroni.administration import README, Clients, await_redundancy, cut_power
@@ -8,8 +8,7 @@ from framework.patroni.cluster import await_that
 from framework.patroni.options import Addon
 from framework.patroni.scenario import ANY_ROLE, scenario
 
-#: Version 0.9.0.
-PREVIOUS = "cbb3fb9"
+PREVIOUS = releases.LATEST
 #: The order of upgrading.md.
 ORDER = ("witness", "standby", "primary")
 

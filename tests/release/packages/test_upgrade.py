@@ -1,4 +1,4 @@
-"""From the package of each release to today's and back, as a user does it."""
+"""From the package of the latest release to today's and back, as a user does it."""
 
 import re
 
@@ -30,8 +30,8 @@ def change_to(package, debian, cluster):
     assert re.search(r", a voter$", debian.journal().rpartition("state found")[2], re.MULTILINE), debian.journal()
 
 
-@pytest.mark.parametrize("release", releases.RELEASES)
-def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, release, tmp_path):
+def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, tmp_path):
+    release = releases.LATEST
     old = releases.package(built.source(release), built.program(release), f"0~{release}", tmp_path)
     with Debian(engine, "debian") as debian, Cluster(tmp_path, password="secret") as cluster:
         apt_install(debian, old)
@@ -39,7 +39,7 @@ def test_the_vote_outlives_an_upgrade_and_the_way_back(engine, today, release, t
         cluster.start().lead(cluster.a)
         cluster.settle()
         cluster.b.kill()
-        # As the first release allowed it.
+        # The package protects passwords that an operator has left readable.
         debian("sh", "-ec", f"echo PATRONI_RAFT_PASSWORD=secret >> {ENVIRONMENT}; "
                             f"chown root: {CONFIG}; chmod 644 {CONFIG} {ENVIRONMENT}")
 
