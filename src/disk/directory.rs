@@ -16,6 +16,8 @@ use crate::util::limits::SET_ASIDE_MAX;
 pub(super) const SEGMENTS: [&str; 2] = ["log-a", "log-b"];
 /// Term and vote.
 pub(super) const HARD_STATE: &str = "hard-state";
+/// The ID of the boot in which a directory in RAM was last opened.
+pub(super) const BOOT: &str = "boot";
 const LOCK: &str = "lock";
 const DAMAGED: &str = "damaged-";
 const STALE: &str = "stale-";
@@ -113,7 +115,10 @@ pub(super) fn is_our_file(name: &str) -> bool {
         "repair-code",
         "replacement",
     ];
-    let mut files = records.iter().chain(&SEGMENTS).chain(&[HARD_STATE, LOCK]);
+    let mut files = records
+        .iter()
+        .chain(&SEGMENTS)
+        .chain(&[HARD_STATE, LOCK, BOOT]);
     files.any(|ours| name == *ours) || is_set_aside(name)
 }
 

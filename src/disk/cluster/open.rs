@@ -10,6 +10,7 @@ use std::sync::Arc;
 use pysyncobj::ids::LogIndex;
 
 use super::Cluster;
+use crate::disk::boot::set_aside_restored;
 use crate::disk::directory::{
     HARD_STATE, SEGMENTS, at, set_aside_before, set_aside_damaged, take_lock,
 };
@@ -28,6 +29,7 @@ impl Cluster {
         readable: ReadableBy,
     ) -> Result<(Self, Recovered), DiskError> {
         let lock = take_lock(storage.as_ref(), dir)?;
+        set_aside_restored(storage.as_ref(), dir)?;
         let mut found = recover(storage.as_ref(), dir)?;
         let mut damage = None;
         if let Ok(Some(state)) = &found.state

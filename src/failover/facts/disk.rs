@@ -8,12 +8,10 @@ codes! {
     /// A fault of the disk that stores a member's Raft state, the mildest first.
     #[derive(PartialOrd, Ord)]
     pub enum DiskFault {
-        /// The state is on a file system in RAM.
+        /// The state is on a file system or an overlay in RAM.
         Volatile = "volatile",
         /// A recent write was slow.
         Slow = "slow",
-        /// The state is on an overlay in RAM, so a reboot restores an older one.
-        Reverting = "reverting",
         /// A recent write was so slow that a failover which needs this member may be late.
         Late = "late",
         /// A write has been pending for so long that the member cannot vote.
@@ -31,18 +29,11 @@ impl DiskFault {
 
     /// Returns the severity.
     pub fn level(self) -> Level {
-        if self.stops_writes() || self == Self::Reverting {
+        if self.stops_writes() {
             Level::Alarm
         } else {
             Level::Warning
         }
-    }
-
-    /// The reboot restores the old state once more, which is harmless only while the others have the current one.
-    pub(in crate::failover) fn overlay_remedy(host: &str) -> String {
-        format!(
-            "Turn off the overlay on {host}, and reboot it while both other members are up. On Raspberry Pi OS, that is the option Overlay File System of raspi-config"
-        )
     }
 
     /// Describes the fault on `host`, as a clause.
@@ -52,14 +43,8 @@ impl DiskFault {
             Self::Volatile => Diagnosis::new(
                 format!("pg-witness on {host} stores its Raft state in RAM"),
                 format!(
-                    "While all members are up, set data_dir on {host} to a directory on a disk, and restart pg-witness there"
+                    "While all members are up, set data_dir on {host} to a directory on a disk, and restart pg-witness there. If the cause is an overlay, see pg-witness help storage-that-a-reboot-resets"
                 ),
-            ),
-            Self::Reverting => Diagnosis::new(
-                format!(
-                    "pg-witness on {host} stores its Raft state on an overlay in RAM, so a failover after its reboot can lose commits"
-                ),
-                Self::overlay_remedy(host),
             ),
             Self::Slow | Self::Late => {
                 Diagnosis::new(format!("the disk of pg-witness on {host} is slow"), relieve)

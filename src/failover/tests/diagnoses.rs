@@ -132,7 +132,6 @@ fn disk_fault_of_another_member_is_a_note_and_puts_its_primary_in_doubt() {
             Level::Alarm,
         ),
         (0, DiskFault::Slow, WritesReason::Primary, Level::Warning),
-        (0, DiskFault::Reverting, WritesReason::Primary, Level::Alarm),
         (1, DiskFault::Hangs, WritesReason::Primary, Level::Alarm),
         (
             1,

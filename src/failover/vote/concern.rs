@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::{Level, NEW_CARD, Remedy, RemedyContext, START_ALL};
 use crate::disk::Persistence;
-use crate::failover::DiskFault;
 use crate::util::codes::codes;
 use crate::util::text::capital;
 
@@ -34,10 +33,8 @@ codes! {
         StoreNoPassword = "store-no-password",
         /// A write to this member's disk has recently taken seconds.
         SlowDisk = "slow-disk",
-        /// `data_dir` is on a file system in RAM.
+        /// `data_dir` is on a file system or an overlay in RAM.
         VolatileState = "volatile-state",
-        /// `data_dir` is on an overlay whose upper layer is in RAM.
-        RevertingState = "reverting-state",
         /// `data_dir` is on an overlay whose upper layer is unknown.
         OverlayState = "overlay-state",
         /// This member reaches two members that do not reach each other.
@@ -74,8 +71,7 @@ impl Concern {
     pub const fn of_storage(persistence: Persistence) -> Option<Self> {
         match persistence {
             Persistence::Durable => None,
-            Persistence::Volatile => Some(Self::VolatileState),
-            Persistence::Reverting => Some(Self::RevertingState),
+            Persistence::Volatile | Persistence::Reverting => Some(Self::VolatileState),
             Persistence::UnknownOverlay => Some(Self::OverlayState),
         }
     }
@@ -88,7 +84,6 @@ impl Concern {
             | Self::OldMember
             | Self::OwnAddress
             | Self::CopiedConfiguration
-            | Self::RevertingState
             | Self::StorePortUnusable => Level::Alarm,
             Self::PasswordMismatch
             | Self::NotListed
@@ -194,9 +189,6 @@ impl Concern {
             Self::VolatileState => format!(
                 "The Raft state in {about} is in RAM. A reboot erases it, and {subject} then cannot vote until the other members are up."
             ),
-            Self::RevertingState => format!(
-                "The Raft state in {about} is on an overlay in RAM. A reboot restores an old state, with which a failover can lose commits."
-            ),
             Self::OverlayState => {
                 format!("The Raft state in {about} is on an overlay, and may not survive a reboot.")
             }
@@ -232,9 +224,8 @@ impl Concern {
                 "The log shows why the data partition is not used. If it is too small, serve fewer clusters on this appliance"
             }
             Self::VolatileState => {
-                "While all members are up, set data_dir to a directory on a disk, and restart pg-witness"
+                "While all members are up, set data_dir to a directory on a disk, and restart pg-witness. If the cause is an overlay, see pg-witness help storage-that-a-reboot-resets"
             }
-            Self::RevertingState => &DiskFault::overlay_remedy("this host"),
             Self::OverlayState => {
                 "Give a container a volume for that directory. Otherwise check that the overlay's upper layer is on a disk"
             }

@@ -183,7 +183,7 @@ fn one_word_tells_what_a_witness_does() {
 }
 
 /// Each concern, and whether it keeps a witness from the others: at its start, and after three minutes.
-const CONCERNS: [(Concern, [bool; 2]); 25] = [
+const CONCERNS: [(Concern, [bool; 2]); 24] = [
     (Concern::PortUnusable, [true, true]),
     (Concern::PasswordMismatch, [true, true]),
     (Concern::NoPassword, [false, false]),
@@ -195,7 +195,6 @@ const CONCERNS: [(Concern, [bool; 2]); 25] = [
     (Concern::StoreNoPassword, [false, false]),
     (Concern::SlowDisk, [false, false]),
     (Concern::VolatileState, [false, false]),
-    (Concern::RevertingState, [false, false]),
     (Concern::OverlayState, [false, false]),
     (Concern::Unresolved, [false, false]),
     (Concern::CutLine, [false, false]),

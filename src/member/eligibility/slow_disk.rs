@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use crate::disk::Persistence;
 use crate::failover::{Concern, DiskFault};
 use crate::member::{Member, RebuildReason};
 use crate::reactor::Instant;
@@ -89,11 +88,8 @@ impl Member {
             _ if self.supervisor.disk_error.is_some() => Some(DiskFault::Unusable),
             DiskSpeed::Hangs => Some(DiskFault::Hangs),
             _ if self.disk.may_delay_takeover() => Some(DiskFault::Late),
-            _ if persistence == Persistence::Reverting => Some(DiskFault::Reverting),
             DiskSpeed::Slow => Some(DiskFault::Slow),
-            DiskSpeed::Usual => {
-                (persistence == Persistence::Volatile).then_some(DiskFault::Volatile)
-            }
+            DiskSpeed::Usual => persistence.is_in_ram().then_some(DiskFault::Volatile),
         }
     }
 

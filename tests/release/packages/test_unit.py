@@ -69,4 +69,4 @@ def test_only_a_requested_stop_is_delayed(cluster):
 def test_overlay_in_ram_is_recognized_inside_the_sandbox(cluster):
     debian = cluster.witness.debian
     debian("sh", "-ec", f"systemctl stop pg-witness; {overlayroot('/var/lib')}; systemctl start pg-witness")
-    await_that(lambda: "reverting-state" in debian("pg-witness", "status", "--json", check=False).stdout, LIMIT_S, debian.journal)
+    await_that(lambda: "volatile-state" in debian("pg-witness", "status", "--json", check=False).stdout, LIMIT_S, debian.journal)
