@@ -64,11 +64,11 @@ class Server:
     def install_guard(self) -> str:
         return self.host.shell("pg-witness install-commit-guard").stdout
 
-    def start(self, program: str = WRAPPER) -> None:
+    def start(self, program: str = WRAPPER, **variables: str) -> None:
         """Starts or restarts the server, by default through the wrapper."""
         self.stop()
         command = [f"{self.programs}/{program}", "-D", DATA, "--listen_addresses="]
-        self._process = Process(command, self._log, self._machine, user="postgres")
+        self._process = Process(command, self._log, self._machine, user="postgres", env=variables)
         ready = f"{self.programs}/pg_isready -h /run/postgresql -U postgres"
         await_that(lambda: not self.host.shell(ready, check=False).returncode, 60, self._log.read_text)
 
@@ -283,6 +283,14 @@ def test_module_is_replaced_by_renaming_and_outlasts_the_package(running):
     for program in ("postgres", WRAPPER):
         running.start(program)
         assert running.loads()
+
+
+@pytest.mark.parametrize("own", ["", "libm.so.6 libc.so.6"])
+def test_programs_of_the_server_do_not_inherit_the_guard(running, own):
+    running.install_guard()
+    running.start(LD_PRELOAD=own)
+    running.query("CREATE TABLE t (line text); COPY t FROM PROGRAM 'echo \"$LD_PRELOAD\"'")
+    assert running.loads() and running.query("TABLE t") == [own]
 
 
 DAMAGES = {

@@ -90,7 +90,6 @@ def prepare_server(node: Node, directory: Path) -> None:
     script = directory / "install.sh"
     functions = (
         r"turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres|shorten_keepalive"
-        r"|pg-witness install-commit-guard"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:

@@ -93,6 +93,8 @@ class LoopbackCluster:
         # Both servers have the same port, so neither listens on localhost.
         server["listen"] = server["connect_address"]
         server |= {"bin_dir": programs, "data_dir": str(home / "data"), "pgpass": str(home / "pgpass")}
+        # The commit guard would be installed in /etc.
+        server["parameters"]["pg_witness.commit_guard"] = "off"
         # A killed server would leave its segments in /dev/shm.
         server["parameters"] |= {"unix_socket_directories": str(home), "dynamic_shared_memory_type": "mmap"}
         # On loopback the members advertise each other, and Patroni must stay with its own.

@@ -73,7 +73,7 @@ def check_second_runs(case: Case, hosts: list[Machine], directory: Path) -> None
     """The same script changes nothing, and that of another cluster is refused."""
     (directory / "second").mkdir()
     generate(case, directory / "second")
-    state = "systemctl show -p MainPID pg-witness patroni; cat /etc/pg-witness/* /etc/patroni/* 2>/dev/null || true"
+    state = "systemctl show -p MainPID pg-witness patroni; cksum /etc/pg-witness/* /etc/patroni/* 2>/dev/null || true"
     for host in hosts:
         before = host.type(state)
         host.type(f"sh {host.name}/install.sh")

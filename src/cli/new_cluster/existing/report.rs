@@ -47,6 +47,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
                 second.name
             ),
         },
+        "PostgreSQL loads the commit guard, so a query timeout no longer ends a commit. Your own libraries stay.".into(),
         format!("The roles {REPLICATION_ROLE}, {REWIND_ROLE} and {WRITE_CHECK_ROLE} are created."),
         format!(
             "postgresql.conf becomes postgresql.base.conf. The {} records of pg_hba.conf, and the maps of pg_ident.conf, move into Patroni's configuration.",

@@ -257,10 +257,11 @@ postgres_wrapper=../../../../../../../../../../etc/patroni/postgres
 # shellcheck disable=SC2034 # sizing.sh uses it.
 memory_file=/etc/patroni/memory.conf
 
-# wrap_postgres FILE: lets the Patroni with that FILE start PostgreSQL through the wrapper.
+# wrap_postgres FILE: lets the Patroni with that FILE start PostgreSQL through the wrapper, and with the commit guard.
 wrap_postgres() {
     install_postgres_wrapper "$1"
     name_postgres_wrapper "$1"
+    pg-witness install-commit-guard "$1"
 }
 
 install_postgres_wrapper() {

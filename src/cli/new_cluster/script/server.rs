@@ -132,7 +132,6 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         "exclude_from_automatic_updates".into(),
         "wrap_base_backup".into(),
         "wrap_postgres patroni.yml".into(),
-        "pg-witness install-commit-guard patroni.yml".into(),
         "shorten_keepalive".into(),
         "configure_patronictl".into(),
         "systemctl enable patroni".into(),

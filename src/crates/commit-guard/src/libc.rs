@@ -26,6 +26,9 @@ unsafe extern "C" {
     fn sigprocmask(how: c_int, set: *const SignalSet, old: *mut SignalSet) -> c_int;
     fn dlopen(path: *const c_char, flags: c_int) -> *mut c_void;
     fn dlsym(library: *mut c_void, name: *const c_char) -> *mut c_void;
+    fn getenv(name: *const c_char) -> *const c_char;
+    fn setenv(name: *const c_char, value: *const c_char, overwrites: c_int) -> c_int;
+    fn unsetenv(name: *const c_char) -> c_int;
     pub fn atoi(text: *const c_char) -> c_int;
     pub fn snprintf(buffer: *mut c_char, size: usize, format: *const c_char, ...) -> c_int;
 }
@@ -39,6 +42,26 @@ pub fn set_sigint_blocked(is_blocked: bool) {
 
 pub fn raise_sigint() {
     raise(SIGINT);
+}
+
+/// Removes the first library from `LD_PRELOAD`, if its path ends with `suffix`.
+pub fn remove_first_preload(suffix: &[u8]) {
+    let name = c"LD_PRELOAD".as_ptr();
+    // SAFETY: no other thread uses the environment. Each value is null or a C string, and `rest` ends where
+    // that string does.
+    unsafe {
+        let value = getenv(name);
+        if value.is_null() {
+            return;
+        }
+        let mut parts = CStr::from_ptr(value).to_bytes().splitn(2, |it| *it == b' ');
+        if parts.next().is_some_and(|it| it.ends_with(suffix)) {
+            match parts.next() {
+                Some(rest) => setenv(name, rest.as_ptr().cast(), 1),
+                None => unsetenv(name),
+            };
+        }
+    }
 }
 
 /// Loads a library for the rest of the process's life.

@@ -18,14 +18,17 @@ static NEXT_STARTUP_HOOK: Global<Option<StartupHook>> = Global::new(None);
 #[unsafe(link_section = ".init_array")]
 static CONSTRUCTOR: extern "C" fn() = on_load;
 
-/// With `LD_PRELOAD`, this runs before `main`, when no function of the server works yet. The programs that the
-/// server starts inherit that environment variable, and lack the symbol.
+/// With `LD_PRELOAD`, this runs before `main`, when no function of the server works yet. If `postgres` is a
+/// script, the process lacks the symbol.
 extern "C" fn on_load() {
     // SAFETY: the variable is null or a function of that type.
     unsafe {
         let hook = libc::symbol::<*mut Option<StartupHook>>(RTLD_DEFAULT, c"shmem_startup_hook");
-        NEXT_STARTUP_HOOK.set(hook.and_then(|it| it.replace(Some(on_startup))));
+        let Some(hook) = hook else { return };
+        NEXT_STARTUP_HOOK.set(hook.replace(Some(on_startup)));
     }
+    // A program that the server starts, such as `archive_command`, may be unable to load this file.
+    libc::remove_first_preload(b"/commit-guard.so");
 }
 
 /// Runs in the postmaster before it starts any process, and again after a crash.

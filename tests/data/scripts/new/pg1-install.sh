@@ -62,7 +62,6 @@ size_memory
 exclude_from_automatic_updates
 wrap_base_backup
 wrap_postgres patroni.yml
-pg-witness install-commit-guard patroni.yml
 shorten_keepalive
 configure_patronictl
 systemctl enable patroni

@@ -88,7 +88,6 @@ sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
 wrap_base_backup
 wrap_postgres patroni.yml
-pg-witness install-commit-guard patroni.yml
 shorten_keepalive
 configure_patronictl
 systemctl enable patroni
