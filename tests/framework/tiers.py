@@ -55,6 +55,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     group.addoption(
         "--stalls", action="store_true", help="with --faults or --episodes, add hung disks and stall failover"
     )
+    group.addoption("--without-commit-guard", action="store_true", help="with --episodes, turn the commit guard off")
 
 
 def shard(text: str) -> tuple[int, int]:

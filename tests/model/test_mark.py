@@ -1,7 +1,6 @@
 """Checks the model of the mark with spin. README.md explains the variants."""
 
 import pytest
-
 from model.test_early_release import counterexample
 
 

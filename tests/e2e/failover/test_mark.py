@@ -107,7 +107,9 @@ def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
     restore_redundancy(s)
-    assert f"{primary} lost the leader key, because it had restarted" in s.witness.host.shell("pg-witness history").stdout
+    assert (
+        f"{primary} lost the leader key, because it had restarted" in s.witness.host.shell("pg-witness history").stdout
+    )
 
 
 @scenario(**LIGHT)

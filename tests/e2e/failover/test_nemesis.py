@@ -1,7 +1,7 @@
 """Seeded random faults. `--faults`, `--episodes`, `--kinds`, `--seed` and `--stalls` choose other schedules."""
 
 from framework.patroni.nemesis import campaign
-from framework.patroni.nemesis.mixed import DEFAULT_KINDS, MixedSchedule, mixed_schedules, parse_kinds
+from framework.patroni.nemesis.mixed import KINDS, MixedSchedule, mixed_schedules, parse_kinds
 from framework.patroni.nemesis.schedule import Schedule, schedules
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import scenario
@@ -25,8 +25,11 @@ def cases(config):
     if count := config.getoption("--faults"):
         return [case(it) for it in schedules(seed, count, config.getoption("--stalls"))]
     if count := config.getoption("--episodes"):
-        kinds = parse_kinds(config.getoption("--kinds") or ",".join(DEFAULT_KINDS))
-        return [case(it) for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))]
+        kinds = parse_kinds(config.getoption("--kinds") or ",".join(KINDS))
+        parameters = {"pg_witness.commit_guard": "off"} if config.getoption("--without-commit-guard") else {}
+        return [
+            case(it, parameters=parameters) for it in mixed_schedules(seed, count, kinds, config.getoption("--stalls"))
+        ]
     return [
         case(SHORT, tier="default"),
         *map(case, schedules(seed, 30)),

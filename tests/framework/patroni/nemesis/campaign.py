@@ -31,7 +31,7 @@ def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
     """Raises AssertionError after the first episode with a violation. `s.seen` receives the counts."""
     s.seen = {"faults": [], "episodes": 0, "kinds": [], "episode_s": [], "recovery_s": []}
     s.seen |= dict.fromkeys(("armed", "lost", "split_brain", "refusals", "false_refusals", "reinits", "cancels"), 0)
-    client = _start_cancelling_client(s) if schedule.has_cancelling_client else None
+    client = _start_cancelling_client(s)
     for episode in schedule.episodes():
         began = clock.now()
         if schedule.is_fast and episode.needs_arming:
@@ -44,11 +44,10 @@ def run(s: Cluster, schedule: Schedule | MixedSchedule) -> None:
         reverted = snapshot.node if snapshot else None
         violations = _check(s, reverted) + _false_refusals(s, began, primary, reverted)
         violations += [f"no commit for {COMMIT_LIMIT_S} s during the fault {it}" for it in injector.without_commit]
-        if client:
-            cancels = client.log.read_text().count("cancel request")
-            if episode.kind == CANCEL and cancels == s.seen["cancels"]:
-                violations.append("the client has sent no cancel request")
-            s.seen["cancels"] = cancels
+        cancels = client.log.read_text().count("cancel request")
+        if episode.kind == CANCEL and cancels == s.seen["cancels"]:
+            violations.append("the client has sent no cancel request")
+        s.seen["cancels"] = cancels
         s.seen["faults"] += [fault.kind for fault in injector.injected]
         s.seen["kinds"].append(episode.kind)
         s.seen["episode_s"].append(round(clock.now() - began))

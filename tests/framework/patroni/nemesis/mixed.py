@@ -23,8 +23,7 @@ BLACKOUT, REBOOT, CANCEL, OVERLAP = "blackout", "reboot", "cancel", "overlap"
 REVERT_DATA, REVERT_HOST = "revert", "revert-host"
 #: The frequency of each kind of episode.
 WEIGHTS = {BLACKOUT: 7, REBOOT: 5, REVERT_DATA: 5, REVERT_HOST: 2, CANCEL: 5, OVERLAP: 1}
-#: The kinds that are drawn unless others are chosen.
-DEFAULT_KINDS = (BLACKOUT, REBOOT, OVERLAP)
+KINDS = tuple(WEIGHTS)
 
 #: A violation ends the remaining episodes of its cluster, and the WAL that a snapshot must copy grows with each one.
 EPISODES_PER_SEED = 10
@@ -40,23 +39,18 @@ class MixedSchedule:
 
     seed: int
     count: int = EPISODES_PER_SEED
-    kinds: tuple[str, ...] = DEFAULT_KINDS
+    kinds: tuple[str, ...] = KINDS
     #: Whether disks hang and checkpoints are busy in the episodes of the kind `OVERLAP`.
     has_stalls: bool = False
 
     def __str__(self) -> str:
-        kinds = "" if self.kinds == DEFAULT_KINDS else f" of {' '.join(self.kinds)}"
+        kinds = "" if self.kinds == KINDS else f" of {' '.join(self.kinds)}"
         return f"seed {self.seed}, {self.count} episodes{kinds}" + (", with stalls" if self.has_stalls else "")
 
     @property
     def is_fast(self) -> bool:
         """Odd seeds use fast failover and stall failover."""
         return self.seed % 2 == 1 or self.has_stalls
-
-    @property
-    def has_cancelling_client(self) -> bool:
-        """The client then runs in the episodes of all kinds."""
-        return CANCEL in self.kinds
 
     def episodes(self) -> list[Episode]:
         rng = random.Random(self.seed)

@@ -105,7 +105,6 @@ class Schedule:
     faults: int = FAULTS_PER_SEED
     #: Whether disks hang and checkpoints are busy too. The cluster then has fast failover and stall failover.
     has_stalls: bool = False
-    has_cancelling_client: bool = False
 
     def __str__(self) -> str:
         return f"seed {self.seed}, {self.faults} faults" + (", with stalls" if self.has_stalls else "")
