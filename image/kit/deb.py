@@ -32,7 +32,7 @@ COMPLETIONS = {
         "#compdef pg-witness\nsource <(pg-witness completions zsh)\n_pg_witness \"$@\"\n",
 }
 
-#: The sources of the catch-up script and of the files that it reads, which are in /usr/share/pg-witness.
+#: The sources of the catch-up script and of the files that it or the manual's steps read, which are in /usr/share/pg-witness.
 CATCH_UP = {
     "src/cli/new_cluster/script/catch-up.sh": 0o755,
     "src/cli/new_cluster/script/functions.sh": 0o644,

@@ -48,6 +48,11 @@ const FAILSAFE_MODE: &str = "Advice: with etcd3, Patroni demotes the primary whe
      failsafe_mode (Patroni 3.0 and later) prevents that while the primary reaches\n\
      every other Patroni. To enable it, run once for the cluster:";
 
+/// A migrated cluster lacks the protections that `new-cluster` sets up.
+const PROTECTIONS: &str = "\nTo finish, add the login and the commit guard, unless the cluster has them.\n\
+     Without them, a failover can lose commits despite synchronous_mode. See:\n\n      \
+     pg-witness help adding-the-login-and-the-commit-guard\n";
+
 /// What was found on this server and in its group.
 struct Findings {
     checks: Vec<CheckResult>,
@@ -177,11 +182,15 @@ fn end(order: &MigrateArgs, findings: &Findings) -> String {
         return format!("\nThis server has moved. Run the same command on {others}.\n");
     }
     let file = shell_word(&order.patroni.to_string_lossy());
-    match findings.situation.is_paused {
+    let text = match findings.situation.is_paused {
         Some(false) => "\nAll servers have moved.\n".into(),
         _ => format!(
             "\nAll servers have moved. End the pause:\n\n      patronictl -c {file} resume --wait\n"
         ),
+    };
+    match order.target {
+        PatroniStore::Etcd3 => text + PROTECTIONS,
+        PatroniStore::Raft => text,
     }
 }
 

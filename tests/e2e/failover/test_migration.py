@@ -1,18 +1,23 @@
 """A running cluster moves from `raft:` to `etcd3:` and back."""
 
+import json
 import os
 import re
 import shlex
 import shutil
 import signal
 
+import yaml
 from framework import paths
+from framework.patroni.administration import await_redundancy
 from framework.patroni.cluster import await_that
-from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, SCOPE
+from framework.patroni.host import DATA_DIR, PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.installation import install_node
 from framework.patroni.node import STORE_PORT
 from framework.patroni.options import EXISTING
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import scenario
+from kit import deb
 
 
 def migrate(s, node, *options):
@@ -96,6 +101,47 @@ def test_migrated_and_back(s):
         s.patronictl("resume", "--wait")
         s.await_unnoticed(primary)
     assert not any(map(is_open, s.nodes.values()))
+
+
+def login_runbook(s):
+    """These hosts lack the package, so its files are in a directory of the test."""
+    deb.lay(s.folder / "package", b"", "1", "", "")
+    words = {"CHECK_PASSWORD": "0123456789abcdef", "/usr/share/pg-witness": f"{s.folder}/package/usr/share/pg-witness"}
+    return Runbook(s, "manual-setup.md", "Adding the login and the commit guard", words=words)
+
+
+@scenario(**EXISTING)
+def test_migration_leads_to_the_login_and_the_commit_guard(s):
+    primary, standby = s.primary(), s.standby()
+    # Only the section's own records can admit the login.
+    records = yaml.safe_load(s.patronictl("show-config"))["postgresql"]["pg_hba"]
+    rejection = f"host all write_check {s.network.subnet}.0/24 reject"
+    s.apply({"postgresql": {"pg_hba": [rejection, *records]}})
+    migrate(s, standby)
+    s.await_following(standby)
+    last_line = migrate(s, primary).splitlines()[-1]
+    s.patronictl("resume", "--wait")
+    heading = primary.host.shell(last_line).stdout.strip().splitlines()[0]
+    assert heading == "## Adding the login and the commit guard"
+
+    postmasters = [it.postgres.postmaster() for it in s.nodes.values()]
+    login_runbook(s).run()
+    s.await_unnoticed(primary)
+    assert [it.postgres.postmaster() for it in s.nodes.values()] == postmasters
+    for node in s.nodes.values():
+        assert json.loads(node.host.path(WITNESS_CONFIG).read_text())["probe"]["sync_check"]
+        assert s.query(node, "SELECT setting FROM pg_settings WHERE name = 'pg_witness.commit_guard'") == "on"
+    # Only the mark has a permanent session that commits.
+    marking = """SELECT count(*) FROM pg_stat_activity WHERE usename = 'write_check'
+        AND query ~ 'pg_logical_emit_message' AND query_start > backend_start + '10 s'"""
+    await_that(lambda: s.query(primary, marking), 60, "the mark", every_s=0.5)
+
+    # The sync check must confirm the returning server, with this login.
+    primary.crash()
+    s.await_failover(primary)
+    primary.start()
+    await_redundancy(s)
+    assert not any(it.rejected_logins() for it in s.nodes.values())
 
 
 def set_clock(node):

@@ -14,10 +14,11 @@ from framework.patroni.failover_time import first_commit
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.options import LIGHT, NEWEST, OLDEST, Addon
 from framework.patroni.parts import Program
-from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.trouble import cluster, page
 from framework.patroni.witness_log import said
+
+from .test_migration import login_runbook
 
 PENDING = "is not yet confirmed as synchronous"
 REFUSED = "Synchronous replication key updated by someone else"
@@ -301,7 +302,7 @@ def test_write_check_alone_reports_the_gap_and_does_not_arm(s):
 @scenario(**LIGHT, addons=(Earlier,))
 def test_runbook_enables_the_check(s):
     primary = s.primary()
-    Runbook(s, "manual-setup.md", "Setting up the sync check", words={"CHECK_PASSWORD": "0123456789abcdef"}).run()
+    login_runbook(s).run(through=4)
     assert json.loads(primary.host.path(WITNESS_CONFIG).read_text())["probe"]["sync_check"]
     with rejoining_during_a_checkpoint(s):
         await_status(s, PENDING)
