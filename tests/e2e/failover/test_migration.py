@@ -134,7 +134,7 @@ def test_migration_leads_to_the_login_and_the_commit_guard(s):
     # Only the mark has a permanent session that commits.
     marking = """SELECT count(*) FROM pg_stat_activity WHERE usename = 'write_check'
         AND query ~ 'pg_logical_emit_message' AND query_start > backend_start + '10 s'"""
-    await_that(lambda: s.query(primary, marking), 60, "the mark", every_s=0.5)
+    await_that(lambda: s.query(primary, marking) != "0", 60, "the mark", every_s=0.5)
 
     # The sync check must confirm the returning server, with this login.
     primary.crash()

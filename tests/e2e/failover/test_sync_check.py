@@ -14,6 +14,7 @@ from framework.patroni.failover_time import first_commit
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.options import LIGHT, NEWEST, OLDEST, Addon
 from framework.patroni.parts import Program
+from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.trouble import cluster, page
 from framework.patroni.witness_log import said
