@@ -9,6 +9,8 @@ end:
     do
     :: d_step { is_acknowledged && !is_marked && holder != NOBODY && node[holder].primary ->
         printf("the mark is stored\n");
+        /* The Raft leader rejects a creation of the leader key that was tested against an earlier mark. */
+        node[1 - holder].late_key_write = 0;
         is_marked = 1 }
 
 #if defined(REVERT_DISK) || defined(REVERT_DATA) || defined(REVERT_RAM)

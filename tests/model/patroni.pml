@@ -146,13 +146,13 @@ inline begin_as_holder() {
     printf("node %d reads that it has the leader key\n", me);
     load_view();
     node[me].cycle_is_unsettled = (holder == me && !agrees_on_sync(me));
-    node[me].late_key_write = node[me].late_key_write || may_recreate;
+    node[me].late_key_write = node[me].late_key_write || may_recreate && may_take;
     node[me].plan = PLAN(RENEW, NEXT_ROUND, 0, 0)
 }
 
 inline begin_race() {
     printf("node %d reads that the leader key is free, and may take it\n", me);
-    node[me].late_key_write = 1;
+    node[me].late_key_write = node[me].late_key_write || may_take;
 #ifdef QUORUM
     node[me].race_is_current = (holder == NOBODY && node[me].cache.is_current && !is_named);
 #endif

@@ -113,19 +113,26 @@ def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
 
 
 @scenario(**LIGHT)
-def test_primary_whose_data_is_reverted_under_its_lease_is_deposed(s):
+def test_running_primary_without_the_mark_is_deposed(s):
+    """PostgreSQL runs on old data under the same lease, as after the restore of a snapshot with its RAM. The standby is in
+    a later WAL segment, so it cannot overwrite its WAL with the reverted primary's, which is a stated exception."""
     primary, standby = s.primary(), s.standby()
-    age_snapshot(s, primary)
+    take_snapshot(s, primary)
+    s.query(primary, "SELECT pg_switch_wal()")
+    age_snapshot(s)
     with faults.PATRONI_FROZEN(s, primary), faults.POSTGRES_KILLED(s, primary):
         primary.host.shell(f"mv {DATA_DIR} {DATA_DIR}.lost && mkdir {DATA_DIR}")
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
     restore_redundancy(s)
+    assert "none expected" not in s.witness.host.shell("pg-witness history").stdout
 
 
 @scenario(**RECOMMENDED, way=["failover", "pause", "recover"])
 def test_operator_can_promote_a_refused_server(s, way):
     primary, standby = s.primary(), s.standby()
+    book = Runbook(s, "recovery.md", "Loss of quorum")
+    book.skip()
     lose_both_servers(s, standby)
     standby.start()
     told = await_refusal(s, standby)
@@ -136,8 +143,6 @@ def test_operator_can_promote_a_refused_server(s, way):
         s.query(standby, "SELECT pg_promote()")
         s.patronictl("resume")
     else:
-        book = Runbook(s, "recovery.md", "Loss of quorum")
-        book.skip()
         s.witness.crash()
         advice.while_stopped(book, standby, f"pg-witness recover --accept-loss {SCOPE}")
     advice.await_role(s, standby, "primary")
@@ -153,9 +158,7 @@ def test_operator_can_promote_a_refused_server(s, way):
     # The new primary has its own mark, which it must show again.
     s.patronictl("restart", "--force", SCOPE, standby.name)
     primary.start()
-    await_that(lambda: s.roles()[primary.name] != "down" or "pg_rewind" in primary.log.read_text(), 120, s.describe)
-    assert s.primary() is standby
-    s.patronictl("reinit", "--force", SCOPE, primary.name)
+    restore_redundancy(s)
     assert s.await_well() is standby
 
 

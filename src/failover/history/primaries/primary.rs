@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use super::reverted::WalWatch;
 use super::{LeaderKey, LossRecords, Moment, PrimaryChange};
-use crate::failover::{Failover, FailoverCause, Loss, StoredMark, Trigger};
+use crate::failover::{Failover, FailoverCause, Loss, MarkRecord, StoredMark, Trigger};
 use crate::patroni::{Name, ReportedRole, scope_of};
 use crate::raft::local_state::Freed;
 use crate::reactor::Instant;
@@ -49,7 +49,7 @@ pub(super) struct Primary {
     /// The synchronous standbys of the last promoted primary.
     in_sync: Vec<Name>,
     /// The last mark that was stored before the leader key's most recent holder stored its own.
-    mark: Option<StoredMark>,
+    mark: MarkRecord,
     /// The evidence for the trigger of the change of primary that is pending or in progress.
     trigger: Option<Trigger>,
     /// The failover in progress, if the leader key's new holder has not been promoted yet.
@@ -107,7 +107,7 @@ impl Primary {
             lsn: None,
             wal: WalWatch::default(),
             in_sync: Vec::new(),
-            mark: None,
+            mark: MarkRecord::default(),
             trigger: None,
             takeover: None,
         }
@@ -241,9 +241,22 @@ impl Primary {
 
     /// Remembers the mark during a failover, because the new primary replaces it.
     pub(super) fn note_mark(&mut self, path: &str, records: &dyn LossRecords) {
-        let mark = self.takeover.as_ref().and_then(|_| records.mark(path).mark);
-        let inherited = mark.filter(|it| it.is_abandoned || *it.author != *self.last);
-        self.mark = inherited.or(self.mark.take().filter(|_| self.takeover.is_some()));
+        let record = self.takeover.as_ref().map(|_| records.mark(path));
+        let is_inherited = |it: &StoredMark| it.is_abandoned || *it.author != *self.last;
+        match record {
+            Some(record) if !record.mark.as_ref().is_some_and(is_inherited) => {}
+            _ => self.mark = record.unwrap_or_default(),
+        }
+    }
+
+    /// Returns `true` if the mark is evidence against a failover without loss. A standby overwrites its WAL
+    /// with that of a reverted primary that runs, and confirms that primary's commits.
+    fn is_contradicted_by_mark(&self, from: &Rc<str>, promoted_at: Option<u64>) -> bool {
+        let is_missing =
+            |it: &StoredMark| it.is_abandoned || promoted_at.is_some_and(|at| at < it.lsn);
+        let has_run_reverted = self.trigger == Some(Trigger::MarkNotShown)
+            && self.mark.absence(&from.clone().into()).is_some();
+        has_run_reverted || self.mark.mark.as_ref().is_some_and(is_missing)
     }
 
     /// Collects the evidence for the trigger, which lasts only seconds: the new primary deletes the
@@ -290,8 +303,6 @@ impl Primary {
         let switchpoint = parent.and_then(|it| records.switchpoint(path, it));
         let fork = records.diverged_at(path, &self.last);
         let new_lsn = [fork, switchpoint, key.lsn].into_iter().flatten().min();
-        let lacks_mark = (self.mark.take())
-            .is_some_and(|it| it.is_abandoned || new_lsn.is_some_and(|at| at < it.lsn));
         // The positions alone would report a possible loss for a standby that had every commit.
         let can_judge = takeover.watched > Watched::Never || records.sync(path).is_none();
         let is_unrequested = matches!(
@@ -301,7 +312,7 @@ impl Primary {
         let has_missed_fault = takeover.is_just_watched && is_unrequested;
         let old_lsn = takeover.old_lsn.filter(|_| can_judge && !has_missed_fault);
         let was_synchronous = old_lsn.is_some()
-            && !lacks_mark
+            && !self.is_contradicted_by_mark(&takeover.from, new_lsn)
             && self
                 .in_sync
                 .iter()

@@ -42,16 +42,23 @@ fn promotion_without_the_mark_is_not_recorded_as_lossless() {
 }
 
 #[test]
-fn key_that_a_refusal_has_deleted_is_not_taken_for_a_shutdown() {
-    let mut watch = watching(mark("pg1", 1_000));
-    watch.records.report = Some((ReportedRole::Primary, false));
-    watch.records.mark.refusals = vec![MarkRefusal {
-        server: "pg1".into(),
-        reason: MarkAbsence::NotRunning,
-        next_xid: None,
-    }];
-    watch.see(CURRENT + 1, "", None, Some(Freed::Released));
-    watch.see(CURRENT + 2, "pg2", Some(2), None);
-    let trigger = watch.primaries.failovers().last().unwrap().trigger;
-    assert_eq!(trigger, Some(Trigger::MarkNotShown));
+fn deposed_primary_is_lossless_only_if_it_has_not_run() {
+    for (reason, expected) in [
+        (MarkAbsence::NotRunning, LossKind::Synchronous),
+        (MarkAbsence::Lacks, LossKind::Estimated),
+    ] {
+        let mut watch = watching(mark("pg1", 1_000));
+        watch.records.report = Some((ReportedRole::Primary, false));
+        watch.records.mark.refusals = vec![MarkRefusal {
+            server: "pg1".into(),
+            reason,
+            next_xid: None,
+        }];
+        watch.see(CURRENT + 1, "pg2", Some(2), Some(Freed::Released));
+        let failover = watch.primaries.failovers().last().unwrap();
+        assert_eq!(
+            (failover.trigger, failover.loss.kind),
+            (Some(Trigger::MarkNotShown), expected)
+        );
+    }
 }
