@@ -45,7 +45,8 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
     let check = Commands::network_check_of_the_package();
     let advice = format!(
         "{read}. Correct any error that you can; for a timeout, run {check}.{caution} Otherwise, \
-         {NEEDS_COPY} means that {name} needs a new copy of the database. Only then, run on a server"
+         {NEEDS_COPY} means that {name} needs a new copy of the database. So does a revert of {name} to a snapshot. \
+         Only then, run on a server"
     );
     let action = scope.patronictl().reinit(&name.to_string());
     Some(Diagnosis::new(cause, Remedy::running(&advice, action)))

@@ -33,11 +33,11 @@ const REPLAY_END_TIME: Duration = Duration::from_secs(5);
 /// PostgreSQL alone keeps the leader key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LeadRequest {
-    /// It creates the leader key.
+    /// Patroni creates the leader key.
     Take,
-    /// It puts its leader key under a new lease, as after a reboot within the `ttl`.
+    /// Patroni puts its leader key under a new lease, as after a reboot within the `ttl`.
     Rebind,
-    /// It writes a `sync` key without a standby, after which it can acknowledge commits alone.
+    /// Patroni writes a `sync` key without a standby, after which its server can acknowledge commits alone.
     Alone,
 }
 

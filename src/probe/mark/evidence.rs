@@ -15,9 +15,9 @@ use crate::probe::rest_api::PatroniAnswer;
 /// Whether a server has a mark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Possession {
-    /// It has.
+    /// The server has the mark.
     Has,
-    /// It does not have the mark, or has not replayed it yet.
+    /// The server does not have the mark, or has not replayed it yet.
     Lacks(Shortfall),
     /// PostgreSQL is stopped, or does not accept connections yet.
     NotRunning,
@@ -28,11 +28,11 @@ pub enum Possession {
 /// The state of a server that has not shown the mark.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Shortfall {
-    /// The position up to which it has replayed, unless it runs as a primary.
+    /// The position up to which the server has replayed, unless it runs as a primary.
     pub replayed: Option<u64>,
-    /// The ID after that of its latest transaction, if a login was possible.
+    /// The ID after that of the server's latest transaction, if a login was possible.
     pub next_xid: Option<u64>,
-    /// Whether it runs as the primary of a later timeline than the mark's.
+    /// Whether the server runs as the primary of a later timeline than the mark's.
     pub is_promoted: bool,
 }
 

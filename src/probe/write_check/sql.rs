@@ -21,7 +21,7 @@ pub(super) const COMMIT: &str = "SELECT CASE WHEN pg_is_in_recovery() THEN false
     IS NOT NULL AND pg_logical_emit_message(true, 'pg-witness', ''::text) IS NOT NULL END, \
     pg_last_wal_receive_lsn()";
 
-/// Has the result of [`COMMIT`], and writes no WAL.
+/// Returns the same columns as [`COMMIT`], and writes no WAL.
 pub(super) const ROLE: &str = "SELECT NOT pg_is_in_recovery(), pg_last_wal_receive_lsn()";
 
 /// Returns the query for a [`Sample`] of the backend `writer`. It returns no row on a standby.

@@ -71,9 +71,10 @@ def accept_loss(s):
             application.start()
 
 
-def restore_redundancy(s):
+def restore_redundancy(s, *reverted):
     """A reverted server may need a new copy of the database, which the status must advise."""
     operator = advice.Operator(s)
+    operator.reverted = {node.name for node in reverted}
     operator.followed.append("the other server was started")
     operator.restore_redundancy()
 
@@ -95,7 +96,7 @@ def test_reverted_server_that_boots_first_waits_for_the_other(s, reverted):
     assert told["failover"]["remedy"].startswith(f"Start pg-witness and Patroni on {intact}")
     intact.start()
     advice.await_role(s, intact, "primary")
-    restore_redundancy(s)
+    restore_redundancy(s, old)
     assert s.await_well() is intact
 
 
@@ -106,7 +107,7 @@ def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
     with faults.HOST_KILLED(s, primary):
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
-    restore_redundancy(s)
+    restore_redundancy(s, primary)
     assert (
         f"{primary} lost the leader key, because it had restarted" in s.witness.host.shell("pg-witness history").stdout
     )
@@ -124,7 +125,7 @@ def test_running_primary_without_the_mark_is_deposed(s):
         primary.host.shell(f"mv {DATA_DIR} {DATA_DIR}.lost && mkdir {DATA_DIR}")
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
-    restore_redundancy(s)
+    restore_redundancy(s, primary)
     assert "none expected" not in s.witness.host.shell("pg-witness history").stdout
 
 
@@ -153,11 +154,12 @@ def test_operator_can_promote_a_refused_server(s, way):
         s.witness.start()
         primary.machine.plug()
         primary.store.start()
+        primary.application.start()
         for member in (s.witness, primary):
             advice.reset(book, member)
     # The new primary has its own mark, which it must show again.
     s.patronictl("restart", "--force", SCOPE, standby.name)
-    primary.start()
+    (primary.patroni if way == "recover" else primary).start()
     restore_redundancy(s)
     assert s.await_well() is standby
 
@@ -176,7 +178,7 @@ def test_status_offers_the_newer_of_two_reverted_servers(s):
     await_that(lambda: all(REFUSAL in it.store.log.read_text() for it in s.nodes.values()), 60, s.describe)
     assert run_forced_failover(s, await_refusal(s, primary, standby)) is standby
     accept_loss(s)
-    restore_redundancy(s)
+    restore_redundancy(s, primary)
 
 
 @scenario(**LIGHT, patroni=rotate(NEWEST, *RELEASES[:-1]))

@@ -127,6 +127,8 @@ class Operator:
         self.wrong: list[str] = []
         #: The hosts that were down while the cause could be observed, and so cannot name it.
         self.unaware: set[str] = set()
+        #: The servers that the operator knows to have returned from a snapshot.
+        self.reverted: set[str] = set()
         #: The advice that was followed, in order.
         self.followed: list[str] = []
         self._last: dict[str, dict[str, Any]] = {}
@@ -188,7 +190,8 @@ class Operator:
                 break
         else:
             conditions = re.findall(r'"(.+?)"', remedy.advice) if "Only then" in remedy.advice else [""]
-            if not remedy.command or not any(it in errors for it in conditions):
+            is_reverted = any(f"a revert of {name} to a snapshot" in remedy.advice for name in self.reverted)
+            if not remedy.command or not (is_reverted or any(it in errors for it in conditions)):
                 return False
             self._paste(remedy)
         self.followed.append(remedy.advice + errors)
