@@ -1,6 +1,6 @@
 //! The two sessions of the sync check on one server.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,6 +9,7 @@ use super::CommitBehaviour;
 use super::proof::Proof;
 use super::sql::{self, Sample};
 use crate::patroni::conn_url::Host;
+use crate::probe::ask::session::Session;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::SYNC_SAMPLE_INTERVAL;
@@ -22,10 +23,9 @@ const DELAYED_PAUSE_MAX: Duration = Duration::from_secs(2);
 /// The longest pause after any other failure, and so the time in which a repair takes effect.
 const FAILED_PAUSE_MAX: Duration = Duration::from_secs(10);
 
-/// The bounds of the observer's head start. On fast hardware, a commit that is sent together with the
-/// observer's query has always ended its wait before that query is planned.
-const HEAD_START_MIN: Duration = Duration::from_millis(5);
-const HEAD_START_MAX: Duration = Duration::from_millis(500);
+/// The pause between two commits while the observer watches. A single wait can be over before its query
+/// is planned, or while it has no CPU.
+const REPEAT_PAUSE: Duration = Duration::from_millis(5);
 
 /// A running sync check. Dropping it closes its sessions.
 pub struct SyncCheck {
@@ -38,6 +38,8 @@ struct Shared {
     proof: RefCell<Proof>,
     /// Why the last attempt has ended, unless the current one works.
     failure: RefCell<Option<CommitBehaviour>>,
+    /// Whether the observer is watching for a wait.
+    is_watching: Cell<bool>,
 }
 
 impl SyncCheck {
@@ -95,34 +97,21 @@ impl Shared {
             .borrow_mut()
             .take_if(|it| matches!(it, CommitBehaviour::Delayed(_)));
         let (mut commit, mut has_seen_writer) = (None, false);
-        let mut head_start = HEAD_START_MIN;
         loop {
             if let Some(ended) = commit.take_if(|it: &mut smol::Task<_>| it.is_finished()) {
                 ended.await?;
             }
             let window = self.proof.borrow_mut().start_commit(Instant::now());
-            let watched = window.filter(|it| !it.is_zero());
-            let delay = watched.map_or(Duration::ZERO, |_| head_start);
+            let is_watched = window.is_some_and(|it| !it.is_zero());
+            self.is_watching.set(is_watched);
             if window.is_some() {
-                let (own, writer) = (self.clone(), writer.clone());
-                commit = Some(reactor::spawn(async move {
-                    Timer::after(delay).await;
-                    let is_complete = writer.commit(sql::COMMIT).await.map(|row| row.is_some());
-                    let is_complete = is_complete.map_err(CommitBehaviour::of_statement)?;
-                    own.proof
-                        .borrow_mut()
-                        .on_commit_end(is_complete, Instant::now());
-                    own.failure.take();
-                    Ok::<_, CommitBehaviour>(())
-                }));
+                commit = Some(reactor::spawn(self.clone().commit(writer.clone())));
             }
             let requested = Instant::now();
             let row = observer
-                .run(&sql::observe(pid, delay + window.unwrap_or_default()))
+                .run(&sql::observe(pid, window.unwrap_or_default()))
                 .await;
-            if watched.is_none() {
-                head_start = (requested.elapsed() * 2).clamp(HEAD_START_MIN, HEAD_START_MAX);
-            }
+            self.is_watching.set(false);
             let sample = match Sample::parse(&row.map_err(CommitBehaviour::of_statement)?) {
                 Ok(sample) => sample,
                 Err(_) if has_seen_writer => {
@@ -135,7 +124,27 @@ impl Shared {
                 self.failure.take();
             }
             self.proof.borrow_mut().on_sample(sample, requested);
+            if !is_watched {
+                self.proof.borrow_mut().set_query_time(requested.elapsed());
+            }
             Timer::after(SYNC_SAMPLE_INTERVAL).await;
+        }
+    }
+
+    /// Commits once, and again for as long as the observer watches.
+    async fn commit(self: Rc<Self>, writer: Rc<Session>) -> Result<(), CommitBehaviour> {
+        loop {
+            let row = writer.commit(sql::COMMIT).await;
+            let is_complete = row.map_err(CommitBehaviour::of_statement)?.is_some();
+            self.failure.take();
+            if !self.is_watching.get() {
+                self.proof
+                    .borrow_mut()
+                    .on_commit_end(is_complete, Instant::now());
+                return Ok(());
+            }
+            Timer::after(REPEAT_PAUSE).await;
+            self.proof.borrow_mut().repeat_commit(Instant::now());
         }
     }
 }

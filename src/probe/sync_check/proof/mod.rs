@@ -40,6 +40,8 @@ pub(super) struct Proof {
     waiting: Option<(Instant, Instant)>,
     /// When the last commit ended, and how long one must be watched.
     last_commit: Option<(Instant, Duration)>,
+    /// The time of a sample without a window. The observer may need that long to begin watching.
+    query_time: Duration,
 }
 
 impl Proof {
@@ -52,7 +54,7 @@ impl Proof {
             .has_names;
         let (window, is_decisive) = match (self.stage, self.last_commit) {
             (Stage::Committed(_) | Stage::Proven(_), _) => return None,
-            (Stage::Unproven, None) if has_names => (WINDOW_MIN, false),
+            (Stage::Unproven, None) if has_names => (self.window(Duration::ZERO), false),
             (Stage::Unproven, Some((ended, window))) if has_names => (
                 Some(window).filter(|it| now >= ended + *it * PAUSE_WINDOWS)?,
                 false,
@@ -63,13 +65,26 @@ impl Proof {
         Some(window)
     }
 
+    /// Returns a window for commits that take this long. The wait follows the local flush, so it must outlast that.
+    fn window(&self, commit_time: Duration) -> Duration {
+        ((commit_time * 2).max(WINDOW_MIN) + self.query_time).min(WINDOW_MAX)
+    }
+
+    pub(super) fn set_query_time(&mut self, time: Duration) {
+        self.query_time = time;
+    }
+
+    /// Records that a watched commit has ended, and another has taken its place.
+    pub(super) fn repeat_commit(&mut self, now: Instant) {
+        self.commit = Some((now, false));
+    }
+
     /// Records the end of a commit. `is_complete` is `false` if a cancel request may have ended its wait.
     pub(super) fn on_commit_end(&mut self, is_complete: bool, now: Instant) {
         let Some((sent, is_decisive)) = self.commit.take() else {
             return;
         };
-        // The wait follows the local flush, so the next window must outlast that.
-        let window = (now.saturating_duration_since(sent) * 2).clamp(WINDOW_MIN, WINDOW_MAX);
+        let window = self.window(now.saturating_duration_since(sent));
         (self.last_commit, self.waiting) = (Some((now, window)), None);
         if is_complete && is_decisive {
             self.stage = Stage::Committed(now);
