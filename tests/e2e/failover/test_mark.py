@@ -1,11 +1,13 @@
 """The mark: a server that lacks acknowledged commits does not lead, and an intact one always may."""
 
 import re
+import signal
 
 from framework.patroni import advice, faults, judgement
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, SCOPE
 from framework.patroni.options import LIGHT, NEWEST, RELEASES
+from framework.patroni.parts import signal_all
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.snapshots import restore_snapshot, take_snapshot
@@ -212,18 +214,24 @@ def test_intact_servers_lead_without_a_login(s, obstacle):
     assert not refusals(s)
 
 
-@scenario(**LIGHT, ends_degraded=True)
+@scenario(**LIGHT, parameters={"max_wal_size": "4GB"}, ends_degraded=True)
 def test_standby_with_a_long_replay_is_awaited_and_then_leads(s):
     primary, standby = s.primary(), s.standby()
-    s.query(primary, "CREATE TABLE bulk (id int PRIMARY KEY); INSERT INTO bulk SELECT generate_series(1, 1500000)")
+    signal_all([standby.postgres.child("startup")], signal.SIGSTOP)
+    s.query(primary, "CREATE TABLE bulk (id int PRIMARY KEY)")
+    for first in range(0, 4_000_000, 500_000):
+        s.query(primary, f"INSERT INTO bulk SELECT {first} + generate_series(1, 500000)")
+    s.application.await_writes(3)
     s.endure(WINDOW_S)
+    assert s.well() is primary
     for node in s.nodes.values():
         node.crash()
     standby.machine.plug()
     standby.store.start()
     await_that(lambda: cluster(s).get("failover", {}).get("reason") == "no-primary", 90, s.describe, every_s=1)
-    standby.start()
+    standby.patroni.start()
     advice.await_role(s, standby, "primary")
+    assert "has not replayed its WAL up to the mark" in standby.store.log.read_text()
     assert not refusals(s) and not judgement.lost_writes(s)
 
 
