@@ -65,12 +65,25 @@ pub(super) async fn observe(
     }
 }
 
+/// Returns `true` if replay is seen to wait for a reader now.
+pub(super) async fn holds_up_replay(session: &Session) -> bool {
+    is_permitted(session).await && sample(session).await.is_some_and(|it| it.waits_for_reader)
+}
+
+async fn is_permitted(session: &Session) -> bool {
+    let query = privileges::is_permitted("replay_waits_for_reader");
+    session.run(&query).await.is_ok_and(|row| !row.is_empty())
+}
+
+async fn sample(session: &Session) -> Option<Sample> {
+    Sample::parse(&session.run(SAMPLE).await.ok()?)
+}
+
 async fn keep_sampling(session: &Session, on_wait: impl Fn()) -> Option<()> {
-    let is_permitted = privileges::is_permitted("replay_waits_for_reader");
-    session.run(&is_permitted).await.ok()?.first()?;
+    is_permitted(session).await.then_some(())?;
     let mut earlier = None;
     loop {
-        let sample = Sample::parse(&session.run(SAMPLE).await.ok()?)?;
+        let sample = sample(session).await?;
         if sample.waits_for_reader {
             on_wait();
         }

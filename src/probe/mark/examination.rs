@@ -7,6 +7,7 @@ use crate::patroni::MemberKey;
 use crate::patroni::conn_url::{self, Host};
 use crate::probe::ask::session::LoginFailure;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
+use crate::probe::readers;
 use crate::reactor::{Instant, before};
 use crate::util::limits::MARK_TEST_TIME_MAX;
 
@@ -37,7 +38,11 @@ async fn read(
     mark: Mark,
 ) -> Result<Reading, LoginFailure> {
     let (session, _) = runner.open_session(host, options, &|_| ()).await?;
-    let row = session.run(&sql::read(mark.xid)).await;
+    let row = session.run(&sql::read(mark.xid)).await?;
+    let mut reading = Reading::parse(&row);
+    if let Some(reading) = reading.as_mut().filter(|it| !it.is_committed) {
+        reading.is_replay_held |= readers::holds_up_replay(&session).await;
+    }
     session.close().await;
-    Reading::parse(&row?).ok_or_else(|| LoginFailure::Rejected("unexpected query result".into()))
+    reading.ok_or_else(|| LoginFailure::Rejected("unexpected query result".into()))
 }

@@ -63,7 +63,7 @@ pub(super) struct Reading {
     pub(super) position: u64,
     /// The position up to which a standby has replayed.
     pub(super) replayed: Option<u64>,
-    /// Whether replay is paused or delayed on purpose.
+    /// Whether replay is paused, delayed on purpose, or waits for a reader.
     pub(super) is_replay_held: bool,
     /// Whether the transaction is committed on this server.
     pub(super) is_committed: bool,

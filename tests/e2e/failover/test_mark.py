@@ -2,6 +2,9 @@
 
 import re
 import signal
+from contextlib import ExitStack, suppress
+
+import psycopg
 
 from framework.patroni import advice, faults, judgement
 from framework.patroni.cluster import await_that
@@ -16,6 +19,7 @@ from framework.patroni.trouble import cluster, page
 RECOMMENDED = {**LIGHT, "fast_failover": True, "stall_failover": True}
 #: The window that the manual states.
 WINDOW_S = 6
+LONG_REPLAY = {"max_wal_size": "4GB", "max_standby_archive_delay": -1}
 REFUSAL = "lacks the mark"
 
 
@@ -79,6 +83,11 @@ def restore_redundancy(s, *reverted):
     operator.reverted = {node.name for node in reverted}
     operator.followed.append("the other server was started")
     operator.restore_redundancy()
+
+
+def connect(s, node):
+    with suppress(psycopg.OperationalError):
+        return psycopg.connect(s.conninfo([node.machine.address], target_session_attrs="any"), user="postgres")
 
 
 def refusals(s):
@@ -214,13 +223,17 @@ def test_intact_servers_lead_without_a_login(s, obstacle):
     assert not refusals(s)
 
 
-@scenario(**LIGHT, parameters={"max_wal_size": "4GB"}, ends_degraded=True)
-def test_standby_with_a_long_replay_is_awaited_and_then_leads(s):
+@scenario(**LIGHT, parameters=LONG_REPLAY, ends_degraded=True, has_reader=[False, True])
+def test_standby_with_a_long_replay_is_awaited_and_then_leads(s, has_reader):
+    """A reader keeps the restarted standby from ever reaching the mark, until the promotion ends that reader."""
     primary, standby = s.primary(), s.standby()
+    s.query(primary, "CREATE TABLE report ()")
+    await_that(lambda: s.query(standby, "SELECT to_regclass('report')"), 60, "replay")
     signal_all([standby.postgres.child("startup")], signal.SIGSTOP)
     s.query(primary, "CREATE TABLE bulk (id int PRIMARY KEY)")
     for first in range(0, 4_000_000, 500_000):
         s.query(primary, f"INSERT INTO bulk SELECT {first} + generate_series(1, 500000)")
+    s.query(primary, "DROP TABLE report")
     s.application.await_writes(3)
     s.endure(WINDOW_S)
     assert s.well() is primary
@@ -230,8 +243,13 @@ def test_standby_with_a_long_replay_is_awaited_and_then_leads(s):
     standby.store.start()
     await_that(lambda: cluster(s).get("failover", {}).get("reason") == "no-primary", 90, s.describe, every_s=1)
     standby.patroni.start()
-    advice.await_role(s, standby, "primary")
-    assert "has not replayed its WAL up to the mark" in standby.store.log.read_text()
+    with ExitStack() as sessions:
+        if has_reader:
+            reader = await_that(lambda: s.outside.do(lambda: connect(s, standby)), 120, "the standby", every_s=0.05)
+            sessions.callback(reader.close)
+            reader.execute("SELECT FROM report")
+        advice.await_role(s, standby, "primary")
+    assert ("could not be tested" if has_reader else "has not replayed its WAL") in standby.store.log.read_text()
     assert not refusals(s) and not judgement.lost_writes(s)
 
 
