@@ -59,7 +59,7 @@ pub(super) fn main(file: &Path) -> Result<(), Failure> {
     };
     if let Err(why) = result {
         print(&format!(
-            "Note: PostgreSQL runs without the commit guard, because {why}. See pg-witness help the-commit-guard.\n"
+            "Note: the commit guard does not protect this server, because {why}. See pg-witness help the-commit-guard.\n"
         ));
     }
     Ok(())
@@ -83,11 +83,7 @@ fn load_in_new_sessions(patroni: &PatroniAccess, account: &Metadata) -> Result<(
         if is_loaded_by_sessions {
             write(session_file, b"", 0o644)?;
         }
-        return Err(format!(
-            "{} sets session_preload_libraries. The wrapper of postgres loads the guard at the next start, \
-             so run pg-witness maintain at a time of your choice",
-            file.display()
-        ));
+        return Err(needs_restart(&file.to_string_lossy()));
     }
     sql(&format!("LOAD '{MODULE}'"))?;
     let has_new_list = write(session_file, server.session_settings().as_bytes(), 0o644)?;
@@ -97,22 +93,40 @@ fn load_in_new_sessions(patroni: &PatroniAccess, account: &Metadata) -> Result<(
     let base_file = base_file.canonicalize().unwrap_or(base_file);
     let mode = fs::metadata(&base_file).map_or(0o600, |it| it.mode());
     let has_new_line = write(&base_file, &server.with_include(&read(&base_file)?), mode)?;
-    if server.has_guard && !has_new_list && !has_new_line {
-        return Ok(());
-    }
-    sql("SELECT pg_reload_conf()")?;
-    for _ in 0..RELOAD_POLLS {
-        if inspect()?.has_guard {
+    if !server.has_guard || has_new_list || has_new_line {
+        sql("SELECT pg_reload_conf()")?;
+        if await_guard(inspect)? {
             print(
                 "Changed: new sessions have the commit guard. Open ones get it when they reconnect.\n",
             );
-            return Ok(());
+        } else if !server.has_role_list {
+            return Err(
+                "a reload has not loaded it. PostgreSQL's log shows any error in its files".into(),
+            );
+        }
+    }
+    if server.has_role_list {
+        return Err(needs_restart("ALTER ROLE or ALTER DATABASE"));
+    }
+    Ok(())
+}
+
+/// Returns `true` as soon as a new session has the guard.
+fn await_guard(inspect: impl Fn() -> Result<Server, String>) -> Result<bool, String> {
+    for _ in 0..RELOAD_POLLS {
+        if inspect()?.has_guard {
+            return Ok(true);
         }
         thread::sleep(RELOAD_POLL_INTERVAL);
     }
-    Err("a reload has not loaded it. PostgreSQL's log shows an error in its files, and \\drds in psql shows \
-         whether a role has its own session_preload_libraries"
-        .into())
+    Ok(false)
+}
+
+fn needs_restart(source: &str) -> String {
+    format!(
+        "{source} sets session_preload_libraries. The wrapper of postgres loads the guard at the next start, \
+         so run pg-witness maintain at a time of your choice"
+    )
 }
 
 /// Gives up root, which must not follow a link that the server's account can create.

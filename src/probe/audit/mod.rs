@@ -26,7 +26,7 @@ pub struct AuditReport {
     pub unarchived_since: Option<Instant>,
     /// The server's message, if the session could not load a library.
     pub library_error: Option<Rc<str>>,
-    /// Whether `pg_witness.commit_guard` is on, although the session has not loaded the commit guard.
+    /// Whether `pg_witness.commit_guard` is on, although new sessions may not load the commit guard.
     pub lacks_commit_guard: bool,
     /// The fault of `pg_hba.conf`, if the audit may check that file.
     pub hba_fault: Option<HbaFault>,

@@ -34,9 +34,12 @@ pub(super) fn library_error(error: &ServerError) -> Option<Rc<str>> {
 }
 
 /// Returns `true` if the commit guard is turned on, but not loaded. A setting that no module has defined has a
-/// value, but no row.
+/// value, but no row. That row has an `extra_desc` if each session loads the guard itself, which a role's or a
+/// database's own list prevents.
 pub(super) const LACKS_COMMIT_GUARD: &str = "SELECT current_setting('pg_witness.commit_guard', true) ~* '^(on|t|y|1)' \
-    AND NOT EXISTS (SELECT FROM pg_show_all_settings() WHERE name = 'pg_witness.commit_guard')";
+    AND NOT EXISTS (SELECT FROM pg_show_all_settings() WHERE name = 'pg_witness.commit_guard' \
+      AND (extra_desc IS NULL OR NOT EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) s \
+        WHERE s ~ '^session_preload_libraries=')))";
 
 /// Returns an [`ArchiverSample`], or no row unless the server is a primary that archives.
 pub(super) const ARCHIVER: &str = "SELECT concat_ws(' ', archived_count, last_archived_time, stats_reset), \

@@ -133,6 +133,7 @@ fn audit_json(report: &AuditReport) -> serde_json::Value {
     serde_json::json!({
         "segment_waits": report.unarchived_since.is_some(),
         "library_error": report.library_error.as_deref(),
+        "lacks_commit_guard": report.lacks_commit_guard,
         "hba_fault": report.hba_fault.map(|it| format!("{it:?}")),
         "asynchronous": Vec::from_iter(report.asynchronous.iter().map(|it| [it.role.as_deref(), it.database.as_deref()])),
         "asynchronous_count": report.asynchronous_count,

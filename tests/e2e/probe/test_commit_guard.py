@@ -1,6 +1,7 @@
 """The commit guard in one real server, whose synchronous standby is absent. tests/e2e/failover/test_commit_guard.py
 has the clusters."""
 
+import json
 import os
 import re
 import signal
@@ -19,6 +20,7 @@ from framework.prerequisites import not_applicable
 from framework.process import Process, await_that
 
 from e2e.probe import postgres
+from e2e.probe.conftest import asks
 
 TESTED_VERSIONS = range(14, 20)
 MODULE, SESSION_FILE = "/etc/patroni/commit-guard.so", "/etc/patroni/commit-guard.conf"
@@ -67,7 +69,7 @@ class Server:
     def start(self, program: str = WRAPPER, **variables: str) -> None:
         """Starts or restarts the server, by default through the wrapper."""
         self.stop()
-        command = [f"{self.programs}/{program}", "-D", DATA, "--listen_addresses="]
+        command = [f"{self.programs}/{program}", "-D", DATA, "--listen_addresses=127.0.0.1"]
         self._process = Process(command, self._log, self._machine, user="postgres", env=variables)
         ready = f"{self.programs}/pg_isready -h /run/postgresql -U postgres"
         await_that(lambda: not self.host.shell(ready, check=False).returncode, 60, self._log.read_text)
@@ -267,6 +269,25 @@ def test_own_libraries_stay(running, file):
     running.query("ALTER ROLE postgres SET session_preload_libraries = plpgsql")
     assert running.loads() and not running.loads("auto_explain")
     assert running.query("SELECT calls FROM pg_stat_statements WHERE query ~ '^ALTER ROLE'") == [1]
+
+
+def test_audit_reports_each_reason_for_which_a_new_session_lacks_the_guard(running, password):
+    def is_reported():
+        login = f"user=scrammer password_file={password} postgres://127.0.0.1:5432/postgres"
+        report = running.host.shell(f"{asks()} for=0.1 audit=true interval=0.1 {login}").stdout
+        return json.loads(report.splitlines()[0].removeprefix("audit: "))["lacks_commit_guard"]
+
+    assert not is_reported()
+    for value in ("off", "true"):
+        running.append("postgresql.conf", f"pg_witness.commit_guard = {value}")
+        running.start()
+        assert is_reported() == (value == "true")
+    running.install_guard()
+    assert not is_reported()
+    running.query("ALTER ROLE md5er SET session_preload_libraries = auto_explain")
+    assert is_reported() and "pg-witness maintain" in running.install_guard()
+    running.start()
+    assert not is_reported() and running.install_guard() == ""
 
 
 def test_module_is_replaced_by_renaming_and_outlasts_the_package(running):

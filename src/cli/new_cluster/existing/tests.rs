@@ -109,6 +109,14 @@ fn second_server_cannot_create_a_database_and_checks_what_it_needs() {
 }
 
 #[test]
+fn files_of_the_commit_guard_are_neither_required_nor_copied() {
+    let rows = "library|/etc/patroni/commit-guard.so\nfile|/etc/patroni/commit-guard.conf|a";
+    let [with, without] = [rows, ""].map(|it| inspected(it).unwrap());
+    assert_eq!(with.required_paths, without.required_paths);
+    assert_eq!(with.outside_configuration, without.outside_configuration);
+}
+
+#[test]
 fn report_names_each_change_and_each_omission() {
     let text = instructions::text(&cluster("setting|wal_level|minimal\nreceiver|barman"));
     for part in [

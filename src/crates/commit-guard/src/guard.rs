@@ -4,7 +4,7 @@
 //! then applies to the rest of the client's message, if there is any. SIGTERM still ends the wait, but
 //! PostgreSQL then closes the connection without acknowledging the commit.
 
-use core::ffi::c_int;
+use core::ffi::{CStr, c_int};
 
 use crate::server::{AnalyzeHook, Opaque, Server, UtilityHook, event};
 use crate::{Global, libc};
@@ -20,8 +20,9 @@ static IS_HOLDING: Global<bool> = Global::new(false);
 /// The arrival time of the last message during whose commit a cancel request was held.
 static CANCELLED_MESSAGE: Global<Option<i64>> = Global::new(None);
 
-/// Activates the guard in this process and its future children, once, and only in a tested version.
-pub fn activate() {
+/// Activates the guard in this process and its future children, once, and only in a tested version. `detail`
+/// becomes the setting's `extra_desc`.
+pub fn activate(detail: Option<&'static CStr>) {
     let Some(server) = SERVER.get().is_none().then(Server::find).flatten() else {
         return;
     };
@@ -32,6 +33,7 @@ pub fn activate() {
     server.define_setting(
         c"pg_witness.commit_guard",
         c"Keeps a cancel request from ending a commit's wait for the standby.",
+        detail,
         &IS_ENABLED,
     );
 }

@@ -36,13 +36,13 @@ extern "C" fn on_startup() {
     if let Some(next) = NEXT_STARTUP_HOOK.get() {
         next();
     }
-    guard::activate();
+    guard::activate(None);
 }
 
-/// Runs when a session has loaded this file.
+/// Runs when a session has loaded this file. The detail tells the audit that other sessions may not have.
 #[unsafe(no_mangle)]
 extern "C" fn _PG_init() {
-    guard::activate();
+    guard::activate(Some(c"Loaded by this session."));
 }
 
 /// Returns the block that a session compares with the server's build. A mismatch would refuse the login, so

@@ -97,15 +97,17 @@ impl Server {
         &self,
         name: &'static CStr,
         description: &'static CStr,
+        detail: Option<&'static CStr>,
         variable: &'static Global<bool>,
     ) {
         let (name, text, value) = (name.as_ptr(), description.as_ptr(), variable.0.as_ptr());
+        let detail = detail.map_or(null(), CStr::as_ptr);
         // SAFETY: the texts and the variable are static, and the other pointers are optional.
         unsafe {
             (self.define_bool)(
                 name,
                 text,
-                null(),
+                detail,
                 value,
                 true,
                 PGC_SIGHUP,
