@@ -51,7 +51,7 @@ const FAR_BEHIND: Change = |it| {
 fn every_cause_gets_the_same_advice_unless_the_primary_was_reverted() {
     let stopped: Change = |it| it.set("members/b", r#"{"state": "stopped"}"#);
     let advice = offer(stopped, Some(3), false).unwrap();
-    assert!(advice.contains("Without an error, wait") && !advice.contains("snapshot"));
+    assert!(advice.contains("Without an error, wait") && !advice.contains("a-reverted-primary"));
     for change in [stopped, FAILS_TO_START, DIVERGED, FAR_BEHIND] {
         assert_eq!(offer(change, Some(3), false).as_ref(), Some(&advice));
         assert_eq!(offer(change, Some(3), true), None);

@@ -20,7 +20,7 @@ from framework.patroni.options import LIGHT, Addon
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
 
-from .test_snapshots import CHECKPOINT_BYTES, await_rewind, await_verdict, revert
+from .test_snapshots import CHECKPOINT_BYTES, WithoutMark, await_rewind, await_verdict, revert
 
 PTRACE_ATTACH = 16
 KEEPALIVE_S = 60
@@ -373,8 +373,8 @@ SITUATIONS = [
         standby_stops_after_revert,
         "^Start Patroni on {standby}",
         wrong="Dump|reinit",
-        # With fast failover, the running standby would replace the reverted primary.
-        options={"fast_failover": False, "stall_failover": False},
+        # With fast failover or the mark, the running standby would replace the reverted primary.
+        options={"fast_failover": False, "stall_failover": False, "addons": (WithoutMark,)},
     ),
 ]
 

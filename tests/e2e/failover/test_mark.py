@@ -5,7 +5,6 @@ import signal
 from contextlib import ExitStack, suppress
 
 import psycopg
-
 from framework.patroni import advice, faults, judgement
 from framework.patroni.cluster import await_that
 from framework.patroni.host import DATA_DIR, SCOPE
@@ -188,8 +187,8 @@ def test_status_offers_the_newer_of_two_reverted_servers(s):
     await_refusal(s, primary, standby)
     await_that(lambda: all(REFUSAL in it.store.log.read_text() for it in s.nodes.values()), 60, s.describe)
     assert run_forced_failover(s, await_refusal(s, primary, standby)) is standby
-    accept_loss(s)
     restore_redundancy(s, primary)
+    accept_loss(s)
 
 
 @scenario(**LIGHT, patroni=rotate(NEWEST, *RELEASES[:-1]))
