@@ -308,9 +308,9 @@ def reset_system_id(d, hosts):
 
 def test_standbys_data_is_kept(d):
     hosts = roles(d)
-    d.follow("A reverted primary", hosts, page=RECOVERY)
+    d.follow("A reverted primary", hosts, page="manual-setup.md")
     hosts["STANDBY"].type("grep 'CREATE TABLE public.kept' standby.sql")
-    d.follow("Keeping the standby's data", hosts, page=RECOVERY)
+    d.follow("Keeping the standby's data", hosts, page="manual-setup.md")
     reset_system_id(d, hosts | {"PRIMARY": hosts["STANDBY"], "STANDBY": hosts["PRIMARY"]})
 
 
