@@ -69,11 +69,8 @@ def run_forced_failover(s, told):
 
 def accept_loss(s):
     assert judgement.lost_writes(s)
-    for application in [it for it in s.applications() if it.journal.exists()]:
-        was_running = application.process
-        application.forget()
-        if was_running:
-            application.start()
+    for application in s.applications():
+        application.drop_judged()
 
 
 def restore_redundancy(s, *reverted):
