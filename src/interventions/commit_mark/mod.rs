@@ -56,7 +56,7 @@ pub(super) fn decide(request: LeadRequest, possession: Possession, is_chosen: bo
         _ if planted(Bug::MarkIgnored) => Decision::Admit,
         Possession::Has => Decision::Admit,
         _ if is_chosen => Decision::Abandon,
-        // Patroni promotes only the holder of the key. An operator may have ended the pause at once.
+        // Patroni promotes only the holder of the key, so an operator has promoted this server, as in a pause.
         Possession::Lacks(it) if it.is_promoted && request == LeadRequest::Take => {
             Decision::Abandon
         }
@@ -65,8 +65,9 @@ pub(super) fn decide(request: LeadRequest, possession: Possession, is_chosen: bo
     }
 }
 
-/// Returns `true` if an operator has accepted that `server` may lack commits: by a pause, by asynchronous
-/// replication, or by a forced failover, which `recover` requests too. A switchover accepts no loss.
+/// Returns `true` if an operator has accepted that `server` may lack commits: by asynchronous replication,
+/// or by a forced failover, which `recover` requests too. A switchover accepts no loss. Nor does a pause: a
+/// Patroni that began its cycle before the pause still asks for the key, and would promote its server.
 pub(super) fn is_chosen(store: &Store, path: &str, server: &str) -> bool {
     let config = config(store, path, server);
     let request = store
@@ -75,7 +76,7 @@ pub(super) fn is_chosen(store: &Store, path: &str, server: &str) -> bool {
     let is_forced = request.is_some_and(|it| {
         it.from.is_none() && it.scheduled_at.is_none() && it.to.is_some_and(|it| it == server)
     });
-    is_forced || config.paused || config.synchronous_mode == SyncMode::Off
+    is_forced || config.synchronous_mode == SyncMode::Off
 }
 
 /// Returns the dynamic configuration as `server` applies it.

@@ -65,7 +65,7 @@ fn server_without_the_mark_leads_only_if_it_is_untested_or_chosen() {
 }
 
 #[test]
-fn operator_accepts_a_loss_by_force_pause_or_asynchronous_mode() {
+fn operator_accepts_a_loss_by_force_or_asynchronous_mode_but_not_by_a_pause() {
     for (key, expected) in [
         (INITIALIZE, false),
         (("failover", r#"{"member":"pg2"}"#), true),
@@ -84,7 +84,7 @@ fn operator_accepts_a_loss_by_force_pause_or_asynchronous_mode() {
         ),
         (
             ("config", r#"{"synchronous_mode":true,"pause":true}"#),
-            true,
+            false,
         ),
         (("config", "{}"), true),
     ] {
