@@ -6,6 +6,6 @@ scrape_configs:
     static_configs:
       # The `http.listen` of each witness.
       - targets: ["10.0.0.9:8272"]
-    # If `http.token` is set:
+    # If `http.token_file` is set, as on a generated appliance:
     # authorization: {credentials_file: /etc/prometheus/pg-witness.token}
 rule_files: [alerts.yml]

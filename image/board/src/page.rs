@@ -1,5 +1,5 @@
 //! Serves the page while no witness is running: the same site without clusters, with
-//! PID 1's notes, read-only.
+//! PID 1's notes.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -43,12 +43,14 @@ impl Drop for Page {
     }
 }
 
-/// Returns the server's settings for a valid configuration. The page keeps its TLS settings and
-/// host names, so that its URL still works while the witness is down.
+/// Returns the server's settings for a valid configuration. The page keeps its TLS settings, host
+/// names and token, so that the same clients can read it while the witness is down.
 pub fn settings(configured: &HttpConfig) -> HttpConfig {
     HttpConfig {
         tls: configured.tls.clone(),
         hosts: configured.hosts.clone(),
+        token: configured.token.clone(),
+        read_only: configured.read_only || configured.token.is_none(),
         ..appliance::page()
     }
 }

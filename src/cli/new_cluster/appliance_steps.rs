@@ -2,6 +2,7 @@
 
 use super::args::{NewCluster, NewHost};
 use super::platform::StaticAddress;
+use super::ports::STATUS_PORT;
 use super::script::{self, IMAGE};
 use super::text::block;
 use crate::appliance::remote::keys::OPERATOR_KEY_FILE;
@@ -40,6 +41,11 @@ pub(super) fn text(cluster: &NewCluster, network: Option<&StaticAddress>) -> Str
         "\nWrite {directory}.img to an SD card of at least 32 GB, on any computer. In Raspberry Pi Imager, choose \"Use custom\".\n\
          On Linux, unmount the card /dev/sdX, and overwrite it: dd if={directory}.img of=/dev/sdX bs=4M conv=fsync\n\
          Insert the card, connect the network cable, and power on.\n"
+    );
+    let scheme = if cluster.tls { "https" } else { "http" };
+    text += &format!(
+        "To see its status page, open {scheme}://{}/ and enter the token from {directory}/token.\n",
+        address.with_port(STATUS_PORT)
     );
     if cluster.tls {
         text += "The appliance needs an NTP server to verify certificates.\n";

@@ -103,6 +103,11 @@ impl NewCluster {
         *host != self.witness
     }
 
+    /// Returns `true` if the network reaches the status page of `host`, which therefore needs a token.
+    pub(super) fn has_status_token(&self, host: &NewHost) -> bool {
+        self.tls || (!self.is_server(host) && matches!(self.platform, Platform::Appliance(_)))
+    }
+
     /// Returns `true` if `host` already runs the database.
     pub(super) fn has_database(&self, host: &NewHost) -> bool {
         let [first, _] = &self.servers;

@@ -25,7 +25,7 @@ pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
             "pg-witness.json",
             pg_witness(cluster, host, secrets),
         ));
-        if cluster.tls {
+        if cluster.has_status_token(host) {
             files.push(file(host, "token", format!("{}\n", *secrets.status_token)));
         }
         if let Some(server) = &cluster.existing
@@ -96,6 +96,11 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
   }},"#,
         host.address.wildcard()
     );
+    let http = match (cluster.tls, cluster.has_status_token(host)) {
+        (true, _) => &http,
+        (false, true) => "\n  \"http\": {\"token_file\": \"/etc/pg-witness/token\"},",
+        (false, false) => "",
+    };
     let appliance = match &cluster.platform {
         Platform::Appliance(Some(network)) if !cluster.is_server(host) => appliance(network),
         _ => String::new(),
@@ -131,7 +136,6 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
   ]
 }}
 "#,
-        http = only_if(cluster.tls, &http),
         probe_login = *probe_login,
         probe_tls = only_if(cluster.tls, probe_tls),
         name = cluster.name,

@@ -153,7 +153,7 @@ fn steps(cluster: &NewCluster) -> String {
         &format!("Then on {any_host}, until it reports Yes"),
         &[status],
     );
-    if cluster.tls {
+    if cluster.tls && !matches!(cluster.platform, Platform::Appliance(_)) {
         let address = cluster.witness.address.with_port(STATUS_PORT);
         text += &format!(
             "\nThe status page is https://{address}/, with the token in /etc/pg-witness/token."

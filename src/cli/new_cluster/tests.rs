@@ -144,7 +144,7 @@ fn printed_commands_and_scripts_are_valid_shell_on_every_os() {
 }
 
 #[test]
-fn platform_changes_the_steps_and_no_configuration() {
+fn platform_changes_only_the_files_and_steps_of_the_witness() {
     for options in ["", "--tls", "--tls --fast-failover"] {
         let of = |more| ordered(&format!("{ORDERS} {options} {more}")).unwrap();
         assert_eq!(of("--witness package"), of(""));
@@ -159,13 +159,32 @@ fn platform_changes_the_steps_and_no_configuration() {
         ] {
             let [files, default] = [option, ""].map(|it| {
                 let mut files = files::all(&of(it), &ClusterSecrets::default());
-                files.retain(|(name, _)| !(name.starts_with("witness/") && name.ends_with(".sh")));
+                files.retain(|(name, _)| !name.starts_with("witness/"));
                 files
             });
             assert_eq!(files, default);
             assert!(instructions::text(&of(option)).contains(step), "{step}");
             assert!(!instructions::text(&of("")).contains(step), "{step}");
         }
+    }
+}
+
+#[test]
+fn status_page_of_an_appliance_needs_the_token_that_the_steps_name() {
+    for (options, scheme) in [("", "http"), ("--tls", "https")] {
+        let here = tempfile::tempdir().unwrap();
+        let cluster = ordered(&format!("{ORDERS} --witness appliance {options}")).unwrap();
+        write(&cluster, &here.path().join("orders")).unwrap();
+        let file = |name| here.path().join("orders/witness").join(name);
+        let source = ConfigSource::named(Some(file("pg-witness.json")));
+        let env = Env::default().with(config::ON_A_BOARD, "1");
+        let config = crate::cli::check_config::load(&source, &env).unwrap();
+        let http = config.http.unwrap();
+        assert!(!http.read_only && !http.is_loopback());
+        assert_eq!(http.token_file, Some(file("token")));
+        let step =
+            format!("{scheme}://10.0.3.9:8272/ and enter the token from orders/witness/token");
+        assert!(instructions::text(&cluster).contains(&step));
     }
 }
 

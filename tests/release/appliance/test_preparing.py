@@ -34,7 +34,8 @@ def test_copy_has_the_configuration_and_is_private(home, card, before):
     image = home / "orders/witness.img"
     assert image.stat().st_mode & 0o777 == 0o600
     assert json.loads(extract(image, "pg-witness.json")) == json.loads((home / FILE).read_text())
-    assert extract(image, "appliance.key") and extract(image, "report.txt") == extract(card("x86"), "report.txt")
+    assert extract(image, "token") and extract(image, "appliance.key")
+    assert extract(image, "report.txt") == extract(card("x86"), "report.txt")
     with pytest.raises(subprocess.CalledProcessError):
         extract(image, "install.sh")
 
@@ -50,6 +51,7 @@ def test_copy_has_the_configuration_and_is_private(home, card, before):
         ("cp orders/operator.key orders/witness", "operator.key must not be on the card"),
         ("cp orders/operator.key orders/witness/saved", "contains the operator's key"),
         ("touch orders/witness.img.partial-killed; echo > download", "is not an appliance image"),
+        ("rm orders/witness/token", "token: no such file"),
         ("truncate -s 70M orders/witness/large", "cannot add"),
         (f"cp orders/pg1/pg-witness.json {FILE}", "is the file of a database server"),
         (f"sed -i 's/\"gateway[^,]*,//' {FILE}", "has no gateway"),

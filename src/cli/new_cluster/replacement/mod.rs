@@ -32,7 +32,7 @@ struct Survivor {
     postgresql_port: u16,
     patroni_yml: Zeroizing<String>,
     witness_json: Zeroizing<String>,
-    /// The Raft password, escaped for JSON, and the token of the status page.
+    /// The Raft password, escaped for JSON, and the token for the successor's status page.
     secrets: ClusterSecrets,
     /// The CA's certificate, if the cluster was created with `--tls`.
     ca: Option<String>,
@@ -145,6 +145,8 @@ impl Replacement {
         ));
         if let Some(ca) = &survivor.ca {
             files.push(file(new, "ca.crt", ca));
+        }
+        if cluster.has_status_token(new) {
             files.push(file(new, "token", survivor.secrets.status_token.as_str()));
         }
         if cluster.moved().is_some() {

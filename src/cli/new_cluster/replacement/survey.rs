@@ -100,7 +100,7 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
         witness_json: read(DEFAULT_FILE)?.into(),
         secrets: ClusterSecrets {
             raft: password.to_owned().into(),
-            status_token: token.unwrap_or_default().into(),
+            status_token: token.map_or_else(crate::cli::password::generate, Into::into),
             ..ClusterSecrets::default()
         },
         ca,

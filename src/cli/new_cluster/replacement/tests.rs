@@ -45,6 +45,22 @@ fn text<'a>(files: &'a [File], name: &str) -> &'a str {
 }
 
 #[test]
+fn only_an_appliance_gets_a_token_in_a_cluster_without_tls() {
+    for (words, has_token) in [("witness --witness appliance", true), ("witness", false)] {
+        let mut survivor = survivor(ORDERS);
+        survivor.secrets.status_token = String::from("fresh").into();
+        let plan = plan(survivor, words).unwrap();
+        let files = plan.files("new").unwrap();
+        let found = [
+            text(&files, "witness/token") == "fresh",
+            text(&files, "witness/pg-witness.json").contains("token_file"),
+            plan.instructions().contains("/witness/token"),
+        ];
+        assert_eq!(found, [has_token; 3], "{words}");
+    }
+}
+
+#[test]
 fn new_host_gets_the_files_of_new_cluster_but_can_create_nothing() {
     for (words, old, new) in [
         (ORDERS, "pg2=10.0.2.1", "pg2=10.0.2.1"),
