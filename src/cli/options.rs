@@ -308,14 +308,24 @@ pub(super) const TLS: CommandOption = flag(
 
 pub(super) const FAST_FAILOVER: CommandOption = flag(
     "--fast-failover",
-    "Fail over without waiting for Patroni's ttl. A short interruption of the primary then \
-     causes a failover.",
+    "Fail over without waiting for Patroni's ttl. This is the default, except for an existing \
+     server whose synchronous_commit is off or local.",
+);
+
+pub(super) const NO_FAST_FAILOVER: CommandOption = flag(
+    "--no-fast-failover",
+    "Wait for Patroni's ttl, so that a short interruption of the primary causes no failover.",
 );
 
 pub(super) const STALL_FAILOVER: CommandOption = flag(
     "--stall-failover",
-    "Check that the primary commits, and fail over if it cannot for 10 s. A longer freeze of its \
-     storage then causes a failover.",
+    "Check that the primary commits, and fail over if it cannot for 10 s. This is the default, \
+     with the same exception as for --fast-failover.",
+);
+
+pub(super) const NO_STALL_FAILOVER: CommandOption = flag(
+    "--no-stall-failover",
+    "Omit the write check, so that a freeze of the primary's storage causes no failover.",
 );
 
 const fn flag(name: &'static str, summary: &'static str) -> CommandOption {

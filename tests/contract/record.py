@@ -40,6 +40,7 @@ OPTIONS = [
     "--password-file missing", *(f"--format {name}" for name in ("text", "json", "charm", "nagios")),
     *(f"--log-format {name}" for name in ("text", "json", "logfmt")),
     "--ca-file missing", "--cert-file missing --key-file missing", "--tls", "--fast-failover", "--stall-failover",
+    "--no-fast-failover", "--no-stall-failover",
     *(f"--os {name}" for name in ("debian-12", "debian-13", "ubuntu-24.04", "rhel-9")),
     *(f"--postgresql {major}" for major in (14, 18)),
     *(f"--witness {name}" for name in ("package", "appliance", "container")), "--static-address 10.77.0.13/24,10.77.0.1",

@@ -31,7 +31,7 @@ def generate(directory: Path, *options: str) -> list[list[str]]:
     """Creates `orders` with its certificates. Returns the printed blocks of commands."""
     hosts = [f"{name}={host_name(name)}" for name in HOSTS]
     output = subprocess.check_output(
-        [os.path.abspath(pg_witness()), "new-cluster", "orders", *hosts, "--tls", "--fast-failover", *options],
+        [os.path.abspath(pg_witness()), "new-cluster", "orders", *hosts, "--tls", "--no-stall-failover", *options],
         cwd=directory,
         text=True,
     )

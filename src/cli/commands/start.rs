@@ -3,8 +3,8 @@
 use super::{ASKS, CliCommand, EXIT_NO, EXIT_UNKNOWN, WORD};
 use crate::cli::options::{
     CA_FILE, CERT_FILE, CLIENTS, CLUSTER, CONFIG, EXISTING, FAST_FAILOVER, FORMAT, JSON, KEY_FILE,
-    NAGIOS, OS, OUTPUT, POSTGRESQL, SHORT, STALL_FAILOVER, STATIC_ADDRESS, TLS, TOKEN_FILE, URL,
-    VERBOSE, WAIT, WATCH, WITNESS,
+    NAGIOS, NO_FAST_FAILOVER, NO_STALL_FAILOVER, OS, OUTPUT, POSTGRESQL, SHORT, STALL_FAILOVER,
+    STATIC_ADDRESS, TLS, TOKEN_FILE, URL, VERBOSE, WAIT, WATCH, WITNESS,
 };
 
 pub(super) const COMMANDS: &[CliCommand] = &[
@@ -29,7 +29,9 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             STATIC_ADDRESS,
             TLS,
             FAST_FAILOVER,
+            NO_FAST_FAILOVER,
             STALL_FAILOVER,
+            NO_STALL_FAILOVER,
         ],
         exit_codes: &[],
     },

@@ -9,7 +9,8 @@ use super::ports::{POSTGRESQL_PORT, RAFT_PORT};
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
 use crate::cli::options::{
-    CLIENTS, EXISTING, FAST_FAILOVER, OS, POSTGRESQL, STALL_FAILOVER, STATIC_ADDRESS, TLS, WITNESS,
+    CLIENTS, CommandOption, EXISTING, FAST_FAILOVER, NO_FAST_FAILOVER, NO_STALL_FAILOVER, OS,
+    POSTGRESQL, STALL_FAILOVER, STATIC_ADDRESS, TLS, WITNESS,
 };
 use crate::config::{Subnet, shown};
 
@@ -34,6 +35,8 @@ pub struct NewCluster {
     pub(super) tls: bool,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
+    /// The choices for fast failover and stall failover, where they were given.
+    pub(super) requested_failover: [Option<bool>; 2],
     /// The networks of the applications.
     pub(super) clients: Vec<Subnet>,
     /// The database that already runs on the first server.
@@ -57,6 +60,21 @@ impl NewHost {
 }
 
 impl NewCluster {
+    /// Makes `server` the first server. An early failover loses commits that do not wait for the
+    /// standby, so a server with such commits gets fast failover and stall failover only on request.
+    pub(super) fn with_database(self, server: ExistingServer) -> Self {
+        let is_safe = server.commits_wait();
+        let [fast_failover, stall_failover] =
+            self.requested_failover.map(|it| it.unwrap_or(is_safe));
+        Self {
+            fast_failover,
+            stall_failover,
+            postgresql: server.version,
+            existing: Some(Box::new(server)),
+            ..self
+        }
+    }
+
     /// Returns `true` if each server's script sizes PostgreSQL for its host.
     pub(super) fn is_sized(&self) -> bool {
         self.existing.as_ref().is_none_or(|it| it.is_sized)
@@ -163,6 +181,8 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         ));
     }
     let version = version.as_deref().map(major_version).transpose()?;
+    let fast_failover = choice(arguments, FAST_FAILOVER, NO_FAST_FAILOVER)?;
+    let stall_failover = choice(arguments, STALL_FAILOVER, NO_STALL_FAILOVER)?;
     let cluster = NewCluster {
         name,
         servers,
@@ -173,8 +193,9 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         requested: (requested_os, version),
         keeps_pinned_patroni: false,
         tls: arguments.has(TLS),
-        fast_failover: arguments.has(FAST_FAILOVER),
-        stall_failover: arguments.has(STALL_FAILOVER),
+        fast_failover: fast_failover.unwrap_or(true),
+        stall_failover: stall_failover.unwrap_or(true),
+        requested_failover: [fast_failover, stall_failover],
         clients: clients(arguments.text(CLIENTS)?.as_deref())?,
         existing: None,
         replaced: None,
@@ -187,6 +208,22 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         ));
     }
     Ok(cluster)
+}
+
+/// Returns `None` if neither of two opposite flags is given.
+fn choice(
+    arguments: &Arguments,
+    on: CommandOption,
+    off: CommandOption,
+) -> Result<Option<bool>, UsageError> {
+    match (arguments.has(on), arguments.has(off)) {
+        (true, true) => Err(UsageError::new(format!(
+            "{} contradicts {}; remove one",
+            on.name, off.name
+        ))),
+        (false, false) => Ok(None),
+        (is_on, _) => Ok(Some(is_on)),
+    }
 }
 
 /// The values of `--witness` and `--static-address`.

@@ -14,22 +14,23 @@ const REQUEST: &str = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P
 const FAST_FAILOVER_PRICE: &str = "
 Fast failover is on. The price: an interruption of the primary of about 3 s causes a failover,
 commits that do not wait for the standby can be lost, and a partitioned former primary can serve
-stale reads until Patroni demotes it. See pg-witness help fast-failover.
+stale reads until Patroni demotes it. To decline, add --no-fast-failover. See pg-witness help
+fast-failover.
 ";
 
 const STALL_FAILOVER_PRICE: &str = "
 Stall failover is on. The price: a freeze of the primary's storage for more than 10 s, such as a slow
-snapshot, causes a failover, and the write check keeps an idle cluster writing WAL. See pg-witness
-help stall-failover.
+snapshot, causes a failover, and the write check keeps an idle cluster writing WAL. To decline, add
+--no-stall-failover. See pg-witness help stall-failover.
 ";
 
 const FAST_FAILOVER_GAIN: &str = "
-Fast failover is off. With --fast-failover, a power cut of the primary stops writes for about 5 s
+Fast failover is off. With it, a power cut of the primary stops writes for about 5 s
 instead of 23 s. See pg-witness help fast-failover.
 ";
 
 const STALL_FAILOVER_GAIN: &str = "
-Stall failover is off. With --stall-failover, a hung disk of the primary stops writes for about 13 s
+Stall failover is off. With it, a hung disk of the primary stops writes for about 13 s
 instead of until its repair. See pg-witness help stall-failover.
 ";
 

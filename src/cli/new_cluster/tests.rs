@@ -78,21 +78,44 @@ fn every_os_and_the_manual_have_the_same_unit_settings() {
 }
 
 #[test]
-fn tls_and_fast_failover_are_off_unless_requested() {
+fn fast_failover_and_stall_failover_are_on_unless_declined() {
+    for (name, effect) in [
+        ("fast-failover", "fast_failover: true"),
+        ("fast-failover", "primary_start_timeout: 0"),
+        ("fast-failover", "Fast failover is on. The price"),
+        ("stall-failover", "stall_timeout: 10"),
+        ("stall-failover", "\"write_check\": true"),
+        ("stall-failover", "authentication_timeout: 20s"),
+        ("stall-failover", "Stall failover is on. The price"),
+    ] {
+        assert!(generated("").contains(effect), "{effect}");
+        assert_eq!(generated(&format!("--{name}")), generated(""));
+        assert!(
+            !generated(&format!("--no-{name}")).contains(effect),
+            "{effect}"
+        );
+        let error = ordered(&format!("{ORDERS} --{name} --no-{name}")).unwrap_err();
+        assert!(error.contains("remove one"), "{error}");
+    }
+    assert!(
+        generated("--no-fast-failover")
+            .contains("\n    pg_witness:\n      # See pg-witness help stall")
+    );
+    assert!(
+        generated("--no-stall-failover")
+            .contains("\n    pg_witness:\n      # See pg-witness help fast")
+    );
+    assert!(!generated("--no-fast-failover --no-stall-failover").contains("pg_witness:"));
+}
+
+#[test]
+fn tls_is_off_unless_requested() {
     for (option, effect) in [
         ("--tls", "sslmode: verify-full"),
         ("--tls", "certfile:"),
         ("--tls", "\"cert_file\""),
         ("--tls", "check-ssl"),
         ("--tls", "subjectAltName=IP:10.0.3.9 "),
-        ("--fast-failover", "fast_failover: true"),
-        ("--fast-failover", "primary_start_timeout: 0"),
-        ("--fast-failover", "The price"),
-        ("--stall-failover", "pg_witness:"),
-        ("--stall-failover", "stall_timeout: 10"),
-        ("--stall-failover", "\"write_check\": true"),
-        ("--stall-failover", "authentication_timeout: 20s"),
-        ("--stall-failover", "The price"),
     ] {
         assert!(generated(option).contains(effect), "{effect}");
         assert!(!generated("").contains(effect), "{effect}");
@@ -145,7 +168,7 @@ fn printed_commands_and_scripts_are_valid_shell_on_every_os() {
 
 #[test]
 fn platform_changes_only_the_files_and_steps_of_the_witness() {
-    for options in ["", "--tls", "--tls --fast-failover"] {
+    for options in ["", "--tls", "--tls --no-fast-failover --no-stall-failover"] {
         let of = |more| ordered(&format!("{ORDERS} {options} {more}")).unwrap();
         assert_eq!(of("--witness package"), of(""));
         for (option, step) in [
@@ -318,7 +341,7 @@ fn witness_can_have_its_own_port() {
 
 #[test]
 fn output_has_the_roles_then_the_steps_then_the_caveats() {
-    let cluster = ordered("orders db1=10.0.1.1 pi=10.0.3.9 db2=10.0.2.1 --fast-failover").unwrap();
+    let cluster = ordered("orders db1=10.0.1.1 pi=10.0.3.9 db2=10.0.2.1").unwrap();
     let text = instructions::text(&cluster);
     let order = [
         "pi (10.0.3.9) becomes a PostgreSQL server",

@@ -30,12 +30,7 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
     }
     let os = inspect::system()?;
     let server = ExistingServer::new(&inspect::facts(&[])?, cluster.tls)?;
-    Ok(NewCluster {
-        os,
-        postgresql: server.version,
-        existing: Some(Box::new(server)),
-        ..cluster
-    })
+    Ok(NewCluster { os, ..cluster }.with_database(server))
 }
 
 /// Returns `None` for a name that does not resolve yet.

@@ -162,7 +162,7 @@ fn squeezed(text: &str) -> Vec<String> {
     text.lines().map(words).collect()
 }
 
-/// Returns a healthy cluster of `new-cluster --fast-failover --stall-failover`.
+/// Returns a healthy cluster of `new-cluster`.
 fn recommended() -> Assessment {
     let mut cluster = healthy();
     cluster.failover.since_ms = Some(34_000);

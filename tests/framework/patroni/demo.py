@@ -28,16 +28,15 @@ def main():
     parser = argparse.ArgumentParser(prog="tests/demo", add_help=False)
     parser.add_argument("--witness", choices=list(THIRD_MEMBER), default="rust")
     parser.add_argument("--kill-while", choices=["witness", "node"], default="node")
-    for option in ("--patroni-defaults", "--fast", "--keep"):
+    for option in ("--patroni-defaults", "--fast", "--no-fast-failover", "--keep"):
         parser.add_argument(option, action="store_true")
     given = parser.parse_args()
-    if given.fast and given.witness != "rust":
-        parser.error("--fast needs pg-witness as the third member")
+    fast = given.witness == "rust" and not given.no_fast_failover
     # However this process ends, the cluster ends with it.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
 
     cluster = Cluster(witness=given.witness, timers=DEFAULT_TIMERS if given.patroni_defaults else TIMERS,
-                      **({"fast_failover": True} if given.fast else EXISTING))
+                      **({"fast_failover": True, "stall_failover": True} if fast else EXISTING))
     words = ", ".join(f"{name} {seconds} s" for name, seconds in cluster.timing.items())
     print(f"Starting two Patroni nodes with PostgreSQL, and {THIRD_MEMBER[given.witness]} ({words}) ...", flush=True)
     try:
@@ -45,7 +44,7 @@ def main():
             stereo.start()
             print(f"Node {stereo.primary()} is the primary, node {stereo.standby()} its synchronous standby. "
                   "An application writes.\n", flush=True)
-            if given.fast:
+            if fast:
                 lost = show_fast_failover(stereo, given.kill_while)
             elif given.witness == "none":
                 lost = show_outage(stereo)
@@ -68,14 +67,14 @@ def show_failover(stereo, raft_leader):
 
 With a third vote, node {told.survivor} took over by itself: two votes of three are a majority.
 The same failure without one: tests/demo --witness none
-The same failure with fast failover: tests/demo --fast
+The same failure with fast failover: tests/demo
 """)
     return told.lost
 
 
 def show_fast_failover(stereo: Cluster, raft_leader: str) -> list[Write]:
     """With fast failover. Returns the writes that were lost."""
-    print(f"""The configuration is the output of: pg-witness new-cluster --fast-failover
+    print(f"""The configuration is the output of: pg-witness new-cluster
 
 Waiting until fast failover is armed, which takes at least one ttl ({stereo.timing["ttl"]} s) ...
 """, flush=True)
@@ -88,7 +87,7 @@ Waiting until fast failover is armed, which takes at least one ttl ({stereo.timi
 
 Node {told.survivor} did not wait for the ttl: node {told.victim} could not acknowledge a commit without it.
 The price of that: pg-witness help fast-failover
-The same failure without fast failover: tests/demo
+The same failure without fast failover: tests/demo --no-fast-failover
 """)
     return told.lost
 

@@ -30,22 +30,27 @@ def documented_conninfo() -> str:
     return found[1]
 
 
+def failover_flags(s: "Cluster") -> list[str]:
+    """Returns the options of `new-cluster` that choose fast failover and stall failover for this scenario."""
+    chosen = {"fast": s.options.fast_failover, "stall": s.options.stall_failover}
+    return [f"--{'' if is_on else 'no-'}{name}-failover" for name, is_on in chosen.items()]
+
+
 def generate(s: "Cluster") -> tuple[str, str]:
     """Runs `new-cluster`. Returns the steps that it prints, and the password of the Raft group."""
+    program = str(Path(paths.pg_witness()).resolve())
     command = [
-        str(Path(paths.pg_witness()).resolve()),
+        program,
         "new-cluster",
         SCOPE,
         *(f"{name}={address}" for name, address in s.first_addresses.items()),
         "--postgresql",
         str(paths.POSTGRES_MAJOR),
     ]
-    if s.options.fast_failover:
-        command.append("--fast-failover")
-    if s.options.stall_failover:
-        command.append("--stall-failover")
     for addon in s.addons:
         addon.adjust_command(command)
+    # An add-on can choose a released program, in which both are off by default.
+    command += [it for it in failover_flags(s) if command[0] == program or not it.startswith("--no-")]
     printed = subprocess.check_output(command, cwd=s.folder, text=True)
     return printed, json.loads((s.generated / "witness/pg-witness.json").read_text())["clusters"][0]["password"]
 

@@ -8,7 +8,7 @@ from framework.paths import POSTGRES_BIN
 
 from .cluster import Cluster
 from .host import DATABASE_DISK, PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
-from .installation import prepare_server
+from .installation import failover_flags, prepare_server
 from .node import Node
 
 DATA, CONFIGURATION = f"{DATABASE_DISK}/existing/main", "/etc/postgresql/existing/main"
@@ -56,8 +56,9 @@ def convert(s: Cluster, before_restart: Callable[[], None] = lambda: None) -> No
     """Starts the cluster with the files of `new-cluster --existing`. Their scripts need systemd, so this function replaces them."""
     first, second = s.nodes.values()
     hosts = " ".join(f"{name}={address}" for name, address in s.first_addresses.items())
+    options = " ".join(failover_flags(s))
     done = first.host.shell(
-        f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing", check=False
+        f"cd {s.folder} && rm -rf {SCOPE} && pg-witness new-cluster {SCOPE} {hosts} --existing {options}", check=False
     )
     assert done.returncode == 0, done.stderr
     s.printed = done.stdout

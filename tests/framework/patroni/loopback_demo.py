@@ -16,14 +16,15 @@ from .options import DEFAULT_TIMERS, TIMERS
 def main() -> int:
     parser = argparse.ArgumentParser(prog="tests/demo", add_help=False)
     parser.add_argument("--witness", choices=["rust"])
-    for option in ("--patroni-defaults", "--fast", "--keep"):
+    for option in ("--patroni-defaults", "--fast", "--no-fast-failover", "--keep"):
         parser.add_argument(option, action="store_true")
     given = parser.parse_args()
+    fast = not given.no_fast_failover
     try:
         with loopback_cluster() as cluster:
-            start(cluster, given.fast, DEFAULT_TIMERS if given.patroni_defaults else TIMERS)
+            start(cluster, fast, DEFAULT_TIMERS if given.patroni_defaults else TIMERS)
             lost = fail_over(cluster)
-            other = "without fast failover: tests/demo" if given.fast else "with fast failover: tests/demo --fast"
+            other = "without fast failover: tests/demo --no-fast-failover" if fast else "with fast failover: tests/demo"
             print(f"\nThe same failure {other}")
             if given.keep:
                 keep(cluster)
@@ -45,7 +46,7 @@ def show_status(cluster: LoopbackCluster, pattern: str) -> None:
 
 def start(cluster: LoopbackCluster, fast: bool, timers: str) -> None:
     timing = dict(zip(("ttl", "loop_wait", "retry_timeout"), map(int, timers.split("/"))))
-    options = ["--fast-failover"] if fast else []
+    options = [] if fast else ["--no-fast-failover"]
     print(f"Starting two Patroni nodes with PostgreSQL {paths.POSTGRES_MAJOR}, and three pg-witness members ...")
     print("The configuration, adapted to loopback, is the output of: pg-witness new-cluster", *options)
     cluster.generate(options, timing)

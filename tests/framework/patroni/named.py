@@ -1,4 +1,4 @@
-"""The files of `new-cluster` with `--tls`, `--fast-failover` and host names."""
+"""The files of `new-cluster` with `--tls` and host names."""
 
 import functools
 import subprocess

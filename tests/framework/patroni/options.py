@@ -1,4 +1,5 @@
-"""The options of a `Cluster`. With the defaults, it runs the unchanged files of `pg-witness new-cluster`."""
+"""The options of a `Cluster`. With the defaults, it runs the unchanged files of
+`pg-witness new-cluster --no-fast-failover --no-stall-failover`."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field

@@ -57,6 +57,7 @@ class SiteServers:
         hosts = [f"{it}={address(it, number)}" for it in SERVERS]
         hosts.append(f"witness={self._witness.address}:{port or FIRST_PORT + number}")
         command = [str(Path(paths.pg_witness()).resolve()), "new-cluster", name, *hosts, *options]
+        command += ["--no-fast-failover", "--no-stall-failover"]
         subprocess.run(command, cwd=directory, check=True, stdout=subprocess.DEVNULL)
         return directory / name
 

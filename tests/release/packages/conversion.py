@@ -79,8 +79,8 @@ def generate(d: Deployment, options: str = "", mistakes: Mapping[str, str] | Non
         command = command.replace(right, wrong)
     if d.case.generator:
         pg1.put(Path(d.case.binary()), "/root/pg-witness")
-        command = f"./{command}"
-    text = pg1.type(f"PGPORT={pg1.port} {command} --fast-failover {options}")
+        command = f"./{command} --fast-failover"
+    text = pg1.type(f"PGPORT={pg1.port} {command} {options}")
     steps = commands(text)
     if d.case.generator:
         # Version 0.5.0 has one step for the second server, which can be repeated.

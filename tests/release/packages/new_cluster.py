@@ -115,7 +115,7 @@ def query(client: Machine, url: str, statement: str) -> str:
 def generate(case: Case, directory: Path) -> str:
     """Runs the README's command with the options of `case`, and returns its output."""
     (line,) = re.findall(
-        r"(?m)^    pg-witness (new-cluster .*) --clients \S+ --fast-failover --stall-failover$",
+        r"(?m)^    pg-witness (new-cluster .*) --clients \S+$",
         (ROOT / "README.md").read_text(),
     )
     return subprocess.check_output(

@@ -26,9 +26,7 @@ from release.packages.test_readme import PG1, Machine
 
 pytestmark = pytest.mark.timeout(1800)
 
-CASE = Case(
-    13, "--os debian-13 --fast-failover --stall-failover --clients 10.0.4.0/24", at_once=True, witness="10.99.0.9"
-)
+CASE = Case(13, "--os debian-13 --clients 10.0.4.0/24", at_once=True, witness="10.99.0.9")
 OUTER, PORT, ROUND_TRIP_MS = "198.51.100", 51820, 300
 PAGE = ROOT / "src/manual/distant-witness.md"
 

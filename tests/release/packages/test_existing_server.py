@@ -56,7 +56,7 @@ LAYOUTS = {
         "/srv/data",
         "postgresql-own",
         5433,
-        "--tls --stall-failover",
+        "--tls",
         "pg_dropcluster --stop 17 main && install -d -o postgres /srv/data && "
         "runuser -l postgres -c '/usr/lib/postgresql/17/bin/initdb -E UTF8 --auth-local peer /srv/data' && "
         "cp own.service /etc/systemd/system/postgresql-own.service && systemctl enable postgresql-own",

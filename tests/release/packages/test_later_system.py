@@ -62,7 +62,7 @@ def test_script_and_manual_steps_form_one_cluster(d):
     """`pg1` has an unsupported system, because it has no release number."""
     pg1, pg2, witness = d.members
     pg2.type(RELEASE)
-    output = new_cluster.generate(replace(d.case, options="--os debian-14 --fast-failover --stall-failover"), d.folder)
+    output = new_cluster.generate(replace(d.case, options="--os debian-14"), d.folder)
     assert "has not run these scripts for PostgreSQL 19 on Debian 14" in output
     for host in d.members:
         host.put(d.folder / "orders" / host.name, "/root/")
@@ -81,7 +81,7 @@ def test_server_is_converted_and_its_standby_can_be_replaced(d):
     for server in d.servers:
         server.type(RELEASE)
     pg1.type(f"{APT} postgresql-19")
-    plan = conversion.generate(d, "--stall-failover")
+    plan = conversion.generate(d)
     assert "has not run these scripts for PostgreSQL 19 on Debian 14" in plan.text
     conversion.take_over(d, plan)
     pg2.type(plan.on_pg2)

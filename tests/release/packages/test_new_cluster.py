@@ -32,9 +32,9 @@ pytestmark = pytest.mark.timeout(3000)
 
 CASES = {
     "defaults": Case(12),
-    "debian_12_tls": Case(12, "--tls"),
+    "debian_12_tls": Case(12, "--tls --no-fast-failover --no-stall-failover"),
     "debian_13_plain": Case(13, "--os debian-13"),
-    "debian_13_tls_fast_names": Case(13, "--os debian-13 --tls --fast-failover --clients 10.0.3.0/24", names=True),
+    "debian_13_tls_fast_names": Case(13, "--os debian-13 --tls --clients 10.0.3.0/24", names=True),
 }
 
 
@@ -146,7 +146,7 @@ def test_printed_commands_create_a_cluster_that_fails_over(
         )
     wait(hosts, lambda: "Sync Standby" in standby.type("patronictl list"))
     assert query(client, PRIMARY, "CREATE TABLE orders AS SELECT 1 AS id") == "SELECT 1"
-    fast = "--fast-failover" in case.options
+    fast = "--no-fast-failover" not in case.options
     if fast:
         wait(hosts, lambda: "fast failover is armed" in standby.type("pg-witness status || true"))
     print(standby.type("pg-witness status"))

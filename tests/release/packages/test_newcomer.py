@@ -61,7 +61,7 @@ def interrupted(host, line, after, status):
 
 def test_demo_fails_over_and_prints_working_commands(host, record_property):
     began = time.monotonic()
-    with interrupted(host, "tests/demo --fast --keep", after="logs:", status=0) as output:
+    with interrupted(host, "tests/demo --keep", after="logs:", status=0) as output:
         record_property("demo_s", round(time.monotonic() - began))
         record_property("outage_s", float(re.search(r"resumed after (\S+) s", output)[1]))
         story = "Yes. Healthy. If pg1 fails.*a crash, not a power cut.*Writes: Yes, on pg2.* 0 of them lost"

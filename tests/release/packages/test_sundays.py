@@ -24,7 +24,7 @@ from release.packages.test_readme import Machine, story
 
 pytestmark = pytest.mark.timeout(3000)
 
-CASE = Case(12, "--fast-failover --stall-failover", at_once=True)
+CASE = Case(12, at_once=True)
 SERVICE = "pg-witness-maintain"
 #: Shorter than the default, and than a reboot.
 AFTER_S = 20

@@ -157,6 +157,11 @@ impl ExistingServer {
         self.setting(name).parse().unwrap_or_default()
     }
 
+    /// Returns `true` if commits wait for a synchronous standby, unless a session declines that.
+    pub(super) fn commits_wait(&self) -> bool {
+        !["off", "local"].contains(&self.setting("synchronous_commit"))
+    }
+
     /// Returns the first directory of the Unix socket.
     pub(super) fn socket(&self) -> &str {
         let mut directories = self.setting("unix_socket_directories").split(',');

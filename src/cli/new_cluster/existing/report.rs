@@ -29,7 +29,7 @@ pub(in crate::cli::new_cluster) fn text(cluster: &NewCluster, server: &ExistingS
 }
 
 fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
-    let [first, second] = &cluster.servers;
+    let [first, _] = &cluster.servers;
     let mut lines = vec![
         match &server.unit {
             Some(unit) => format!(
@@ -37,16 +37,7 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
             ),
             None => "Patroni starts and stops PostgreSQL. Disable whatever starts it now.".into(),
         },
-        match server.setting("synchronous_commit") {
-            value @ ("off" | "local") => format!(
-                "WARNING: synchronous_commit stays {value}, so commits do not wait for {}, and a failover can lose them.",
-                second.name
-            ),
-            _ => format!(
-                "Commits wait for {}, once it has copied the database.",
-                second.name
-            ),
-        },
+        commits(cluster, server),
         "PostgreSQL loads the commit guard, so a query timeout no longer ends a commit. Your own libraries stay.".into(),
         format!("The roles {REPLICATION_ROLE}, {REWIND_ROLE} and {WRITE_CHECK_ROLE} are created."),
         format!(
@@ -102,6 +93,22 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         }
     }));
     lines
+}
+
+fn commits(cluster: &NewCluster, server: &ExistingServer) -> String {
+    let [_, second] = cluster.servers.each_ref().map(|it| &it.name);
+    if server.commits_wait() {
+        return format!("Commits wait for {second}, once it has copied the database.");
+    }
+    let consequence = if cluster.fast_failover || cluster.stall_failover {
+        "With the failover options that you gave, even a short interruption can do so."
+    } else {
+        "Fast failover and stall failover therefore stay off, because with them even a short interruption could do so."
+    };
+    format!(
+        "WARNING: synchronous_commit stays {}, so commits do not wait for {second}, and a failover can lose them. {consequence}",
+        server.setting("synchronous_commit")
+    )
 }
 
 fn omissions(server: &ExistingServer) -> Vec<String> {

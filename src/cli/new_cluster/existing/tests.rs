@@ -2,7 +2,7 @@ use super::*;
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::os::Distribution;
 use crate::cli::new_cluster::script::snapshots::assert_snapshots;
-use crate::cli::new_cluster::tests::{assert_valid_shell, ordered};
+use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
 use crate::cli::new_cluster::{files, instructions};
 use crate::config::PatroniAccess;
 
@@ -56,10 +56,12 @@ pub(in crate::cli::new_cluster) fn inspected(changes: &str) -> Result<ExistingSe
 }
 
 fn cluster(changes: &str) -> NewCluster {
-    NewCluster {
-        existing: Some(Box::new(inspected(changes).unwrap())),
-        ..ordered("orders pg1=10.0.1.1 pg2=10.0.2.1 witness=10.0.3.9").unwrap()
-    }
+    cluster_with("", changes)
+}
+
+fn cluster_with(options: &str, changes: &str) -> NewCluster {
+    let cluster = ordered(&format!("{ORDERS} {options}")).unwrap();
+    cluster.with_database(inspected(changes).unwrap())
 }
 
 fn file(cluster: &NewCluster, name: &str) -> String {
@@ -204,6 +206,28 @@ fn both_patronis_get_a_statistics_directory_that_is_outside_the_data_directory()
 fn plan_does_not_claim_that_asynchronous_commits_wait() {
     let plan = instructions::text(&cluster("setting|synchronous_commit|off"));
     assert!(plan.contains("synchronous_commit stays off") && !plan.contains("Commits wait"));
+}
+
+#[test]
+fn server_whose_commits_do_not_wait_fails_over_early_only_on_request() {
+    for (value, options, expected, reason) in [
+        ("on", "", [true, true], "Commits wait"),
+        ("remote_write", "", [true, true], "Commits wait"),
+        ("on", "--no-fast-failover", [false, true], "Commits wait"),
+        ("off", "", [false, false], "therefore stay off"),
+        ("local", "", [false, false], "therefore stay off"),
+        ("off", "--fast-failover", [true, false], "that you gave"),
+        ("local", "--stall-failover", [false, true], "that you gave"),
+    ] {
+        let cluster = cluster_with(options, &format!("setting|synchronous_commit|{value}"));
+        let text = file(&cluster, "pg1/patroni.yml");
+        let enabled = ["fast_failover: true", "stall_timeout:"].map(|it| text.contains(it));
+        assert_eq!(enabled, expected, "{value} {options}");
+        assert!(
+            instructions::text(&cluster).contains(reason),
+            "{value} {options}"
+        );
+    }
 }
 
 #[test]

@@ -98,6 +98,7 @@ impl Replacement {
             // The dynamic configuration and the survivor's files already have these.
             fast_failover: false,
             stall_failover: false,
+            requested_failover: [None; 2],
             clients: Vec::new(),
             existing: None,
             replaced: Some(old.clone()),
