@@ -6,6 +6,7 @@ use super::existing::ExistingServer;
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
 use super::platform::{Platform, StaticAddress};
 use super::ports::{POSTGRESQL_PORT, RAFT_PORT};
+use super::tls::CLUSTER;
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
 use crate::cli::options::{
@@ -32,7 +33,10 @@ pub struct NewCluster {
     pub(super) requested: (Option<Distribution>, Option<u8>),
     /// `true` if the surviving server has Patroni from PyPI, as after an upgrade of its system.
     pub(super) keeps_pinned_patroni: bool,
+    /// The value of `--tls`.
     pub(super) tls: bool,
+    /// The files of key pairs that are the same on both servers. A successor gets those of the survivor.
+    pub(super) shared_keys: Vec<&'static str>,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
     /// The choices for fast failover and stall failover, where they were given.
@@ -193,6 +197,7 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         requested: (requested_os, version),
         keeps_pinned_patroni: false,
         tls: arguments.has(TLS),
+        shared_keys: vec![CLUSTER.certificate, CLUSTER.key],
         fast_failover: fast_failover.unwrap_or(true),
         stall_failover: stall_failover.unwrap_or(true),
         requested_failover: [fast_failover, stall_failover],

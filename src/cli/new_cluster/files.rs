@@ -3,12 +3,14 @@
 use zeroize::Zeroizing;
 
 use super::args::{NewCluster, NewHost};
+use super::key_pair::KeyPair;
 use super::platform::{Platform, StaticAddress};
 use super::ports::{REST_API_PORT, STATUS_PORT};
 use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
+use super::tls::CLUSTER;
 use super::{patroni, script};
-use crate::config::{DEFAULT_PATRONI_FILE, Etcd3Section};
+use crate::config::{CONFIG_DIRECTORY, DEFAULT_PATRONI_FILE, Etcd3Section};
 
 /// A drop-in for the distribution's unit of Patroni, and the end of the generated unit.
 pub(super) const UNIT_SETTINGS: &str = include_str!("patroni-unit.conf");
@@ -39,6 +41,9 @@ pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
                 "patroni.yml",
                 patroni::text(cluster, host, secrets),
             ));
+            let KeyPair { certificate, key } = &secrets.key_pair;
+            files.push(file(host, CLUSTER.certificate, certificate));
+            files.push(file(host, CLUSTER.key, key.as_str()));
         }
         files.extend(installer(cluster, host));
     }
@@ -116,10 +121,6 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
     } else {
         format!(r#""user": "{PROBE_ROLE}""#)
     });
-    let probe_tls = r#",
-    "sslmode": "verify-full",
-    "sslrootcert": "/etc/pg-witness/ca.crt",
-    "rest_api_ca_file": "/etc/pg-witness/ca.crt""#;
     format!(
         r#"{{
   "data_dir": "/var/lib/pg-witness",{appliance}{http}
@@ -137,12 +138,32 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
 }}
 "#,
         probe_login = *probe_login,
-        probe_tls = only_if(cluster.tls, probe_tls),
+        probe_tls = probe_tls(cluster, host),
         name = cluster.name,
         own = address(host),
         partners = partners.join(", "),
         password = *secrets.raft,
         etcd3 = only_if(cluster.is_server(host), &etcd3),
+    )
+}
+
+/// Returns the keys of the section `probe` that verify the servers. The witness's probe sends no password, so
+/// it needs no file of the cluster's key pair.
+fn probe_tls(cluster: &NewCluster, host: &NewHost) -> String {
+    let identity = cluster.identity();
+    let trusted = format!("{CONFIG_DIRECTORY}/{}", identity.trusted);
+    let mut keys = Vec::new();
+    if cluster.is_server(host) || identity.names_host {
+        keys.extend([("sslmode", identity.sslmode()), ("sslrootcert", &trusted)]);
+    }
+    keys.extend(
+        identity
+            .names_host
+            .then_some(("rest_api_ca_file", &*trusted)),
+    );
+    String::from_iter(
+        keys.iter()
+            .map(|(key, value)| format!(",\n    \"{key}\": \"{value}\"")),
     )
 }
 
@@ -163,19 +184,29 @@ fn haproxy(cluster: &NewCluster) -> String {
     let server = |NewHost { name, address, .. }: &NewHost| {
         let family = only_if(address.is_name(), "ipv4@");
         let port = cluster.postgresql_port();
-        let mut line = format!("\n    server {name} {family}{address}:{port} check");
-        if cluster.tls {
-            line += " check-ssl verify required ca-file /etc/haproxy/ca.crt";
+        let identity = cluster.identity();
+        let mut line =
+            format!("\n    server {name} {family}{address}:{port} check check-ssl verify ");
+        if identity.names_host {
+            line += &format!("required ca-file /etc/haproxy/{}", identity.trusted);
             // HAProxy cannot match an IP address in a certificate.
-            if address.is_name() {
-                line += &format!(" verifyhost {address}");
-            }
+            line += only_if(address.is_name(), &format!(" verifyhost {address}"));
+        } else {
+            // A check contains no secret, and the proxy's host then needs no file.
+            line += "none";
         }
         line
     };
+    let clients = cluster.clients.iter();
+    let clients = clients.map(|it| format!(" {}/{}", it.address(), it.bits()));
+    let admission = format!(
+        include_str!("admission.cfg.in"),
+        clients = String::from_iter(clients)
+    );
     format!(
         include_str!("haproxy.cfg.in"),
         scope = cluster.name,
+        admission = admission.trim_end(),
         rest_api_port = REST_API_PORT,
         wildcard = cluster.witness.address.wildcard(),
         servers = cluster.servers.iter().map(server).collect::<String>(),

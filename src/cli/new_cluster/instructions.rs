@@ -40,10 +40,6 @@ A weekly timer can update and reboot one host at a time; see pg-witness help min
 To enable it, run on each host with the package: systemctl enable --now pg-witness-maintain.timer
 ";
 
-const NO_TLS: &str = "
-Only --tls encrypts Patroni's REST API with its password, and lets the hosts verify each other's certificates.
-";
-
 const NO_CLIENTS: &str = "
 No application is admitted, because --clients is absent. To admit one later, see pg-witness help admitting-a-client.
 ";
@@ -69,7 +65,7 @@ pub(super) fn text(cluster: &NewCluster) -> String {
     } = cluster;
     let mut text = roles(cluster);
     text += &format!(
-        "\nCreated the directory {name} for PostgreSQL {postgresql} on {os}. Its files contain passwords.\n"
+        "\nCreated the directory {name} for PostgreSQL {postgresql} on {os}. Its files contain passwords and a private key.\n"
     );
     text += &untested(cluster);
     // The operator must know the changes to a database before running any step.
@@ -117,7 +113,6 @@ fn caveats(cluster: &NewCluster) -> String {
         } else {
             STALL_FAILOVER_GAIN
         },
-        only_if(!cluster.tls, NO_TLS),
         UPDATES,
         only_if(
             cluster.clients.is_empty() && cluster.existing.is_none(),

@@ -1,5 +1,5 @@
 //! `pg-witness new-cluster`: writes the files and install scripts of two servers and their witness.
-//! `replace-host` does that for one host of a running cluster. This file, `this_host`, `existing::inspect`
+//! `replace-host` does that for one host of a running cluster. This file, `key_pair`, `this_host`, `existing::inspect`
 //! and `replacement::survey` do the I/O; the other submodules are pure.
 
 use std::fs::{self, DirBuilder};
@@ -25,6 +25,7 @@ pub mod args;
 mod existing;
 mod files;
 mod instructions;
+pub(super) mod key_pair;
 mod os;
 mod patroni;
 mod platform;
@@ -34,6 +35,7 @@ mod script;
 mod secrets;
 mod text;
 mod this_host;
+mod tls;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(mut cluster: NewCluster) -> Result<(), Failure> {
@@ -64,7 +66,7 @@ fn generate(cluster: &NewCluster) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Creates `directory` with all files and fresh passwords, or nothing.
+/// Creates `directory` with all files and fresh secrets, or nothing.
 fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
     let secrets = ClusterSecrets {
         write_check: role_password(),
@@ -75,6 +77,7 @@ fn write(cluster: &NewCluster, directory: &Path) -> Result<(), Failure> {
         rest_api: password::generate(),
         etcd3: password::generate(),
         status_token: password::generate(),
+        key_pair: key_pair::generate().map_err(Failure::Failed)?,
     };
     write_files(cluster, directory, files::all(cluster, &secrets))
 }

@@ -6,6 +6,7 @@ use super::ports::REST_API_PORT;
 use super::script;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
+use super::tls::{CLUSTER, PATRONI_DIRECTORY};
 use crate::config::Etcd3Section;
 use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
 use crate::probe::privileges_sql;
@@ -32,28 +33,16 @@ const DOUBLED_LOCKS: &str = "
         # PostgreSQL's default, which Patroni would override with that of older versions.
         max_locks_per_transaction: 128";
 
-const REST_API_TLS: &str = "
-  certfile: /etc/patroni/server.crt
-  keyfile: /etc/patroni/server.key
-
-ctl:
-  cacert: /etc/patroni/ca.crt";
-
-const SERVER_TLS: &str = "
-    ssl: \"on\"
-    ssl_cert_file: /etc/patroni/server.crt
-    ssl_key_file: /etc/patroni/server.key";
-
-const CLIENT_TLS: &str = "
-      sslmode: verify-full
-      sslrootcert: /etc/patroni/ca.crt";
+const UNCHECKED_NAME: &str = "
+  # With certfile, this omits only the check of the host name.
+  insecure: true";
 
 pub(super) const NO_BOOTSTRAP: &str =
     "# Without a section bootstrap, this server can only copy the database, never create one.\n";
 
 pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecrets) -> String {
     let (existing, port) = (cluster.existing.as_deref(), cluster.postgresql_port());
-    let is_first = cluster.has_database(server);
+    let (is_first, identity) = (cluster.has_database(server), cluster.identity());
     format!(
         include_str!("patroni.yml.in"),
         scope = cluster.name,
@@ -63,7 +52,12 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         rest_api = server.address.with_port(REST_API_PORT),
         user = USER,
         rest_api_password = *secrets.rest_api,
-        rest_api_tls = only_if(cluster.tls, REST_API_TLS),
+        certificate = path(identity.certificate),
+        key = path(identity.key),
+        trusted = path(identity.trusted),
+        cluster_certificate = path(CLUSTER.certificate),
+        cluster_key = path(CLUSTER.key),
+        unchecked_name = only_if(!identity.names_host, UNCHECKED_NAME),
         bootstrap = match existing {
             Some(_) if !is_first => NO_BOOTSTRAP.into(),
             _ => bootstrap(cluster, secrets),
@@ -83,9 +77,12 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         statistics = existing
             .map(ExistingServer::statistics_yaml)
             .unwrap_or_default(),
-        server_tls = only_if(cluster.tls, SERVER_TLS),
         logins = logins(cluster, secrets),
     )
+}
+
+fn path(file: &str) -> String {
+    format!("{PATRONI_DIRECTORY}/{file}")
 }
 
 fn directories(cluster: &NewCluster) -> String {
@@ -99,8 +96,11 @@ fn directories(cluster: &NewCluster) -> String {
 }
 
 fn logins(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
+    let identity = cluster.identity();
+    let (sslmode, trusted) = (identity.sslmode(), path(identity.trusted));
+    let tls = format!("\n      sslmode: {sslmode}\n      sslrootcert: {trusted}");
     let login = |purpose: &str, role: &str, password: &RolePassword| {
-        let (password, tls) = (&*password.plain, only_if(cluster.tls, CLIENT_TLS));
+        let password = &*password.plain;
         format!("\n    {purpose}:\n      username: {role}\n      password: \"{password}\"{tls}")
     };
     let superuser = match cluster.existing {
@@ -181,9 +181,8 @@ fn pg_ident(cluster: &NewCluster) -> Vec<String> {
 /// Returns the lines of the list `pg_hba`. A record with a host name makes every login that reaches
 /// it wait for a reverse lookup, so the clients come first and the witness last.
 fn pg_hba(cluster: &NewCluster) -> Vec<String> {
-    let kind = if cluster.tls { "hostssl" } else { "host" };
     let record = |database: &str, role: &str, from: &str| {
-        format!("- {kind} {database} {role} {from} scram-sha-256")
+        format!("- hostssl {database} {role} {from} scram-sha-256")
     };
     let addresses = cluster.servers.each_ref().map(|it| &it.address);
     // A server whose own name resolves to the loopback connects to itself from 127.0.0.1.
@@ -204,7 +203,8 @@ fn pg_hba(cluster: &NewCluster) -> Vec<String> {
             lines.push("- local all all peer".into());
             lines.push(local_replication);
             lines.push("- local replication all peer".into());
-            lines.extend(["127.0.0.1/32", "::1/128"].map(|from| record("all", "all", from)));
+            let loopback = |from| format!("- host all all {from} scram-sha-256");
+            lines.extend(["127.0.0.1/32", "::1/128"].map(loopback));
             lines.extend(clients);
             lines.push("# The two servers.".into());
             lines.extend(from_servers("all", "all"));

@@ -2,6 +2,8 @@
 
 use zeroize::Zeroizing;
 
+use super::key_pair::KeyPair;
+
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
 pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
 
@@ -24,6 +26,7 @@ pub(super) struct ClusterSecrets {
     pub(super) etcd3: Zeroizing<String>,
     pub(super) status_token: Zeroizing<String>,
     pub(super) write_check: RolePassword,
+    pub(super) key_pair: KeyPair,
 }
 
 #[derive(Default)]

@@ -112,20 +112,13 @@ fn fast_failover_and_stall_failover_are_on_unless_declined() {
 fn tls_is_off_unless_requested() {
     for (option, effect) in [
         ("--tls", "sslmode: verify-full"),
-        ("--tls", "certfile:"),
+        ("--tls", "certfile: /etc/patroni/server.crt"),
         ("--tls", "\"cert_file\""),
-        ("--tls", "check-ssl"),
+        ("--tls", "verify required"),
         ("--tls", "subjectAltName=IP:10.0.3.9 "),
     ] {
         assert!(generated(option).contains(effect), "{effect}");
         assert!(!generated("").contains(effect), "{effect}");
-    }
-    assert!(!generated("--tls").contains("- host "));
-    for without in [
-        "Only --tls",
-        "\nturn_ssl_on patroni.yml\nprovide_certificate ",
-    ] {
-        assert!(generated("").contains(without) && !generated("--tls").contains(without));
     }
     // Only the two servers get the password.
     assert_eq!(generated("").matches("\"sync_check\": true").count(), 2);
@@ -135,6 +128,30 @@ fn tls_is_off_unless_requested() {
             .count(),
         2
     );
+}
+
+#[test]
+fn remote_logins_need_tls_and_only_the_servers_get_the_key() {
+    for options in ["", "--tls", "--witness appliance"] {
+        let cluster = ordered(&format!("{ORDERS} --clients 10.0.4.0/24 {options}")).unwrap();
+        let key_pair = key_pair::generate().unwrap();
+        let key = key_pair.key.clone();
+        let secrets = ClusterSecrets {
+            key_pair,
+            ..ClusterSecrets::default()
+        };
+        let files = files::all(&cluster, &secrets);
+        let with_key = files.iter().filter(|it| it.1.contains(key.trim()));
+        let with_key = Vec::from_iter(with_key.map(|it| &it.0));
+        assert_eq!(with_key, ["pg1/cluster.key", "pg2/cluster.key"]);
+
+        let text = patroni::text(&cluster, &cluster.servers[0], &secrets);
+        let unencrypted = text.lines().filter_map(|it| it.split_once("- host "));
+        let sources = Vec::from_iter(unencrypted.filter_map(|it| it.1.split(' ').nth(2)));
+        assert_eq!(sources, ["127.0.0.1/32", "::1/128"]);
+        assert!(text.contains("ctl:\n  certfile: /etc/patroni/cluster.crt\n"));
+        assert_eq!(text.matches("sslmode: verify-").count(), 3);
+    }
 }
 
 pub(super) fn assert_valid_shell(text: &str) {

@@ -19,7 +19,7 @@ def test_pgx_gives_up_a_waiting_commit_and_lib_pq_awaits_it(s):
 
     def commit(driver, connection=None):
         proxy = f"host=127.0.0.1 port={PROXY_PORT} user=app dbname=app password={APPLICATION_PASSWORD} {safe_timeouts(driver)}"
-        command = [str(binary), DRIVERS[driver], f"{connection or proxy} sslmode=disable", "SELECT lo_create(0)"]
+        command = [str(binary), DRIVERS[driver], connection or proxy, "SELECT lo_create(0)"]
         return s.client_host.shell(shlex.join(command)).stdout.strip()
 
     for driver in DRIVERS:

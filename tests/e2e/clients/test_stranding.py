@@ -4,6 +4,7 @@ import platform
 import re
 import select
 import socket
+import ssl
 import subprocess
 import textwrap
 import threading
@@ -49,7 +50,7 @@ def haproxy(request, tmp_path_factory):
 class Server:
     """Patroni's health check, and a PostgreSQL that sends each client its name."""
 
-    def __init__(self, machine, cleanup):
+    def __init__(self, machine, directory, cleanup):
         self.machine, self.is_primary, server = machine, False, self
 
         class Check(BaseHTTPRequestHandler):
@@ -58,6 +59,9 @@ class Server:
                 self.end_headers()
 
         api = machine.do(lambda: ThreadingHTTPServer(("", 8008), Check))
+        tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        tls.load_cert_chain(directory / "cluster.crt", directory / "cluster.key")
+        api.socket = tls.wrap_socket(api.socket, server_side=True, do_handshake_on_connect=False)
         # HAProxy resets the connection of a check.
         api.handle_error = lambda *_: None
         self.port = machine.do(lambda: socket.create_server(("", 5432)))
@@ -81,15 +85,17 @@ class Server:
 def site(haproxy, tmp_path):
     """The generated file in front of the primary `old` and the standby `new`."""
     with Network("c") as network, ExitStack() as cleanup:
-        old, new = (Server(network.machine(name, byte), cleanup) for name, byte in (("pg1", 11), ("pg2", 12)))
-        app, old.is_primary = network.machine("app", 20), True
-        hosts = [f"{it.machine.name}={it.machine.address}" for it in (old, new)]
+        machines = [network.machine(name, byte) for name, byte in (("pg1", 11), ("pg2", 12))]
+        hosts = [f"{it.name}={it.address}" for it in machines]
         subprocess.run(
-            [paths.pg_witness(), "new-cluster", "orders", *hosts, f"witness={network.subnet}.13"],
+            [paths.pg_witness(), "new-cluster", "orders", *hosts, f"witness={network.subnet}.13"]
+            + ["--clients", f"{network.subnet}.32/28"],
             cwd=tmp_path,
             check=True,
             capture_output=True,
         )
+        old, new = (Server(it, tmp_path / "orders" / it.name, cleanup) for it in machines)
+        app, old.is_primary = network.machine("app", 20), True
         file = tmp_path / "orders/haproxy.cfg"
         file.write_text(re.sub(r"(?m)^ +(user|group|log) .*\n", "", file.read_text()))
 
@@ -112,7 +118,9 @@ def site(haproxy, tmp_path):
 
         proxy = start()
         await_that(lambda: "orders-primary/pg2 is DOWN" in proxy.log.read_text(), 30, proxy.log.read_text)
-        yield SimpleNamespace(old=old, new=new, proxy=proxy, start=start, connect=connect, session=session)
+        yield SimpleNamespace(
+            old=old, new=new, app=app, file=file, proxy=proxy, start=start, connect=connect, session=session
+        )
 
 
 def _await_served_or_closed(clients):

@@ -86,7 +86,7 @@ def power_cut_during_copy(s, operator, primary, standby):
 
 
 def unreadable_key(s, operator, primary, standby):
-    primary.host.shell("chown root /etc/patroni/self-signed.key")
+    primary.host.shell("chown root /etc/patroni/cluster.key")
     s.patronictl("switchover", "--force")
     operator.by_hand["could not load private key"] = lambda _: primary.host.shell("chown postgres /etc/patroni/*.key")
 

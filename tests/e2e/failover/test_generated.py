@@ -14,7 +14,7 @@ from framework.patroni.early_release import await_reason, hosts, releases
 from framework.patroni.failover_time import first_commit
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
 from framework.patroni.installation import PROXY_PORT, copy_companions
-from framework.patroni.node import REST_PORT, STORE_PORT, Node
+from framework.patroni.node import STORE_PORT, Node
 from framework.patroni.options import OLDEST, Addon
 from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
@@ -108,13 +108,14 @@ def test_local_user_changes_nothing(s: Cluster) -> None:
     key, value = (base64.b64encode(it.encode()).decode() for it in (f"/service/{SCOPE}/config", changed))
 
     def status(method: str, url: str, body: str, *options: str) -> str:
-        curl = ["curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-X", method, "-d", body, *options, url]
+        curl = ["curl", "-sk", "-o", "/dev/null", "-w", "%{http_code}", "-X", method, "-d", body, *options, url]
         return standby.host.shell(f"{AS_NOBODY} {shlex.join(curl)}").stdout
 
     for node in s.nodes.values():
         for method, path in (("PATCH", "config"), ("PUT", "config"), ("POST", "restart"), ("POST", "failsafe")):
-            url = f"http://{node.machine.address}:{REST_PORT}/{path}"
-            assert status(method, url, changed) == status(method, url, changed, "-u", "patroni:") == "401", url
+            url = node.rest_api_url(path)
+            refusal = "403" if url.startswith("https") else "401"
+            assert status(method, url, changed) == status(method, url, changed, "-u", "patroni:") == refusal, url
     store = f"http://127.0.0.1:{STORE_PORT}/v3"
     assert status("POST", f"{store}/kv/put", json.dumps({"key": key, "value": value})) == "400"
     assert status("POST", f"{store}/kv/deleterange", json.dumps({"key": key})) == "400"

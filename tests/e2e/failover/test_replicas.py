@@ -35,6 +35,12 @@ class Replica:
             "VERSION": str(paths.POSTGRES_MAJOR),
             "REPLICA_PASSWORD": "5f3a" * 12,
         }
+        # All hosts of the test see these directories, so no file is copied.
+        words |= {
+            "install -m 644 cluster.crt": f"install -m 644 {self.s.generated}/pg1/cluster.crt",
+            "openssl req": f"cd {self.s.folder}; openssl req",
+            "install -o pg-witness": f"cd {self.s.folder}; install -o {self.node.account}",
+        }
         return Runbook(self.s, file, heading, self.hosts, words)
 
     def sql(self, query, check=True):
@@ -62,7 +68,7 @@ class Replica:
     def start_with_patroni(self):
         self.book("Adding a server", "maintenance.md").run(through=2)
         book = self.book("A replica with Patroni")
-        book.run(through=2)
+        book.run(through=4)
         await_yes(self.s)
         copy_patronis_file(self.node, self.s.primary())
         book.run()

@@ -12,7 +12,7 @@ from framework.patroni.cuts import await_whole
 from framework.patroni.dcs_proxy import PROXY_PORT, DcsKey, DcsProxy
 from framework.patroni.early_release import await_history
 from framework.patroni.failover_time import first_commit
-from framework.patroni.node import POSTGRES_PORT, REST_PORT
+from framework.patroni.node import POSTGRES_PORT, unverified_tls
 from framework.patroni.options import LIGHT, NEWEST, STALLS, Addon
 from framework.patroni.parts import signal_all
 from framework.patroni.production import Production
@@ -44,7 +44,7 @@ def _await_handover(s):
 def _passes_health_check(s, node):
     """Returns whether HAProxy would regard the node as the primary."""
     try:
-        s.outside.do(lambda: urlopen(f"http://{node.machine.address}:{REST_PORT}/primary", timeout=2).close())
+        s.outside.do(lambda: urlopen(node.rest_api_url("primary"), timeout=2, context=unverified_tls()).close())
     except OSError:
         return False
     return True

@@ -12,7 +12,6 @@ import re
 import shutil
 import tempfile
 import time
-import urllib.request
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, TypeVar
@@ -30,7 +29,7 @@ from .disk import Disk
 from .etcd import Etcd
 from .history import two_primaries
 from .host import PATRONI_CONFIG, SCOPE, STORE_DIR, WITNESS_CONFIG, Host
-from .node import POSTGRES_PORT, REST_PORT, Member, Node
+from .node import POSTGRES_PORT, Member, Node
 from .observer import Observer
 from .options import Addon, Options
 from .store import read_store
@@ -367,9 +366,7 @@ class Cluster:
         """Changes Patroni's dynamic configuration, by the REST API of a node that runs. Returns the result."""
         self.step(f"operator: {str(change)[:200]}")
         node = self.primary() or next(node for node in self.nodes.values() if node.running)
-        request = urllib.request.Request(f"http://{node.machine.address}:{REST_PORT}/config",
-                                         json.dumps(change).encode(), node.rest_api_headers(), method="PATCH")
-        stored = node.machine.do(lambda: json.load(urllib.request.urlopen(request, timeout=30)))
+        stored = node.ask_rest_api("config", "PATCH", change)
         self.failsafe = change.get("failsafe_mode", self.failsafe)
         return stored
 

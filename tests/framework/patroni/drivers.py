@@ -84,7 +84,9 @@ class NodeApplication(Application):
 
     def __init__(self, name: str, s: Database, port: int = POSTGRES_PORT) -> None:
         super().__init__(name, s.outside, s.folder, pause_s=0.2)
-        self.conninfo = lambda hosts: f"postgresql://{s.role}:{APPLICATION_PASSWORD}@{hosts[0]}:{port}/{s.database}"
+        self.conninfo = lambda hosts: (
+            f"postgresql://{s.role}:{APPLICATION_PASSWORD}@{hosts[0]}:{port}/{s.database}?sslmode=no-verify"
+        )
 
     def _command(self) -> list[object]:
         return [

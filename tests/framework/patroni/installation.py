@@ -90,32 +90,46 @@ def install_node(s: "Cluster", node: Node) -> None:
 
 
 def prepare_server(node: Node, directory: Path) -> None:
-    """Runs the lines of a generated `install.sh` for the self-signed certificate, the sizing, the start of PostgreSQL,
+    """Runs the lines of a generated `install.sh` for the certificates, the sizing, the start of PostgreSQL,
     the commit guard and the kernel's keepalive, if it has any."""
     script = directory / "install.sh"
     functions = (
-        r"turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres|shorten_keepalive"
+        r"add \S+ \S+\.(?:crt|key)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
+        r"|shorten_keepalive"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
-        node.host.shell("\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines]))
+        script_text = "\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *lines])
+        node.host.shell(script_text.replace("add pg-witness ", f"add {node.account} "))
 
 
 def copy_companions(source: Node, new: Node) -> None:
-    """Does for the self-signed certificate, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
+    """Does for the key pair, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
     directory = source.host.path("/etc/patroni")
-    for file in (*directory.glob("self-signed.*"), *directory.glob("postgres"), *directory.glob("memory.conf")):
+    for file in (*directory.glob("*.crt"), *directory.glob("cluster.key"), *directory.glob("postgres"), *directory.glob("memory.conf")):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
+    for file in directory.glob("cluster.crt"):
+        new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)
     for file in directory.glob("commit-guard.so"):
         shutil.copy(file, new.host.path("/etc/patroni"))
 
 
 def install_haproxy(s: "Cluster") -> Program:
     s.client_host.shell("id haproxy || /usr/sbin/useradd --system --user-group --no-log-init haproxy")
-    s.client_host.install(HAPROXY_CONFIG, (s.generated / "haproxy.cfg").read_text().replace("/dev/log", "stdout"))
+    text = (s.generated / "haproxy.cfg").read_text().replace("/dev/log", "stdout")
+    s.client_host.install(HAPROXY_CONFIG, re.sub(" check-ssl .*", "", text) if s.options.patroni_defaults else text)
     return Program(
         "HAProxy", lambda: [paths.HAPROXY, "-db", "-f", HAPROXY_CONFIG], s.folder / "haproxy.log", s.outside, s.step
     )
+
+
+def _remove_tls(patroni: dict[str, Any]) -> None:
+    """Returns the REST API and all connections to Patroni's defaults."""
+    patroni.pop("ctl", None)
+    patroni["restapi"] = {key: patroni["restapi"][key] for key in ("listen", "connect_address", "authentication")}
+    for section in (patroni["postgresql"]["parameters"], *patroni["postgresql"]["authentication"].values()):
+        for key in [it for it in section if it.startswith("ssl")]:
+            del section[key]
 
 
 def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
@@ -125,6 +139,7 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
     observer = f"host all postgres {s.outside.address}/32 trust"
     if s.options.patroni_defaults:
         del bootstrap["post_bootstrap"]
+        _remove_tls(patroni)
         records = [
             "local all all peer",
             "local replication all scram-sha-256",
@@ -134,7 +149,8 @@ def _customize(s: "Cluster", patroni: dict[str, Any], node: Node) -> None:
         ]
         bootstrap["dcs"] = {"postgresql": {"use_pg_rewind": True, "parameters": {}, "pg_hba": records}}
     else:
-        bootstrap["dcs"]["postgresql"]["pg_hba"] += [f"host {s.database} {s.role} {subnet} scram-sha-256", observer]
+        kind = "hostssl" if "ctl" in patroni else "host"
+        bootstrap["dcs"]["postgresql"]["pg_hba"] += [f"{kind} {s.database} {s.role} {subnet} scram-sha-256", observer]
     bootstrap["dcs"].update({**s.timing, "synchronous_mode": s.synchronous, **s.options.dynamic})
     bootstrap["dcs"]["postgresql"]["parameters"].update(s.options.parameters)
     if not node.store:

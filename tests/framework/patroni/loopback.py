@@ -68,6 +68,7 @@ class LoopbackCluster:
 
     def _read(self, name: str, file: str) -> str:
         text = (self.home(name) / file).read_text().replace("127.0.0.1", ADDRESSES[name]).replace("10.0.", "127.0.")
+        text = re.sub(r"/etc/[a-z-]+(?=/cluster\.)", lambda _: str(self.home(name)), text)
         return re.sub(r"(127\.0\.\d\.\d):(\d+)", lambda it: f"{it[1]}:{self._ports[int(it[2])]}", text)
 
     def _adapt_member(self, name: str) -> None:

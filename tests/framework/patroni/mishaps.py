@@ -307,8 +307,9 @@ def rest_api(mode: str) -> Step:
     def make(s: Cluster) -> None:
         s.step(f"the REST APIs, seen from the witness: {mode}")
         machine = s.witness.machine
+        key_pair = [s.generated / f"pg1/cluster.{it}" for it in ("crt", "key")]
         Process(
-            [paths.python(), Path(__file__).with_name("rest_proxy.py"), RELAY_PORT, RELAY_MARK, mode],
+            [paths.python(), Path(__file__).with_name("rest_proxy.py"), RELAY_PORT, RELAY_MARK, mode, *key_pair],
             s.folder / "rest-proxy.log",
             machine,
         )

@@ -35,9 +35,6 @@ class HostNames(Addon):
                 f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/ && "
                 "install -o postgres -m 600 *.crt server.key /etc/patroni/"
             )
-        self.cluster.observer.rest_api_identity = [
-            str(self.cluster.generated / f"pg1/server.{it}") for it in ("crt", "key")
-        ]
         for member in self.cluster.members.values():
             member.get = functools.partial(self._get, member.name)
 

@@ -2,6 +2,7 @@
 an application on the same machine."""
 
 import base64
+import json
 import re
 import shutil
 import signal
@@ -27,6 +28,13 @@ REST_PORT = 8008
 #: Where a pg-witness beside Patroni serves it.
 STORE_PORT = 2379
 STATUS_PORT = 8272
+
+
+def unverified_tls() -> ssl.SSLContext:
+    """Returns the settings of a client that accepts any certificate, as HAProxy's checks do."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
+    return tls
 
 
 class Member:
@@ -150,9 +158,19 @@ class Node(Member):
         """Sets keys in one section of Patroni's file."""
         self.edit(**{section: {**self.settings()[section], **keys}})
 
-    def rest_api_headers(self) -> dict[str, str]:
-        login = self.settings()["restapi"]["authentication"]
-        return {"Authorization": "Basic " + base64.b64encode(f"{login['username']}:{login['password']}".encode()).decode()}
+    def rest_api_url(self, path: str) -> str:
+        scheme = "https" if "certfile" in self.settings()["restapi"] else "http"
+        return f"{scheme}://{self.machine.address}:{REST_PORT}/{path}"
+
+    def ask_rest_api(self, path: str, method: str = "GET", body: Any = None) -> Any:
+        """Sends a request with the password and the certificate of patronictl. Returns the response's JSON."""
+        settings, tls = self.settings(), unverified_tls()
+        if "certfile" in settings.get("ctl", {}):
+            tls.load_cert_chain(*(self.host.path(settings["ctl"][it]) for it in ("certfile", "keyfile")))
+        login = base64.b64encode("{username}:{password}".format(**settings["restapi"]["authentication"]).encode())
+        request = urllib.request.Request(self.rest_api_url(path), None if body is None else json.dumps(body).encode(),
+                                         {"Authorization": f"Basic {login.decode()}"}, method=method)
+        return self.machine.do(lambda: json.load(urllib.request.urlopen(request, timeout=30, context=tls)))
 
     def rejected_logins(self) -> list[str]:
         """Returns PostgreSQL's log messages about rejected logins and failed TLS handshakes, with their details."""

@@ -4,6 +4,7 @@ As a program (on its machine): observer.py CONFIG writes one JSON line per event
 It is a read-only member, as patronictl is one, asks all members for their `status`,
 all PostgreSQLs whether they are in recovery, and all Patronis who they think is what."""
 
+import http.client
 import json
 import ssl
 import sys
@@ -147,18 +148,20 @@ def watch_node(notes, name, host, every_s):
 def watch_patroni(notes, name, host, every_s, identity):
     """`view`: the nodes' roles as this Patroni has them from the store, or none: it does
     not answer. `sync_standby` says that `/sync` names it."""
-    url, tls = f"http://{host}:8008/cluster", None
+    # Not verified, so that it also sees a Patroni whose certificate has expired.
+    tls, schemes = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), ["https", "http"]
+    tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
     if identity:
-        # Not verified, so that it also sees a Patroni whose certificate has expired.
-        url, tls = f"https://{host}:8008/cluster", ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        tls.check_hostname, tls.verify_mode = False, ssl.CERT_NONE
         tls.load_cert_chain(*identity)
     while True:
         try:
-            with urllib.request.urlopen(url, timeout=2, context=tls) as reply:
+            with urllib.request.urlopen(f"{schemes[0]}://{host}:8008/cluster", timeout=2, context=tls) as reply:
                 roles = {member["name"]: member["role"] for member in json.load(reply)["members"]}
-        except (OSError, ValueError):
+        except (OSError, ValueError, http.client.HTTPException) as error:
             roles = None
+            # A scenario can change the protocol.
+            if isinstance(getattr(error, "reason", error), (ssl.SSLError, ConnectionResetError, http.client.HTTPException)):
+                schemes.reverse()
         notes.note("view", name, roles=roles)
         time.sleep(2 * every_s)
 

@@ -1,10 +1,11 @@
-"""A faulty REST API between the witness and Patroni: rest_proxy.py PORT MARK MODE.
+"""A faulty REST API between the witness and Patroni: rest_proxy.py PORT MARK MODE CERTIFICATE KEY.
 
 Connections are redirected to PORT, and its own connections carry MARK. MODE is `hang` or a key of `LIES`."""
 
 import re
 import socket
 import socketserver
+import ssl
 import sys
 import time
 from collections.abc import Callable
@@ -25,19 +26,25 @@ class Handler(socketserver.BaseRequestHandler):
 
     def handle(self) -> None:
         mark, mode = int(sys.argv[2]), sys.argv[3]
-        request = self.request.recv(65536)
         if mode == "hang":
             while self.request.recv(65536):
                 pass
             return
         address = self.request.getsockopt(socket.SOL_IP, SO_ORIGINAL_DST, 16)
-        with socket.socket() as patroni:
+        as_server, as_client = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        as_server.load_cert_chain(sys.argv[4], sys.argv[5])
+        as_client.check_hostname, as_client.verify_mode = False, ssl.CERT_NONE
+        with (
+            as_server.wrap_socket(self.request, server_side=True) as witness,
+            as_client.wrap_socket(socket.socket()) as patroni,
+        ):
             patroni.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
             patroni.connect((socket.inet_ntoa(address[4:8]), int.from_bytes(address[2:4], "big")))
-            patroni.sendall(request)
+            patroni.sendall(witness.recv(65536))
             response = patroni.makefile("rb").read().decode()
-        # Patroni sends no Content-Length.
-        self.request.sendall(_POSITION.sub(lambda found: found[1] + LIES[mode](int(found[2])), response).encode())
+            witness.sendall(_POSITION.sub(lambda found: found[1] + LIES[mode](int(found[2])), response).encode())
+            # Patroni sends no Content-Length, so the end of TLS marks that of the response.
+            witness.unwrap()
 
 
 if __name__ == "__main__":

@@ -52,7 +52,8 @@ class MutualTls(Addon):
         if node.store:
             patroni["etcd3"].update(protocol="https", cacert=ca, cert=client_cert, key=client_key)
         patroni["postgresql"]["parameters"].update(ssl="on", ssl_cert_file=cert, ssl_key_file=key)
-        patroni["postgresql"]["authentication"]["replication"].update(sslmode="verify-ca", sslrootcert=ca)
+        for login in patroni["postgresql"]["authentication"].values():
+            login.update(sslmode="verify-ca", sslrootcert=ca)
         hba = patroni["bootstrap"]["dcs"]["postgresql"]["pg_hba"]
         hba[:] = [line.replace("host ", "hostssl ").replace(HBA_ROLE, PROBE_ROLE) for line in hba]
         patroni["bootstrap"]["post_bootstrap"] = _CREATE_ROLE

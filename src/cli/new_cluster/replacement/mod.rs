@@ -12,6 +12,7 @@ use super::files::{self, File, file};
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
+use super::tls::CLUSTER;
 use crate::config::{Commands, replaced, shown};
 use crate::util::json;
 
@@ -20,6 +21,14 @@ mod copies;
 mod instructions;
 mod scripts;
 pub(super) mod survey;
+
+/// The key pairs that a successor gets from the survivor. A cluster of version 0.9.0 can have the second.
+const SHARED_KEYS: [&str; 4] = [
+    CLUSTER.certificate,
+    CLUSTER.key,
+    "self-signed.crt",
+    "self-signed.key",
+];
 
 /// The findings on the server that runs the command.
 struct Survivor {
@@ -36,6 +45,8 @@ struct Survivor {
     secrets: ClusterSecrets,
     /// The CA's certificate, if the cluster was created with `--tls`.
     ca: Option<String>,
+    /// Those files of [`SHARED_KEYS`] that this server has, each with its text.
+    shared_keys: Vec<(&'static str, Zeroizing<String>)>,
     /// The value of the leader key.
     primary: Option<String>,
     /// The dynamic configuration, as JSON.
@@ -95,6 +106,7 @@ impl Replacement {
             requested: (None, None),
             keeps_pinned_patroni: survivor.has_pinned_patroni,
             tls: survivor.ca.is_some(),
+            shared_keys: survivor.shared_keys.iter().map(|it| it.0).collect(),
             // The dynamic configuration and the survivor's files already have these.
             fast_failover: false,
             stall_failover: false,
@@ -133,6 +145,8 @@ impl Replacement {
         let json = if self.is_of_server() {
             let yml = copies::patroni(&survivor.patroni_yml, &survivor.host, new)?;
             files.push(file(new, "patroni.yml", yml));
+            let keys = survivor.shared_keys.iter();
+            files.extend(keys.map(|(name, text)| file(new, name, text.as_str())));
             copies::pg_witness(&survivor.witness_json, &survivor.host, old, new)?
         } else {
             files::pg_witness(cluster, new, &survivor.secrets)
@@ -171,13 +185,13 @@ impl Survivor {
     fn is_installed_by_script(&self, path: &str) -> bool {
         match path.rsplit_once('/') {
             Some(("/etc/patroni", "config.yml" | "pg_basebackup" | "memory.conf")) => true,
-            Some(("/etc/patroni", "self-signed.crt" | "self-signed.key")) => {
-                self.patroni_yml.contains(path)
-            }
             Some((
                 "/etc/patroni" | "/etc/pg-witness",
                 "ca.crt" | "server.crt" | "server.key" | "token",
             )) => self.ca.is_some(),
+            Some(("/etc/patroni" | "/etc/pg-witness", name)) => {
+                self.shared_keys.iter().any(|it| it.0 == name)
+            }
             _ => false,
         }
     }

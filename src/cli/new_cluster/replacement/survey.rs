@@ -11,13 +11,14 @@ use pysyncobj::address::Address;
 use pysyncobj::utility::MembersReply;
 
 use super::args::ReplaceArgs;
-use super::{Replacement, Survivor, unsupported};
+use super::{Replacement, SHARED_KEYS, Survivor, unsupported};
 use crate::cli::dcs;
 use crate::cli::group::Group;
 use crate::cli::new_cluster::args::{self, NewHost};
 use crate::cli::new_cluster::existing::inspect::{self, read};
 use crate::cli::new_cluster::existing::{ExistingServer, references};
 use crate::cli::new_cluster::secrets::ClusterSecrets;
+use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
 use crate::config::{
     self, ClusterConfig, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, PatroniAccess,
     PatroniFile, PatroniServer,
@@ -89,6 +90,12 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
         .and_then(|it| it.trim_end().strip_prefix('"')?.strip_suffix('"'));
     let password = password.ok_or_else(|| unsupported("the Raft group has no password"))?;
     let (ca, token) = read(CA_FILE).ok().zip(read(TOKEN_FILE).ok()).unzip();
+    let key_file = |name| {
+        Some((
+            name,
+            read(&format!("{PATRONI_DIRECTORY}/{name}")).ok()?.into(),
+        ))
+    };
     Ok(Survivor {
         scope: server.scope,
         host: host(&server.name, &member.self_addr)?,
@@ -104,6 +111,7 @@ fn survivor(member: &ClusterConfig, patroni: &PatroniAccess) -> Result<Survivor,
             ..ClusterSecrets::default()
         },
         ca,
+        shared_keys: SHARED_KEYS.into_iter().filter_map(key_file).collect(),
         primary: None,
         dynamic: String::new(),
     })

@@ -23,6 +23,12 @@ fn survivor(words: &str) -> Survivor {
         witness_json: files::pg_witness(&cluster, &host, &secrets).into(),
         secrets,
         ca: None,
+        shared_keys: Vec::from_iter(
+            cluster
+                .shared_keys
+                .iter()
+                .map(|it| (*it, String::new().into())),
+        ),
         primary: Some(host.name.clone()),
         host,
     }

@@ -315,35 +315,6 @@ shorten_keepalive() {
     [ -z "$settings" ] || write $keepalive_file '# See pg-witness help dead-connections.' $settings
 }
 
-# pg_rewind and a base backup would copy a key in the data directory to the other server.
-self_signed=/etc/patroni/self-signed
-
-as_private_file_of_postgres() (
-    umask 077
-    "$@" || exit
-    shift $(($# - 1))
-    chown postgres "$1"
-)
-
-# Creates the self-signed certificate, unless this host has it.
-create_certificate() {
-    if [ ! -e $self_signed.key ]; then
-        rm -f $self_signed.crt
-        create $self_signed.key as_private_file_of_postgres openssl genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out
-    fi
-    [ -e $self_signed.crt ] || create $self_signed.crt as_private_file_of_postgres \
-        openssl req -x509 -key $self_signed.key -days 36525 -subj "/CN=$(printf %.64s "$(uname -n)")" -out
-}
-
-# provide_certificate FILE: creates that certificate if Patroni's FILE names it.
-provide_certificate() { ! grep -qF $self_signed. "$1" || create_certificate; }
-
-# turn_ssl_on FILE: selects that certificate in Patroni's FILE, unless the file has settings of its own for TLS.
-turn_ssl_on() {
-    grep -qE '^ +ssl(_[a-z_]+)?:' "$1" || sed -Ei "/^postgresql:/,/^[a-z]/s|^( +)unix_socket_directories:|\
-\\1ssl: \"on\"\\n\\1ssl_cert_file: $self_signed.crt\\n\\1ssl_key_file: $self_signed.key\\n&|" "$1"
-}
-
 apt_exclusion=/etc/apt/apt.conf.d/52patroni
 dnf_automatic=/etc/dnf/automatic.conf
 dnf_configuration=/etc/dnf/dnf.conf

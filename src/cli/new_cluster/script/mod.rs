@@ -5,6 +5,7 @@ use super::address::HostAddress;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
+use super::tls::{CLUSTER, ISSUED};
 use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE, replaced};
 
 mod container;
@@ -36,7 +37,7 @@ pub(super) const SITE: &str = include_str!("site.sh");
 pub(super) const PREPARE: &str = "--prepare";
 
 /// The files of a host with `--tls`, which `new-cluster` does not create.
-const CERTIFICATES: [&str; 3] = ["ca.crt", "server.crt", "server.key"];
+const CERTIFICATES: [&str; 3] = [ISSUED.trusted, ISSUED.certificate, ISSUED.key];
 
 /// A comment and its commands.
 struct Step(&'static str, Vec<String>);
@@ -194,8 +195,8 @@ fn check_first_run(
         "if ! is_installed; then".into(),
     ];
     let mut own = format!(
-        "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json /var/lib/pg-witness/{}",
-        cluster.name
+        "{DEFAULT_FILE} {CONFIG_DIRECTORY}/conf.d/*.json {CONFIG_DIRECTORY}/{} /var/lib/pg-witness/{}",
+        CLUSTER.certificate, cluster.name
     );
     if cluster.tls {
         let files = CERTIFICATES.join(" ");
@@ -237,6 +238,10 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
         commands.push(format!(
             "for file in {files} token; do add {owner} $file {CONFIG_DIRECTORY}/$file; done"
         ));
+    }
+    if cluster.is_server(host) && cluster.shared_keys.contains(&CLUSTER.certificate) {
+        let file = CLUSTER.certificate;
+        commands.push(format!("add {owner} {file} {CONFIG_DIRECTORY}/{file}"));
     }
     let ports = port_list(cluster, &[&[host.raft_port], ports].concat());
     let partners = cluster.partners(host);

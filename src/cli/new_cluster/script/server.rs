@@ -5,6 +5,7 @@ use super::{
 };
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
+use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
 use crate::config::DEFAULT_PATRONI_FILE;
 use crate::util::text::shell_word;
 
@@ -87,21 +88,14 @@ fn check_no_data(cluster: &NewCluster) -> String {
 
 fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = Vec::new();
-    if cluster.tls {
-        let files = CERTIFICATES.join(" ");
-        commands.push(format!(
-            "for file in {files}; do add postgres $file /etc/patroni/$file; done"
-        ));
-    }
+    let mut keys = cluster.shared_keys.clone();
+    keys.extend(CERTIFICATES.iter().filter(|_| cluster.tls));
+    // pg_rewind and a base backup would copy a key in the data directory.
+    commands.extend(
+        keys.iter()
+            .map(|it| format!("add postgres {it} {PATRONI_DIRECTORY}/{it}")),
+    );
     let existing = cluster.existing.as_ref();
-    let is_new_without_tls = existing.is_none() && !cluster.tls;
-    if is_new_without_tls {
-        commands.push("turn_ssl_on patroni.yml".into());
-    }
-    // A successor's file is a copy of the survivor's.
-    if is_new_without_tls || cluster.replaced.is_some() {
-        commands.push("provide_certificate patroni.yml".into());
-    }
     if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
         let directory = existing.map_or(cluster.os.postgres_home(), |it| &it.data_dir);
         commands.extend([

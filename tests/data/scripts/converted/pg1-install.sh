@@ -13,7 +13,7 @@ find_package
 require_own_files 'After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/patroni/config.yml /etc/patroni/*.crt
     require_source 10.0.1.1 10.0.2.1
@@ -57,6 +57,7 @@ systemctl daemon-reload
 
 # Start the DCS.
 add pg-witness pg-witness.json /etc/pg-witness/config
+add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit 10.0.2.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
 systemctl enable --now pg-witness
@@ -77,6 +78,8 @@ write /etc/systemd/system/postgresql@15-main.service.d/patroni.conf '[Unit]' 'Co
 systemctl daemon-reload
 
 # Start Patroni.
+add postgres cluster.crt /etc/patroni/cluster.crt
+add postgres cluster.key /etc/patroni/cluster.key
 quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates

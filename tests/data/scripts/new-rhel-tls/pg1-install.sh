@@ -16,7 +16,7 @@ require_own_files 'After a mistake in new-cluster, see pg-witness help starting-
 if ! is_installed; then
     require_present 'Create them as pg-witness has printed' ca.crt server.crt server.key
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders /etc/pg-witness/*.crt /etc/pg-witness/token
     require_lasting_entry pg1.example.org
     require_lasting_entry pg2.example.org
     require_lasting_entry witness.example.org
@@ -48,12 +48,17 @@ systemctl daemon-reload
 # Start the DCS.
 add pg-witness pg-witness.json /etc/pg-witness/config
 for file in ca.crt server.crt server.key token; do add pg-witness $file /etc/pg-witness/$file; done
+add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit "$(lookup pg2.example.org)" 2222 5432 8008 8272
 admit "$(lookup witness.example.org)" 2222 5432 8008 8272
 systemctl enable --now pg-witness
 
 # Start Patroni.
-for file in ca.crt server.crt server.key; do add postgres $file /etc/patroni/$file; done
+add postgres cluster.crt /etc/patroni/cluster.crt
+add postgres cluster.key /etc/patroni/cluster.key
+add postgres ca.crt /etc/patroni/ca.crt
+add postgres server.crt /etc/patroni/server.crt
+add postgres server.key /etc/patroni/server.key
 quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 . ./sizing.sh

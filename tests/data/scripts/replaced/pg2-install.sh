@@ -16,7 +16,7 @@ find_package
 require_own_files 'After a mistake in replace-host, see pg-witness help replace-a-host'
 if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
-        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /var/lib/pg-witness/orders
+        /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
         /etc/patroni/config.yml /etc/patroni/*.crt
     require_source 10.0.4.1 10.0.1.1
@@ -64,6 +64,7 @@ is_installed || require_absent 'A tablespace must be empty here' /srv/fast/*
 add pg-witness pg-witness.json /etc/pg-witness/config
 rm -f /etc/pg-witness/orders.replaced
 add pg-witness orders.replaced /etc/pg-witness/orders.replaced
+add pg-witness cluster.crt /etc/pg-witness/cluster.crt
 admit 10.0.1.1 2222 5433 8008
 admit 10.0.3.9 2222 5433 8008
 systemctl enable --now pg-witness
@@ -82,7 +83,8 @@ systemctl daemon-reload
 [ "$*" != --prepare ] || { echo 'pg2 is prepared. To start the standby, run this script again without --prepare.'; exit; }
 
 # Start Patroni.
-provide_certificate patroni.yml
+add postgres cluster.crt /etc/patroni/cluster.crt
+add postgres cluster.key /etc/patroni/cluster.key
 quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {print int($2 / 4)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates

@@ -1,0 +1,115 @@
+"""No other host on the network learns a password or a row, or stops writes with silent connections."""
+
+import socket
+from contextlib import ExitStack
+
+from framework import clock
+from framework.certificates import Authority
+from framework.patroni import replacement
+from framework.patroni.administration import README, await_redundancy, await_status, cut_power, shell, sql
+from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
+from framework.patroni.named import HostNames
+from framework.patroni.node import POSTGRES_PORT, RAFT_PORT, REST_PORT
+from framework.patroni.options import LIGHT, NEWEST, RELEASES
+from framework.patroni.scenario import scenario
+from framework.patroni.wire import Capture, MockServer, readable, secrets_of
+
+ROW, CONTROL = "a row that nobody may read", "a query without TLS"
+
+
+def write_row(s):
+    """Writes a row that the replication, a rewind and a base backup all have to send."""
+    s.query(s.primary(), f"CREATE TABLE IF NOT EXISTS rows (it text); INSERT INTO rows VALUES ('{ROW}')")
+
+
+@scenario(**README, formed=False)
+def test_no_password_and_no_row_crosses_the_network(s):
+    capture = Capture(s.network)
+    s.held.append(capture)
+    s.start()
+    s.begin()
+    write_row(s)
+    s.switch_over(s.primary(), s.standby())
+
+    primary = s.primary()
+    primary.store.stop()
+    await_that(lambda: "failsafe mode is enabled" in primary.log.read_text(), 60, s.describe)
+    primary.store.start()
+    await_redundancy(s)
+
+    write_row(s)
+    old = cut_power(s, before_return=lambda: write_row(s))
+    await_redundancy(s)
+    assert "pg_rewind exit code=0" in old.log.read_text()
+
+    old.crash()
+    new, _ = replacement.replace(s, old, is_moved=True)
+    assert sql(new, "SELECT count(*) FROM rows", database=s.database) == "3"
+
+    # Only the test's own record admits a client without TLS.
+    login = f"host={s.primary().machine.address} sslmode=disable"
+    refused = s.client_host.shell(f"psql '{login} user=app password={APPLICATION_PASSWORD}'", check=False)
+    assert "no encryption" in refused.stderr
+    s.client_host.shell(f"psql '{login} user=postgres' -c '-- {CONTROL}'")
+    await_that(lambda: readable([CONTROL], capture.data()), 10, "the capture to contain an unencrypted query")
+    assert capture.dropped() == 0 and all(capture.sent[it] > 100_000 for it in (RAFT_PORT, POSTGRES_PORT, REST_PORT))
+    assert len(secrets_of(s)) == 9
+    assert not readable([*secrets_of(s), ROW, "SCRAM-SHA-256$4096"], capture.data())
+
+
+@scenario(**LIGHT, cases=[{"offers_tls": True}, {"offers_tls": False}, {"offers_tls": True, "addons": (HostNames,)}])
+def test_mock_in_the_place_of_a_server_receives_no_password(s, offers_tls):
+    primary, standby, secrets = s.primary(), s.standby(), secrets_of(s)
+    identity = Authority(s.folder).issue("mock", *s.first_addresses.values()) if offers_tls else None
+
+    def impersonate(node, port, act):
+        node.patroni.kill()
+        node.postgres.kill()
+        mock, peer = MockServer(node.machine, identity), s.other(node)
+        try:
+            act()
+            # The checks of pg-witness connect too.
+            await_that(lambda: mock.connections[peer.machine.address, port] >= 8, 60, s.describe)
+        finally:
+            mock.close()
+        assert not readable(secrets, mock.received)
+
+    def send_the_rest_password():
+        primary.host.shell(f"patronictl reload --force stereo {standby.name}", check=False)
+        primary.store.stop()
+        await_that(lambda: f"Request failed to {standby.name}: POST" in primary.log.read_text(), 60, s.describe)
+        primary.store.start()
+
+    def await_replication():
+        failures = ("certificate verify failed", "does not support SSL")
+        await_that(lambda: any(it in standby.log.read_text() for it in failures), 60, s.describe)
+
+    impersonate(standby, REST_PORT, send_the_rest_password)
+    standby.patroni.start()
+    primary = s.await_well()
+    standby = s.other(primary)
+
+    s.patronictl("pause", "--wait")
+    standby.log.write_text("")
+    impersonate(primary, POSTGRES_PORT, await_replication)
+    primary.patroni.start()
+    shell(standby, "patronictl resume")
+
+
+@scenario(**LIGHT, patroni=NEWEST, tier="default")
+@scenario(**LIGHT, patroni=list(RELEASES[:-1]))
+def test_silent_connections_to_the_rest_api_stop_no_writes(s):
+    primary, other = s.primary(), s.network.machine("other", 30)
+    await_status(s, r"Yes\.")
+    began = clock.now()
+    with ExitStack() as held:
+        # Patroni 4.1 closes a silent connection after 2 s, so the host opens them again.
+        for _ in range(3):
+            for _ in range(600):
+                held.enter_context(other.do(lambda: socket.create_connection((primary.machine.address, REST_PORT), 5)))
+            s.endure(4)
+            held.close()
+    s.proxied.await_writes(3)
+    assert f"primary/{primary.name} is DOWN" not in s.haproxy.log.read_text() and not s.proxied.log.read_text()
+    print(f"longest time without a write: {s.proxied.longest_silence_s(began):.1f} s")
+    s.await_unchanged(primary)
