@@ -303,7 +303,7 @@ pub(super) const EXISTING: CommandOption = flag(
 
 pub(super) const TLS: CommandOption = flag(
     "--tls",
-    "Use TLS for PostgreSQL, replication, Patroni's REST API and the status page.",
+    "Give each host a certificate from a CA, and open the status pages with TLS.",
 );
 
 pub(super) const FAST_FAILOVER: CommandOption = flag(

@@ -18,7 +18,8 @@ pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
     use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, date_time_ymd};
 
     let failed = |error: rcgen::Error| format!("cannot create the cluster's key pair: {error}");
-    let key = Zeroizing::new(rcgen::KeyPair::generate().map_err(failed)?);
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
+    let key = Zeroizing::new(key.map_err(failed)?);
     let mut certificate = CertificateParams::default();
     certificate.not_before = date_time_ymd(1970, 1, 1);
     certificate.not_after = date_time_ymd(9999, 12, 31);

@@ -1,6 +1,7 @@
 """No other host on the network learns a password or a row, or stops writes with silent connections."""
 
 import socket
+import time
 from contextlib import ExitStack
 
 from framework import clock
@@ -10,7 +11,7 @@ from framework.patroni.administration import README, await_redundancy, await_sta
 from framework.patroni.cluster import APPLICATION_PASSWORD, await_that
 from framework.patroni.named import HostNames
 from framework.patroni.node import POSTGRES_PORT, RAFT_PORT, REST_PORT
-from framework.patroni.options import LIGHT, NEWEST, RELEASES
+from framework.patroni.options import LIGHT, OLDEST, RELEASES
 from framework.patroni.scenario import scenario
 from framework.patroni.wire import Capture, MockServer, readable, secrets_of
 
@@ -22,12 +23,14 @@ def write_row(s):
     s.query(s.primary(), f"CREATE TABLE IF NOT EXISTS rows (it text); INSERT INTO rows VALUES ('{ROW}')")
 
 
-@scenario(**README, formed=False)
+@scenario(**README, formed=False, tier="default")
 def test_no_password_and_no_row_crosses_the_network(s):
     capture = Capture(s.network)
     s.held.append(capture)
     s.start()
     s.begin()
+    described = shell(s.primary(), "openssl x509 -in /etc/patroni/cluster.crt -noout -text")
+    assert all(it in described for it in ("P-256", "00:00:00 1970", "00:00:00 9999")) and "Alternative" not in described
     write_row(s)
     s.switch_over(s.primary(), s.standby())
 
@@ -57,22 +60,38 @@ def test_no_password_and_no_row_crosses_the_network(s):
     assert not readable([*secrets_of(s), ROW, "SCRAM-SHA-256$4096"], capture.data())
 
 
-@scenario(**LIGHT, cases=[{"offers_tls": True}, {"offers_tls": False}, {"offers_tls": True, "addons": (HostNames,)}])
-def test_mock_in_the_place_of_a_server_receives_no_password(s, offers_tls):
+class IssuedCertificates(HostNames):
+    """`--tls`, with the package as the witness."""
+
+    def install(self):
+        super().install()
+        files = self.cluster.generated / "witness"
+        self.cluster.witness.host.shell(f"cd {files} && install -m 600 *.crt server.key token /etc/pg-witness/")
+
+
+@scenario(**LIGHT, clients=(), mock=["with TLS", "without TLS"])
+@scenario(**LIGHT, clients=(), mock="with another CA", addons=(IssuedCertificates,))
+def test_mock_in_the_place_of_a_server_receives_no_password(s, mock):
     primary, standby, secrets = s.primary(), s.standby(), secrets_of(s)
-    identity = Authority(s.folder).issue("mock", *s.first_addresses.values()) if offers_tls else None
+    identity = Authority(s.folder).issue("mock", *s.first_addresses.values()) if mock != "without TLS" else None
+    # This application does not verify the server.
+    s.application.stop()
 
     def impersonate(node, port, act):
         node.patroni.kill()
         node.postgres.kill()
-        mock, peer = MockServer(node.machine, identity), s.other(node)
+        listeners = f"ss -Hltn 'sport = :{POSTGRES_PORT} or sport = :{REST_PORT}'"
+        await_that(lambda: not node.host.shell(listeners).stdout, 30, "the ports to close")
+        server, peer = MockServer(node.machine, identity), s.other(node)
         try:
+            login = s.conninfo([node.machine.address], channel_binding="require")
+            assert "channel binding" in s.client_host.shell(f"psql '{login}'", check=False).stderr
             act()
             # The checks of pg-witness connect too.
-            await_that(lambda: mock.connections[peer.machine.address, port] >= 8, 60, s.describe)
+            await_that(lambda: server.connections[peer.machine.address, port] >= 8, 60, s.describe)
         finally:
-            mock.close()
-        assert not readable(secrets, mock.received)
+            server.close()
+        assert not readable(secrets, server.received)
 
     def send_the_rest_password():
         primary.host.shell(f"patronictl reload --force stereo {standby.name}", check=False)
@@ -94,10 +113,10 @@ def test_mock_in_the_place_of_a_server_receives_no_password(s, offers_tls):
     impersonate(primary, POSTGRES_PORT, await_replication)
     primary.patroni.start()
     shell(standby, "patronictl resume")
+    s.application.start()
 
 
-@scenario(**LIGHT, patroni=NEWEST, tier="default")
-@scenario(**LIGHT, patroni=list(RELEASES[:-1]))
+@scenario(**LIGHT, patroni=list(RELEASES))
 def test_silent_connections_to_the_rest_api_stop_no_writes(s):
     primary, other = s.primary(), s.network.machine("other", 30)
     await_status(s, r"Yes\.")
@@ -107,6 +126,8 @@ def test_silent_connections_to_the_rest_api_stop_no_writes(s):
         for _ in range(3):
             for _ in range(600):
                 held.enter_context(other.do(lambda: socket.create_connection((primary.machine.address, REST_PORT), 5)))
+                # That release has a fixed backlog of five connections, so the test must not outpace it.
+                time.sleep(0.01 if s.options.patroni == OLDEST else 0)
             s.endure(4)
             held.close()
     s.proxied.await_writes(3)

@@ -25,15 +25,17 @@ class HostNames(Addon):
             command[command.index(f"{name}={address}")] = f"{name}={generated.host_name(name)}"
         command.append("--tls")
 
+    def prepare_host(self, member: object) -> None:
+        if not (self.cluster.generated / "ca.key").exists():
+            *_, self.steps_of_witness, _ = generated.follow_first_steps(self.cluster.printed, self.cluster.folder)
+
     def install(self) -> None:
-        *_, self.steps_of_witness, _ = generated.follow_first_steps(self.cluster.printed, self.cluster.folder)
         for host in (self.cluster.client_host, *(member.host for member in self.cluster.members.values())):
             host.install("/etc/hosts", "127.0.0.1 localhost\n" + self.hosts_file(), mode="644")
         self.cluster.client_host.shell(f"install -D -m 644 {self.cluster.generated}/ca.crt /etc/haproxy/ca.crt")
         for name, node in self.cluster.nodes.items():
             node.host.shell(
-                f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/ && "
-                "install -o postgres -m 600 *.crt server.key /etc/patroni/"
+                f"cd {self.cluster.generated}/{name} && install -m 600 *.crt server.key token /etc/pg-witness/"
             )
         for member in self.cluster.members.values():
             member.get = functools.partial(self._get, member.name)

@@ -156,11 +156,7 @@ def set_up_proxies(case: Case, primary: Machine, client: Machine, directory: Pat
     for line in timeouts:
         primary.type(line)
     if "--clients" not in case.options:
-        primary.type(
-            allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0").replace(
-                "host ", "hostssl " if case.tls else "host "
-            )
-        )
+        primary.type(allow.replace("10.0.4.0", client.address.rpartition(".")[0] + ".0"))
     client.put(directory / "orders", "/root/")
     if case.tls:
         client.type("install -D orders/ca.crt /etc/haproxy/ca.crt")
@@ -176,8 +172,6 @@ def set_up_keepalived(case: Case, hosts: list[Machine]) -> None:
     (install,), settings, lines, (restart,) = recipe("keepalived")
     for server in hosts[:2]:
         text = case.addressed("\n".join([*settings, ""]).replace(PG1, server.address))
-        if case.tls:
-            text = text.replace("http:", "--cacert /etc/patroni/ca.crt https:")
         server.type(install)
         server.write("/etc/keepalived/keepalived.conf", text)
         for line in lines:
