@@ -6,6 +6,7 @@ from collections import Counter
 from datetime import UTC, datetime, timedelta
 
 from framework import clock
+from framework.paths import ROOT
 from framework.patroni import faults, judgement
 from framework.patroni.cluster import await_that
 from framework.patroni.early_release import (
@@ -111,6 +112,26 @@ def test_scheduled_switchover_is_a_lapse_until_it_is_cancelled(s):
     s.standby().host.shell(re.search(r"patronictl .* flush .*", status)[0])
     await_end(s)
     await_reason(s, "armed")
+
+
+@scenario(**RECOMMENDED, raft_leader="primary")
+def test_distant_witness_raises_no_alarm(s):
+    page_text = (ROOT / "src/manual/distant-witness.md").read_text()
+    round_trip_ms = int(re.search(r"A round trip of at most (\d+) ms", page_text)[1])
+    s.witness.machine.move_away(round_trip_ms, 0, s.folder / "link.log")
+    # The witness must also open its connections at that speed.
+    reboot(s.witness)
+    await_nagios(s, 0, "PG-WITNESS OK", 120)
+    await_reason(s, "armed")
+    end = clock.now() + LAPSE_S + 30
+    while clock.now() < end:
+        s.endure(5)
+        results = [it.host.shell("pg-witness status --nagios", check=False) for it in hosts(s)]
+        assert all(it.returncode == 0 for it in results), results
+    for member in hosts(s):
+        status = member.host.shell("pg-witness status").stdout
+        assert "Yes. Healthy" in status and "fast failover is armed" in status and "failover: Armed" in status, status
+    assert not [line.text for member in hosts(s) for line in said(member.store.log, "^a protection has lapsed")]
 
 
 def pause(s):
