@@ -6,7 +6,7 @@ use super::existing::ExistingServer;
 use super::os::{Distribution, POSTGRESQL_VERSIONS};
 use super::platform::{Platform, StaticAddress};
 use super::ports::{POSTGRESQL_PORT, RAFT_PORT};
-use super::tls::CLUSTER;
+use super::tls::{CLUSTER, ISSUER_FILE, OwnCertificate};
 use crate::cli::arguments::Arguments;
 use crate::cli::failure::UsageError;
 use crate::cli::options::{
@@ -37,6 +37,8 @@ pub struct NewCluster {
     pub(super) tls: bool,
     /// The files of key pairs that are the same on both servers. A successor gets those of the survivor.
     pub(super) shared_keys: Vec<&'static str>,
+    /// `Some` if PostgreSQL presents the operator's certificate.
+    pub(super) own_certificate: Option<OwnCertificate>,
     pub(super) fast_failover: bool,
     pub(super) stall_failover: bool,
     /// The choices for fast failover and stall failover, where they were given.
@@ -66,7 +68,14 @@ impl NewHost {
 impl NewCluster {
     /// Makes `server` the first server. An early failover loses commits that do not wait for the
     /// standby, so a server with such commits gets fast failover and stall failover only on request.
-    pub(super) fn with_database(self, server: ExistingServer) -> Self {
+    pub(super) fn with_database(
+        mut self,
+        server: ExistingServer,
+        own_certificate: Option<OwnCertificate>,
+    ) -> Self {
+        self.own_certificate = own_certificate;
+        self.shared_keys
+            .extend(self.issuer_pem().map(|_| ISSUER_FILE));
         let is_safe = server.commits_wait();
         let [fast_failover, stall_failover] =
             self.requested_failover.map(|it| it.unwrap_or(is_safe));
@@ -198,6 +207,7 @@ pub(in crate::cli) fn parse(arguments: &mut Arguments) -> Result<NewCluster, Usa
         keeps_pinned_patroni: false,
         tls: arguments.has(TLS),
         shared_keys: vec![CLUSTER.certificate, CLUSTER.key],
+        own_certificate: None,
         fast_failover: fast_failover.unwrap_or(true),
         stall_failover: stall_failover.unwrap_or(true),
         requested_failover: [fast_failover, stall_failover],

@@ -8,7 +8,7 @@ use super::platform::{Platform, StaticAddress};
 use super::ports::{REST_API_PORT, STATUS_PORT};
 use super::secrets::{ClusterSecrets, PROBE_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use super::tls::CLUSTER;
+use super::tls::{CLUSTER, ISSUER_FILE};
 use super::{patroni, script};
 use crate::config::{CONFIG_DIRECTORY, DEFAULT_PATRONI_FILE, Etcd3Section};
 
@@ -44,6 +44,9 @@ pub(super) fn all(cluster: &NewCluster, secrets: &ClusterSecrets) -> Vec<File> {
             let KeyPair { certificate, key } = &secrets.key_pair;
             files.push(file(host, CLUSTER.certificate, certificate));
             files.push(file(host, CLUSTER.key, key.as_str()));
+            files.extend(cluster.issuer_pem().map(|it| file(host, ISSUER_FILE, it)));
+            let secrets = cluster.existing.iter().flat_map(|it| &it.hba_secrets);
+            files.extend(secrets.map(|it| file(host, &it.name, it.text.as_str())));
         }
         files.extend(installer(cluster, host));
     }
@@ -152,9 +155,16 @@ pub(super) fn pg_witness(cluster: &NewCluster, host: &NewHost, secrets: &Cluster
 fn probe_tls(cluster: &NewCluster, host: &NewHost) -> String {
     let identity = cluster.identity();
     let trusted = format!("{CONFIG_DIRECTORY}/{}", identity.trusted);
+    let database = cluster.verification(CONFIG_DIRECTORY);
     let mut keys = Vec::new();
-    if cluster.is_server(host) || identity.names_host {
-        keys.extend([("sslmode", identity.sslmode()), ("sslrootcert", &trusted)]);
+    if cluster.is_server(host) || cluster.database_identity().is_some_and(|it| it.names_host) {
+        keys.push(("sslmode", database.sslmode));
+        keys.extend(
+            database
+                .sslrootcert
+                .as_deref()
+                .map(|it| ("sslrootcert", it)),
+        );
     }
     keys.extend(
         identity

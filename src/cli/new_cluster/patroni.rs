@@ -6,7 +6,7 @@ use super::ports::REST_API_PORT;
 use super::script;
 use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRITE_CHECK_ROLE};
 use super::text::only_if;
-use super::tls::{CLUSTER, PATRONI_DIRECTORY};
+use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY, Verification};
 use crate::config::Etcd3Section;
 use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
 use crate::probe::privileges_sql;
@@ -77,8 +77,17 @@ pub(super) fn text(cluster: &NewCluster, server: &NewHost, secrets: &ClusterSecr
         statistics = existing
             .map(ExistingServer::statistics_yaml)
             .unwrap_or_default(),
+        database_tls = cluster
+            .database_identity()
+            .map(database_tls)
+            .unwrap_or_default(),
         logins = logins(cluster, secrets),
     )
+}
+
+fn database_tls(identity: Identity) -> String {
+    let (certificate, key) = (path(identity.certificate), path(identity.key));
+    format!("\n    ssl: \"on\"\n    ssl_cert_file: {certificate}\n    ssl_key_file: {key}")
 }
 
 fn path(file: &str) -> String {
@@ -96,8 +105,12 @@ fn directories(cluster: &NewCluster) -> String {
 }
 
 fn logins(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
-    let identity = cluster.identity();
-    let (sslmode, trusted) = (identity.sslmode(), path(identity.trusted));
+    let Verification {
+        sslmode,
+        sslrootcert,
+    } = cluster.verification(PATRONI_DIRECTORY);
+    // Without the setting, require would verify with ~/.postgresql/root.crt, which can have another purpose.
+    let trusted = sslrootcert.unwrap_or("/nonexistent".into());
     let tls = format!("\n      sslmode: {sslmode}\n      sslrootcert: {trusted}");
     let login = |purpose: &str, role: &str, password: &RolePassword| {
         let password = &*password.plain;

@@ -1,7 +1,7 @@
 //! Completes the arguments with what the host that runs the command knows about itself.
 
 use super::args::{NewCluster, NewHost};
-use super::existing::{ExistingServer, inspect};
+use super::existing::{self, inspect};
 use crate::reactor;
 
 /// Uses this host's system if it is one of the servers and `--os` is absent, because the scripts refuse
@@ -29,8 +29,9 @@ pub(super) fn with_own_database(cluster: NewCluster) -> Result<NewCluster, Strin
         ));
     }
     let os = inspect::system()?;
-    let server = ExistingServer::new(&inspect::facts(&[])?, cluster.tls)?;
-    Ok(NewCluster { os, ..cluster }.with_database(server))
+    let mut facts = inspect::facts(&[])?;
+    inspect::certificate(&mut facts, &cluster.servers);
+    existing::convert(NewCluster { os, ..cluster }, &facts)
 }
 
 /// Returns `None` for a name that does not resolve yet.

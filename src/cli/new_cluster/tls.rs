@@ -1,9 +1,10 @@
 //! Which certificate each port of a server presents, and how the other server verifies it. Pure.
 //!
 //! Every cluster has its own key pair, with which one Patroni logs in to the other. `--tls` changes only
-//! the certificate that a server presents.
+//! the certificate that a server presents. PostgreSQL can keep an operator's own certificate.
 
 use super::args::NewCluster;
+use crate::net::tls::Issuer;
 
 /// The directory of the files that Patroni and PostgreSQL read.
 pub(super) const PATRONI_DIRECTORY: &str = "/etc/patroni";
@@ -35,20 +36,62 @@ pub(super) const ISSUED: Identity = Identity {
     names_host: true,
 };
 
-impl Identity {
-    /// Returns the strictest `sslmode` that accepts the certificate.
-    pub(super) fn sslmode(self) -> &'static str {
-        if self.names_host {
-            "verify-full"
-        } else {
-            "verify-ca"
-        }
-    }
+/// The file with the CA of an operator's own certificate.
+pub(super) const ISSUER_FILE: &str = "issuer.crt";
+
+/// The files among a cluster's shared keys that pg-witness needs too.
+pub(super) const TRUSTED_BY_PROBE: [&str; 2] = [CLUSTER.trusted, ISSUER_FILE];
+
+/// How the servers verify a certificate of PostgreSQL that the operator provides and renews.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum OwnCertificate {
+    /// With its CA and its name.
+    Verified(Issuer),
+    /// Not at all, for this reason.
+    Unverified(String),
+}
+
+/// The settings with which a server connects to the other one's PostgreSQL.
+pub(super) struct Verification {
+    pub(super) sslmode: &'static str,
+    pub(super) sslrootcert: Option<String>,
 }
 
 impl NewCluster {
-    /// Returns the certificate that a server presents.
+    /// Returns the certificate that a server's REST API presents.
     pub(super) fn identity(&self) -> Identity {
         if self.tls { ISSUED } else { CLUSTER }
+    }
+
+    /// Returns the certificate that PostgreSQL presents, unless it keeps the operator's.
+    pub(super) fn database_identity(&self) -> Option<Identity> {
+        self.own_certificate.is_none().then(|| self.identity())
+    }
+
+    /// Returns the strictest settings that accept PostgreSQL's certificate, for a client whose files are in `directory`.
+    pub(super) fn verification(&self, directory: &str) -> Verification {
+        let path = |file| Some(format!("{directory}/{file}"));
+        let identity = self.identity();
+        let (sslmode, sslrootcert) = match &self.own_certificate {
+            None if identity.names_host => ("verify-full", path(identity.trusted)),
+            None => ("verify-ca", path(identity.trusted)),
+            Some(OwnCertificate::Verified(Issuer::Pem(_))) => ("verify-full", path(ISSUER_FILE)),
+            Some(OwnCertificate::Verified(Issuer::Bundle(file))) => {
+                ("verify-full", Some(file.clone()))
+            }
+            Some(OwnCertificate::Unverified(_)) => ("require", None),
+        };
+        Verification {
+            sslmode,
+            sslrootcert,
+        }
+    }
+
+    /// Returns the text of [`ISSUER_FILE`], if the servers need it.
+    pub(super) fn issuer_pem(&self) -> Option<&str> {
+        match &self.own_certificate {
+            Some(OwnCertificate::Verified(Issuer::Pem(text))) => Some(text),
+            _ => None,
+        }
     }
 }

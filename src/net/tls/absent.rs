@@ -2,11 +2,11 @@
 
 use std::cell::OnceCell;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::{
-    CertificateExpiry, HandshakeQueue, PeerCertificate, TlsClient, TlsError, TlsFinding,
-    TlsServerFiles,
+    CertificateExpiry, HandshakeQueue, PeerCertificate, ServerCertificate, TlsClient, TlsError,
+    TlsFinding, TlsServerFiles,
 };
 use crate::reactor::TcpStream;
 
@@ -27,6 +27,14 @@ pub fn check_client(_: &TlsClient) -> Result<(), TlsError> {
 }
 
 pub fn check_client_certificate(_: &TlsServerFiles, _: &Path) -> Result<(), TlsError> {
+    unsupported()
+}
+
+/// Examines nothing.
+///
+/// # Errors
+/// Always.
+pub fn examine(_: &Path, _: &[PathBuf], _: &[String]) -> Result<ServerCertificate, TlsError> {
     unsupported()
 }
 

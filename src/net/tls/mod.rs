@@ -26,7 +26,7 @@ use std::{fmt, io};
 pub(super) use backend::TlsSession;
 #[cfg(all(feature = "tls", feature = "test-hooks"))]
 pub use backend::check_certificates;
-pub use backend::{clear_peer_warnings, peer_warnings};
+pub use backend::{clear_peer_warnings, examine, peer_warnings};
 pub use server::{CertificateExpiry, HandshakeQueue, TlsServer};
 
 use crate::util::limits::{CERTIFICATE_NAME_BYTES_MAX, TLS_HANDSHAKE_TIME_MAX};
@@ -146,6 +146,28 @@ impl PeerCertificate {
         name.truncate(name.floor_char_boundary(CERTIFICATE_NAME_BYTES_MAX));
         name
     }
+}
+
+/// The findings of [`examine`] in a server's certificate file.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ServerCertificate {
+    /// Whether the certificate is its own issuer.
+    pub is_self_signed: bool,
+    /// The reason why pg-witness cannot connect to a server with this key.
+    pub unsupported_key: Option<String>,
+    /// The given hosts that the certificate names.
+    pub named_hosts: Vec<String>,
+    /// The certificate's CA, if that was found. The error says why pg-witness or OpenSSL would still reject the certificate.
+    pub issuer: Option<Result<Issuer, String>>,
+}
+
+/// The CA of a certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Issuer {
+    /// The path of a file that has the CA, and that other software keeps current.
+    Bundle(String),
+    /// The CA's certificates up to the root, in PEM format.
+    Pem(String),
 }
 
 /// A problem in a CA file.

@@ -16,6 +16,7 @@ pytestmark = pytest.mark.long
 INSTANCE = f"{paths.POSTGRES_MAJOR} main"
 ETC, DATA = (f"{parent}/postgresql/{paths.POSTGRES_MAJOR}/main" for parent in ("/etc", "/var/lib"))
 RESTART = f"pg_ctlcluster {INSTANCE} restart"
+SSL_OFF = f"pg_conftool {INSTANCE} set ssl off; {RESTART}"
 
 
 def sql(*statements):
@@ -58,7 +59,23 @@ REFUSED = {
     "read-only key": (f"install -o postgres -m 400 /dev/null {DATA}/server.key", "overwrite", None),
     "linked key": (f"ln -s /etc/hostname {DATA}/server.key", "is a symbolic link", None),
     "full_page_writes": (f"pg_conftool {INSTANCE} set full_page_writes off; {RESTART}", "could not be rewound", None),
-    "altered certificate": (sql("ALTER SYSTEM SET ssl_key_file = 'a.key'"), "override the certificates", None),
+    "altered certificate": (sql("ALTER SYSTEM SET ssl_key_file = 'a.key'"), "override the cluster's certificate", None),
+    "dormant hostssl": (
+        f"{SSL_OFF}; echo 'hostssl all all all radius radiusservers=127.0.0.1 radiussecrets=hush' >> {ETC}/pg_hba.conf",
+        "pg_hba.conf: hostssl all all all radius. To keep",
+        f"sed -i /^hostssl/d {ETC}/pg_hba.conf",
+    ),
+    "hostnossl": (
+        f"{SSL_OFF}; sed -i '1i hostnossl all all all reject' {ETC}/pg_hba.conf",
+        "bypass a record in line 1",
+        f"sed -i s/^hostnossl/host/ {ETC}/pg_hba.conf",
+    ),
+    "dormant CA": (
+        f"pg_conftool {INSTANCE} set ssl_ca_file missing.crt; {SSL_OFF}",
+        "activate ssl_ca_file",
+        f"pg_conftool {INSTANCE} remove ssl_ca_file; {RESTART}",
+    ),
+    "altered ssl": (f"{sql('ALTER SYSTEM SET ssl = off')}; {RESTART}", "ALTER SYSTEM has set it", None),
     "invalid setting": (f"echo 'work_mem = much' > {ETC}/conf.d/a.conf", "work_mem", f"rm {ETC}/conf.d/a.conf"),
     "invalid record": (
         f"sed -i '1i host all' {ETC}/pg_hba.conf",
@@ -89,6 +106,7 @@ def test_server_is_refused_until_the_remedy_has_run(server, variation):
     server.shell(change)
     refusal = plan(server, "--existing --tls")
     assert refusal.returncode == 1 and words in refusal.stderr and not server.path("/var/lib/orders").exists(), refusal
+    assert "hush" not in refusal.stderr
     if not remedy:
         command = re.search(r" run (.*)", refusal.stderr)[1]
         remedy = sql(*command.split(" and ")) if command.startswith("ALTER") else command
@@ -103,8 +121,8 @@ def test_postgresql_reads_the_same_rules_from_the_carried_records(server):
         file.read_text()
         + '#host all old \\\n  10.1.0.0/16 md5\nhost all new\\\r\n  10.2.0.0/16 md5\nhostssl\tall "a\tb" 10.3.0.0/16 md5\n'
     )
-    # A record that cannot match, and a setting that awaits a restart, do not keep PostgreSQL from starting.
-    server.shell(f"pg_conftool {INSTANCE} set ssl off; {RESTART}; pg_conftool {INSTANCE} set shared_buffers 64MB")
+    # A setting that awaits a restart does not keep PostgreSQL from starting.
+    server.shell(f"{RESTART}; pg_conftool {INSTANCE} set shared_buffers 64MB")
     rules = sql("SELECT type, database, user_name, address, auth_method, error FROM pg_hba_file_rules")
     before = server.shell(rules).stdout
     assert plan(server).returncode == 0

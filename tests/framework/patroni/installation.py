@@ -94,7 +94,7 @@ def prepare_server(node: Node, directory: Path) -> None:
     the commit guard and the kernel's keepalive, if it has any."""
     script = directory / "install.sh"
     functions = (
-        r"add \S+ \S+\.(?:crt|key)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
+        r"add \S+ \S+\.(?:crt|key|secret)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
         r"|shorten_keepalive"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
@@ -106,7 +106,12 @@ def prepare_server(node: Node, directory: Path) -> None:
 def copy_companions(source: Node, new: Node) -> None:
     """Does for the key pair, the sizing, the wrapper and the commit guard what a copy of /etc/patroni does."""
     directory = source.host.path("/etc/patroni")
-    for file in (*directory.glob("*.crt"), *directory.glob("cluster.key"), *directory.glob("postgres"), *directory.glob("memory.conf")):
+    for file in (
+        *directory.glob("*.crt"),
+        *directory.glob("cluster.key"),
+        *directory.glob("postgres"),
+        *directory.glob("memory.conf"),
+    ):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")
     for file in directory.glob("cluster.crt"):
         new.host.install(f"/etc/pg-witness/{file.name}", file.read_text(), new.account)

@@ -1,6 +1,7 @@
 """Clusters with another version of PostgreSQL, or converted from a server in Debian's layout."""
 
 import json
+import re
 from collections.abc import Callable
 from pathlib import Path
 
@@ -66,17 +67,24 @@ def convert(s: Cluster, before_restart: Callable[[], None] = lambda: None) -> No
         member.host.install(WITNESS_CONFIG, (s.generated / name / "pg-witness.json").read_text(), member.account)
     s.password = json.loads(first.host.path(WITNESS_CONFIG).read_text())["clusters"][0]["password"]
     for node in (first, second):
+        # The hosts were installed for a new cluster, which has another key pair.
+        node.host.shell("rm -f /etc/patroni/cluster.* /etc/pg-witness/cluster.crt")
         prepare_server(node, s.generated / node.name)
         node.host.install(PATRONI_CONFIG, (s.generated / node.name / "patroni.yml").read_text(), "postgres")
     first.host.shell(f"runuser -u postgres -- psql -v ON_ERROR_STOP=1 < {s.generated}/pg1/roles.sql")
-    second.host.shell(
-        f"umask 022; install -d -o postgres -g postgres -m 700 {DATA} && tar -xPf {s.generated}/pg2/*.tar"
-    )
+    copy_layout(second, s.generated / second.name)
     _start(s)
     before_restart()
     s.patronictl("restart", SCOPE, first.name, "--force")
     s.application.await_writes(3)
     s.await_well()
+
+
+def copy_layout(node: Node, directory: Path) -> None:
+    """Creates the data directory and the configuration of a further server, and runs its script's check of the certificate."""
+    checks = re.findall(r"(?m)^require_certificate .*", (directory / "install.sh").read_text())
+    steps = [f"install -d -o postgres -g postgres -m 700 {DATA}", "unpack configuration.tar", *checks]
+    node.host.shell("\n".join(["set -eu", f"cd {directory}", ". ./functions.sh", *steps]))
 
 
 def start_converted(s: Cluster, bin_dir: Path = POSTGRES_BIN, *settings: str) -> None:

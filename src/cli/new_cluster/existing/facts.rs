@@ -3,6 +3,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use super::references;
+use crate::net::tls::{ServerCertificate, TlsError};
+
 /// The query for the whole server.
 pub(super) const SERVER_QUERY: &str = include_str!("facts.sql");
 
@@ -38,6 +41,8 @@ pub(in crate::cli::new_cluster) struct Facts {
     pub(super) is_data_linked: bool,
     /// The files and directories that the configuration files include.
     pub(super) included: BTreeSet<String>,
+    /// The certificate of a server whose `ssl` is on.
+    pub(in crate::cli::new_cluster) certificate: Option<Result<ServerCertificate, TlsError>>,
 }
 
 impl Facts {
@@ -77,6 +82,19 @@ impl Facts {
 
     pub(super) fn number(&self, name: &str) -> i64 {
         self.setting(name).parse().unwrap_or_default()
+    }
+
+    /// Returns the major version.
+    pub(super) fn version(&self) -> u8 {
+        u8::try_from(self.number("server_version_num") / 10_000).unwrap_or_default()
+    }
+
+    /// Returns the file in a setting, which can be relative to the data directory.
+    pub(super) fn path(&self, name: &str) -> String {
+        let neighbour = Path::new(self.setting("data_directory")).join("PG_VERSION");
+        references::beside(&neighbour, self.setting(name))
+            .display()
+            .to_string()
     }
 
     /// Returns the directory in which Patroni deletes and creates a separate `pg_wal`.

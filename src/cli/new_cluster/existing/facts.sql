@@ -20,5 +20,8 @@ UNION ALL SELECT 'tablespace', pg_tablespace_location(oid), '', '' FROM pg_table
 UNION ALL SELECT 'role', rolname::text, '', '' FROM pg_roles
 UNION ALL SELECT 'receiver', application_name, '', '' FROM pg_stat_replication
 UNION ALL SELECT 'hba_error', line_number::text, error, '' FROM pg_hba_file_rules WHERE type IS NULL
+UNION ALL SELECT 'tls_record', type, format('line %s of %s', line_number, coalesce(to_jsonb(rule) ->> 'file_name', 'pg_hba.conf')),
+    concat_ws(' ', type, array_to_string(database, ','), array_to_string(user_name, ','), address, netmask, auth_method)
+    FROM pg_hba_file_rules rule WHERE type IN ('hostssl', 'hostnossl')
 UNION ALL SELECT DISTINCT 'session', usename || ' in ' || datname, coalesce(host(client_addr), ''), '' FROM pg_stat_activity
     WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()

@@ -8,7 +8,9 @@ use std::process::{Command, Stdio};
 
 use super::facts::{DATABASE_QUERY, Facts, SERVER_QUERY};
 use super::{CONFIGURATION_ARCHIVE, ExistingServer, references};
+use crate::cli::new_cluster::args::NewHost;
 use crate::cli::new_cluster::os::{Distribution, SUPPORTED};
+use crate::net::tls;
 use crate::reactor;
 use crate::util::text::escaped;
 
@@ -51,6 +53,21 @@ pub(in crate::cli::new_cluster) fn facts(variables: &[(&str, &str)]) -> Result<F
     facts.protected_file = find_in_data(&facts, "! -perm -u+rw")?;
     facts.foreign_link = find_in_data(&facts, "-type l ! -name pg_wal ! -path */pg_tblspc/*")?;
     Ok(facts)
+}
+
+/// Adds PostgreSQL's certificate, if `ssl` is on. Its CA is often in the same directory.
+pub(in crate::cli::new_cluster) fn certificate(facts: &mut Facts, servers: &[NewHost; 2]) {
+    let file = PathBuf::from(facts.path("ssl_cert_file"));
+    let siblings = fs::read_dir(file.with_file_name(""))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let mut ca_files = Vec::from_iter(siblings.map(|it| it.path()));
+    ca_files.retain(|it| it.extension().is_some_and(|it| it == "crt" || it == "pem"));
+    ca_files.push(facts.path("ssl_ca_file").into());
+    let hosts = servers.each_ref().map(|it| it.address.to_string());
+    facts.certificate =
+        (facts.setting("ssl") == "on").then(|| tls::examine(&file, &ca_files, &hosts));
 }
 
 /// Returns the operating system of this host.

@@ -6,14 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use self::facts::Facts;
+use self::hba::SecretFile;
 use super::address::HostAddress;
+use super::args::NewCluster;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::cli::commit_guard;
 use crate::probe::privileges_sql;
 use crate::util::text::{escaped, is_harmful};
 
+mod certificate;
 pub(super) mod facts;
+mod hba;
 pub(super) mod inspect;
 mod obstacles;
 pub(super) mod references;
@@ -54,6 +58,10 @@ pub(super) struct ExistingServer {
     pub(super) unit: Option<String>,
     /// The records of `pg_hba.conf`, each on one line.
     pub(super) pg_hba: Vec<String>,
+    /// The secrets to which those records refer.
+    pub(super) hba_secrets: Vec<SecretFile>,
+    /// The absolute path of `ssl_cert_file`.
+    pub(super) certificate_file: String,
     /// The records of `pg_ident.conf`, each on one line.
     pub(super) pg_ident: Vec<String>,
     /// The configuration files and directories outside the data directory.
@@ -79,19 +87,26 @@ pub(super) struct ExistingServer {
     settings: Vec<(String, String)>,
 }
 
-impl ExistingServer {
-    /// Returns the reason and the remedy if Patroni cannot take over this server.
-    pub(super) fn new(facts: &Facts, has_tls: bool) -> Result<Self, String> {
-        let server = Self::describe(facts);
-        match obstacles::first(facts, server.version, &server.config_dir, has_tls) {
-            Some(why) => Err(escaped(&why)),
-            None => Ok(server),
+/// Makes the server with these `facts` the first server. An error has the obstacle and its remedy.
+pub(super) fn convert(cluster: NewCluster, facts: &Facts) -> Result<NewCluster, String> {
+    let mut server = ExistingServer::describe(facts);
+    if let Some(why) = obstacles::first(facts, server.version, &server.config_dir) {
+        return Err(escaped(&why));
+    }
+    let own_certificate =
+        certificate::choose(facts, &cluster.servers).map_err(|it| escaped(&it))?;
+    if own_certificate.is_none() {
+        for name in certificate::PAIR_SETTINGS {
+            server.required_paths.remove(facts.setting(name));
         }
     }
+    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba);
+    Ok(cluster.with_database(server, own_certificate))
+}
 
+impl ExistingServer {
     /// Describes a server, whether or not Patroni already manages it.
     pub(super) fn describe(facts: &Facts) -> Self {
-        let version = u8::try_from(facts.number("server_version_num") / 10_000).unwrap_or_default();
         let config_dir = facts
             .setting("config_file")
             .strip_suffix("/postgresql.conf");
@@ -116,7 +131,7 @@ impl ExistingServer {
         let mut tablespaces = names("tablespace");
         tablespaces.retain(|it| required_paths.contains_key(it));
         Self {
-            version,
+            version: facts.version(),
             wal_dir: facts.wal_dir.clone(),
             wal_keep_mb: facts.wal_keep_mb(),
             is_data_linked: facts.is_data_linked,
@@ -127,6 +142,8 @@ impl ExistingServer {
             bin_dir: facts.setting("bindir").into(),
             unit: facts.unit().map(Into::into),
             pg_hba: references::records(&facts.pg_hba),
+            hba_secrets: Vec::new(),
+            certificate_file: facts.path("ssl_cert_file"),
             pg_ident: references::records(&facts.pg_ident),
             outside_configuration: outside,
             required_paths,
@@ -155,6 +172,11 @@ impl ExistingServer {
 
     fn number(&self, name: &str) -> i64 {
         self.setting(name).parse().unwrap_or_default()
+    }
+
+    /// Returns `true` if a base backup and a rewind copy PostgreSQL's certificate.
+    pub(super) fn has_certificate_in_data(&self) -> bool {
+        Path::new(&self.certificate_file).starts_with(&self.data_dir)
     }
 
     /// Returns `true` if commits wait for a synchronous standby, unless a session declines that.

@@ -14,14 +14,11 @@ const MANAGED_SETTINGS: [&str; 4] = [
     "primary_conninfo",
 ];
 
-/// With `--tls`, each server has its own values of these.
-const CERTIFICATE_SETTINGS: [&str; 2] = ["ssl_cert_file", "ssl_key_file"];
-
 /// Returns the first reason against the conversion.
-pub(super) fn first(facts: &Facts, version: u8, config_dir: &str, has_tls: bool) -> Option<String> {
+pub(super) fn first(facts: &Facts, version: u8, config_dir: &str) -> Option<String> {
     against_patroni(facts, version, config_dir)
         .or_else(|| against_restart(facts, config_dir))
-        .or_else(|| against_standby(facts, has_tls))
+        .or_else(|| against_standby(facts))
         .or_else(|| against_wal_disk(facts))
 }
 
@@ -94,7 +91,7 @@ fn against_restart(facts: &Facts, config_dir: &str) -> Option<String> {
 }
 
 /// Returns the reason why a server could not start or rejoin as the standby.
-fn against_standby(facts: &Facts, has_tls: bool) -> Option<String> {
+fn against_standby(facts: &Facts) -> Option<String> {
     if facts.setting("full_page_writes") == "off" {
         return Some("full_page_writes is off, so this server could not be rewound after a failover; accept the additional WAL, and run ALTER SYSTEM SET full_page_writes = on and SELECT pg_reload_conf()".into());
     }
@@ -104,17 +101,10 @@ fn against_standby(facts: &Facts, has_tls: bool) -> Option<String> {
             shell_word(&format!("{}/", facts.setting("data_directory")))
         ));
     }
-    if let Some(path) = &facts.foreign_link {
-        return Some(format!(
-            "{path} is a symbolic link, which the standby's copy would lack; name its target in the setting that uses it, reload PostgreSQL, and then run rm {}",
-            shell_word(path)
-        ));
-    }
-    let name = facts
-        .altered()
-        .find(|it| has_tls && CERTIFICATE_SETTINGS.contains(it))?;
+    let path = facts.foreign_link.as_ref()?;
     Some(format!(
-        "ALTER SYSTEM has set {name}, which would override the certificates of --tls; move the setting into postgresql.conf, and run ALTER SYSTEM RESET {name}"
+        "{path} is a symbolic link, which the standby's copy would lack; name its target in the setting that uses it, reload PostgreSQL, and then run rm {}",
+        shell_word(path)
     ))
 }
 

@@ -42,7 +42,8 @@ pub(super) fn included(file: &Path, text: &str) -> Vec<PathBuf> {
     paths
 }
 
-fn beside(file: &Path, relative: &str) -> PathBuf {
+/// Resolves a path that is relative to the directory of `file`.
+pub(super) fn beside(file: &Path, relative: &str) -> PathBuf {
     let mut path = file.with_file_name("");
     for component in Path::new(relative).components() {
         match component {

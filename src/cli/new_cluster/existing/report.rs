@@ -7,10 +7,8 @@ use super::{ExistingServer, REPLICATION_ROLE, REWIND_ROLE};
 use crate::cli::new_cluster::args::NewCluster;
 use crate::cli::new_cluster::ports::REST_API_PORT;
 use crate::cli::new_cluster::secrets::WRITE_CHECK_ROLE;
+use crate::cli::new_cluster::tls::{OwnCertificate, PATRONI_DIRECTORY};
 use crate::util::text::escaped;
-
-/// The options of `pg_hba.conf` that contain a secret.
-const HBA_SECRETS: [&str; 2] = ["ldapbindpasswd", "radiussecrets"];
 
 pub(in crate::cli::new_cluster) fn text(cluster: &NewCluster, server: &ExistingServer) -> String {
     let [first, second] = cluster.servers.each_ref().map(|it| &it.name);
@@ -75,16 +73,10 @@ fn changes(cluster: &NewCluster, server: &ExistingServer) -> Vec<String> {
         lines
             .push("A slot that retains more WAL than a quarter of the disk is invalidated.".into());
     }
-    if cluster.tls {
-        lines.push(format!(
-            "PostgreSQL presents {}/server.crt to all clients.",
-            first.name
-        ));
-    }
-    let mut records = server.pg_hba.iter();
-    if records.any(|record| HBA_SECRETS.iter().any(|it| record.contains(it))) {
-        lines.push("WARNING: pg_hba.conf contains a secret, which everyone who reaches port 8008 can then read.".into());
-    }
+    lines.push(certificate(cluster, server));
+    lines.extend(server.hba_secrets.iter().map(|it| {
+        format!("A secret of pg_hba.conf moves into {PATRONI_DIRECTORY}/{} on both servers, because anybody can read the records from Patroni.", it.name)
+    }));
     lines.extend(server.slots.iter().map(|[name, _, plugin]| {
         if plugin.is_empty() {
             format!("The slot {name} is kept. If nobody uses it, it retains WAL and can keep VACUUM from removing rows. To remove it after the conversion, run: patronictl edit-config --force -s slots.{name}=null")
@@ -109,6 +101,31 @@ fn commits(cluster: &NewCluster, server: &ExistingServer) -> String {
         "WARNING: synchronous_commit stays {}, so commits do not wait for {second}, and a failover can lose them. {consequence}",
         server.setting("synchronous_commit")
     )
+}
+
+fn certificate(cluster: &NewCluster, server: &ExistingServer) -> String {
+    let [first, second] = &cluster.servers;
+    let generated = if cluster.tls {
+        format!("{}/server.crt", first.name)
+    } else {
+        "the cluster's certificate".into()
+    };
+    let file = &server.certificate_file;
+    match &cluster.own_certificate {
+        None if server.setting("ssl") == "on" => format!(
+            "PostgreSQL presents {generated} instead of Debian's snakeoil certificate, which differs on each server. If a client verifies that one, keep it: copy it and its key to other names, set ssl_cert_file and ssl_key_file to those, reload PostgreSQL, and repeat this command."
+        ),
+        None => format!(
+            "ssl is turned on, with {generated}. Your records still admit clients without TLS."
+        ),
+        Some(OwnCertificate::Verified(_)) => format!(
+            "Your certificate {file} stays, and the servers verify each other with its CA. That file on {} must name {}. Renew both in time, with the same CA.",
+            second.name, second.address
+        ),
+        Some(OwnCertificate::Unverified(why)) => format!(
+            "WARNING: your certificate {file} stays, but the servers cannot verify it, because {why}. They use sslmode require, so whoever can take a server's address can obtain the passwords of replication and pg_rewind, and read the database. See pg-witness help the-certificate-of-a-converted-server."
+        ),
+    }
 }
 
 fn omissions(server: &ExistingServer) -> Vec<String> {

@@ -5,6 +5,7 @@ use crate::cli::new_cluster::script::snapshots::assert_snapshots;
 use crate::cli::new_cluster::tests::{ORDERS, assert_valid_shell, ordered};
 use crate::cli::new_cluster::{files, instructions};
 use crate::config::PatroniAccess;
+use crate::net::tls::{Issuer, ServerCertificate};
 
 /// A server with Debian's layout. Each line is a row, and `|` separates its values.
 const DEBIAN: &str = "\
@@ -12,6 +13,7 @@ setting|server_version_num|150014
 setting|in_recovery|false
 setting|system_identifier|77
 setting|port|5433
+setting|ssl_library|OpenSSL
 setting|listen_addresses|localhost, 192.168.0.5
 setting|data_directory|/var/lib/postgresql/15/main
 setting|config_file|/etc/postgresql/15/main/postgresql.conf
@@ -40,6 +42,14 @@ slot|barman";
 
 /// Rows of `changes` take precedence.
 pub(in crate::cli::new_cluster) fn inspected(changes: &str) -> Result<ExistingServer, String> {
+    converted("", &facts(changes)).map(|it| *it.existing.unwrap())
+}
+
+fn converted(options: &str, facts: &Facts) -> Result<NewCluster, String> {
+    convert(ordered(&format!("{ORDERS} {options}")).unwrap(), facts)
+}
+
+fn facts(changes: &str) -> Facts {
     let mut facts = Facts::default();
     for line in changes.lines().chain(DEBIAN.lines()) {
         let values = line.split('|').chain([""; 3]).take(4);
@@ -52,7 +62,7 @@ pub(in crate::cli::new_cluster) fn inspected(changes: &str) -> Result<ExistingSe
         facts.add(&format!("access\0{path}\0-r\0\0"));
     }
     facts.wal_free_mb = Some(3000);
-    ExistingServer::new(&facts, false)
+    facts
 }
 
 fn cluster(changes: &str) -> NewCluster {
@@ -60,8 +70,7 @@ fn cluster(changes: &str) -> NewCluster {
 }
 
 fn cluster_with(options: &str, changes: &str) -> NewCluster {
-    let cluster = ordered(&format!("{ORDERS} {options}")).unwrap();
-    cluster.with_database(inspected(changes).unwrap())
+    converted(options, &facts(changes)).unwrap()
 }
 
 fn file(cluster: &NewCluster, name: &str) -> String {
@@ -98,7 +107,6 @@ fn second_server_cannot_create_a_database_and_checks_what_it_needs() {
     assert!(!text.contains("\nbootstrap:") && text.contains("\"localhost,10.0.2.1:5433\""));
     let server = cluster.existing.unwrap();
     let required = [
-        "/etc/ssl/db.crt",
         "/srv/fast",
         "/usr/bin/postgres",
         "/usr/lib/pgaudit.so",
@@ -153,10 +161,114 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
         ),
         ("setting|max_wal_size|8192", "takes 6144 MB more"),
         ("role|write_check", "rename the role"),
+        ("setting|ssl_library|", "built without TLS"),
+        (
+            "tls_record|hostssl|line 3 of f|hostssl all",
+            "dormant record in line 3 of f: hostssl all.",
+        ),
+        (
+            "tls_record|hostnossl|line 3 of f|hostnossl all",
+            "change hostnossl to host",
+        ),
+        ("setting|ssl_ca_file|root.crt", "activate ssl_ca_file"),
+        ("file|/data/postgresql.auto.conf|ssl", "RESET ssl"),
+        (
+            "file|/data/postgresql.auto.conf|ssl_key_file",
+            "RESET ssl_key_file",
+        ),
+        (
+            "setting|ssl_ciphers|ECDHE-RSA-AES128-SHA:!aNULL",
+            "only RSA",
+        ),
     ] {
         let error = inspected(change).unwrap_err();
         assert!(error.contains(remedy), "{change}: {error}");
     }
+}
+
+/// Returns a server whose certificate has a known CA, and names `hosts`.
+fn with_certificate(changes: &str, hosts: &str, is_self_signed: bool) -> Facts {
+    let mut facts = facts(&format!("setting|ssl|on\n{changes}"));
+    facts.certificate = Some(Ok(ServerCertificate {
+        is_self_signed,
+        unsupported_key: None,
+        named_hosts: hosts.split(' ').map(String::from).collect(),
+        issuer: Some(Ok(Issuer::Pem("root".into()))),
+    }));
+    facts
+}
+
+#[test]
+fn own_certificate_stays_and_is_verified_only_by_its_ca_and_name() {
+    let (in_data, both) = ("setting|ssl_cert_file|server.crt", "10.0.1.1 10.0.2.1");
+    let snakeoil = "setting|ssl_cert_file|/etc/ssl/certs/ssl-cert-snakeoil.pem";
+    for (changes, hosts, is_self_signed, sslmode, plan) in [
+        (
+            "",
+            "10.0.1.1",
+            false,
+            "verify-full",
+            "on pg2 must name 10.0.2.1",
+        ),
+        (
+            in_data,
+            both,
+            false,
+            "verify-full",
+            "/15/main/server.crt stays",
+        ),
+        (snakeoil, both, false, "verify-full", "snakeoil.pem stays"),
+        ("", both, true, "require", "it is self-signed"),
+        ("", "10.0.2.1", false, "require", "does not name 10.0.1.1"),
+        (
+            in_data,
+            "10.0.1.1",
+            false,
+            "require",
+            "does not name 10.0.2.1",
+        ),
+        (
+            "setting|server_version_num|140009",
+            both,
+            false,
+            "require",
+            "cannot match an IP address",
+        ),
+    ] {
+        for options in ["", "--tls"] {
+            let cluster =
+                converted(options, &with_certificate(changes, hosts, is_self_signed)).unwrap();
+            let text = instructions::text(&cluster);
+            assert!(
+                text.contains(plan) && text.contains("WARNING: your") == (sslmode == "require"),
+                "{text}"
+            );
+            let (patroni, probe) = (
+                file(&cluster, "pg2/patroni.yml"),
+                file(&cluster, "pg2/pg-witness.json"),
+            );
+            assert!(
+                !patroni.contains("ssl_cert_file") && probe.contains(&format!("\"{sslmode}\""))
+            );
+            assert_eq!(patroni.matches(&format!("sslmode: {sslmode}\n")).count(), 2);
+            assert!(!file(&cluster, "witness/pg-witness.json").contains("sslmode"));
+            let script = file(&cluster, "pg2/install.sh");
+            let is_verified = sslmode == "verify-full";
+            assert_eq!(probe.contains("sslrootcert"), is_verified);
+            assert_eq!(
+                script.matches("/issuer.crt\n").count() >= 2,
+                is_verified,
+                "{script}"
+            );
+            assert_eq!(
+                script.contains("\nrequire_certificate "),
+                is_verified && changes != in_data
+            );
+        }
+    }
+    let cluster = converted("", &with_certificate(snakeoil, "", true)).unwrap();
+    assert!(instructions::text(&cluster).contains("instead of Debian's snakeoil"));
+    assert!(file(&cluster, "pg1/patroni.yml").contains("ssl_cert_file: /etc/patroni/cluster.crt"));
 }
 
 #[test]

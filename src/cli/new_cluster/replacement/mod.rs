@@ -12,8 +12,9 @@ use super::files::{self, File, file};
 use super::os::Distribution;
 use super::ports::{RAFT_PORT, REST_API_PORT};
 use super::secrets::ClusterSecrets;
-use super::tls::CLUSTER;
+use super::tls::{CLUSTER, ISSUED, ISSUER_FILE, OwnCertificate, PATRONI_DIRECTORY};
 use crate::config::{Commands, replaced, shown};
+use crate::net::tls::Issuer;
 use crate::util::json;
 
 pub mod args;
@@ -22,8 +23,9 @@ mod instructions;
 mod scripts;
 pub(super) mod survey;
 
-/// The key pairs that a successor gets from the survivor. A cluster of version 0.9.0 can have the second.
-const SHARED_KEYS: [&str; 4] = [
+/// The certificates and keys that a successor gets from the survivor. A cluster of version 0.9.0 can have the last two.
+const SHARED_KEYS: [&str; 5] = [
+    ISSUER_FILE,
     CLUSTER.certificate,
     CLUSTER.key,
     "self-signed.crt",
@@ -107,6 +109,7 @@ impl Replacement {
             keeps_pinned_patroni: survivor.has_pinned_patroni,
             tls: survivor.ca.is_some(),
             shared_keys: survivor.shared_keys.iter().map(|it| it.0).collect(),
+            own_certificate: survivor.own_certificate(),
             // The dynamic configuration and the survivor's files already have these.
             fast_failover: false,
             stall_failover: false,
@@ -179,6 +182,38 @@ impl Survivor {
     fn raft_password(&self) -> Zeroizing<String> {
         let quoted = Zeroizing::new(format!("\"{}\"", *self.secrets.raft));
         json::string(&quoted).unwrap_or_default().into()
+    }
+
+    /// Returns how replication verifies PostgreSQL, unless it does so with the files of `--tls` or the cluster's key pair.
+    fn own_certificate(&self) -> Option<OwnCertificate> {
+        let login = self
+            .patroni_yml
+            .lines()
+            .skip_while(|it| it.trim() != "replication:");
+        let value = |key| {
+            let value = login.clone().find_map(|it| it.trim().strip_prefix(key));
+            value.unwrap_or_default().trim_matches([' ', '"', '\''])
+        };
+        let trusted = value("sslrootcert:");
+        let name = trusted
+            .strip_prefix(PATRONI_DIRECTORY)
+            .and_then(|it| it.strip_prefix('/'));
+        if name == Some(CLUSTER.trusted) || (name == Some(ISSUED.trusted) && self.ca.is_some()) {
+            return None;
+        }
+        let copied = self
+            .shared_keys
+            .iter()
+            .find(|it| Some(it.0) == name && it.0 == ISSUER_FILE);
+        Some(match (value("sslmode:"), copied) {
+            ("verify-full", Some((_, text))) => {
+                OwnCertificate::Verified(Issuer::Pem(text.to_string()))
+            }
+            ("verify-full", None) if trusted.starts_with('/') => {
+                OwnCertificate::Verified(Issuer::Bundle(trusted.into()))
+            }
+            _ => OwnCertificate::Unverified("the survivor does not verify it".into()),
+        })
     }
 
     /// Returns `true` if the successor's script creates this file, which the survivor uses.

@@ -18,10 +18,10 @@ use crate::cli::new_cluster::args::{self, NewHost};
 use crate::cli::new_cluster::existing::inspect::{self, read};
 use crate::cli::new_cluster::existing::{ExistingServer, references};
 use crate::cli::new_cluster::secrets::ClusterSecrets;
-use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
+use crate::cli::new_cluster::tls::{OwnCertificate, PATRONI_DIRECTORY};
 use crate::config::{
     self, ClusterConfig, ConfigSource, DEFAULT_FILE, DEFAULT_PATRONI_FILE, Env, PatroniAccess,
-    PatroniFile, PatroniServer,
+    PatroniFile, PatroniServer, shown,
 };
 use crate::net::Endpoint;
 use crate::reactor;
@@ -59,7 +59,7 @@ pub(in crate::cli::new_cluster) fn plan(
         ));
     }
     if plan.is_of_server() {
-        let server = database(&plan.survivor, &patroni)?;
+        let server = database(&plan, &patroni)?;
         plan.cluster.postgresql = server.version;
         plan.cluster.existing = Some(Box::new(server));
     }
@@ -187,13 +187,27 @@ async fn open_port(plan: &Replacement, members: &MembersReply) -> Option<u16> {
 const MEMORY_FILE: &str = "/etc/patroni/memory.conf";
 
 /// Inspects the primary as `--existing` does.
-fn database(survivor: &Survivor, patroni: &PatroniAccess) -> Result<ExistingServer, String> {
+fn database(plan: &Replacement, patroni: &PatroniAccess) -> Result<ExistingServer, String> {
     let (socket, port) = (
         patroni.socket.as_deref().unwrap_or_default(),
         patroni.port.to_string(),
     );
-    let mut server =
-        ExistingServer::describe(&inspect::facts(&[("PGHOST", socket), ("PGPORT", &port)])?);
+    let mut facts = inspect::facts(&[("PGHOST", socket), ("PGPORT", &port)])?;
+    let (survivor, mut server) = (&plan.survivor, ExistingServer::describe(&facts));
+    if matches!(
+        plan.cluster.own_certificate,
+        Some(OwnCertificate::Verified(_))
+    ) && server.has_certificate_in_data()
+    {
+        inspect::certificate(&mut facts, &plan.cluster.servers);
+        let address = plan.new.address.to_string();
+        if !matches!(facts.certificate, Some(Ok(it)) if it.named_hosts.contains(&address)) {
+            return Err(format!(
+                "the new server will copy {}, so that certificate must also name {address}; renew it first",
+                shown(&server.certificate_file)
+            ));
+        }
+    }
     server.unit = disabled_unit();
     server.is_sized = Path::new(MEMORY_FILE).exists();
     server.outside_configuration.remove(MEMORY_FILE);

@@ -34,16 +34,38 @@ pub(super) fn check_database(cluster: &NewCluster, host: &NewHost) -> Vec<String
 
 /// Returns the steps before and after the start of pg-witness.
 pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> (Vec<Step>, Vec<Step>) {
-    match cluster.existing.as_deref() {
-        None => (Vec::new(), Vec::new()),
-        Some(server) if cluster.has_database(host) => {
-            (Vec::new(), hand_over(server, after_a_mistake(cluster)))
-        }
-        Some(server) => (
-            vec![check_requirements(server)],
-            vec![copy_layout(server), end_preparation(host)],
-        ),
+    let Some(server) = cluster.existing.as_deref() else {
+        return (Vec::new(), Vec::new());
+    };
+    let certificate = check_certificate(cluster, server, host);
+    if cluster.has_database(host) {
+        return (
+            vec![certificate],
+            hand_over(server, after_a_mistake(cluster)),
+        );
     }
+    let (mut before, mut after) = (vec![check_requirements(server)], vec![copy_layout(server)]);
+    // The generating command has checked a certificate that arrives with the data.
+    if server.required_paths.contains_key(&server.certificate_file) {
+        before.push(certificate);
+    } else if !server.has_certificate_in_data() {
+        after.push(certificate);
+    }
+    after.push(end_preparation(host));
+    (before, after)
+}
+
+fn check_certificate(cluster: &NewCluster, server: &ExistingServer, host: &NewHost) -> Step {
+    let own = cluster.own_certificate.as_ref();
+    let trusted = own.and_then(|_| cluster.verification(".").sslrootcert);
+    let check = trusted.map(|it| {
+        let (file, trusted) = (shell_word(&server.certificate_file), shell_word(&it));
+        format!("require_certificate {file} {trusted} {}", host.address)
+    });
+    Step(
+        "Check that the other server will accept this one's certificate.",
+        Vec::from_iter(check),
+    )
 }
 
 fn hand_over(server: &ExistingServer, advice: &str) -> Vec<Step> {

@@ -194,6 +194,15 @@ require_access() {
         'files or create those directories as on the primary, and run this script again'
 }
 
+# require_certificate FILE CA_FILE HOST: libpq also accepts an IP address in the place of a host name.
+require_certificate() {
+    for name in -verify_ip -verify_hostname; do
+        error=$(openssl verify -purpose sslserver -no-CApath -no-CAstore -CAfile "$2" -untrusted "$1" "$name" "$3" "$1" 2>&1) && return
+    done
+    refuse "$1 must be a valid certificate for $3 from the primary's CA, followed by any intermediate ones. Install such a" \
+        "certificate and its key, and run this script again. OpenSSL reports: $error"
+}
+
 is_listening() { grep -qs ":$(printf %04X "$1") 0*:0000 0A" /proc/net/tcp /proc/net/tcp6; }
 
 require_free_ports() {

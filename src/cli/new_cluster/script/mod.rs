@@ -5,7 +5,7 @@ use super::address::HostAddress;
 use super::args::{NewCluster, NewHost};
 use super::platform::Platform;
 use super::ports::STATUS_PORT;
-use super::tls::{CLUSTER, ISSUED};
+use super::tls::{CLUSTER, ISSUED, TRUSTED_BY_PROBE};
 use crate::config::{CONFIG_DIRECTORY, Commands, DEFAULT_FILE, replaced};
 
 mod container;
@@ -239,9 +239,11 @@ fn configure(cluster: &NewCluster, host: &NewHost, owner: &str, ports: &[u16]) -
             "for file in {files} token; do add {owner} $file {CONFIG_DIRECTORY}/$file; done"
         ));
     }
-    if cluster.is_server(host) && cluster.shared_keys.contains(&CLUSTER.certificate) {
-        let file = CLUSTER.certificate;
-        commands.push(format!("add {owner} {file} {CONFIG_DIRECTORY}/{file}"));
+    if cluster.is_server(host) {
+        let trusted = TRUSTED_BY_PROBE
+            .iter()
+            .filter(|it| cluster.shared_keys.contains(it));
+        commands.extend(trusted.map(|it| format!("add {owner} {it} {CONFIG_DIRECTORY}/{it}")));
     }
     let ports = port_list(cluster, &[&[host.raft_port], ports].concat());
     let partners = cluster.partners(host);

@@ -54,8 +54,11 @@ fn checks(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     checks.extend(named.map(|it| format!("require_reverse_lookup {}", it.address)));
     checks.push("find_package".into());
     let remedy = "It belongs to another installation, which this script never replaces";
+    // The operator's own certificate can already be in this directory.
+    let files = private_files(cluster);
+    let files = String::from_iter(files.iter().map(|it| format!(" {PATRONI_DIRECTORY}/{it}")));
     let mut first_run = vec![format!(
-        "require_absent '{remedy}. {advice}' \\\n        {DEFAULT_PATRONI_FILE} /etc/patroni/*.crt"
+        "require_absent '{remedy}. {advice}' \\\n        {DEFAULT_PATRONI_FILE}{files}"
     )];
     let peers = cluster
         .partners(host)
@@ -86,10 +89,18 @@ fn check_no_data(cluster: &NewCluster) -> String {
     format!("require_absent '{remedy}' \\\n        {home}/*/PG_VERSION {home}/*/*/PG_VERSION{own}")
 }
 
+/// Returns the certificates and secrets that the script installs for Patroni and PostgreSQL.
+fn private_files(cluster: &NewCluster) -> Vec<&str> {
+    let mut files = cluster.shared_keys.clone();
+    files.extend(CERTIFICATES.iter().filter(|_| cluster.tls));
+    let secrets = cluster.existing.iter().flat_map(|it| &it.hba_secrets);
+    files.extend(secrets.map(|it| it.name.as_str()));
+    files
+}
+
 fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let mut commands = Vec::new();
-    let mut keys = cluster.shared_keys.clone();
-    keys.extend(CERTIFICATES.iter().filter(|_| cluster.tls));
+    let keys = private_files(cluster);
     // pg_rewind and a base backup would copy a key in the data directory.
     commands.extend(
         keys.iter()

@@ -4,6 +4,7 @@
 //! * `trust`: verifies a certificate for a `usage`; `legacy`: verifies those that only OpenSSL accepts;
 //! * `names`: matches host names; `verifier`: connects `trust` to rustls;
 //! * `chain`: orders certificates for reports; `review`: finds problems in CA files;
+//! * `issuer`: finds the CA of a server's certificate file;
 //! * `peer`: describes a peer's certificate for the expiry warnings;
 //! * `cause`, `unsupported` and `wording`: explain rejections;
 //! * `openssl` and `warnings`: report accepted chains that OpenSSL would reject;
@@ -13,6 +14,7 @@ mod cause;
 mod chain;
 #[cfg(feature = "test-hooks")]
 mod fuzzing;
+mod issuer;
 mod legacy;
 mod names;
 mod openssl;
@@ -36,6 +38,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 #[cfg(feature = "test-hooks")]
 pub use fuzzing::check_certificates;
+pub use issuer::examine;
 pub use review::{check_client_certificate, review_ca_file};
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;

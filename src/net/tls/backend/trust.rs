@@ -22,6 +22,11 @@ const SYSTEM_BUNDLES: [&str; 4] = [
     "/etc/ssl/cert.pem",
 ];
 
+/// Returns the file with this system's CAs.
+pub fn system_bundle() -> Option<&'static Path> {
+    SYSTEM_BUNDLES.iter().map(Path::new).find(|it| it.exists())
+}
+
 /// Trusted certificates.
 pub struct TrustStore {
     file: PathBuf,
@@ -33,11 +38,16 @@ pub struct TrustStore {
 impl TrustStore {
     /// Reads a file that the operator has named.
     pub fn read(file: &Path) -> Result<Self, TlsError> {
-        Ok(Self {
+        Ok(Self::of(file, pem::certificates(file)?))
+    }
+
+    /// Trusts `certificates` as if they were in `file`.
+    pub fn of(file: &Path, certificates: Vec<CertificateDer<'static>>) -> Self {
+        Self {
             file: file.into(),
-            certificates: pem::certificates(file)?,
+            certificates,
             is_private: true,
-        })
+        }
     }
 
     /// Reads `SSL_CERT_FILE`, or else the system's bundle.
@@ -46,8 +56,7 @@ impl TrustStore {
             let read = Self::read(file.as_ref());
             return read.map_err(|error| TlsError::File(format!("SSL_CERT_FILE: {error}")));
         }
-        let mut bundles = SYSTEM_BUNDLES.iter().map(Path::new);
-        let bundle = bundles.find(|it| it.exists()).ok_or_else(|| {
+        let bundle = system_bundle().ok_or_else(|| {
             let why = "this host has no CA bundle; install the package ca-certificates, or name a \
                        CA file";
             TlsError::File(why.into())

@@ -15,7 +15,7 @@ if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/patroni/config.yml /etc/patroni/*.crt
+        /etc/patroni/config.yml /etc/patroni/cluster.crt /etc/patroni/cluster.key
     require_source 10.0.1.1 10.0.2.1
     require_free_ports 2222 2379 8008
 fi

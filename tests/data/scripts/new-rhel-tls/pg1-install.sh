@@ -21,7 +21,7 @@ if ! is_installed; then
     require_lasting_entry pg2.example.org
     require_lasting_entry witness.example.org
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in new-cluster, see pg-witness help starting-over. To replace a lost host, use pg-witness replace-host' \
-        /etc/patroni/config.yml /etc/patroni/*.crt
+        /etc/patroni/config.yml /etc/patroni/cluster.crt /etc/patroni/cluster.key /etc/patroni/ca.crt /etc/patroni/server.crt /etc/patroni/server.key
     require_absent 'To keep that database, see pg-witness help existing-server. Otherwise remove it' \
         /var/lib/pgsql/*/PG_VERSION /var/lib/pgsql/*/*/PG_VERSION
     require_free_ports 2222 2379 8008 5432 8272

@@ -18,7 +18,7 @@ if ! is_installed; then
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
         /etc/pg-witness/config /etc/pg-witness/conf.d/*.json /etc/pg-witness/cluster.crt /var/lib/pg-witness/orders
     require_absent 'It belongs to another installation, which this script never replaces. After a mistake in replace-host, see pg-witness help replace-a-host' \
-        /etc/patroni/config.yml /etc/patroni/*.crt
+        /etc/patroni/config.yml /etc/patroni/cluster.crt /etc/patroni/cluster.key
     require_source 10.0.4.1 10.0.1.1
     require_absent 'This server must have no database; remove that one if nobody needs it' \
         /var/lib/postgresql/*/PG_VERSION /var/lib/postgresql/*/*/PG_VERSION /var/lib/postgresql/15/main/*
@@ -51,7 +51,6 @@ systemctl daemon-reload
 
 # Check that this server can run the database.
 require_access \
-    -r /etc/ssl/db.crt \
     -r /srv/fast \
     -r /usr/bin/postgres \
     -r /usr/lib/pgaudit.so \
