@@ -49,3 +49,8 @@
       ansible.builtin.command: patronictl -c {{ patroni_config | quote }} resume --wait
       when: "'All servers have moved. End the pause' in steps.stdout"
       changed_when: true
+
+    - name: Show what remains, such as a missing Raft password
+      ansible.builtin.debug:
+        msg: "{{ steps.stdout.partition('All servers have moved.')[2].splitlines() | select | list }}"
+      when: "'pg-witness help' in steps.stdout.partition('All servers have moved.')[2]"

@@ -16,7 +16,8 @@ raft:
   partner_addrs:                    # the servers
     - 10.0.1.1:2222
     - 10.0.2.1:2222
-  # password: "choose-one"          # the same on all nodes; without it nothing is encrypted
+  # password: "choose-one"          # the same on all nodes; etcd3 requires it, and without
+                                    # it nothing is encrypted
 
 log:
   level: INFO

@@ -18,6 +18,7 @@ use std::path::PathBuf;
 
 use log::LevelFilter;
 use pysyncobj::address::Address;
+use pysyncobj::utility::MissingPasswords;
 
 use crate::util::logging::LogFormat;
 use crate::util::secret::Secret;
@@ -57,6 +58,7 @@ pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHE
 pub(crate) use patroni::etcd_leftovers;
 pub use patroni::etcd3_section::Etcd3Section;
 pub use patroni::migration::PatroniFile;
+pub use patroni::ownership::{Accounts, Ownership};
 pub use patroni::server::{PatroniAccess, PatroniServer};
 pub use probe::{LoginHost, ProbeConfig, SslMode};
 pub use reload::port::{PortChange, PortFiles, port_change};
@@ -69,7 +71,7 @@ pub use source::demo::DEMO_CLUSTER;
 pub use source::env::Env;
 pub use source::file::{is_configuration, read_password};
 pub use source::load::{DEMO, appliance_alone, load, load_unwritten, load_usable};
-pub use source::variables::ON_A_BOARD;
+pub use source::variables::{ALLOW_NO_PASSWORD, ON_A_BOARD};
 pub use values::network::Subnet;
 pub use values::remote::{HttpUrl, endpoint};
 pub use values::tls::TlsListener;
@@ -172,6 +174,17 @@ impl ClusterConfig {
                 port: self.self_addr.port(),
             });
         }
+    }
+
+    /// Returns the passwords that a member with an `etcd3` port lacks, unless they are declined. Client
+    /// certificates count as a login.
+    pub fn missing_passwords(&self) -> MissingPasswords {
+        let etcd3 = self.etcd3.as_ref().filter(|it| !it.allows_no_password);
+        let password = self.password.as_ref();
+        etcd3.map_or_else(MissingPasswords::default, |etcd3| MissingPasswords {
+            raft: password.is_none_or(|it| it.expose().is_empty()),
+            etcd3: etcd3.is_open(),
+        })
     }
 
     /// Where to listen: `bind_addr`, else the port of `self_addr` on every
@@ -300,6 +313,9 @@ pub const DEFAULT_FILE: &str = "/etc/pg-witness/config";
 
 /// The location of Patroni's configuration in Debian's package and in a cluster from `new-cluster`.
 pub const DEFAULT_PATRONI_FILE: &str = "/etc/patroni/config.yml";
+
+/// The command that shows how to add the Raft password and the login of the `etcd3` port.
+pub const ADDING_PASSWORDS: &str = "pg-witness help adding-the-missing-passwords";
 
 /// The command-line options that select the configuration.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

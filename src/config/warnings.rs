@@ -9,7 +9,7 @@ use super::error::{Place, shown};
 use super::patroni::value_lints;
 use super::schema::section::Section;
 use super::values::address::{ip, is_loopback};
-use super::{Bootstrap, ClusterConfig};
+use super::{ADDING_PASSWORDS, ALLOW_NO_PASSWORD, Bootstrap, ClusterConfig};
 
 /// The password is the only key of the Raft traffic, and PySyncObj derives it with a fixed salt.
 const PASSWORD_BYTES_MIN: usize = 16;
@@ -18,7 +18,7 @@ const PASSWORD_BYTES_MIN: usize = 16;
 pub fn of_cluster(written: &Section, cluster: &ClusterConfig) -> Vec<String> {
     let mut doubts = partners(written, cluster);
     doubts.extend(loopback(written, cluster));
-    doubts.extend(plain(cluster, &written.place));
+    doubts.extend(unprotected(cluster, &written.place).or_else(|| plain(cluster, &written.place)));
     doubts.extend(password(written, cluster));
     let data_dir = written.text("data_dir");
     doubts.extend(data_dir.and_then(|said| value_lints::of_value(&said.value, &said.place)));
@@ -86,6 +86,20 @@ fn loopback(written: &Section, cluster: &ClusterConfig) -> Option<String> {
     ))
 }
 
+/// Warns that a server lacks a password. The file is valid, because an existing group must keep running.
+fn unprotected(cluster: &ClusterConfig, place: &Place) -> Option<String> {
+    let missing = cluster.missing_passwords();
+    let lacks = match (missing.raft, missing.etcd3) {
+        (false, false) => return None,
+        (true, false) => "no Raft password",
+        (false, true) => "no login on its etcd3 port",
+        (true, true) => "neither a Raft password nor a login on its etcd3 port",
+    };
+    Some(format!(
+        "{place}: the cluster has {lacks}, so others can run commands as postgres. A new Raft group does not form, and an existing one raises an alarm. See {ADDING_PASSWORDS}, or accept the risk with {ALLOW_NO_PASSWORD}=true on each server"
+    ))
+}
+
 /// B5: warns that without a password, any client that reaches the port can act as a member.
 fn plain(cluster: &ClusterConfig, place: &Place) -> Option<String> {
     let bind = cluster.bind();
@@ -102,7 +116,7 @@ fn plain(cluster: &ClusterConfig, place: &Place) -> Option<String> {
         None => "10.0.1.1,10.0.2.1".into(),
     };
     Some(format!(
-        "{}: not set, so anybody who reaches {bind} can read and write the DCS, and add and remove Raft members. Set the same password on all members, or restrict access with PG_WITNESS_ALLOW_FROM={networks}, or allow_from in the JSON",
+        "{}: not set, so anybody who reaches {bind} can read and write the DCS, and add and remove Raft members. Set the same password on all members, or restrict access with PG_WITNESS_ALLOW_FROM={networks}, or allow_from in the JSON. If the servers use etcd3, a new Raft group needs the password",
         place.key("password")
     ))
 }

@@ -55,6 +55,7 @@ pub fn status(
         has_vote: true,
         leader_is_silent: false,
         disk_fault: None,
+        missing_passwords: Default::default(),
         etcd3: None,
         partners: addresses(partners).into_iter().map(partner).collect(),
         readonly: Vec::new(),

@@ -298,6 +298,7 @@ fn status(group: &Group, held: &Held, me: &Address) -> StatusReply {
         has_vote: true,
         leader_is_silent: false,
         disk_fault: None,
+        missing_passwords: Default::default(),
         etcd3: None,
         partners: Vec::new(),
         readonly: Vec::new(),

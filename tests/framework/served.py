@@ -12,7 +12,7 @@ from typing import Any
 from . import paths
 from .certificates import Authority, Identity
 from .ports import free_port
-from .witness import Standalone
+from .witness import WITHOUT_PASSWORDS, Standalone
 
 LIMIT_S = 30
 #: For each port, a path that needs no login.
@@ -73,7 +73,7 @@ class ServedWitness(Standalone):
 
     def start(self) -> "ServedWitness":
         self.write()
-        self.run()
+        self.run(WITHOUT_PASSWORDS)
         self.await_log("etcd3: serving Patroni")
         return self
 

@@ -14,6 +14,8 @@ from .process import Process, await_that
 KINDS = ("rust", "python")
 #: A debug build derives a key in seconds, and on a busy host in many.
 LOG_LIMIT_S = 120
+#: Precedes the command of a member whose test needs an open `etcd3` port.
+WITHOUT_PASSWORDS = ("env", "PG_WITNESS_ALLOW_NO_PASSWORD=true")
 
 
 def configure(file, address, partners, data_dir, password=None, bind=None):

@@ -111,6 +111,7 @@ const IMPURE: &[&str] = &[
     "src/config/replaced.rs",
     "src/config/source/file.rs",
     "src/config/patroni/migration.rs",
+    "src/config/patroni/ownership.rs",
     "src/config/source/service.rs",
     "src/daemon/",
     "src/disk/",

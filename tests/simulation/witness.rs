@@ -76,6 +76,7 @@ impl Setup<'_> {
             url: "http://127.0.0.1:2379".into(),
             login: None,
             tls: None,
+            allows_no_password: true,
         }
     }
 

@@ -15,9 +15,11 @@ use rustix::fs::Access;
 use super::check::{ANSWER_TIME, CheckResult};
 use super::ports::{self, PortOwner};
 use super::{path_mtu, tls};
-use crate::config::Config;
+use crate::config::{ADDING_PASSWORDS, ClusterConfig, Config};
 use crate::disk;
 use crate::driver::derive_keys;
+use crate::member::eligibility::passwords::Exposure;
+use crate::member::eligibility::recovery::ReportedState;
 use crate::reactor;
 use crate::transport::utility_client::ask_status;
 use crate::util::limits::CLOCK_MIN;
@@ -51,14 +53,17 @@ pub async fn check(config: &Config, mut report: impl FnMut(CheckResult)) {
         let asked: Vec<_> = partners
             .map(|address| reactor::spawn(partner_and_path(address, keys.clone())))
             .collect();
+        let mut replies = Vec::new();
         for answer in asked {
             let (findings, status) = answer.await;
             findings.into_iter().for_each(&mut say);
+            replies.extend(status.clone());
             let status = status.filter(|_| listener != PortOwner::Other);
             if let Some(finding) = status.and_then(|it| not_dialling(&it, &cluster.self_addr)) {
                 say(finding);
             }
         }
+        unprotected(cluster, &replies).into_iter().for_each(say);
     }
     tls::connections(config).await.into_iter().for_each(report);
 }
@@ -89,6 +94,18 @@ fn not_dialling(status: &StatusReply, me: &Address) -> Option<CheckResult> {
             me.port()
         ))
     })
+}
+
+/// Fails if the partners' `replies` show a new group that will not form for lack of a password.
+fn unprotected(cluster: &ClusterConfig, replies: &[StatusReply]) -> Option<CheckResult> {
+    let is_empty = |it: &StatusReply| ReportedState::by(it).has_empty_log;
+    if replies.is_empty() || !replies.iter().all(is_empty) {
+        return None;
+    }
+    let exposure = Exposure::seen_by(cluster, replies)?;
+    Some(CheckResult::bad(format!(
+        "a new Raft group does not form, because {exposure}; see {ADDING_PASSWORDS}"
+    )))
 }
 
 fn clock() -> CheckResult {

@@ -54,7 +54,8 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "With --write, the command creates /etc/pg-witness/config from the raft section, adds \
              an etcd3 section to FILE, and archives outdated Raft state. A new etcd3 port gets a \
              password. With --back --write, the command removes the etcd3 section, or comments it \
-             out if you wrote it.",
+             out if you wrote it. If other accounts could read a password in FILE, it gets \
+             Patroni's account as its owner, and mode 600.",
             "The command fails before the first step if FILE names another DCS or other etcd \
              servers, or if --write would fail.",
             "The output also recommends failsafe_mode and python3-etcd if they are missing.",

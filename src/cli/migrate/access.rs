@@ -2,11 +2,12 @@
 
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags};
 use rustix::process::{getegid, geteuid, getgroups};
+
+use crate::config::Ownership;
 
 /// Verifies that files can be created and renamed in `directory`. If it does not exist, checks the
 /// ancestor in which it would be created.
@@ -43,15 +44,15 @@ pub(super) fn check_new_file(path: &Path, owner: Option<(u32, u32)>) -> io::Resu
     if let Some((user, group)) = owner.filter(|_| !geteuid().is_root()) {
         let mut groups = getgroups()?.into_iter().chain([getegid()]);
         if user != geteuid().as_raw() || !groups.any(|it| it.as_raw() == group) {
-            let why = "the file's owner cannot be preserved; run this command as root";
+            let why = "the file's owner cannot be set; run this command as root";
             return Err(io::Error::other(why));
         }
     }
     Ok(())
 }
 
-/// Verifies that the file at `path` can be replaced by a new one with the same owner.
-pub(super) fn check_replaceable(path: &Path) -> io::Result<()> {
+/// Verifies that the file at `path` can be replaced by a new one with the same owner, or with `new`.
+pub(super) fn check_replaceable(path: &Path, new: Option<Ownership>) -> io::Result<()> {
     let metadata = fs::metadata(path)?;
     if !metadata.is_file() {
         return Err(io::Error::other("it is not a regular file"));
@@ -62,5 +63,6 @@ pub(super) fn check_replaceable(path: &Path) -> io::Result<()> {
     if status.is_ok_and(|status| status.stx_attributes.intersects(fixed)) {
         return Err(io::Error::other("it is a mount point or immutable"));
     }
-    check_new_file(&path, Some((metadata.uid(), metadata.gid())))
+    let Ownership { user, group, .. } = new.unwrap_or(Ownership::of(&metadata));
+    check_new_file(&path, Some((user, group)))
 }

@@ -1,9 +1,12 @@
 //! The configuration files of a server, before and after its Patroni changes the store.
 
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{OpenOptionsExt as _, chown};
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+use rustix::process::{getegid, geteuid};
 
 use super::access;
 use super::args::MigrateArgs;
@@ -11,21 +14,19 @@ use super::plan::{LocalMember, PatroniStore};
 use crate::cli::failure::Failure;
 use crate::cli::password;
 use crate::config::{
-    self, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env, Etcd3Config,
-    Etcd3Section, PatroniFile,
+    self, Accounts, Bind, ClusterConfig, Config, ConfigSource, DEFAULT_PATRONI_FILE, Env,
+    Etcd3Section, Ownership, PatroniFile,
 };
 use crate::disk;
 use crate::driver::offline;
 use crate::net::tls::{TlsClient, TlsServerFiles};
 use crate::util::json::encode;
 use crate::util::limits::CLUSTER_NAME_BYTES_MAX;
+use crate::util::secret::Secret;
+use crate::util::text::shell_word;
 
 /// The account of the service.
 const ACCOUNT: &str = "pg-witness";
-
-const OPEN_PORT: &str = "The existing configuration of pg-witness sets no password for the etcd3 port,\n\
-     so every local account can run commands as postgres. To add one, see\n\
-     pg-witness help adding-a-password-to-a-running-port.";
 
 /// What the files of this server say.
 pub(super) struct Files {
@@ -76,13 +77,13 @@ impl Files {
         Ok(files)
     }
 
-    /// Patroni's file as it is to be; none if it is so already.
-    fn changed_patroni(&self, target: PatroniStore) -> Result<Option<PatroniFile>, Failure> {
+    /// Returns Patroni's configuration as it is to be.
+    fn changed_patroni(&self, target: PatroniStore) -> Result<PatroniFile, Failure> {
         let needs_login = self.own.is_none() && self.patroni.etcd3_login().is_none();
-        Ok(match (target, self.patroni.has_etcd3()) {
-            (PatroniStore::Etcd3, true) if !needs_login => None,
-            (PatroniStore::Etcd3, _) => Some(self.patroni.with_etcd3(&self.etcd3)?),
-            (PatroniStore::Raft, false) => None,
+        let changed = match (target, self.patroni.has_etcd3()) {
+            (PatroniStore::Etcd3, true) if !needs_login => self.patroni.clone(),
+            (PatroniStore::Etcd3, _) => self.patroni.with_etcd3(&self.etcd3)?,
+            (PatroniStore::Raft, false) => self.patroni.clone(),
             // Relative to the folder in which Patroni was started.
             (PatroniStore::Raft, true) if self.raft.data_dir.is_relative() => {
                 return Err(Failure::Failed(format!(
@@ -91,8 +92,16 @@ impl Files {
                     self.raft.self_addr
                 )));
             }
-            (PatroniStore::Raft, true) => Some(self.patroni.without_etcd3(&self.etcd3.address)?),
-        })
+            (PatroniStore::Raft, true) => self.patroni.without_etcd3(&self.etcd3.address)?,
+        };
+        let journal = pysyncobj_file(&self.raft, "journal");
+        Ok(changed.restricted(&journal, &Accounts::of_host()))
+    }
+
+    /// Returns the Raft password in use. It may have been added or changed since the migration.
+    pub(super) fn raft_password(&self) -> Option<&Secret> {
+        let member = self.member().filter(|_| self.patroni.has_etcd3());
+        member.unwrap_or(&self.raft).password.as_ref()
     }
 
     /// This server's member as pg-witness has it, if it serves Patroni.
@@ -139,12 +148,19 @@ impl Files {
         env: &Env,
     ) -> Vec<String> {
         let mut found = Vec::new();
-        if let Ok(Some(patroni)) = self.changed_patroni(order.target) {
-            for file in patroni.changed_files() {
-                found.extend(unwritable(file, access::check_replaceable(file)));
+        if let Ok(patroni) = self.changed_patroni(order.target) {
+            for (file, new) in patroni.changed_files() {
+                found.extend(unwritable(file, access::check_replaceable(file, new)));
             }
         }
         if order.target == PatroniStore::Raft {
+            if self.raft_password() != self.raft.password.as_ref() {
+                found.push(format!(
+                    "{}: raft.password is not the group's Raft password; copy that from {}",
+                    order.patroni.display(),
+                    order.config.display()
+                ));
+            }
             let directory = &self.raft.data_dir;
             if pysyncobj_files(&self.raft).next().is_some() {
                 found.extend(unwritable(directory, access::check_directory(directory)));
@@ -177,14 +193,27 @@ impl Files {
         found
     }
 
-    /// Returns a warning if every local account can use the port after the migration.
-    pub(super) fn exposure(&self) -> Option<String> {
-        let existing = self.member().and_then(|it| it.etcd3.as_ref());
-        if existing.is_some_and(Etcd3Config::is_open) {
-            return Some(OPEN_PORT.into());
-        }
-        let changed = self.changed_patroni(PatroniStore::Etcd3).ok()?;
-        changed.as_ref().unwrap_or(&self.patroni).etcd3_exposure()
+    /// Returns a paragraph for each file of Patroni whose owner or mode exposes a password.
+    pub(super) fn restrictions(&self, target: PatroniStore) -> String {
+        let Ok(patroni) = self.changed_patroni(target) else {
+            return String::new();
+        };
+        let paragraph = |(file, new): (&Path, Option<Ownership>)| {
+            let owner = Accounts::of_host().name(new?.user);
+            let file = shell_word(&file.to_string_lossy());
+            Some(if self.is_written(target) {
+                format!(
+                    "\nWarning: other accounts can read a password in {file}.\n\
+                     To restrict access, run: chown {owner} {file} && chmod 600 {file}\n"
+                )
+            } else {
+                format!(
+                    "\nTo protect its passwords, --write gives {file} the owner {owner} and mode 600.\n\
+                     Run patronictl as {owner} or root from then on.\n"
+                )
+            })
+        };
+        patroni.changed_files().filter_map(paragraph).collect()
     }
 
     /// Returns the text of the configuration that is created for pg-witness.
@@ -222,7 +251,7 @@ impl Files {
             PatroniStore::Etcd3 => self.reset_member(order, env)?,
         }
         // Patroni's file comes first: after an interruption, the next run takes the password from it.
-        patroni.as_ref().map_or(Ok(()), PatroniFile::write)?;
+        patroni.write()?;
         if order.target == PatroniStore::Etcd3 && self.own.is_none() {
             create(&order.config, &self.new_config(order))
                 .map_err(|error| Failure::Failed(format!("{}: {error}", order.config.display())))?;
@@ -268,6 +297,15 @@ fn set_pysyncobj_aside(raft: &ClusterConfig) -> Result<(), Failure> {
     let folder = &raft.data_dir;
     let failed = |error| Failure::Failed(format!("{}: {error}", folder.display()));
     for file in pysyncobj_files(raft) {
+        // The archive has the dynamic configuration, which can contain passwords.
+        let mut options = File::options();
+        options
+            .read(true)
+            .custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
+        if let Ok(opened) = options.open(&file) {
+            let private = fs::Permissions::from_mode(0o600);
+            opened.set_permissions(private).map_err(failed)?;
+        }
         fs::rename(&file, file.with_added_extension("old")).map_err(failed)?;
     }
     Ok(())
@@ -275,9 +313,12 @@ fn set_pysyncobj_aside(raft: &ClusterConfig) -> Result<(), Failure> {
 
 /// Returns the existing files of Patroni's own member.
 fn pysyncobj_files(raft: &ClusterConfig) -> impl Iterator<Item = PathBuf> {
-    let path = |end| raft.data_dir.join(format!("{}.{end}", raft.self_addr));
-    let files = ["journal", "journal.meta", "dump"].map(path);
+    let files = ["journal", "journal.meta", "dump"].map(|end| pysyncobj_file(raft, end));
     files.into_iter().filter(|file| file.exists())
+}
+
+fn pysyncobj_file(raft: &ClusterConfig, end: &str) -> PathBuf {
+    raft.data_dir.join(format!("{}.{end}", raft.self_addr))
 }
 
 /// Derives a cluster name, which also names a directory, from Patroni's scope, which may be any text.
@@ -331,27 +372,15 @@ fn create(path: &Path, text: &str) -> io::Result<()> {
     if let Some(folder) = path.parent() {
         fs::create_dir_all(folder)?;
     }
-    let fresh = path.with_added_extension("new");
-    let mut options = OpenOptions::new();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(&fresh)?;
-    file.write_all(text.as_bytes())?;
     // Without the account the file is root's.
-    if let Some((user, group)) = account() {
-        chown(&fresh, Some(user), Some(group))?;
-    }
-    file.sync_all()?;
-    fs::rename(&fresh, path)
+    let (user, group) = account().unwrap_or((geteuid().as_raw(), getegid().as_raw()));
+    let mode = 0o600;
+    Ownership { user, group, mode }.write(path, text)
 }
 
 /// User and group of the service's account.
 fn account() -> Option<(u32, u32)> {
-    let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
-    accounts.lines().find_map(|line| {
-        let fields = line.strip_prefix(ACCOUNT)?.strip_prefix(':')?;
-        let mut fields = fields.split(':').skip(1);
-        Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
-    })
+    Accounts::of_host().id(ACCOUNT)
 }
 
 #[cfg(test)]

@@ -21,8 +21,9 @@ use super::commands;
 use super::failure::Failure;
 use super::output::print;
 use crate::api::http::client::PagePlace;
-use crate::config::{DEFAULT_FILE, Env, PatroniServer};
+use crate::config::{ADDING_PASSWORDS, DEFAULT_FILE, Env, PatroniServer};
 use crate::driver::derive_keys;
+use crate::member::eligibility::passwords::Exposure;
 use crate::reactor::{self, Instant, Timer};
 use crate::transport::utility_client::ask_or_why;
 use crate::util::text::shell_word;
@@ -61,6 +62,8 @@ struct Findings {
     left: Vec<String>,
     /// Whether the cluster's dynamic configuration is known to say nothing of `failsafe_mode`.
     lacks_failsafe_mode: bool,
+    /// The passwords that the group lacks, once it has no PySyncObj member.
+    exposure: Option<Exposure>,
 }
 
 /// Looks, writes the files if it is told to, and prints the steps.
@@ -84,10 +87,8 @@ pub(super) fn main(order: &MigrateArgs, env: &Env) -> Result<ExitCode, Failure> 
     }
     if order.target == PatroniStore::Etcd3 {
         print(&advice(order, &findings, env));
-        if let Some(warning) = files.exposure() {
-            print(&format!("\nWarning: {warning}\n"));
-        }
     }
+    print(&files.restrictions(order.target));
     // Once the files are written, the server is without a member until the steps are done.
     if next.is_some_and(|step| step <= MigrationStep::Write) {
         if findings.checks.iter().any(|check| !check.is_good) {
@@ -189,15 +190,26 @@ fn end(order: &MigrateArgs, findings: &Findings) -> String {
         ),
     };
     match order.target {
-        PatroniStore::Etcd3 => text + PROTECTIONS,
+        PatroniStore::Etcd3 => text + PROTECTIONS + &passwords_step(findings.exposure.as_ref()),
         PatroniStore::Raft => text,
     }
+}
+
+/// Returns the last step for a group that lacks a password.
+fn passwords_step(exposure: Option<&Exposure>) -> String {
+    exposure.map_or_else(String::new, |exposure| {
+        format!(
+            "\nThe status raises an alarm, because {exposure}.\n\
+             Others can therefore run commands as postgres. These steps end that, and interrupt no writes:\n\n      \
+             {ADDING_PASSWORDS}\n"
+        )
+    })
 }
 
 /// Looks at this server and asks all members of its group.
 async fn look(target: PatroniStore, files: &Files) -> Findings {
     let raft = &files.raft;
-    let keys = derive_keys(raft.password.clone()).await;
+    let keys = derive_keys(files.raft_password().cloned()).await;
     let mut checks = Vec::new();
     if raft.partner_addrs.len() < 2 {
         checks.push(CheckResult::bad(
@@ -232,6 +244,7 @@ async fn look(target: PatroniStore, files: &Files) -> Findings {
             .filter_map(|other| Some(other.this.as_ref()?.host().to_owned()))
             .collect(),
         lacks_failsafe_mode: can_be_asked && patroni::lacks_failsafe_mode(files).await,
+        exposure: files.member().and_then(|it| Exposure::seen_by(it, &others)),
         checks,
         situation: Situation {
             target,

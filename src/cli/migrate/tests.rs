@@ -274,7 +274,7 @@ fn login_in_one_file_is_copied_to_the_other() {
 }
 
 #[test]
-fn open_port_of_an_older_release_is_migrated_with_a_warning() {
+fn open_port_of_an_older_release_is_migrated_and_named_in_the_last_step() {
     let directory = tempfile::tempdir().unwrap();
     let text = format!(
         "{RAFT}\n# Added by pg-witness migrate. Without this section Patroni uses raft again.\n\
@@ -287,7 +287,23 @@ fn open_port_of_an_older_release_is_migrated_with_a_warning() {
     for (target, expected) in [(PatroniStore::Raft, RAFT), (PatroniStore::Etcd3, &text)] {
         let files = migrated(&order, target);
         assert!(files.is_written(target));
-        assert!(files.exposure().unwrap().contains("no password"));
+        let exposure = Exposure::seen_by(files.member().unwrap(), &[]);
+        let step = passwords_step(exposure.as_ref());
+        assert!(step.contains("no Raft password, and no login on the etcd3 port of 10.0.0.1"));
         assert_eq!(fs::read_to_string(&order.patroni).unwrap(), expected);
     }
+}
+
+#[test]
+fn return_to_raft_needs_a_password_that_was_added_after_the_migration() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut order = order_in(directory.path(), RAFT, "config");
+    migrated(&order, PatroniStore::Etcd3);
+    let own = fs::read_to_string(&order.config).unwrap();
+    let own = own.replace(r#""self_addr""#, r#""password": "added", "self_addr""#);
+    fs::write(&order.config, own).unwrap();
+    order.target = PatroniStore::Raft;
+    let files = Files::read(&order, &Env::default()).unwrap();
+    assert_eq!(files.raft_password(), Some(&Secret::verbatim("added")));
+    assert!(obstacles(&order, LocalMember::PgWitness).contains("raft.password is not the group's"));
 }

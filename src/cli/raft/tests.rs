@@ -122,6 +122,7 @@ fn status(version: &str, state: NodeState) -> StatusReply {
         has_vote: true,
         leader_is_silent: false,
         disk_fault: None,
+        missing_passwords: Default::default(),
         etcd3: None,
         partners: vec![PartnerStatus {
             address: addr("10.0.0.2:2222"),

@@ -11,6 +11,7 @@ use crate::config::cluster;
 use crate::config::error::ConfigError;
 use crate::config::schema::section::Section;
 use crate::config::source::env::Env;
+use crate::config::source::variables::{self, ALLOW_NO_PASSWORD};
 use crate::config::values::{address, tls};
 use crate::net::tls::TlsServerFiles;
 use crate::util::secret::Secret;
@@ -27,6 +28,8 @@ pub struct Etcd3Config {
     pub login: Option<(String, Secret)>,
     /// The certificate files, if the port uses TLS.
     pub tls: Option<TlsServerFiles>,
+    /// Whether the operator has declined the login and the Raft password.
+    pub allows_no_password: bool,
 }
 
 impl Etcd3Config {
@@ -62,6 +65,7 @@ impl Etcd3Config {
             listen: bind.clone(),
             login,
             tls,
+            allows_no_password: variables::is_true(ALLOW_NO_PASSWORD, env)?,
         };
         if config.is_open() && !bind.is_loopback() {
             return Err(listen.place.refuse(format!(

@@ -1,14 +1,14 @@
 //! Edits Patroni's configuration for `pg-witness migrate`: the section `etcd3` is added or removed,
 //! and every other byte is preserved. Patroni uses the first DCS in alphabetical order, so `etcd3`
-//! takes precedence over `raft`, and removing it makes Patroni use `raft` again.
+//! takes precedence over `raft`, and removing it makes Patroni use `raft` again. A file with a password
+//! is also closed to other accounts.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, chown};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::directory;
+use super::ownership::{self, Accounts, Ownership};
 use crate::config::error::{ConfigError, Place, shown};
 use crate::config::patroni;
 use crate::config::source::file;
@@ -35,6 +35,7 @@ const SERVER_KEYS: [&str; 7] = [
 const ETCD_PORT: u16 = 2379;
 
 /// Patroni's file, or its directory of files.
+#[derive(Clone)]
 pub struct PatroniFile {
     place: Place,
     is_directory: bool,
@@ -51,6 +52,8 @@ struct Part {
     is_changed: bool,
     /// Whether every account has access to the file.
     is_public: bool,
+    /// The new owner and mode, if the present ones expose a password.
+    restriction: Option<Ownership>,
 }
 
 impl PatroniFile {
@@ -79,6 +82,7 @@ impl PatroniFile {
                 text: file.text.as_str().into(),
                 is_changed: false,
                 is_public: file.mode & file::USED_BY_ALL != 0,
+                restriction: None,
             });
         }
         Self::of_parts(Place::top(path.display().to_string()), path.is_dir(), parts)
@@ -190,18 +194,20 @@ impl PatroniFile {
         text("url").or(text("proxy")).is_none().then_some(login)
     }
 
-    /// Returns a warning if every account can read the file that contains `etcd3.password`.
-    pub fn etcd3_exposure(&self) -> Option<String> {
-        let mut public = self.parts.iter().filter(|part| part.is_public);
-        public.find_map(|part| {
-            let sections = sections(&part.text, &part.place).ok()?;
-            sections.get(&YamlKey::text("etcd3"))?.get("password")?;
-            Some(format!(
-                "All users can read the etcd3 password in {}.\nTo restrict access, run: {}",
-                part.place,
-                file::commands_to_hide(&part.path)
-            ))
-        })
+    /// Returns the configuration with each file that has a password closed to other accounts than Patroni's.
+    /// That account owns PostgreSQL's data directory, or else `journal`. Nothing is written.
+    #[must_use]
+    pub fn restricted(mut self, journal: &Path, accounts: &Accounts) -> Self {
+        let postgresql = self.sections.get(&YamlKey::text("postgresql"));
+        let data_dir = postgresql.and_then(|it| it.get("data_dir")?.as_str());
+        let patroni = ownership::first_owner(data_dir.map(Path::new).into_iter().chain([journal]));
+        for part in &mut self.parts {
+            let present = part.path.metadata().ok().map(|it| Ownership::of(&it));
+            let present = present.filter(|_| ownership::has_password(&part.text));
+            let wanted = present.map(|it| it.restricted(patroni, accounts));
+            part.restriction = wanted.filter(|_| wanted != present);
+        }
+        self
     }
 
     /// Returns `etcd3.cert`, the file of Patroni's client certificate.
@@ -287,10 +293,15 @@ impl PatroniFile {
         ))
     }
 
-    /// Returns the files that [`Self::write`] replaces.
-    pub fn changed_files(&self) -> impl Iterator<Item = &Path> {
-        let changed = self.parts.iter().filter(|part| part.is_changed);
-        changed.map(|part| part.path.as_path())
+    /// Returns the files that [`Self::write`] replaces, each with its new ownership if that changes.
+    pub fn changed_files(&self) -> impl Iterator<Item = (&Path, Option<Ownership>)> {
+        self.changed_parts()
+            .map(|part| (part.path.as_path(), part.restriction))
+    }
+
+    fn changed_parts(&self) -> impl Iterator<Item = &Part> {
+        let parts = self.parts.iter();
+        parts.filter(|part| part.is_changed || part.restriction.is_some())
     }
 
     /// Writes the files that have changed.
@@ -298,8 +309,13 @@ impl PatroniFile {
     /// # Errors
     /// One of them cannot be written.
     pub fn write(&self) -> Result<(), ConfigError> {
-        for part in self.parts.iter().filter(|part| part.is_changed) {
-            replace(&part.path, &part.text)
+        for part in self.changed_parts() {
+            let replace = |path: PathBuf| {
+                let present = Ownership::of(&path.metadata()?);
+                part.restriction.unwrap_or(present).write(&path, &part.text)
+            };
+            fs::canonicalize(&part.path)
+                .and_then(replace)
                 .map_err(|error| part.place.refuse(format!("cannot be written: {error}")))?;
         }
         Ok(())
@@ -392,22 +408,6 @@ fn sections(text: &str, place: &Place) -> Result<BTreeMap<YamlKey, YamlNode>, Co
     patroni::sections(yaml::parse(text, place)?, place)
 }
 
-/// Replaces the content of a file atomically, and preserves its owner and permissions.
-fn replace(path: &Path, text: &str) -> io::Result<()> {
-    let path = fs::canonicalize(path)?;
-    let before = fs::metadata(&path)?;
-    let fresh = path.with_added_extension("new");
-    // Another account must not open the file before it has its permissions.
-    let mut options = File::options();
-    options.write(true).create(true).truncate(true).mode(0o600);
-    let mut file = options.open(&fresh)?;
-    file.set_permissions(fs::Permissions::from_mode(before.mode()))?;
-    chown(&fresh, Some(before.uid()), Some(before.gid()))?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&fresh, &path)
-}
-
 /// Returns the key of a section `etcd3` that selects TLS. As in Patroni, the scheme of `proxy` or `url`
 /// overrides `protocol`.
 fn tls_key(etcd3: &YamlNode) -> Option<&'static str> {
@@ -418,6 +418,8 @@ fn tls_key(etcd3: &YamlNode) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
     use super::*;
 
     const ADDRESS: &str = "127.0.0.1:2379";
@@ -479,7 +481,10 @@ mod tests {
         assert_eq!(read().rest_api(), Some("a:1"));
 
         let changed = read().with_etcd3(&Etcd3Section::new("1234")).unwrap();
-        assert_eq!(changed.changed_files().collect::<Vec<_>>(), [path("2.yml")]);
+        assert_eq!(
+            Vec::from_iter(changed.changed_files()),
+            [(&*path("2.yml"), None)]
+        );
         changed.write().unwrap();
         assert!(read().has_etcd3());
 
@@ -492,15 +497,25 @@ mod tests {
     }
 
     #[test]
-    fn password_goes_into_a_private_file_or_causes_a_warning() {
+    fn password_goes_into_a_private_file_and_only_files_with_one_are_restricted() {
         let (directory, _) = file(TEXT);
         let path = |name| directory.path().join(name);
-        fs::write(path("tags.yml"), "tags: {}\n").unwrap();
-        for (public, is_exposed) in [("tags.yml", false), ("patroni.yml", true)] {
-            fs::set_permissions(path(public), fs::Permissions::from_mode(0o644)).unwrap();
+        let mode = |name| path(name).metadata().unwrap().mode() & 0o777;
+        for (before, after) in [([0o600, 0o644], [0o600, 0o644]), ([0o644; 2], [0o600; 2])] {
+            for (name, text, mode) in [
+                ("patroni.yml", TEXT, before[0]),
+                ("tags.yml", "tags: {}\n", before[1]),
+                // An interrupted run of an earlier version can have left this.
+                ("tags.yml.new", "", 0o666),
+            ] {
+                fs::write(path(name), text).unwrap();
+                fs::set_permissions(path(name), fs::Permissions::from_mode(mode)).unwrap();
+            }
             let patroni = PatroniFile::read(directory.path()).unwrap();
             let changed = patroni.with_etcd3(&Etcd3Section::new("1234")).unwrap();
-            assert_eq!(changed.etcd3_exposure().is_some(), is_exposed);
+            let changed = changed.restricted(&path("journal"), &Accounts::of_host());
+            changed.write().unwrap();
+            assert_eq!(["patroni.yml", "tags.yml"].map(mode), after);
         }
     }
 

@@ -21,6 +21,7 @@ pub(super) mod directory;
 pub(super) mod etcd3_section;
 pub(crate) mod etcd_leftovers;
 pub(super) mod migration;
+pub(super) mod ownership;
 pub(super) mod raft_conflict;
 pub(super) mod server;
 pub(super) mod value_lints;

@@ -57,7 +57,7 @@ impl Text {
 }
 
 /// Returns the commands that restrict a file to the account that needs to read it.
-pub(in crate::config) fn commands_to_hide(path: &Path) -> String {
+fn commands_to_hide(path: &Path) -> String {
     let accounts = fs::read_to_string("/etc/passwd").unwrap_or_default();
     let owner = fs::metadata(path).map_or(0, |metadata| metadata.uid());
     let us = rustix::process::geteuid().as_raw();

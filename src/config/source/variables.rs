@@ -20,11 +20,16 @@ pub const NOTIFY_SOCKET: &str = "NOTIFY_SOCKET";
 /// even if the file has no section `appliance`.
 pub const ON_A_BOARD: &str = "PG_WITNESS_APPLIANCE";
 
+/// Lets an `etcd3:` group form and run without its passwords. It is no key of the file, because an earlier
+/// version would refuse that after a downgrade.
+pub const ALLOW_NO_PASSWORD: &str = "PG_WITNESS_ALLOW_NO_PASSWORD";
+
 /// The prefix of pg-witness's own environment variables.
 pub const PREFIX: &str = "PG_WITNESS_";
 
 /// The variables that pg-witness reads but that set no key.
-const WITHOUT_KEY: [&str; 10] = [
+const WITHOUT_KEY: [&str; 11] = [
+    ALLOW_NO_PASSWORD,
     ON_A_BOARD,
     "PG_WITNESS_BUG",
     "PG_WITNESS_DEMO",
@@ -88,6 +93,13 @@ pub fn flag(text: &str) -> Option<bool> {
         "false" | "off" | "no" | "0" => Some(false),
         _ => None,
     }
+}
+
+/// Reads a boolean variable that is false by default.
+pub fn is_true(name: &str, env: &Env) -> Result<bool, ConfigError> {
+    let said = env.located(name)?;
+    let written = said.map(|it| value(it, ValueKind::Flag)).transpose()?;
+    Ok(matches!(written, Some(Written::Flag(true))))
 }
 
 /// Parses the value of an environment variable as this type.

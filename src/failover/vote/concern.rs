@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::{Level, NEW_CARD, Remedy, RemedyContext, START_ALL};
+use crate::config::ADDING_PASSWORDS;
 use crate::disk::Persistence;
 use crate::util::codes::codes;
 use crate::util::text::capital;
@@ -17,7 +18,7 @@ codes! {
         PortUnusable = "port-unusable",
         /// The Raft password of another member probably differs.
         PasswordMismatch = "password-mismatch",
-        /// The Raft group has no password, and other hosts can reach its port.
+        /// The Raft group has no password. With `etcd3:`, this is an alarm.
         NoPassword = "no-password",
         /// There is no Raft leader, and this member votes but does not campaign.
         NotStanding = "not-standing",
@@ -29,7 +30,7 @@ codes! {
         VoteNotWanted = "vote-not-wanted",
         /// No Patroni is connected to the `etcd3` port of this member.
         StoreUnused = "store-unused",
-        /// The `etcd3` port requires neither a password nor a client certificate.
+        /// An `etcd3` port requires neither a password nor a client certificate. This is an alarm.
         StoreNoPassword = "store-no-password",
         /// A write to this member's disk has recently taken seconds.
         SlowDisk = "slow-disk",
@@ -262,9 +263,9 @@ impl Concern {
             Self::NoPassword => {
                 "Set the same raft password on all nodes and restart them, or let only the members reach the Raft ports: this one's with allow_from, all others' with a firewall"
             }
-            Self::StoreNoPassword => {
-                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see pg-witness help adding-a-password-to-a-running-port"
-            }
+            Self::StoreNoPassword => &format!(
+                "Set etcd3.username and password in Patroni first, and then etcd3.user and password in pg-witness: see {ADDING_PASSWORDS}"
+            ),
             Self::NotStanding => START_ALL,
             Self::CannotApply => {
                 return Remedy::new(

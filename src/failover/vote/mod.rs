@@ -9,7 +9,7 @@ use std::fmt;
 pub use self::concern::Concern;
 pub use self::vote_state::{Outlook, VoteState};
 use super::{Level, Remedy};
-use crate::config::Commands;
+use crate::config::{ADDING_PASSWORDS, ALLOW_NO_PASSWORD, Commands};
 
 mod concern;
 mod vote_state;
@@ -68,6 +68,8 @@ pub enum Reason {
     NotWanted,
     /// The Raft group does not list it.
     NoMember,
+    /// The group is new, and a server lacks the Raft password or the login of its `etcd3` port.
+    Unprotected,
     /// Its state is new, or was lost, and it is not yet safe to vote (S7).
     Recovering,
     /// Its engine is stopped, to be rebuilt from disk (S14).
@@ -98,6 +100,7 @@ impl Evidence {
     pub fn may_acknowledge(&self) -> bool {
         use Reason::{
             AddressTaken, Diverged, NoMember, Orphaned, OtherGroup, Recovering, Replaced,
+            Unprotected,
         };
         let forbidding = [
             AddressTaken,
@@ -106,6 +109,7 @@ impl Evidence {
             OtherGroup,
             Orphaned,
             NoMember,
+            Unprotected,
             Recovering,
         ];
         !self.reasons().any(|reason| forbidding.contains(&reason))
@@ -121,7 +125,7 @@ impl Evidence {
 
 impl Reason {
     /// All reasons, the most urgent first.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::AddressTaken,
         Self::DiskUnusable,
         Self::DiskHangs,
@@ -134,6 +138,7 @@ impl Reason {
         Self::SharedZone,
         Self::NotWanted,
         Self::NoMember,
+        Self::Unprotected,
         Self::Recovering,
         Self::Restarting,
     ];
@@ -158,6 +163,7 @@ impl Reason {
             Self::SharedZone => "shared-zone",
             Self::NotWanted => "not-wanted",
             Self::NoMember => "no-member",
+            Self::Unprotected => "unprotected",
             Self::Recovering => "recovering",
             Self::Restarting => "restarting",
         }
@@ -186,6 +192,7 @@ impl Reason {
             Self::SharedZone => "shares its zone with a server, and zone_policy is enforce",
             Self::NotWanted => "has left the Raft group, which does not need its vote (vote: auto)",
             Self::NoMember => "is not a member of the Raft group",
+            Self::Unprotected => "does not form a new Raft group that lacks its passwords",
             Self::Recovering => "started without Raft state, and waits until it can vote safely",
             Self::Restarting => "is restarting its Raft engine from disk",
         }
@@ -216,7 +223,8 @@ impl Reason {
             | Self::OtherGroup
             | Self::Orphaned
             | Self::StoreFull
-            | Self::NoMember => Level::Alarm,
+            | Self::NoMember
+            | Self::Unprotected => Level::Alarm,
             Self::SharedZone | Self::Recovering => Level::Warning,
             Self::NeverVotes | Self::NotWanted | Self::Restarting => Level::Advice,
         }
@@ -289,6 +297,12 @@ impl Reason {
                 }
                 None => (&*restart, None),
             },
+            Self::Unprotected => (
+                &*format!(
+                    "Give all members the same Raft password, and each etcd3 port a login: see {ADDING_PASSWORDS}. To accept the risk instead, restart pg-witness on each server with {ALLOW_NO_PASSWORD}=true"
+                ),
+                None,
+            ),
             Self::Recovering if context.may_adopt => (
                 "Bring up all servers; if one will never come back, ",
                 Some(commands.adopt()),

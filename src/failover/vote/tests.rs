@@ -35,7 +35,7 @@ fn no_vote_without_a_reason_where_nothing_may_be_acknowledged() {
 }
 
 /// Reason, name, level, remedy; the most urgent reason first.
-const TABLE: [(Reason, &str, Level, &str); 14] = [
+const TABLE: [(Reason, &str, Level, &str); 15] = [
     (
         Reason::AddressTaken,
         "address-taken",
@@ -112,6 +112,14 @@ const TABLE: [(Reason, &str, Level, &str); 14] = [
         Level::Alarm,
         "Restart this witness, which then asks to be added, or run: \
          pg-witness raft add 10.0.1.1:2222 10.0.3.9:2222",
+    ),
+    (
+        Reason::Unprotected,
+        "unprotected",
+        Level::Alarm,
+        "Give all members the same Raft password, and each etcd3 port a login: see pg-witness help \
+         adding-the-missing-passwords. To accept the risk instead, restart pg-witness on each \
+         server with PG_WITNESS_ALLOW_NO_PASSWORD=true",
     ),
     (
         Reason::Recovering,

@@ -28,6 +28,7 @@ impl Member {
             }
             Reason::NotWanted => self.data_nodes_if_withdrawn().is_some(),
             Reason::NoMember => !self.is_member(&self.me),
+            Reason::Unprotected => self.awaits_passwords(),
             Reason::Recovering => {
                 voter_status == VoterStatus::Recovering || planted(Bug::NeverAVoter)
             }

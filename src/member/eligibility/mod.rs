@@ -6,6 +6,7 @@
 //! * `evidence`: collects all current reasons against voting.
 //! * `bootstrap`: rules for a member that starts without state.
 //! * `recovery`: the proofs that make such a member a voter.
+//! * `passwords`: keeps a new group from forming without its passwords.
 //! * `voter_status`: passes events to `recovery` and persists its decisions.
 //! * `stale_log`: detects a log from a history that the cluster has replaced.
 //! * `quarantine`: enters and leaves the states `diverged` and `orphaned`.
@@ -23,6 +24,7 @@ mod evidence;
 pub(super) mod generation;
 pub(crate) mod identity;
 pub(super) mod other_groups;
+pub(crate) mod passwords;
 mod quarantine;
 pub(crate) mod recovery;
 mod rivalry;

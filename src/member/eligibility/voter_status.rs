@@ -95,6 +95,7 @@ impl Member {
     }
 
     fn conclude(&mut self, proof: Option<Proof>) {
+        let proof = proof.filter(|proof| !self.refuses_to_form(proof));
         let conclusion = Conclusion::of(
             proof.as_ref(),
             self.eligibility.peer_evidence(),

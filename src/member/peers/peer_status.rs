@@ -105,6 +105,9 @@ impl Member {
         asked: Instant,
         reply: Result<&StatusReply, &NoReply>,
     ) {
+        if let Ok(status) = reply {
+            self.note_missing_passwords(peer, status);
+        }
         self.note_status(peer, asked, reply);
         // S13: the peer may have restarted since it replied. The new connection has its own request.
         let is_newer = |connection: &Rc<Connection>| connection.age(self.now) < self.since(asked);

@@ -79,6 +79,7 @@ impl Member {
             leader_is_silent: leader.as_ref().is_some_and(|it| self.is_leader_silent(it)),
             disk_fault: self.disk_fault().map(|it| it.to_string()),
             etcd3: self.client_url(),
+            missing_passwords: self.config.missing_passwords(),
             partners,
             readonly: self
                 .readers

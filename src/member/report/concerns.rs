@@ -9,6 +9,7 @@ use pysyncobj::address::Address;
 use crate::config::Subnet;
 use crate::failover::{Concern, Note};
 use crate::member::Member;
+use crate::member::eligibility::passwords::Exposure;
 use crate::util::limits;
 
 /// How long a running member may take to connect to us before the status warns about it. PySyncObj
@@ -88,10 +89,14 @@ impl Member {
         if let Some(listen) = self.unused_store() {
             add(Concern::StoreUnused, &listen, None);
         }
-        if let Some(etcd3) = self.config.etcd3.as_ref().filter(|it| it.is_open()) {
+        let exposure = self.exposure();
+        let alarms = Vec::from_iter(exposure.iter().flat_map(Exposure::alarms));
+        let is_advice = |concern| alarms.iter().all(|(it, _)| *it != concern);
+        let open_port = self.config.etcd3.as_ref().filter(|it| it.is_open());
+        if let Some(etcd3) = open_port.filter(|_| is_advice(Concern::StoreNoPassword)) {
             add(Concern::StoreNoPassword, &etcd3.listen.to_string(), None);
         }
-        if self.is_open() {
+        if self.is_open() && is_advice(Concern::NoPassword) {
             let about = reach(&self.me, &self.config.allow_from);
             add(Concern::NoPassword, &about, None);
         }
@@ -137,6 +142,8 @@ impl Member {
         if let Some(about) = self.unwanted_vote() {
             add(Concern::VoteNotWanted, &about, None);
         }
+        let alarms = alarms.into_iter().filter(|(it, _)| is_wanted(*it));
+        notes.extend(alarms.map(|(_, note)| note));
         notes
     }
 

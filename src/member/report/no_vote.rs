@@ -35,6 +35,7 @@ impl Member {
                 let data = self.data_nodes_if_withdrawn()?;
                 Some(format!("{data} servers"))
             }
+            Reason::Unprotected => self.exposure().map(|it| it.to_string()),
             Reason::Recovering => Some(self.eligibility.awaits().to_string()),
             _ => None,
         }

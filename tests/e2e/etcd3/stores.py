@@ -128,4 +128,4 @@ class PgWitness(Server):
             "clusters": [{"name": "main", "self_addr": f"127.0.0.1:{free_port()}", "partner_addrs": [],
                           "bootstrap": "new", "etcd3": {"listen": f"127.0.0.1:{port}", **etcd3}}]}))
         configuration.chmod(0o600)
-        super().__init__("pg-witness", witness.command("rust", configuration), port, folder)
+        super().__init__("pg-witness", [*witness.WITHOUT_PASSWORDS, *witness.command("rust", configuration)], port, folder)

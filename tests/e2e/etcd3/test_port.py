@@ -13,7 +13,7 @@ import pytest
 from framework import paths
 from framework.ports import free_port
 from framework.process import Process, await_that
-from framework.witness import launch
+from framework.witness import WITHOUT_PASSWORDS, launch
 
 from e2e.etcd3.stores import LIMIT_S, Etcd, PgWitness
 
@@ -69,7 +69,7 @@ def configure(directory: Path, page: str, raft_port: int, store_port: int, **mor
 
 @contextlib.contextmanager
 def running(file: Path) -> Iterator[Process]:
-    witness = launch(file, file.with_suffix(".log"))
+    witness = launch(file, file.with_suffix(".log"), prefix=WITHOUT_PASSWORDS)
     try:
         await_that(lambda: "etcd3: " in witness.log.read_text(), LIMIT_S, witness.log.read_text)
         yield witness

@@ -28,7 +28,7 @@ def test_a_refusal_is_a_no_only_if_patroni_needs_the_request(tmp_path):
         store.process.kill()
 
 
-def test_a_port_without_a_password_is_reported_as_advice(tmp_path):
+def test_a_declined_password_is_reported_as_advice(tmp_path):
     page = f"127.0.0.1:{free_port()}"
     store = PgWitness(tmp_path, page)
     try:

@@ -1,11 +1,9 @@
 """A running cluster moves from `raft:` to `etcd3:` and back."""
 
 import json
-import os
 import re
 import shlex
 import shutil
-import signal
 
 import yaml
 from framework import paths
@@ -176,34 +174,6 @@ def test_postgres_is_restarted_first_after_a_change_of_the_clock(s, patroni_is):
     s.patronictl("resume", "--wait")
     assert s.await_well() is primary
     assert "is not postmaster" not in primary.log.read_text()[logged:]
-
-
-@scenario(formed=False)
-def test_password_is_added_to_a_running_port(s):
-    """The steps of the manual, for a cluster that an older release has migrated."""
-    logins = {node: node.settings()["etcd3"] for node in s.nodes.values()}
-    for node, login in logins.items():
-        node.edit(etcd3={"hosts": login["hosts"]})
-        s.edit(node, lambda config, login=login: config["clusters"][0].update(etcd3={"listen": login["hosts"]}))
-    primary = s.start().await_well()
-    s.begin()
-    for node, login in logins.items():
-        add_password(s, node, login)
-    s.endure(s.timing["ttl"])
-    s.await_unnoticed(primary)
-
-
-def add_password(s, node, login):
-    assert is_open(node) and "store-no-password" in node.get("status.json")
-    logged, file = len(node.log.read_text()), "/etc/pg-witness/etcd3.password"
-    node.edit(etcd3=login)
-    os.kill(node.patroni.process.pid, signal.SIGHUP)
-    await_that(lambda: "Reloading PostgreSQL configuration" in node.log.read_text()[logged:], 30, s.describe)
-    node.host.install(file, login["password"])
-    s.edit(node, lambda config: config["clusters"][0]["etcd3"].update(user=login["username"], password_file=file))
-    node.host.shell("pg-witness check-config")
-    os.kill(node.store.process.pid, signal.SIGHUP)
-    await_that(lambda: not is_open(node) and "store-no-password" not in node.get("status.json"), 30, s.describe)
 
 
 @scenario(**EXISTING, how=["paused", "switchover"])

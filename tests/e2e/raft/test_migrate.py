@@ -103,7 +103,7 @@ def test_a_configuration_directory_is_moved_and_restored(cluster, tmp_path):
     last.write_text("scope: заказы\n")
     # The store's default port must be free, so the configuration names another.
     member = {"name": "a", "self_addr": cluster.a.address, "partner_addrs": [cluster.b.address],
-              "etcd3": {"listen": f"127.0.0.1:{free_port()}"}}
+              "password": cluster.password, "etcd3": {"listen": f"127.0.0.1:{free_port()}"}}
     Path(command[-1]).write_text(json.dumps({"data_dir": str(tmp_path / "state"), "clusters": [member]}))
     for options, added in (([], {"etcd3": {"hosts": member["etcd3"]["listen"]}}), (["--back"], {})):
         done = subprocess.run([*command, "--write", *options, directory], capture_output=True, text=True)

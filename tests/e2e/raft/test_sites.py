@@ -228,9 +228,11 @@ def test_restarted_cluster_has_the_key_of_its_current_password(tmp_path):
 
 def form_group(name, hosts, **settings):
     """Writes the files of a cluster whose first host is the witness."""
+    settings.setdefault("password", f"the password of {name}")
     addresses = [it.addresses.setdefault(name, f"127.0.0.1:{free_port()}") for it in hosts]
     for host, own in zip(hosts, addresses):
-        store = {} if host is hosts[0] else {"etcd3": {"listen": f"127.0.0.1:{free_port()}"}}
+        port = {"listen": f"127.0.0.1:{free_port()}", "user": "patroni", "password": "only-for-patroni"}
+        store = {} if host is hosts[0] else {"etcd3": port}
         host.write(name, bootstrap="new", partner_addrs=[it for it in addresses if it != own], **store, **settings)
 
 
@@ -281,7 +283,7 @@ def test_appliance_is_not_rebooted_while_any_cluster_needs_its_vote(tmp_path):
     card.mkdir()
     clusters = []
     for name in "north", "south":
-        form_group(name, hosts, password=f"the password of {name}")
+        form_group(name, hosts)
         clusters.append({"name": name, **json.loads((hosts[0].files / f"{name}.json").read_text())})
     clusters.append({"name": "added", "self_addr": f"127.0.0.1:{free_port()}", "bootstrap": "new"})
     (card / "pg-witness.json").write_text(json.dumps({"data_dir": "/data", "clusters": clusters}))

@@ -11,6 +11,7 @@ from pathlib import Path
 from framework import paths
 from framework.network import Machine
 from framework.process import Process
+from framework.witness import WITHOUT_PASSWORDS
 
 from .host import Host
 from .node import STORE_PORT
@@ -82,5 +83,5 @@ class SiteServers:
             if server in self._processes:
                 os.kill(self._processes[server].pid, signal.SIGHUP)
             else:
-                command = ["/usr/local/bin/pg-witness", "run", f"/etc/{server}/config"]
+                command = [*WITHOUT_PASSWORDS, "/usr/local/bin/pg-witness", "run", f"/etc/{server}/config"]
                 self._processes[server] = Process(command, self._folder / f"{server}.log", self.machine)

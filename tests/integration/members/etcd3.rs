@@ -46,6 +46,7 @@ pub fn config_at(address: &Address) -> Etcd3Config {
         url: format!("http://{host}:2379"),
         login: None,
         tls: None,
+        allows_no_password: true,
     }
 }
 

@@ -83,6 +83,7 @@ pub fn fresh_status(me: &Address) -> StatusReply {
         has_vote: true,
         leader_is_silent: false,
         disk_fault: None,
+        missing_passwords: Default::default(),
         etcd3: None,
         partners: Vec::new(),
         readonly: Vec::new(),

@@ -112,6 +112,7 @@ fn store_without_a_patroni_names_the_reverted_file() {
                 url: "http://127.0.0.1:2379".into(),
                 login: None,
                 tls: None,
+                allows_no_password: true,
             }),
             ..config
         };

@@ -343,6 +343,7 @@ fn data_node_members_do_not_count_as_witnesses() {
                 url: format!("http://{}:2379", me.host()),
                 login: Some(("patroni".into(), Secret::verbatim("secret"))),
                 tls: None,
+                allows_no_password: true,
             }),
             ..rig.voter(me, partners)
         };

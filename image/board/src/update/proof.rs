@@ -301,6 +301,7 @@ mod tests {
             has_vote: true,
             leader_is_silent: false,
             disk_fault: None,
+            missing_passwords: Default::default(),
             etcd3: None,
             partners: vec![partner("b"), partner("c")],
             readonly: Vec::new(),

@@ -77,6 +77,7 @@ fn edit(config: &mut Config, port: Option<&str>, rng: &mut StdRng) {
             url: if tls.is_some() { "https" } else { "http" }.into(),
             login: secret.map(|it| ("user".into(), it)),
             tls,
+            allows_no_password: false,
         });
     }
 }

@@ -44,7 +44,8 @@ pub struct ReportedState {
 }
 
 impl ReportedState {
-    fn by(status: &StatusReply) -> Self {
+    /// Extracts those parts from a reply.
+    pub fn by(status: &StatusReply) -> Self {
         let connected = status.partners.iter().filter(|p| p.connected);
         Self {
             has_empty_log: status.commit_idx <= 1

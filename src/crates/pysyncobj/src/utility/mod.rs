@@ -5,8 +5,9 @@ use std::fmt::{self, Write as _};
 use std::sync::Arc;
 
 pub use self::status::{
-    ClientUrl, ExtendedStatus, Latencies, NodeState, PG_WITNESS, PartnerStatus, PasswordReport,
-    SERVES_ETCD3, StatusReply, closes_silent_links, is_authority, is_of_witness, keeps_its_term,
+    ClientUrl, ExtendedStatus, Latencies, MissingPasswords, NodeState, PG_WITNESS, PartnerStatus,
+    PasswordReport, SERVES_ETCD3, StatusReply, closes_silent_links, is_authority, is_of_witness,
+    keeps_its_term,
 };
 use super::error::MessageError;
 use super::pickle::{Encode, PickleWriter};

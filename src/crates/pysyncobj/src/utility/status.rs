@@ -112,6 +112,15 @@ fn release(version: &str) -> Option<[u32; 3]> {
     Some([parts.next()??, parts.next()??, parts.next()??])
 }
 
+/// The passwords that a pg-witness with an `etcd3` port lacks, and that its configuration does not decline.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct MissingPasswords {
+    /// True if the Raft traffic has no password.
+    pub raft: bool,
+    /// True if the `etcd3` port has no login.
+    pub etcd3: bool,
+}
+
 /// The reply to `status`, with one field for each key. Decoding requires `raft_term`,
 /// `commit_idx` and `log_len`; all other keys are optional.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -136,6 +145,8 @@ pub struct StatusReply {
     pub disk_fault: Option<String>,
     /// Where it serves etcd clients of other machines. Only pg-witness does.
     pub etcd3: Option<ClientUrl>,
+    /// The passwords that it lacks. Only pg-witness reports them.
+    pub missing_passwords: MissingPasswords,
     /// The other members.
     pub partners: Vec<PartnerStatus>,
     /// Read-only clients: id, and whether they are connected.
@@ -216,6 +227,10 @@ impl StatusReply {
             leader_is_silent: value.get("leader_is_silent").is_some_and(Value::truthy),
             disk_fault: text(value.get("disk_fault")).map(str::to_owned),
             etcd3: ClientUrl::decode(value),
+            missing_passwords: MissingPasswords {
+                raft: value.get("lacks_raft_password").is_some_and(Value::truthy),
+                etcd3: value.get("lacks_etcd3_login").is_some_and(Value::truthy),
+            },
             partners,
             readonly,
             log_len: need("log_len")?,
@@ -412,6 +427,13 @@ impl StatusReply {
             w.str("etcd3_url");
             w.str(url);
             entry(w, "etcd3_login", u64::from(*login));
+        }
+        let MissingPasswords { raft, etcd3 } = self.missing_passwords;
+        for (key, is_missing) in [("lacks_raft_password", raft), ("lacks_etcd3_login", etcd3)] {
+            if is_missing {
+                w.str(key);
+                w.bool(true);
+            }
         }
         entry(w, "partner_nodes_count", len(self.partners.len()));
         for partner in &self.partners {
