@@ -69,13 +69,15 @@ class IssuedCertificates(HostNames):
         self.cluster.witness.host.shell(f"cd {files} && install -m 600 *.crt server.key token /etc/pg-witness/")
 
 
-@scenario(**LIGHT, clients=(), mock=["with TLS", "without TLS"])
-@scenario(**LIGHT, clients=(), mock="with another CA", addons=(IssuedCertificates,))
+@scenario(**LIGHT, mock=["with TLS", "without TLS"])
+@scenario(**LIGHT, mock="with another CA", addons=(IssuedCertificates,))
 def test_mock_in_the_place_of_a_server_receives_no_password(s, mock):
     primary, standby, secrets = s.primary(), s.standby(), secrets_of(s)
     identity = Authority(s.folder).issue("mock", *s.first_addresses.values()) if mock != "without TLS" else None
-    # This application does not verify the server.
-    s.application.stop()
+    # These applications do not verify the server.
+    applications = [it for it in s.applications() if it.process]
+    for application in applications:
+        application.stop()
 
     def impersonate(node, port, act):
         node.patroni.kill()
@@ -113,7 +115,8 @@ def test_mock_in_the_place_of_a_server_receives_no_password(s, mock):
     impersonate(primary, POSTGRES_PORT, await_replication)
     primary.patroni.start()
     shell(standby, "patronictl resume")
-    s.application.start()
+    for application in applications:
+        application.start()
 
 
 @scenario(**LIGHT, patroni=list(RELEASES))
