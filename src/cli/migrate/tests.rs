@@ -297,7 +297,7 @@ fn open_port_of_an_older_release_is_migrated_and_named_in_the_last_step() {
 #[test]
 fn return_to_raft_needs_a_password_that_was_added_after_the_migration() {
     let directory = tempfile::tempdir().unwrap();
-    let mut order = order_in(directory.path(), RAFT, "config");
+    let mut order = order_in(directory.path(), &format!("{SCOPE}{RAFT}"), "config");
     migrated(&order, PatroniStore::Etcd3);
     let own = fs::read_to_string(&order.config).unwrap();
     let own = own.replace(r#""self_addr""#, r#""password": "added", "self_addr""#);
@@ -306,4 +306,28 @@ fn return_to_raft_needs_a_password_that_was_added_after_the_migration() {
     let files = Files::read(&order, &Env::default()).unwrap();
     assert_eq!(files.raft_password(), Some(&Secret::verbatim("added")));
     assert!(obstacles(&order, LocalMember::PgWitness).contains("raft.password is not the group's"));
+}
+
+#[test]
+fn no_written_or_archived_file_is_readable_by_other_accounts() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = |name| directory.path().join(name);
+    let raft = RAFT.replace("/raft", &directory.path().to_string_lossy());
+    let order = order_in(directory.path(), &format!("{SCOPE}{raft}"), "config");
+    let (journal, archived) = ("10.0.0.1:2222.journal", "10.0.0.1:2222.journal.old");
+    for name in ["config.new", journal] {
+        fs::write(path(name), "").unwrap();
+    }
+    for name in ["config.new", journal, "patroni.yml"] {
+        fs::set_permissions(path(name), fs::Permissions::from_mode(0o644)).unwrap();
+    }
+    let notice = |files: &Files| files.restrictions(PatroniStore::Etcd3);
+    let before = Files::read(&order, &Env::default()).unwrap();
+    assert!(notice(&before).contains("patroni.yml the owner"));
+    assert_eq!(notice(&migrated(&order, PatroniStore::Etcd3)), "");
+    migrated(&order, PatroniStore::Raft);
+    for name in ["config", "patroni.yml", archived] {
+        let mode = path(name).metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o777, 0o600, "{name}");
+    }
 }

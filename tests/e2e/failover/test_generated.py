@@ -20,6 +20,7 @@ from framework.patroni.runbook import Runbook
 from framework.patroni.scenario import rotate, scenario
 from framework.patroni.trouble import NOTICE_S, cluster, offers, page, paste
 from framework.process import Process
+from framework.witness import WITHOUT_PASSWORDS
 
 AS_NOBODY = "setpriv --reuid nobody --regid nogroup --clear-groups"
 #: Longer than the generated `wal_sender_timeout`.
@@ -132,6 +133,11 @@ class GeneratedByOldRelease(Addon):
 
     def adjust_command(self, command: list[str]) -> None:
         command[0] = str(built.program("5f2e40f"))
+
+    def install(self) -> None:
+        # Those files have no login, without which the current binary forms no group.
+        for node in self.cluster.nodes.values():
+            node.store_command = [*WITHOUT_PASSWORDS, *node.store_command]
 
 
 @scenario(addons=(GeneratedByOldRelease,))
