@@ -27,6 +27,7 @@ mod appliance;
 mod arguments;
 pub(crate) mod check_config;
 mod checkpoint;
+mod cluster_key;
 mod commands;
 mod commit_guard;
 mod completions;
@@ -100,6 +101,8 @@ pub enum Invocation {
     Maintain(maintain::MaintainArgs),
     /// Prepare the stop of the Patroni that has this configuration.
     Checkpoint(PathBuf),
+    /// Create or install the cluster's key pair.
+    ClusterKey(cluster_key::KeyArgs),
     /// Install the commit guard for the server of that Patroni.
     InstallCommitGuard(PathBuf),
     /// Print the variables that describe the server in this Patroni configuration.
@@ -196,6 +199,7 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
         Invocation::Adopt { cluster, config } => adopt::main(&to_run(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),
         Invocation::Recover(args) => recover::main(&to_run(&args.config, env)?, &args),
+        Invocation::ClusterKey(args) => cluster_key::main(args),
         Invocation::InstallCommitGuard(file) => commit_guard::main(&file),
         Invocation::Checkpoint(file) => checkpoint::main(&file),
         Invocation::ServerEnv(file) => server_env::main(&file),
@@ -325,6 +329,7 @@ fn meaning(command: &CliCommand, arguments: &mut Arguments) -> Result<Invocation
         "appliance" => Invocation::Appliance(appliance::parse(arguments)?),
         "migrate" => Invocation::Migrate(migrate::args::parse(arguments)?),
         "maintain" => Invocation::Maintain(maintain::parse(arguments)?),
+        "cluster-key" => Invocation::ClusterKey(cluster_key::parse(arguments)?),
         "install-commit-guard" => Invocation::InstallCommitGuard(patroni_file(arguments)),
         "checkpoint" => Invocation::Checkpoint(patroni_file(arguments)),
         "env" => Invocation::ServerEnv(patroni_file(arguments)),

@@ -356,3 +356,8 @@ impl CommandOption {
         self
     }
 }
+
+pub(super) const PROXIES_READY: CommandOption = flag(
+    "--proxies-ready",
+    "Confirm that every HAProxy and keepalived can check the REST API over HTTPS.",
+);

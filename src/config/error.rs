@@ -184,6 +184,12 @@ impl fmt::Display for ConfigError {
 
 impl std::error::Error for ConfigError {}
 
+impl From<ConfigError> for String {
+    fn from(error: ConfigError) -> Self {
+        error.0
+    }
+}
+
 /// Escapes and truncates untrusted text, so that it can be printed on one line.
 pub fn shown(text: &str) -> String {
     const CHARS_MAX: usize = 100;

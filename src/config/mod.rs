@@ -25,6 +25,7 @@ use crate::util::secret::Secret;
 
 pub mod appliance;
 mod cluster;
+mod document;
 mod error;
 mod http;
 mod notify;
@@ -52,6 +53,7 @@ pub use cluster::etcd3::Etcd3Config;
 pub use cluster::placement::{PlacementConfig, VotePolicy, ZonePolicy};
 pub use cluster::selection::{SelectionRules, SkippedFile, StateClaim};
 pub use cluster::timing::Timing;
+pub use document::Document;
 pub use error::{ConfigError, Place, shown};
 pub use http::{FormerPort, HttpConfig, file_token};
 pub use notify::{Channel, HttpFormat, MailRelay, NotifyConfig, NotifyTarget, SHELL};

@@ -66,7 +66,7 @@ pub struct Config {
     pub later_setting: Option<&'static str>,
     /// Whether `pre_promote` ends the readers that would delay a promotion.
     pub ends_readers: bool,
-    /// The runs of the catch-up script, if the cluster needs it.
+    /// The record of the catch-up script, if `new-cluster` has written the cluster.
     pub catch_up: Option<CatchUpRuns>,
     /// The PostgreSQL settings.
     pub postgresql: PostgresSettings,

@@ -3,8 +3,8 @@
 use super::{CliCommand, EXIT_NO, PASSWORD};
 use crate::cli::options::{
     ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CONFIG, CONFIRM_WITHIN, CURRENT_PASSWORD_FILE,
-    FORCE, KEEP_PATRONI, MAINTAIN_WAIT, MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, RAFT_CONFIG,
-    REBOOT, STATIC_ADDRESS, WITNESS, WRITE,
+    FORCE, KEEP_PATRONI, MAINTAIN_WAIT, MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, PROXIES_READY,
+    RAFT_CONFIG, REBOOT, STATIC_ADDRESS, WITNESS, WRITE,
 };
 
 pub(super) const COMMANDS: &[CliCommand] = &[
@@ -41,6 +41,29 @@ pub(super) const COMMANDS: &[CliCommand] = &[
              primary, and without a quorum. See pg-witness help replace-a-host.",
         ],
         options: &[WITNESS, STATIC_ADDRESS],
+        exit_codes: &[],
+    },
+    CliCommand {
+        name: "cluster-key",
+        summary: "Change the key pair with which the servers verify each other.",
+        forms: &[
+            (
+                "create",
+                "Write a new pair to /etc/patroni/next.crt and next.key.",
+            ),
+            (
+                "install",
+                "Adopt that pair, as far as the other members permit.",
+            ),
+        ],
+        details: &[
+            "Run the commands as root on a server. Create the pair once, copy it to the other members, \
+             and run install on each in turn until it reports that the member has finished. The \
+             command reloads Patroni, restarts nothing, and can be run again after an interruption.",
+            "See pg-witness help changing-the-clusters-key. For a cluster without a key, see pg-witness \
+             help securing-a-cluster-of-090.",
+        ],
+        options: &[PROXIES_READY],
         exit_codes: &[],
     },
     CliCommand {

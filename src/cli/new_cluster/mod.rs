@@ -22,7 +22,7 @@ use crate::config::Env;
 mod address;
 mod appliance_steps;
 pub mod args;
-mod existing;
+pub(super) mod existing;
 mod files;
 mod instructions;
 pub(super) mod key_pair;
@@ -32,10 +32,10 @@ mod platform;
 mod ports;
 pub mod replacement;
 mod script;
-mod secrets;
+pub(super) mod secrets;
 mod text;
 mod this_host;
-mod tls;
+pub(super) mod tls;
 
 /// Writes the cluster's directory into the current one.
 pub(super) fn main(mut cluster: NewCluster) -> Result<(), Failure> {

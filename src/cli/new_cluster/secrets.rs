@@ -5,13 +5,13 @@ use zeroize::Zeroizing;
 use super::key_pair::KeyPair;
 
 /// The role in the probe's startup packet. PostgreSQL reserves names that begin with `pg_`.
-pub(super) const PROBE_ROLE: &str = "pg_witness_probe";
+pub(in crate::cli) const PROBE_ROLE: &str = "pg_witness_probe";
 
 /// The role with which the servers run the sync check and the write check.
-pub(super) const WRITE_CHECK_ROLE: &str = "write_check";
+pub(in crate::cli) const WRITE_CHECK_ROLE: &str = "write_check";
 
 /// The role of `pg_rewind`, which would otherwise need the superuser's password.
-pub(super) const REWIND_ROLE: &str = "patroni_rewind";
+pub(in crate::cli) const REWIND_ROLE: &str = "patroni_rewind";
 
 /// The secrets of a cluster, which must need no escaping. The witness host gets only `raft` and
 /// `status_token`.

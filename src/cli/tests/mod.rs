@@ -171,7 +171,7 @@ fn refuses_with_a_remedy() {
         (
             "serve",
             "unknown command \"serve\"; the commands are new-cluster, status, history, topology, members, \
-             health-check, check-config, notify, diagnose, env, maintain, replace-host, migrate, appliance, update, \
+             health-check, check-config, notify, diagnose, env, maintain, replace-host, cluster-key, migrate, appliance, update, \
              recover, adopt, reset, dcs, raft, run, alive, checkpoint, watch-shutdown, \
              install-commit-guard, end-readers, wrap-postgres, \
              completions, help (see --help)",

@@ -139,6 +139,10 @@ codes! {
         NoShutdownWatch = "no-shutdown-watch",
         /// The package's catch-up script has not run on a server.
         CatchUpDue = "catch-up-due",
+        /// A cluster of version 0.9.0 or earlier does not have the cluster's key yet.
+        NoClusterKey = "no-cluster-key",
+        /// Not every member has finished a change of the cluster's key.
+        UnfinishedKeyChange = "unfinished-key-change",
         /// A promotion needs the password of the replication role.
         PromotionNeedsPassword = "promotion-needs-password",
         /// `pg_hba` or `pg_ident` rejects the login that Patroni needs for a promotion.

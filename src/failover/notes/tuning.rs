@@ -43,7 +43,13 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
     ];
     let is_known = !scope.config.is_unreadable;
     let rules = rules.into_iter().filter(move |_| is_known);
-    let with_etcd3 = [shutdown_watch, promotion_password, catch_up_due].into_iter();
+    let with_etcd3 = [
+        shutdown_watch,
+        promotion_password,
+        catch_up_due,
+        cluster_key,
+    ]
+    .into_iter();
     let with_etcd3 = with_etcd3.filter(move |_| is_known && raft.serves_etcd3());
     rules.chain(with_etcd3).filter_map(|rule| rule(scope))
 }
@@ -267,6 +273,24 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
         text,
         Remedy::running(advice, action),
     ))
+}
+
+fn cluster_key(scope: &Scope) -> Option<Note> {
+    let runs = scope.config.catch_up.as_ref()?;
+    if runs.lacks_key {
+        let text = "The servers do not yet verify each other with the cluster's key, so another host can obtain \
+                    the password of Patroni's REST API.";
+        let advice = "See pg-witness help securing-a-cluster-of-090";
+        return Some(note(Topic::NoClusterKey, text, advice.into()));
+    }
+    runs.is_changing_key.then(|| {
+        let text =
+            "A change of the cluster's key is unfinished, so the old key can still be accepted.";
+        let advice = "See pg-witness help changing-the-clusters-key";
+        let note = Note::new(Level::Warning, text);
+        note.about(Topic::UnfinishedKeyChange)
+            .with_remedy(Remedy::from(advice))
+    })
 }
 
 /// This is no part of the verdict, because Patroni's own file can override both lists.

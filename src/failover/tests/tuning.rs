@@ -172,23 +172,23 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         (MAP, r#"{"servers": {"b": 2}}"#, "0.9.0 a."),
         (
             MAP,
-            r#"{"primary": 2, "servers": {"a": 3, "b": 1}}"#,
+            r#"{"primary": 2, "servers": {"a": 4, "b": 1}}"#,
             "0.9.0 b.",
         ),
         (
             MAP,
-            r#"{"primary": 1, "servers": {"a": 3, "b": 3}}"#,
+            r#"{"primary": 1, "servers": {"a": 4, "b": 4}}"#,
             "0.9.0 a.",
         ),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 3}}"#, "a."),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 4}}"#, "a."),
         (
             MAP,
-            r#"{"primary": 2, "servers": {"a": 3, "replaced": 2}}"#,
+            r#"{"primary": 2, "servers": {"a": 4, "replaced": 2}}"#,
             "b.",
         ),
         (MAP, r#"{"generated": 2}"#, "a and b."),
-        (MAP, r#"{"generated": 2, "servers": {"a": 3, "b": 4}}"#, ""),
-        (MAP, r#"{"generated": 3}"#, ""),
+        (MAP, r#"{"generated": 2, "servers": {"a": 4, "b": 5}}"#, ""),
+        (MAP, r#"{"generated": 4}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();
@@ -204,6 +204,40 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
             (_, names) => names.into(),
         });
         assert_eq!(names.unwrap_or_default(), expected, "{config}");
+    }
+}
+
+#[test]
+fn runbook_of_the_key_is_named_until_all_members_have_finished() {
+    const MAP: &str = "patroni_local postgres replicator";
+    let (none, unfinished) = (Some(Topic::NoClusterKey), Some(Topic::UnfinishedKeyChange));
+    for (map, record, expected) in [
+        (
+            MAP,
+            r#"{"generated": 2, "servers": {"a": 4, "b": 4}}"#,
+            none,
+        ),
+        (MAP, r#"{"generated": 2, "next_key": {"a": "3 f"}}"#, none),
+        (MAP, r#"{"generated": 2, "key": "f"}"#, None),
+        (MAP, r#"{"key": "f", "next_key": {"a": "1 e"}}"#, unfinished),
+        (
+            MAP,
+            r#"{"generated": 4, "next_key": {"a": "1 e"}}"#,
+            unfinished,
+        ),
+        (MAP, r#"{"generated": 4}"#, None),
+        ("admins root postgres", "null", None),
+    ] {
+        let mut case = Case::healthy();
+        case.raft.members[0].version = Some("pg-witness 0.7.0 (etcd3)".into());
+        let config = format!(
+            r#"{{"pg_witness_catch_up": {record}, "postgresql": {{"pg_ident": ["{map}"]}}}}"#
+        );
+        case.set("config", &config);
+        let notes = case.judged().notes;
+        let mut topics = [none, unfinished].into_iter().flatten();
+        let found = topics.find(|topic| notes.iter().any(|it| it.is_about(*topic)));
+        assert_eq!(found, expected, "{config}");
     }
 }
 

@@ -8,11 +8,20 @@ use crate::util::json::Object;
 /// That of version 0.9.0 also writes `primary` on a primary. Each value is a revision.
 pub const SECTION: &str = "pg_witness_catch_up";
 
+/// The section's key with the fingerprint of the key pair that `cluster-key` has installed on every member.
+pub const KEY: &str = "key";
+
+/// The section's key with each member's stage while that command is unfinished.
+pub const NEXT_KEY: &str = "next_key";
+
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
-pub const REVISION: u64 = 3;
+pub const REVISION: u64 = 4;
 
 /// The revision of version 0.9.0. The script has only the later steps.
 const BASE_REVISION: u64 = 2;
+
+/// The first revision in which `new-cluster` creates the cluster's key.
+const KEY_REVISION: u64 = 4;
 
 /// The script's path on a server.
 pub const SCRIPT: &str = "/usr/share/pg-witness/catch-up.sh";
@@ -20,34 +29,39 @@ pub const SCRIPT: &str = "/usr/share/pg-witness/catch-up.sh";
 /// The number of servers that are read from the record.
 const SERVERS_MAX: usize = 32;
 
-/// The runs of the script in a cluster that an earlier `new-cluster` has generated or converted.
+/// The runs of the script and of `cluster-key` in a cluster that `new-cluster` has generated or converted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CatchUpRuns {
     generated: u64,
     primary: u64,
     servers: Vec<(String, u64)>,
+    /// `true` if the servers do not yet verify each other with the cluster's key.
+    pub lacks_key: bool,
+    /// `true` if a member has begun to install a key, and not all have finished.
+    pub is_changing_key: bool,
 }
 
 impl CatchUpRuns {
-    /// Returns `None` if the cluster was generated with the current settings, or lacks the map that
-    /// `new-cluster` has written since version 0.7.0.
+    /// Returns `None` if the cluster lacks the map that `new-cluster` has written since version 0.7.0.
     pub(in crate::patroni) fn read(config: &Object<'_>, postgresql: &Object<'_>) -> Option<Self> {
         postgresql.strings_with("pg_ident", IDENT_MAP).next()?;
         let section = config.object(SECTION).unwrap_or_default();
         let servers = section.object("servers").unwrap_or_default();
         let revision = |object: &Object<'_>, key: &str| object.get::<u64>(&[key]).unwrap_or(0);
         let names = servers.names(SERVERS_MAX);
-        let runs = Self {
-            generated: revision(&section, "generated"),
+        let generated = revision(&section, "generated");
+        Some(Self {
+            generated,
+            lacks_key: generated < KEY_REVISION && section.get::<String>(&[KEY]).is_none(),
+            is_changing_key: section.object(NEXT_KEY).is_some_and(|it| !it.is_empty()),
             primary: revision(&section, "primary"),
             servers: Vec::from_iter(names.iter().map(|it| (it.clone(), revision(&servers, it)))),
-        };
-        (runs.generated < REVISION).then_some(runs)
+        })
     }
 
     /// Returns `true` if the script must run on this server.
     pub fn is_due(&self, server: &str) -> bool {
-        self.revision_of(server) < REVISION
+        self.generated.max(self.revision_of(server)) < REVISION
     }
 
     /// Returns `true` if the script of version 0.9.0 must run on this server first. Some of its steps need

@@ -8,12 +8,16 @@ use crate::failover::NoteReason::{Cluster, Member};
 use crate::failover::{Concern, Level, Note, NoteReason, Remedy, Topic};
 
 /// Advice that a default setup gets permanently, and its summary.
-const SUMMARIES: [(NoteReason, &str); 13] = [
+const SUMMARIES: [(NoteReason, &str); 14] = [
     (Member(Concern::NoPassword), "set a Raft password"),
     (Cluster(Topic::OldPysyncobj), "upgrade PySyncObj"),
     (Cluster(Topic::NoFailsafeMode), "enable failsafe_mode"),
     (Cluster(Topic::NoSyncCheck), "enable the sync check"),
     (Cluster(Topic::CatchUpDue), "run the catch-up script"),
+    (
+        Cluster(Topic::NoClusterKey),
+        "see pg-witness help securing-a-cluster-of-090",
+    ),
     (Cluster(Topic::WalSenderTimeout), TUNE),
     (Cluster(Topic::LagLimit), TUNE),
     (Cluster(Topic::NoSlotLimit), TUNE),

@@ -140,6 +140,7 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     primary, standby = upgrade(s)
     assert "not on the witness" in s.witness.host.shell(f"sh {s.folder}/package{DIRECTORY}/catch-up.sh", False).stderr
     standby.update("postgresql", bin_name={"postgres": "postgres"})
+    standby.update("restapi", thread_pool_size=20, request_queue_size=30)
     before = standby.config.read_text()
     assert "Kept: your bin_name" in catch_up(standby) and standby.config.read_text() == before
 

@@ -143,6 +143,10 @@ class Runbook:
             output += self._run_block(self._pending.pop(0))
         return output
 
+    def run_next(self) -> str:
+        """Runs the next block, for a step whose further ones do not apply."""
+        return self._run_block(self._pending.pop(0))
+
     def skip(self, through: int | None = None) -> None:
         """Omits the remaining steps, or those up to and including the step `through`."""
         self._pending = [block for block in self._pending if through is not None and block.step > through]
@@ -229,7 +233,7 @@ class Runbook:
                 continue
             script = "\n".join(group)
             adapted = f"set -e\n{self._adapted(script, member)}"
-            if re.search(r"pg-witness (maintain|status --wait)", script):
+            if re.search(r"pg-witness (maintain|status --wait|cluster-key)|--proxies-ready", script):
                 done = services.attempt(self._cluster, member, adapted)
             else:
                 done = member.host.shell(adapted, check=False)

@@ -11,8 +11,11 @@ use crate::cli::new_cluster::args::NewHost;
 use crate::cli::new_cluster::tls::OwnCertificate;
 use crate::net::tls::{Issuer, ServerCertificate};
 
-/// The certificate that Debian creates for each host.
-const SNAKEOIL: &str = "/etc/ssl/certs/ssl-cert-snakeoil.pem";
+/// The certificates that Debian and version 0.9.0 create for each host.
+const PLACEHOLDERS: [&str; 2] = [
+    "/etc/ssl/certs/ssl-cert-snakeoil.pem",
+    "/etc/patroni/self-signed.crt",
+];
 
 /// The first version of libpq that matches an IP address in `subjectAltName`.
 const IP_NAMES_VERSION: u8 = 15;
@@ -40,7 +43,9 @@ pub(super) fn choose(
         Some(Err(why)) => Some(format!(
             "PostgreSQL would not start again with its ssl_cert_file: {why}"
         )),
-        Some(Ok(it)) if file == SNAKEOIL && it.is_self_signed => against_replacing(facts),
+        Some(Ok(it)) if PLACEHOLDERS.contains(&&*file) && it.is_self_signed => {
+            against_replacing(facts)
+        }
         Some(Ok(ServerCertificate {
             unsupported_key: Some(why),
             ..

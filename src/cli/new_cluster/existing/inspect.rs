@@ -191,7 +191,11 @@ pub(in crate::cli::new_cluster) fn read(file: &str) -> Result<String, String> {
 }
 
 /// Connects as Patroni will: as `postgres`, over the Unix socket, and without a password.
-fn psql(variables: &[(&str, &str)], database: &str, query: &str) -> Result<String, String> {
+pub(super) fn psql(
+    variables: &[(&str, &str)],
+    database: &str,
+    query: &str,
+) -> Result<String, String> {
     if !rustix::process::geteuid().is_root() {
         return Err("this command reads PostgreSQL's files; run it as root".into());
     }

@@ -17,8 +17,9 @@ use crate::util::text::{escaped, is_harmful};
 
 mod certificate;
 pub(super) mod facts;
-mod hba;
+pub(in crate::cli) mod hba;
 pub(super) mod inspect;
+pub(in crate::cli) mod member;
 mod obstacles;
 pub(super) mod references;
 pub(super) mod report;
@@ -100,7 +101,7 @@ pub(super) fn convert(cluster: NewCluster, facts: &Facts) -> Result<NewCluster, 
             server.required_paths.remove(facts.setting(name));
         }
     }
-    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba);
+    server.hba_secrets = hba::extract_secrets(&mut server.pg_hba, "hba");
     Ok(cluster.with_database(server, own_certificate))
 }
 

@@ -1,6 +1,7 @@
 #!/bin/sh
 # Gives this server the settings that new-cluster has gained since version 0.9.0. Run it on each server, in any order.
 # It interrupts no writes, keeps the operator's settings, and can be run again. See pg-witness help the-catch-up-script.
+# With --proxies-ready, it also installs the cluster's key. See pg-witness help securing-a-cluster-of-090.
 #
 # A release that adds a step raises the revision, here and in src/patroni/settings/catch_up.rs. Each step must leave a
 # cluster that the previous release can run.
@@ -8,7 +9,9 @@ set -eu
 cd "$(dirname "$(realpath "$0")")"
 . ./functions.sh
 
-revision=3
+revision=4
+# The first revision in which new-cluster creates the cluster's key.
+key_revision=4
 config=/etc/patroni/config.yml
 
 changed() {
@@ -122,6 +125,23 @@ update_wrapper() {
     changed "bin_name in $config names that wrapper."
 }
 
+# add_to_rest_api FILE: inserts $key with $number before the first key of that section.
+add_to_rest_api() { sed -Ei "/^restapi:/,/^ +[^ #]/s/^( +)[^ #]/\\1$key: $number\\n&/" "$1"; }
+
+# Patroni reads both keys at its next start. It then starts all threads, which count against the unit's limit.
+enlarge_rest_api() {
+    for setting in request_queue_size=1024 thread_pool_size=500; do
+        key=${setting%=*} number=${setting#*=}
+        ! has "$own" "restapi.$key=" || continue
+        if [ "$key" = thread_pool_size ]; then
+            write /etc/systemd/system/patroni.service.d/10-tasks.conf '[Service]' TasksMax=infinity
+            [ ! -d /run/systemd/system ] || systemctl daemon-reload
+        fi
+        edit_own_file "restapi.$key" add_to_rest_api
+        changed "restapi.$key is $number from Patroni's next start, so that silent connections stop no health check."
+    done
+}
+
 # A reload leaves no trace of bin_name, but it rewrites postgresql.conf.
 has_patroni_reloaded() { ! is_wrapped || [ -n "$(find "$PGCONF/postgresql.conf" -newer "$(realpath $config)")" ]; }
 
@@ -154,9 +174,11 @@ record_run() { apply "pg_witness_catch_up: {servers: {$(quoted "$name"): $revisi
 print_remaining_steps() {
     if $has_changed; then echo "$name has caught up."; else echo "$name has caught up, and needed no change."; fi
     echo 'Run this script on the other server too, unless you already have.'
+    has_reached generated $key_revision || has "$dynamic" pg_witness_catch_up.key= ||
+        echo 'The cluster does not have its key yet; see pg-witness help securing-a-cluster-of-090.'
 }
 
-[ $# = 0 ] || refuse "$*: this script has no options; see pg-witness help the-catch-up-script"
+[ "${*:---proxies-ready}" = --proxies-ready ] || refuse "$*: the only option is --proxies-ready; see pg-witness help the-catch-up-script"
 [ "$(id -u)" = 0 ] || refuse 'run this script as root'
 exec 9< functions.sh
 flock -w 600 9 || refuse 'this script is already running on this host'
@@ -165,8 +187,9 @@ read_cluster
 require_earlier_steps
 
 update_wrapper
+enlarge_rest_api
 reload_patroni
 add_commit_guard
 
 record_run
-print_remaining_steps
+if [ $# = 0 ]; then print_remaining_steps; else pg-witness cluster-key install --proxies-ready; fi

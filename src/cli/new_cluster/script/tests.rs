@@ -195,6 +195,10 @@ fn catch_up_script_has_the_revision_of_new_cluster() {
     assert!(generated.contains(&format!("{section}: {{generated: {revision}}}")));
     assert!(script.contains(&format!("\nrevision={revision}\n")));
     assert!(script.contains(&format!("\"{section}: {{")));
+    for key in ["thread_pool_size", "request_queue_size"] {
+        let line = generated.lines().find(|it| it.contains(key)).unwrap();
+        assert!(script.contains(&line.trim().replace(": ", "=")), "{line}");
+    }
 }
 
 #[test]

@@ -1,0 +1,201 @@
+use super::progress::{Member, Progress, STAGES, Stage};
+use super::settings::{self, CURRENT, Verification};
+use super::{fingerprint, records};
+use crate::config::Document;
+
+const LOGINS: &str = "
+postgresql:
+  use_unix_socket: true
+  use_unix_socket_repl: true
+  parameters:
+    port: 5432
+  authentication:
+    replication:
+      username: replicator
+";
+
+fn document(text: &str) -> Document {
+    Document::parse("file", text).unwrap()
+}
+
+fn members() -> Vec<Member> {
+    let list = r#"[{"Member": "pg1", "Host": "10.0.1.1:5433"}, {"Member": "pg.2", "Host": "fd00::2:5433"},
+        {"Member": "pg3", "Host": "far:5433", "Tags": {"nofailover": true}}]"#;
+    Member::list(&document(list), 5433)
+}
+
+#[test]
+fn members_have_their_hosts_and_a_replica_is_no_server() {
+    let found = Vec::from_iter(members().into_iter().map(|it| (it.host, it.is_server)));
+    let expected = [("10.0.1.1", true), ("fd00::2", true), ("far", false)];
+    assert_eq!(found, expected.map(|(host, is)| (host.to_owned(), is)));
+}
+
+#[test]
+fn member_is_at_most_one_stage_ahead_of_every_other() {
+    for (record, limit, rival) in [
+        ("{}", Stage::Accepts, None),
+        ("{key: old}", Stage::Accepts, None),
+        ("{next_key: {pg.2: 3 new}}", Stage::Accepts, None),
+        (
+            "{next_key: {pg.2: 2 new, pg3: 1 new}}",
+            Stage::Presents,
+            None,
+        ),
+        (
+            "{next_key: {pg.2: 2 new, pg3: 3 new}}",
+            Stage::Requires,
+            None,
+        ),
+        (
+            "{next_key: {pg.2: 2 new, pg3: 9 new}}",
+            Stage::Accepts,
+            None,
+        ),
+        (
+            "{next_key: {pg.2: 2 new, pg3: 2 other}}",
+            Stage::Accepts,
+            Some("pg3"),
+        ),
+        (
+            "{next_key: {pg1: 1 other, replaced: 1 other}}",
+            Stage::Accepts,
+            None,
+        ),
+        ("{next_key: [1]}", Stage::Accepts, None),
+        ("{key: new}", Stage::Requires, None),
+    ] {
+        let dynamic = document(&format!("pg_witness_catch_up: {record}"));
+        let progress = Progress {
+            dynamic: &dynamic,
+            fingerprint: "new",
+        };
+        let others = &members()[1..];
+        assert_eq!(
+            (progress.limit(others), progress.rival(others)),
+            (limit, rival),
+            "{record}"
+        );
+    }
+}
+
+#[test]
+fn recorded_stage_is_read_back() {
+    let empty = document("{}");
+    for stage in STAGES {
+        let change = Progress {
+            dynamic: &empty,
+            fingerprint: "1234",
+        }
+        .reached("a: 'b'", stage);
+        let progress = Progress {
+            dynamic: &document(&change),
+            fingerprint: "1234",
+        };
+        assert_eq!(progress.stage("a: 'b'"), Some(stage));
+    }
+}
+
+#[test]
+fn fingerprint_ignores_the_line_ends_of_a_copy() {
+    let pem = "-----BEGIN CERTIFICATE-----\nYW\nJj\n-----END CERTIFICATE-----\n";
+    for text in [pem.to_owned(), pem.replace('\n', "\r\n")] {
+        assert!(fingerprint(&text).starts_with("ba7816bf8f01cfea"));
+    }
+}
+
+/// Returns the names of the files in these keys after each stage.
+fn files(rest_api: &str, keys: &[&str]) -> Vec<String> {
+    let mut file = document(&format!("{rest_api}{LOGINS}"));
+    assert_eq!(settings::obstacle(&file), None);
+    Vec::from_iter(STAGES.map(|stage| {
+        file = settings::at(stage, &file).unwrap();
+        assert!(settings::at(stage, &file).unwrap() == file);
+        let names = keys
+            .iter()
+            .map(|it| file.text(it).unwrap_or("-").replace("/etc/patroni/", ""));
+        Vec::from_iter(names).join(" ")
+    }))
+}
+
+#[test]
+fn rest_api_gets_the_key_in_stages_and_keeps_the_operators_certificates() {
+    let keys = [
+        "ctl.keyfile",
+        "ctl.cacert",
+        "restapi.keyfile",
+        "restapi.cafile",
+    ];
+    for (rest_api, expected) in [
+        (
+            "restapi: {listen: a}",
+            [
+                "next.key both.crt - -",
+                "next.key both.crt next.key both.crt",
+                "cluster.key cluster.crt cluster.key cluster.crt",
+            ],
+        ),
+        (
+            "restapi: {certfile: c, keyfile: k}\nctl: {cacert: ca}",
+            [
+                "next.key ca k -",
+                "next.key ca k both.crt",
+                "cluster.key ca k cluster.crt",
+            ],
+        ),
+        (
+            "restapi: {certfile: c, keyfile: k, cafile: ca}\nctl: {certfile: c, keyfile: k}",
+            ["k - k ca"; 3],
+        ),
+    ] {
+        assert_eq!(files(rest_api, &keys), expected);
+    }
+    let unverifiable = document(&format!("restapi: {{certfile: c}}{LOGINS}"));
+    assert!(
+        settings::obstacle(&unverifiable)
+            .unwrap()
+            .contains("ctl.cacert")
+    );
+}
+
+#[test]
+fn change_of_the_key_ends_with_the_former_text() {
+    let mut file =
+        settings::with_postgresql_key(&document(&format!("restapi: {{listen: a}}{LOGINS}")))
+            .unwrap();
+    file = settings::with_verification(&file, &Verification::pinned(CURRENT.certificate)).unwrap();
+    let before = settings::at(Stage::Requires, &file).unwrap();
+    file = before.clone();
+    for (stage, absent) in STAGES.into_iter().zip(["next.", "cluster.", "both."]) {
+        file = settings::at(stage, &file).unwrap();
+        assert!(!file.as_str().contains(absent), "{}", file.as_str());
+    }
+    assert_eq!(file.as_str(), before.as_str());
+}
+
+#[test]
+fn only_the_records_of_the_clusters_own_logins_require_tls() {
+    for (record, is_changed) in [
+        ("replication replicator 10.0.1.1/32 md5", true),
+        ("replication replicator samehost md5", true),
+        ("postgres patroni_rewind,write_check fd00::2/128 md5", true),
+        ("postgres pg_witness_probe 10.0.3.9/32 md5", true),
+        ("replication replicator 10.0.9.9/32 md5", false),
+        ("replication replicator 10.0.1.1/24 md5", false),
+        ("replication replicator,backup 10.0.1.1/32 md5", false),
+        ("all all 10.0.1.1/32 md5", false),
+        ("all", false),
+    ] {
+        let list = records::with_tls(vec![format!("host {record}")], "replicator", &members());
+        let kind = if is_changed { "hostssl" } else { "host" };
+        assert_eq!(list, [format!("{kind} {record}")]);
+    }
+}
+
+#[test]
+fn line_that_a_reload_would_remove_is_found() {
+    let text = "# Do not edit.\nlocal a\n\nhost b\n";
+    assert_eq!(records::unlisted(text, &["local a"]), Some(4));
+    assert_eq!(records::unlisted(text, &["local a", "host b "]), None);
+    assert_eq!(records::unlisted(text, &[]), None);
+}
