@@ -25,7 +25,7 @@ pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
     certificate.not_after = date_time_ymd(9999, 12, 31);
     certificate.is_ca = IsCa::ExplicitNoCa;
     // OpenSSL finds a trusted certificate by its subject, and two are trusted while the key changes.
-    let subject = format!("pg-witness cluster {:016x}", rand::random::<u64>());
+    let subject = format!("pg-witness cluster {:016x}", crate::reactor::draw::<u64>());
     certificate.distinguished_name = DistinguishedName::new();
     certificate
         .distinguished_name

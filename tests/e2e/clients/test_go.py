@@ -24,7 +24,9 @@ def test_pgx_gives_up_a_waiting_commit_and_lib_pq_awaits_it(s):
 
     for driver in DRIVERS:
         assert commit(driver) == "success"
-        assert "unrecognized configuration parameter" in commit(driver, s.conninfo([s.primary().machine.address], sslmode="require"))
+        assert "unrecognized configuration parameter" in commit(
+            driver, s.conninfo([s.primary().machine.address], sslmode="require")
+        )
     primary, standby = s.primary(), s.standby()
     standby.stop()
     with ThreadPoolExecutor() as pool:
