@@ -17,6 +17,9 @@ pub(in crate::cli) struct KeyPair {
 pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
     use rcgen::{CertificateParams, DistinguishedName, DnType, IsCa, date_time_ymd};
 
+    use crate::net::tls::PeerCertificate;
+    use crate::reactor::draw;
+
     let failed = |error: rcgen::Error| format!("cannot create the cluster's key pair: {error}");
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256);
     let key = Zeroizing::new(key.map_err(failed)?);
@@ -25,7 +28,11 @@ pub(in crate::cli) fn generate() -> Result<KeyPair, String> {
     certificate.not_after = date_time_ymd(9999, 12, 31);
     certificate.is_ca = IsCa::ExplicitNoCa;
     // OpenSSL finds a trusted certificate by its subject, and two are trusted while the key changes.
-    let subject = format!("pg-witness cluster {:016x}", crate::reactor::draw::<u64>());
+    let subject = format!(
+        "{} {:016x}",
+        PeerCertificate::CLUSTER_SUBJECT,
+        draw::<u64>()
+    );
     certificate.distinguished_name = DistinguishedName::new();
     certificate
         .distinguished_name

@@ -243,11 +243,17 @@ fn of_old_releases(scope: &Scope) -> Option<Note> {
     })
 }
 
-/// Without a CA, whoever can intercept the connection can falsify the status, though not the vote.
+/// Without a CA, whoever can intercept the connection can falsify the status, though not the vote. The
+/// certificate of a generated cluster has no CA that the operator could name.
 fn of_unverified_rest_api(scope: &Scope) -> Option<Note> {
     let is_unverified = |member: &&Server| {
         let protection = member.rest_api().map(|it| it.protection);
+        let certificate = member
+            .probe
+            .as_ref()
+            .and_then(|it| it.certificates.rest_api.as_ref());
         protection == Some(Protection::Unverified)
+            && !certificate.is_some_and(|it| it.is_of_a_cluster())
     };
     let names = scope.members.iter().filter(is_unverified);
     let names = Name::join(names.map(|it| &it.name), ", ");

@@ -140,6 +140,14 @@ pub struct PeerCertificate {
 }
 
 impl PeerCertificate {
+    /// The beginning of the common name in a certificate that `new-cluster` has created.
+    pub const CLUSTER_SUBJECT: &str = "pg-witness cluster";
+
+    /// Returns `true` if it claims to be a cluster's own certificate, which has no CA and names no host.
+    pub fn is_of_a_cluster(&self) -> bool {
+        self.subject.starts_with(Self::CLUSTER_SUBJECT)
+    }
+
     /// Returns a name of bounded length, without control characters.
     pub fn displayable(name: &str) -> String {
         let mut name = crate::util::format::harmless(name.chars().take(CERTIFICATE_NAME_BYTES_MAX));

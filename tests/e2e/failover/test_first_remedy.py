@@ -86,7 +86,12 @@ def power_cut_during_copy(s, operator, primary, standby):
 
 
 def unreadable_key(s, operator, primary, standby):
-    primary.host.shell("chown root /etc/patroni/cluster.key")
+    """Patroni needs the cluster's key for the switchover, so PostgreSQL gets its own copy."""
+    primary.host.shell("cp /etc/patroni/cluster.key /etc/patroni/own.key")
+    parameters = {**primary.settings()["postgresql"]["parameters"], "ssl_key_file": "/etc/patroni/own.key"}
+    primary.update("postgresql", parameters=parameters)
+    s.patronictl("reload", "--force", SCOPE, primary.name)
+    await_that(lambda: "own.key" in (primary.postgres_data / "postgresql.conf").read_text(), 30, "the reload")
     s.patronictl("switchover", "--force")
     operator.by_hand["could not load private key"] = lambda _: primary.host.shell("chown postgres /etc/patroni/*.key")
 

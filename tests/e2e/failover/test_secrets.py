@@ -29,8 +29,11 @@ def test_no_password_and_no_row_crosses_the_network(s):
     s.held.append(capture)
     s.start()
     s.begin()
+    await_redundancy(s)
+    await_status(s, r'"unchecked": ?\[\]', options="--json")
     described = shell(s.primary(), "openssl x509 -in /etc/patroni/cluster.crt -noout -text")
     assert all(it in described for it in ("P-256", "00:00:00 1970", "00:00:00 9999")) and "Alternative" not in described
+    await_status(s, "certificate", is_present=False, limit_s=1, options="-v")
     write_row(s)
     s.switch_over(s.primary(), s.standby())
 

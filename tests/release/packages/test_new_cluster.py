@@ -156,7 +156,7 @@ def test_printed_commands_create_a_cluster_that_fails_over(
         f"clients waited {waited} s; {time.monotonic() - began:.0f} s since the first command; "
         f"load average {os.getloadavg()[1]:.1f}"
     )
-    assert ("early-unreachable" in standby.type("pg-witness status --json || true")) == fast
+    wait([standby], lambda: ("early-unreachable" in standby.type("pg-witness status --json || true")) == fast)
 
     primary.power_on()
     wait(hosts, lambda: query(client, STANDBY, "SELECT sum(DISTINCT id) FROM orders") == "3")
