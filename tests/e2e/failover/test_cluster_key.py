@@ -10,7 +10,7 @@ import yaml
 from contract import built
 from framework import clock, generated, paths
 from framework.certificates import Authority
-from framework.patroni import layouts, services
+from framework.patroni import judgement, layouts, replacement, services
 from framework.patroni.administration import await_status, cut_power, shell, sql
 from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
@@ -254,7 +254,7 @@ def test_converted_cluster_is_secured(s, certificate):
     fail_over_and_rewind(s)
 
 
-@scenario(**OLD, has_patroni=[False, True])
+@scenario(**OLD, has_patroni=[False, True], ends_degraded=True)
 def test_securing_locks_out_no_replica(s, has_patroni):
     primary, standby = upgrade(s)
     replica = Replica(s)
@@ -282,6 +282,7 @@ def test_securing_locks_out_no_replica(s, has_patroni):
     assert not has_patroni or replica.node.rest_api_url("").startswith("https:")
     s.switch_over(primary, standby)
     replica.await_current()
+    assert not judgement.lost_writes(s)
 
 
 @scenario(**OLD)
@@ -374,7 +375,7 @@ def assert_lacks(host, certificate):
     assert not host.shell(f"grep -rlF '{certificate.splitlines()[1]}' {directories}", check=False).stdout
 
 
-@scenario(**NEW, addons=(Proxies,))
+@scenario(**NEW, addons=(Proxies,), ends_degraded=True)
 def test_key_is_changed_with_a_replica_and_a_failover_after_each_run(s):
     first, second, replica = s.primary(), s.standby(), Replica(s)
     replica.book("A replica without Patroni").run()
@@ -402,9 +403,10 @@ def test_key_is_changed_with_a_replica_and_a_failover_after_each_run(s):
     assert_lacks(replica.node.host, (s.generated / "pg1/cluster.crt").read_text())
     shell(replica.node, f"pg_ctlcluster {paths.POSTGRES_MAJOR} replica restart")
     replica.await_current()
+    assert not judgement.lost_writes(s)
 
 
-@scenario(**LIGHT, addons=(Proxies,))
+@scenario(**LIGHT, ends_degraded=True)
 def test_replica_with_patroni_takes_turns_or_follows_later(s):
     primary, standby, replica = s.primary(), s.standby(), Replica(s)
     replica.start_with_patroni()
@@ -432,6 +434,7 @@ def test_replica_with_patroni_takes_turns_or_follows_later(s):
     assert FINISHED in services.run(s, replica.node, INSTALL)
     replica.await_current()
     await_status(s, "is unfinished", False)
+    assert not judgement.lost_writes(s)
 
 
 @scenario(**NEW, addons=(WithTls, Proxies))
@@ -469,4 +472,27 @@ def test_key_and_ca_are_changed_with_tls(s):
     for host in (s.client_host, *(it.host for it in s.members.values())):
         host.shell("rm -f /etc/*/server.crt~")
         assert_lacks(host, old_ca)
+    cut_power(s)
+
+
+@scenario(**OLD)
+def test_secured_cluster_replaces_a_stolen_server_and_its_key(s):
+    primary, stolen = upgrade(s)
+    secure(s)
+    for kind in ("crt", "key"):
+        (s.generated / f"pg1/cluster.{kind}").write_text(stolen.host.path(f"/etc/patroni/cluster.{kind}").read_text())
+    stolen.crash()
+    # The successor gets this version's binary.
+    s.addons.remove(s.addon(PreviousRelease))
+    new, directory = replacement.replace(s, stolen, is_moved=False)
+    replacement.change_password(s, directory)
+    replacement.assert_only_the_new_password_works(s, directory)
+    s.await_well()
+    book, began = ProxyRunbook(s, *CHANGING), clock.now()
+    book.run(through=1)
+    copy_key(primary, new)
+    book.skip(through=3)
+    assert FINISHED in book.run(through=4)
+    assert_undisturbed(s, "change_s", began)
+    assert_old_key_is_useless(s, (primary, new))
     cut_power(s)
