@@ -45,6 +45,12 @@ ARCHIVER = "install -m 755 /bin/cp /usr/local/bin/ship; install -d -o postgres /
 WAL_DISK = "install -d -o postgres /srv/disk"
 LOCALE = "localedef -i de_DE -f UTF-8 de_XX.UTF-8"
 LOGS = "install -d -o postgres /srv/logs"
+REQUEST = "openssl req -x509 -newkey rsa:2048 -noenc"
+#: The CA's key is in the directory that the second server gets, which can therefore issue its own certificate.
+ISSUE = (
+    f"cd /etc/postgresql/15/main; {REQUEST} -CA root.crt -CAkey root.key -subj /CN=db -keyout db.key -out db.crt "
+    "-addext basicConstraints=CA:FALSE -addext subjectAltName=IP:$(hostname -I | cut -d ' ' -f 1); chown postgres db.*"
+)
 
 #: For each major version, the Debian release, the options, and the variations that its server has together.
 SERVERS = {
@@ -84,6 +90,21 @@ SERVERS = {
                 "sql 'SELECT 1::money' | grep 1,00 && ! dpkg -s locales-all",
                 "install the locale",
                 LOCALE,
+            ),
+            Variation(
+                "own certificate",
+                f"cd $etc; {REQUEST} -subj /CN=root -keyout root.key -out root.crt; {ISSUE}; "
+                "setting ssl_cert_file $etc/db.crt; setting ssl_key_file $etc/db.key",
+                'sql "SHOW ssl_cert_file" | grep db.crt && grep verify-full /etc/patroni/config.yml',
+                "must be a valid certificate for 10.0.2.1",
+                ISSUE,
+                "verify each other with its CA",
+            ),
+            Variation(
+                "secret in pg_hba.conf",
+                "record 'host all directory all ldap ldapserver=127.0.0.1 ldapbasedn=x ldapbinddn=y ldapbindpasswd=hush'",
+                "sql 'TABLE pg_hba_file_rules' | grep hush && ! patronictl show-config | grep hush",
+                report="moves into /etc/patroni/hba-1.secret",
             ),
             Variation(
                 "max_wal_size",
@@ -140,7 +161,7 @@ SERVERS = {
     ),
     18: (
         13,
-        "--stall-failover",
+        "",
         [
             Variation(
                 "log directory",
