@@ -40,7 +40,7 @@ STAND_INS = {
     "pg-witness": f"case $* in *initialize) cat {STATE}/started 2>/dev/null || true ;; *get*) test -e {STATE}/started ;; esac",
 }
 LISTEN = "import signal, socket; port = socket.create_server(('', 8008)); signal.pause()"
-FILES = f"/etc/patroni {UNITS}/patroni* {UNITS}/{OWN_UNIT}.d /etc/apt/apt.conf.d/52patroni"
+FILES = f"/etc/patroni {UNITS}/patroni* {UNITS}/{OWN_UNIT}.d /etc/apt/apt.conf.d/52patroni /etc/sysctl.d/*patroni*"
 
 
 def prepare(host, tmp_path):  # noqa: F811
@@ -49,8 +49,10 @@ def prepare(host, tmp_path):  # noqa: F811
         mount -t tmpfs tmpfs /root; id pg-witness || useradd --system pg-witness; sed -i '/^postgres:/s|[^:]*$|/bin/false|' /etc/passwd""")
     assert plan(host).returncode == 0
     host.shell("""set -e; umask 022; cd /var/lib; mkdir shims; touch orders/pg-witness_1_$(dpkg --print-architecture).deb
-        mount -t tmpfs tmpfs /opt; mkdir -p /opt/patroni/bin; install /dev/null /opt/patroni/bin/patroni
+        mount -t tmpfs tmpfs /opt; mkdir -p /opt/patroni/bin; rm /usr/local/bin/patroni*
         mv orders generated""")
+    # The script edits YAML with Patroni's interpreter.
+    host.install("/opt/patroni/bin/patroni", "#!/bin/true\n", mode="755")
     for name, script in STAND_INS.items():
         host.install(f"/usr/local/bin/{name}", f"#!/bin/sh\n{script}\n", mode="755")
     host.install("/var/lib/shim", SHIM, mode="755")
