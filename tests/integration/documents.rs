@@ -103,6 +103,7 @@ const IMPURE: &[&str] = &[
     "src/build.rs",
     "src/cli/",
     "src/cli/new_cluster/existing/inspect.rs",
+    "src/cli/new_cluster/key_pair.rs",
     "src/cli/new_cluster/mod.rs",
     "src/cli/new_cluster/replacement/survey.rs",
     "src/cli/new_cluster/script/snapshots.rs",

@@ -154,6 +154,12 @@ fn remote_logins_need_tls_and_only_the_servers_get_the_key() {
     }
 }
 
+#[test]
+fn libpq_14_is_not_asked_to_match_an_ip_address() {
+    assert!(!generated("--tls --postgresql 14").contains("verify-full"));
+    assert!(generated("--tls --postgresql 14").contains("sslmode: verify-ca"));
+}
+
 pub(super) fn assert_valid_shell(text: &str) {
     let mut shell = std::process::Command::new("sh");
     assert!(

@@ -3,7 +3,7 @@
 //! Every cluster has its own key pair, with which one Patroni logs in to the other. `--tls` changes only
 //! the certificate that a server presents. PostgreSQL can keep an operator's own certificate.
 
-use super::args::NewCluster;
+use super::args::{NewCluster, NewHost};
 use crate::net::tls::Issuer;
 
 /// The directory of the files that Patroni and PostgreSQL read.
@@ -57,6 +57,12 @@ pub(super) struct Verification {
     pub(super) sslrootcert: Option<String>,
 }
 
+/// Returns `true` if the libpq of that major version can find the servers in a `subjectAltName`. It ignores IP
+/// addresses there before version 15.
+pub(super) fn can_match_names(postgresql: u8, servers: &[NewHost; 2]) -> bool {
+    postgresql >= 15 || servers.iter().all(|it| it.address.is_name())
+}
+
 impl NewCluster {
     /// Returns the certificate that a server's REST API presents.
     pub(super) fn identity(&self) -> Identity {
@@ -73,7 +79,9 @@ impl NewCluster {
         let path = |file| Some(format!("{directory}/{file}"));
         let identity = self.identity();
         let (sslmode, sslrootcert) = match &self.own_certificate {
-            None if identity.names_host => ("verify-full", path(identity.trusted)),
+            None if identity.names_host && can_match_names(self.postgresql, &self.servers) => {
+                ("verify-full", path(identity.trusted))
+            }
             None => ("verify-ca", path(identity.trusted)),
             Some(OwnCertificate::Verified(Issuer::Pem(_))) => ("verify-full", path(ISSUER_FILE)),
             Some(OwnCertificate::Verified(Issuer::Bundle(file))) => {

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use super::facts::Facts;
 use crate::cli::new_cluster::args::NewHost;
-use crate::cli::new_cluster::tls::OwnCertificate;
+use crate::cli::new_cluster::tls::{OwnCertificate, can_match_names};
 use crate::net::tls::{Issuer, ServerCertificate};
 
 /// The certificates that Debian and version 0.9.0 create for each host.
@@ -16,9 +16,6 @@ const PLACEHOLDERS: [&str; 2] = [
     "/etc/ssl/certs/ssl-cert-snakeoil.pem",
     "/etc/patroni/self-signed.crt",
 ];
-
-/// The first version of libpq that matches an IP address in `subjectAltName`.
-const IP_NAMES_VERSION: u8 = 15;
 
 /// PostgreSQL reads the files in these settings only while `ssl` is on.
 const DORMANT_SETTINGS: [&str; 4] = [
@@ -81,7 +78,7 @@ fn issuer(
         Err(format!(
             "it is in the data directory, which the standby copies, and does not name {second}"
         ))
-    } else if facts.version() < IP_NAMES_VERSION && !(first.is_name() && second.is_name()) {
+    } else if !can_match_names(facts.version(), servers) {
         Err(format!(
             "the libpq of PostgreSQL {} cannot match an IP address",
             facts.version()

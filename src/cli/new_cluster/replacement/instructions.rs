@@ -22,6 +22,7 @@ A new address is safer. At the old one, a returning server can confirm commits i
 const LOST_WITH_A_SERVER: &str = "
 Set up again what only the old server had: its backup configuration and schedule (see pg-witness help backups),
 mounts, other scheduled jobs, applications, tunnels, and firewall rules for clients.
+If others can read the old server's disk, see pg-witness help changing-the-clusters-key.
 ";
 
 const LOST_WITH_THE_WITNESS: &str = "
