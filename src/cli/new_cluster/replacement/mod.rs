@@ -47,7 +47,7 @@ struct Survivor {
     secrets: ClusterSecrets,
     /// The CA's certificate, if the cluster was created with `--tls`.
     ca: Option<String>,
-    /// Those files of [`SHARED_KEYS`] that this server has, each with its text.
+    /// The files of [`SHARED_KEYS`] that this server has, each with its text.
     shared_keys: Vec<(&'static str, Zeroizing<String>)>,
     /// The value of the leader key.
     primary: Option<String>,
