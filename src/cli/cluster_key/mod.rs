@@ -14,7 +14,6 @@ use self::progress::{Member, Progress, STAGES, Stage};
 use self::settings::{BOTH, CURRENT, NEXT, REPLICATION, Verification};
 use super::arguments::Arguments;
 use super::failure::{Failure, UsageError};
-use super::migrate::postmaster;
 use super::new_cluster::existing::{hba, member};
 use super::new_cluster::key_pair;
 use super::new_cluster::tls::{ISSUER_FILE, OwnCertificate, PATRONI_DIRECTORY};
@@ -132,13 +131,7 @@ fn install(server: Server, are_proxies_ready: bool) -> Result<(), String> {
             change.enter(stage)?;
         }
     }
-    change.conclude()?;
-    if are_proxies_ready && postmaster::unrecognized(&change.server.access.data_dir).is_some() {
-        print(
-            "Note: a restarted Patroni would not recognize this PostgreSQL. Restart both with pg-witness maintain, not during a pause.\n",
-        );
-    }
-    Ok(())
+    change.conclude()
 }
 
 /// Returns the SHA-256 of a certificate in PEM format.

@@ -33,7 +33,7 @@ pub(super) mod args;
 mod files;
 mod patroni;
 mod plan;
-pub(super) mod postmaster;
+mod postmaster;
 mod template;
 
 /// Longest that the group may take to elect a leader, and the pause between two looks.

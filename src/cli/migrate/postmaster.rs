@@ -15,7 +15,7 @@ const TOLERANCE_MS: u64 = 3000;
 const TICK_MS: u64 = 10;
 
 /// Returns a failed check if the postmaster of `data_dir` runs and would not be recognized.
-pub(in crate::cli) fn unrecognized(data_dir: &Path) -> Option<CheckResult> {
+pub(super) fn unrecognized(data_dir: &Path) -> Option<CheckResult> {
     let read = |path: &Path| fs::read_to_string(path).ok();
     let lock_file = read(&data_dir.join("postmaster.pid"))?;
     let pid: u32 = lock_file.lines().next()?.parse().ok()?;

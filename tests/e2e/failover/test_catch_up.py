@@ -102,7 +102,7 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert s.await_well() and all(map(s.has_commit_guard, s.nodes.values()))
 
 
-@scenario(**LIGHT, addons=(PreviousRelease,), formed=False)
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, addons=(PreviousRelease,), formed=False)
 def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     """Version 0.9.0 gave no wrapper to a server with one address in `listen` and its own settings for memory."""
     for node in s.nodes.values():
