@@ -68,7 +68,9 @@ class Replica:
     def start_with_patroni(self):
         self.book("Adding a server", "maintenance.md").run(through=2)
         book = self.book("A replica with Patroni")
-        book.run(through=4)
+        book.run(through=3)
+        # The scenarios expect the former roles.
+        self.s.switch_over(self.s.await_well(), self.hosts["pg1"])
         await_yes(self.s)
         copy_patronis_file(self.node, self.s.primary())
         book.run()
