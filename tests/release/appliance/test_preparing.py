@@ -51,7 +51,7 @@ def test_copy_has_the_configuration_and_is_private(home, card, before):
         ("cp orders/operator.key orders/witness", "operator.key must not be on the card"),
         ("cp orders/operator.key orders/witness/saved", "contains the operator's key"),
         ("touch orders/witness.img.partial-killed; echo > download", "is not an appliance image"),
-        ("rm orders/witness/token", "token: no such file"),
+        ("rm orders/witness/token", "token: cannot be read: no such file"),
         ("truncate -s 70M orders/witness/large", "cannot add"),
         (f"cp orders/pg1/pg-witness.json {FILE}", "is the file of a database server"),
         (f"sed -i 's/\"gateway[^,]*,//' {FILE}", "has no gateway"),
