@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 from contract import built, cards
 from contract.releases import HERE, RELEASES, surface
-from release import BYTES_MAX
 from release.appliance.guest import BootedCluster, Wire, extract
 from framework.network import Network
 from framework.paths import pg_witness
@@ -48,7 +47,8 @@ def free_mib(image):
 
 def install_largest_binary_and_offer_another(wired, key, web):
     """Leaves the appliance powered off."""
-    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(BYTES_MAX, b"\0")
+    # Every released card of a Raspberry Pi has room for this size.
+    program = build.build([target("aarch64")])["aarch64"].read_bytes().ljust(6_000_000, b"\0")
     witness = wired.witness
     witness.configure(appliance=wired_board(key))
     web("91.0.0", program)
