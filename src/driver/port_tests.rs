@@ -34,7 +34,9 @@ impl Driver {
         let _turn = self.reach_test.try_acquire().filter(|_| is_valid)?;
         let port = [(member.host(), member.port())];
         let is_silent = Box::pin(stays(PortState::Silent, &port, time)).await?;
-        Some(!is_silent)
+        // A host that cannot accept connections, as with a full table of its firewall, may still use open ones.
+        let silence = self.ask(|it| it.peer_silence(member));
+        Some(!is_silent || silence.is_some_and(|it| it < time))
     }
 
     /// Serves a `knock` request. Returns whether the postmaster of `server` responds, or `None` if that

@@ -122,7 +122,7 @@ impl Assessment {
 }
 
 impl ScopeAssessment {
-    pub(super) fn standbys(&self) -> Standbys<'_> {
+    pub(crate) fn standbys(&self) -> Standbys<'_> {
         Standbys::new(&self.scope, &self.candidacies)
     }
 

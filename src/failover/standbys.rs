@@ -1,8 +1,9 @@
 //! The standbys of a cluster, each with the results of its checks.
 
 use super::checks::CheckFinding;
-use super::{CheckState, Diagnosis, Scope, Server};
+use super::{CheckName, CheckState, Diagnosis, Scope, Server};
 use crate::patroni::Name;
+use crate::reactor::Instant;
 
 /// Whether a standby could take over now.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -65,6 +66,20 @@ impl<'a> Standbys<'a> {
 
     pub fn candidacy(self, name: &Name) -> Option<&'a Candidacy> {
         Some(self.iter().find(|it| it.server.name == *name)?.candidacy)
+    }
+
+    /// If the leader key may be handed to this standby, returns the time of the probe that shows that. These
+    /// checks replace the leader race, which Patroni skips when it finds that it holds the key.
+    pub fn promotable_at(self, name: &Name) -> Option<Instant> {
+        let standby = self.iter().find(|it| it.server.name == *name)?;
+        let is_met = |it: &CheckFinding| match it.check.name {
+            CheckName::Eligibility | CheckName::Liveness => it.check.state == CheckState::Passed,
+            // It compares the standby with WAL that a failed primary may never send. R3 replaces it.
+            CheckName::Receive => true,
+            _ => !it.has_failed(),
+        };
+        let is_ready = standby.candidacy.findings.iter().all(is_met);
+        standby.server.rest_api()?.requested.filter(|_| is_ready)
     }
 
     /// Returns the servers that could take over now.

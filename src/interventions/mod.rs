@@ -5,7 +5,7 @@
 //!
 //! | rule | enabled by | acts when | effect | safety rule | planted bugs |
 //! |---|---|---|---|---|---|
-//! | [`fast_failover`] | `fast_failover` | the primary's host is unreachable, or its Patroni and PostgreSQL have exited | rewrites `sync`, and deletes the leader key | S26 | `release-without-rewrite`, `release-ignores-renewal`, `release-without-settling` |
+//! | [`fast_failover`] | `fast_failover` | the primary's host is unreachable, or its Patroni and PostgreSQL have exited | rewrites `sync`, and writes the standby's name into the leader key, or deletes that key | S26 | `release-without-rewrite`, `release-ignores-renewal`, `release-without-settling` |
 //! | [`isolated_primary`] | `fast_failover` | the primary's host reaches neither other host | refuses to renew Patroni's lease | S26 | none, because safety does not depend on it |
 //! | [`stall_failover`] | `stall_timeout` | the primary cannot commit for that time | rewrites `sync`, and writes the standby's name into the leader key | S29 | those of fast failover |
 //! | [`sync_check`] | `probe.sync_check` | Patroni names a first synchronous standby before commits wait for it | refuses that write of `sync` | S30 | `sync-without-proof` |
@@ -20,12 +20,12 @@
 //!
 //! In each directory, `mod.rs` has the pure rule and the other files any I/O. `api::etcd3` turns a refusal into
 //! etcd's response. `failover::arming` decides whether fast and stall failover are armed, and when a stall
-//! has lasted long enough, because the status reports both.
+//! has lasted long enough, because the status reports both. [`key_transfer`] has the writes that they share.
 
 pub(crate) mod commit_mark;
 mod fast_failover;
-mod fencing;
 mod isolated_primary;
+mod key_transfer;
 pub(crate) mod old_primary;
 mod stall_failover;
 mod sync_check;

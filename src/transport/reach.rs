@@ -3,17 +3,21 @@
 //! running process closes them, which tests that process.
 
 use std::cell::Cell;
+use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::{Shutdown, SocketAddr};
 use std::rc::Rc;
 use std::time::Duration;
 
-use crate::reactor::{self, Instant, TcpStream, Timer, within};
+use crate::reactor::{self, Instant, TcpStream, before, within};
 use crate::util::limits::PROBE_ADDRESSES_MAX;
 
 /// The interval between two connection attempts to one address. The kernel would repeat a lost SYN
 /// only after a second.
-const ATTEMPT_INTERVAL: Duration = Duration::from_millis(125);
+pub const ATTEMPT_INTERVAL: Duration = Duration::from_millis(125);
+
+/// The number of unanswered attempts that stay open for one address, which covers five seconds.
+const ATTEMPTS_MAX: usize = 40;
 
 /// A timer that is this late shows that our own process has stalled.
 const STALL_TIME: Duration = Duration::from_millis(400);
@@ -33,27 +37,30 @@ pub enum PortState {
     Mute,
 }
 
-/// Returns `true` if all `ports` are in the state `expected` throughout `time`, and `false` soon after
+/// Returns `true` if all `ports` are in the state `expected` throughout `time`, and `false` as soon as
 /// one is not. Returns `None` if a name was not resolved, or if this process has stalled.
 pub async fn stays(expected: PortState, ports: &[(&str, u16)], time: Duration) -> Option<bool> {
     let addresses = within(RESOLUTION_TIME_MAX, resolve(ports)).await??;
-    let (is_contradicted, pending) = (Rc::new(Cell::new(false)), Rc::new(Cell::new(0_usize)));
+    let pending = Rc::new(Cell::new(0_usize));
+    let (contradict, contradiction) = smol::channel::bounded(1);
     // Dropping them ends the attempts that are still pending.
-    let mut attempts = Vec::new();
+    let mut attempts = VecDeque::new();
     let end = Instant::now() + time;
     loop {
         for &address in &addresses {
-            let (is_contradicted, pending) = (is_contradicted.clone(), pending.clone());
+            let (contradict, pending) = (contradict.clone(), pending.clone());
             pending.update(|count| count + 1);
-            attempts.push(reactor::spawn(async move {
-                let is_expected = attempt(address, expected).await == Some(expected);
-                is_contradicted.update(|before| before || !is_expected);
+            attempts.push_front(reactor::spawn(async move {
+                if attempt(address, expected).await != Some(expected) {
+                    let _ = contradict.try_send(());
+                }
                 pending.update(|count| count - 1);
             }));
         }
+        attempts.truncate(addresses.len() * ATTEMPTS_MAX);
         let next = Instant::now() + ATTEMPT_INTERVAL;
-        Timer::at(next).await;
-        if is_contradicted.get() || (expected == PortState::Refusing && pending.get() > 0) {
+        let is_contradicted = before(next, contradiction.recv()).await.is_some();
+        if is_contradicted || (expected == PortState::Refusing && pending.get() > 0) {
             return Some(false);
         }
         if next.elapsed() > STALL_TIME {

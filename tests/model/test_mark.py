@@ -21,7 +21,9 @@ def test_intact_server_is_never_refused(tmp_path, variant, mode):
         ("NO_RELEASE REVERT_DISK", "on"),
         ("HANDOVER RELEASE_ONLY REVERT_DISK", "on"),
         ("NO_RELEASE REVERT_DISK", "quorum"),
+        ("HANDOVER_ONLY RELEASE_ONLY REVERT_DISK", "quorum"),
         ("NO_RELEASE REVERT_DATA", "on"),
+        ("HANDOVER_ONLY RELEASE_ONLY REVERT_DATA", "on"),
         ("RELEASE_ONLY REVERT_RAM", "on"),
     ],
 )

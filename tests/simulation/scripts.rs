@@ -113,6 +113,12 @@ fn writes_resume_soon_after_the_primary_fails() {
     play(Script::PrimaryFails, [0], |_| {});
 }
 
+/// S26: each fault that must cause no handover, while the witness leads Raft.
+#[test]
+fn a_primary_that_can_continue_keeps_its_role() {
+    play(Script::PrimaryBlips, 0..4, |_| {});
+}
+
 /// S26: a pause of the primary, and a power cut.
 #[test]
 fn lagging_replay_prevents_the_release() {
@@ -134,7 +140,7 @@ fn standby_is_refused_while_the_sync_check_fails() {
 /// S26: each staged race between a release and a primary that drops its standby.
 #[test]
 fn a_release_that_races_with_the_primary_loses_no_commit() {
-    play(Script::ReleaseRace, 0..3, |_| {});
+    play(Script::ReleaseRace, 0..5, |_| {});
 }
 
 /// S27: a server that lacks commits asks for the free leader key.

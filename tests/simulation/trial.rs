@@ -106,6 +106,7 @@ impl Plan {
             self.script,
             Some(
                 PrimaryFails
+                    | PrimaryBlips
                     | PrimaryFalters
                     | ReplayLags
                     | MarkedPrimaryFalters

@@ -25,7 +25,7 @@ snapshot, causes a failover, and the write check keeps an idle cluster writing W
 ";
 
 const FAST_FAILOVER_GAIN: &str = "
-Fast failover is off. With it, a power cut of the primary stops writes for about 5 s
+Fast failover is off. With it, a power cut of the primary stops writes for about 4 s
 instead of 23 s. See pg-witness help fast-failover.
 ";
 

@@ -12,11 +12,13 @@ use crate::failover::checks::replication::replay_lag;
 use crate::failover::{CheckName, CheckState, Raft, RaftMember, Scope, Verdict};
 use crate::patroni::SyncMode;
 use crate::util::format::{ms, seconds};
-use crate::util::limits::REACH_REPLY_TIME_MAX;
+use crate::util::limits::{HANDOVER_DELAY, REACH_REPLY_TIME_MAX};
 
-/// The time from the loss of the leader key to the first commit. Patroni waits 2 s for the old
-/// primary's REST API.
-const PROMOTION_TIME: Duration = Duration::from_secs(3);
+/// The time from the standby's possession of the leader key to the first commit, rounded up.
+const PROMOTION_TIME: Duration = Duration::from_secs(1);
+
+/// A standby that races for an expired key first waits this long for the old primary's REST API.
+const RACE_TIME: Duration = Duration::from_secs(2);
 
 /// The additional time in quorum mode, in which the new primary first waits for the old one.
 const QUORUM_MODE_TIME: Duration = Duration::from_secs(4);
@@ -24,7 +26,7 @@ const QUORUM_MODE_TIME: Duration = Duration::from_secs(4);
 /// The witness confirms a failure over a new connection: TCP, the key exchange and the request.
 const CONFIRMATION_ROUND_TRIPS: u64 = 3;
 
-/// Fast failover rewrites `sync`, and then deletes the leader key.
+/// Fast failover rewrites `sync`, and then hands the leader key over.
 const RELEASE_WRITES: u64 = 2;
 
 /// Patroni makes about two DCS writes each to finish its running cycle, to take the leader key, and to
@@ -111,15 +113,17 @@ impl Estimate {
     ) -> (Duration, String) {
         let unconfirmable = armed.and_then(|_| unconfirmable(raft, scope));
         let armed = armed.filter(|_| unconfirmable.is_none());
+        let handover = armed.map(|timeout| timeout + HANDOVER_DELAY);
         let (config, deciding) = (&scope.config, DecidingMember::find(raft, scope));
         let (confirmation_ms, write_ms) = deciding.as_ref().map_or((0, 0), |it| {
             (CONFIRMATION_ROUND_TRIPS * it.round_trip_ms, it.write_ms)
         });
-        let release_ms = match armed {
+        let expiry = config.ttl() + config.race_backoff + RACE_TIME;
+        let release_ms = match handover {
             None => 0,
             // The confirmation would be too late, so the leader key expires.
-            Some(timeout) if confirmation_ms > ms(REACH_REPLY_TIME_MAX) => {
-                ms(config.ttl().saturating_sub(timeout))
+            Some(handover) if confirmation_ms > ms(REACH_REPLY_TIME_MAX) => {
+                ms(expiry.saturating_sub(handover))
             }
             Some(_) => confirmation_ms + RELEASE_WRITES * write_ms,
         };
@@ -127,8 +131,7 @@ impl Estimate {
         if delay_ms.abs_diff(ms(self.delay)) > HYSTERESIS_MS {
             self.delay = Duration::from_secs(delay_ms.saturating_add(500) / 1_000);
         }
-        let expected = armed.unwrap_or(config.ttl())
-            + config.race_backoff
+        let expected = handover.unwrap_or(expiry)
             + PROMOTION_TIME
             + QUORUM_MODE_TIME * u32::from(config.synchronous_mode == SyncMode::Quorum)
             + self.delay;

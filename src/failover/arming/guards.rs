@@ -230,8 +230,10 @@ impl ServerPair<'_> {
         Some(ReleasePlan {
             path: scope.path.clone(),
             primary: primary.name.clone(),
+            standby: self.standby.name.clone(),
             versions: scope.key_versions?,
             timeout,
+            ttl: scope.config.ttl(),
             has_failsafe_mode: scope.config.failsafe_mode,
             postgresql: primary.key.host.clone().zip(primary.key.port)?,
             watch,

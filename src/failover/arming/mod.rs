@@ -3,7 +3,7 @@
 //!
 //! R1 to R3 are the preconditions in `tests/model/README.md`, whose model loses a commit
 //! without any one of them. `interventions::fast_failover` detects the failure, and
-//! meets R4 to R6.
+//! `interventions::key_transfer` meets R4 to R7.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ use crate::reactor::Instant;
 use crate::util::bugs::{Bug, planted};
 use crate::util::codes::codes;
 use crate::util::format::{capital, ms, seconds};
-use crate::util::limits::ARMED_GRACE_TIME;
+use crate::util::limits::{ARMED_GRACE_TIME, HANDOVER_DELAY};
 
 mod estimate;
 mod guards;
@@ -131,16 +131,30 @@ pub struct ReleasePlan {
     pub path: Name,
     /// Patroni's name of the primary.
     pub primary: Name,
+    /// Patroni's name of the standby.
+    pub standby: Name,
     /// The versions for which R2 and R3 were observed.
     pub versions: KeyVersions,
     /// `failure_timeout`.
     pub timeout: Duration,
+    /// Patroni's `ttl`.
+    pub ttl: Duration,
     /// Whether `failsafe_mode` is on.
     pub has_failsafe_mode: bool,
     /// The host and port of the primary's PostgreSQL.
     pub postgresql: (String, u16),
     /// Which failure this member watches for.
     pub watch: PrimaryWatch,
+}
+
+impl ReleasePlan {
+    /// Returns the time for which the failure must last before the primary loses the leader key.
+    pub fn detection_time(&self) -> Duration {
+        match self.watch {
+            PrimaryWatch::Host { .. } => self.timeout + HANDOVER_DELAY,
+            PrimaryWatch::Processes { .. } => self.timeout,
+        }
+    }
 }
 
 /// The failure that a member can prove from where it runs.
@@ -190,7 +204,7 @@ impl Arming {
     pub fn plan(&self, now: Instant) -> Option<&ReleasePlan> {
         let (plan, checked) = self.plan.as_ref()?;
         let age = now.saturating_duration_since(*checked);
-        (age <= ARMED_GRACE_TIME + plan.timeout).then_some(plan)
+        (age <= ARMED_GRACE_TIME + plan.detection_time()).then_some(plan)
     }
 
     /// Returns the end of the settling, while arming waits for that or for the report that must follow it.

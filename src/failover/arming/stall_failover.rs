@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::guards::{self, ServerPair};
 use super::{Arming, ArmingState, Disarmed, KeyVersions, shared};
 use crate::failover::standbys::Standbys;
-use crate::failover::{CheckName, CheckState, Level, Note, Raft, Scope, Server, Topic};
+use crate::failover::{Level, Note, Raft, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::settings::{FastFailoverSetting, StallTimeout};
 use crate::probe::write_check::{Stall, StallCause, WriteState};
@@ -168,16 +168,7 @@ fn check_servers(pair: &ServerPair<'_>, standbys: Standbys<'_>) -> Result<(), Di
         let why = format!("the write check cannot see what a commit waits for ({error})");
         return Err((ArmingState::NoWriteCheck, why));
     }
-    // `receive` compares the standby with WAL that a stalled primary may never send. R3 replaces it.
-    let findings = standbys.candidacy(&standby.name).map(|it| &it.findings);
-    let is_ready = findings.is_some_and(|findings| {
-        findings.iter().all(|it| match it.check.name {
-            CheckName::Eligibility | CheckName::Liveness => it.check.state == CheckState::Passed,
-            CheckName::Receive => true,
-            _ => !it.has_failed(),
-        })
-    });
-    if !is_ready {
+    if standbys.promotable_at(&standby.name).is_none() {
         let why = format!("{} is not confirmed as ready to be promoted", standby.name);
         return Err((ArmingState::NotEligible, why));
     }

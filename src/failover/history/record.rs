@@ -208,7 +208,7 @@ codes! {
 
 impl FailoverCause {
     /// Returns `true` if stall failover handed the key over.
-    pub fn is_handover(self) -> bool {
+    pub fn is_stall(self) -> bool {
         matches!(
             self,
             Self::StalledDisk | Self::StalledPostmaster | Self::StalledSilent
@@ -237,7 +237,7 @@ impl Failover {
     pub fn explanation(&self) -> Option<String> {
         let from = self.from.as_ref()?;
         if let Some(evidence) = self.cause.evidence() {
-            let action = if self.cause.is_handover() {
+            let action = if self.cause.is_stall() {
                 "Stall failover handed over"
             } else {
                 "Fast failover released"

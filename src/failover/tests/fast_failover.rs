@@ -164,6 +164,26 @@ fn plan_outlasts_the_failure_of_the_primary_briefly() {
 }
 
 #[test]
+fn standby_is_promotable_only_if_patronis_race_would_admit_it() {
+    let rows: [(Change, bool); 6] = [
+        (|it| it.probe("a", "suspect", "silent"), true),
+        (|it| it.probes[1].1.rest_api = None, false),
+        (|it| it.probe("b", "suspect", "silent"), false),
+        (|it| it.rest_api("b", |it| it.watchdog_failed = true), false),
+        (|it| it.raft.store_outdated = true, false),
+        (
+            |it| it.set("members/b", replica(r#", "tags": {"nofailover": true}"#)),
+            false,
+        ),
+    ];
+    for (row, (change, is_promotable)) in rows.into_iter().enumerate() {
+        let cluster = Timeline::armed(1).assess(31, change);
+        let found = cluster.postgresql[0].standbys().promotable_at(&"b".into());
+        assert_eq!(found.is_some(), is_promotable, "{row}");
+    }
+}
+
+#[test]
 fn late_key_of_the_standby_withdraws_the_plan_unless_an_election_explains_it() {
     let rows: [(Change, bool); 4] = [
         (|it| it.raft.leader_heard_ms = Some(2_000), true),
@@ -294,7 +314,7 @@ fn failover_time_names_the_lag() {
     let lag = "In addition, b must replay a lag of 2097 kB and at least 30 s";
     let disarmed = "About 33 s: fast failover is not armed, because WAL replay on b lags";
     for (hook, expected) in [
-        (HOOK, format!("About 5 s: fast failover is armed. {lag}.")),
+        (HOOK, format!("About 4 s: fast failover is armed. {lag}.")),
         (
             "",
             format!("{disarmed}. {lag}, and its readers can delay that."),
@@ -341,11 +361,16 @@ fn unknown_replay_disarms_despite_the_hook() {
 }
 
 #[test]
-fn race_backoff_adds_to_the_expected_time() {
-    let cluster = Timeline::armed(1).assess(31, |case| {
-        case.config(&format!(r#"{ENABLED}, "primary_race_backoff": 60"#));
-    });
-    assert_eq!(cluster.postgresql[0].fast_failover.expected_ms, 65_000);
+fn race_backoff_adds_to_the_expected_time_unless_the_key_is_handed_over() {
+    let assess = |mut timeline: Timeline| {
+        timeline.assess(31, |case| {
+            case.config(&format!(r#"{ENABLED}, "primary_race_backoff": 60"#));
+        })
+    };
+    let cluster = assess(Timeline::armed(1));
+    assert_eq!(cluster.postgresql[0].fast_failover.expected_ms, 4_000);
+    let cluster = assess(Timeline::new(1));
+    assert_eq!(cluster.postgresql[0].fast_failover.expected_ms, 93_000);
     assert!(cluster.failover.unchecked[0].contains("primary_race_backoff"));
 }
 

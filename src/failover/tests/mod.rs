@@ -234,6 +234,7 @@ impl Case {
     pub(crate) fn rest_api(&mut self, name: &'static str, change: impl FnOnce(&mut PatroniAnswer)) {
         let mut told = PatroniAnswer {
             is_running: true,
+            requested: Some(Instant::now()),
             ..PatroniAnswer::default()
         };
         change(&mut told);

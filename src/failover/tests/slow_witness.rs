@@ -26,11 +26,11 @@ fn expected_s(timeline: &mut Timeline, change: impl FnOnce(&mut Case)) -> u64 {
 #[test]
 fn every_host_adds_the_round_trips_and_syncs_of_the_witness() {
     let rows = [
-        (1, 5, 5),
-        (150, 5, 7),
-        (300, 5, 8),
-        (500, 5, 11),
-        (1, 500, 9),
+        (1, 5, 4),
+        (150, 5, 6),
+        (300, 5, 7),
+        (500, 5, 10),
+        (1, 500, 8),
         (700, 5, 37),
     ];
     for (round_trip_ms, sync_ms, seconds) in rows {
@@ -50,7 +50,7 @@ fn link_and_disk_of_the_primary_add_nothing() {
         primary.round_trips_ms = vec![("10.0.0.9:5010".parse().unwrap(), 500)];
         primary.sync_ms = Some(500);
     });
-    assert_eq!(seconds, 5);
+    assert_eq!(seconds, 4);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn witness_of_an_older_release_adds_only_its_round_trips() {
     });
     assert_eq!(
         cluster.postgresql[0].fast_failover.sentence,
-        "About 8 s: fast failover is armed. That includes 3 s for slow replies from 10.0.0.9:5010 (round trip 300 ms)."
+        "About 7 s: fast failover is armed. That includes 3 s for slow replies from 10.0.0.9:5010 (round trip 300 ms)."
     );
 }
 
@@ -70,7 +70,7 @@ fn jitter_does_not_change_the_estimate() {
     let mut timeline = Timeline::armed(STANDBY);
     let seconds =
         [310, 330, 305, 335, 1].map(|ms| expected_s(&mut timeline, |it| slow_down(it, ms, 0)));
-    assert_eq!(seconds, [8, 8, 8, 8, 5]);
+    assert_eq!(seconds, [7, 7, 7, 7, 4]);
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn primary_whose_address_leads_the_witness_to_another_site_costs_the_ttl() {
             });
             cluster.postgresql[0].fast_failover.clone()
         };
-        assert_eq!(with(STANDBY).expected_ms, 5_000);
+        assert_eq!(with(STANDBY).expected_ms, 4_000);
         let found = with(0);
         assert_eq!((found.expected_ms, found.armed), (33_000, true));
         assert!(found.sentence.contains("the witness has another cluster"));

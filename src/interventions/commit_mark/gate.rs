@@ -96,7 +96,7 @@ impl Interventions {
         if is_refused && let Some(times) = self.throttles.count("handover without mark") {
             let (name, standby) = (&self.driver.name, shown(standby));
             log::warn!(
-                "{name}: stall failover: no handover, because the standby has not shown the mark: {standby}{times}"
+                "{name}: mark: the leader key is not handed over, because the standby has not shown the mark: {standby}{times}"
             );
         }
         !is_refused

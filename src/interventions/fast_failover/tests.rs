@@ -1,8 +1,5 @@
-use pysyncobj::Value;
-use pysyncobj::ids::LogIndex;
-
 use super::*;
-use crate::kv::{Change, call_of};
+use crate::failover::arming::KeyVersions;
 
 const fn ms(count: u64) -> Duration {
     Duration::from_millis(count)
@@ -12,12 +9,14 @@ pub fn plan(is_on_standby: bool) -> ReleasePlan {
     ReleasePlan {
         path: "/service/orders".into(),
         primary: "pg1".into(),
+        standby: "pg2".into(),
         versions: KeyVersions {
             leader: Some(1),
             sync: 2,
             config: 3,
         },
         timeout: ms(2_000),
+        ttl: ms(20_000),
         has_failsafe_mode: false,
         postgresql: ("pg1".into(), 5432),
         watch: if is_on_standby {
@@ -41,27 +40,36 @@ fn primary_is_suspected_only_if_its_host_is_silent_or_its_patroni_has_no_etcd_wa
         (true, Some(100), true, Err(400)),
         (true, Some(490), true, Err(50)),
         (true, Some(500), true, Ok(500)),
-        (true, Some(9_000), true, Ok(500)),
+        (true, Some(600), true, Ok(600)),
+        (true, Some(1_000), true, Ok(0)),
         (true, None, true, Ok(0)),
         (false, None, true, Err(250)),
         (false, None, false, Ok(0)),
     ] {
         let signs = PrimarySigns {
             link: link.map(ms),
+            is_link_busy: true,
             has_watch,
             ..PrimarySigns::default()
         };
-        let found = Suspicion::start(&plan(is_on_standby), signs, now).map(|it| now - it.since);
-        assert_eq!(found, expected.map(ms).map_err(ms), "{signs:?}");
+        let start = |it| Suspicion::start(&plan(is_on_standby), it, now).map(|it| now - it.since);
+        assert_eq!(start(signs), expected.map(ms).map_err(ms), "{signs:?}");
+        // The silence of an idle link says nothing about the start of a failure.
+        let idle = PrimarySigns {
+            is_link_busy: false,
+            ..signs
+        };
+        assert_eq!(start(idle), expected.map(|_| ms(0)).map_err(ms), "{idle:?}");
     }
 }
 
 #[test]
-fn leader_key_is_not_deleted_if_the_suspected_primary_shows_a_sign_of_life() {
+fn leader_key_is_not_taken_if_the_suspected_primary_shows_a_sign_of_life() {
     use ReleaseStep::{Abandon, Release, Wait};
     let since = Instant::now();
     let dead = PrimarySigns {
         link: Some(ms(9_000)),
+        is_link_busy: true,
         renewal: ms(9_000),
         has_watch: false,
         has_leader: true,
@@ -72,12 +80,12 @@ fn leader_key_is_not_deleted_if_the_suspected_primary_shows_a_sign_of_life() {
         signs
     };
     for (is_on_standby, signs, at_ms, expected) in [
-        (true, dead, 2_000, Release(())),
-        (true, dead, 1_990, Wait(INTERVAL_MIN)),
-        (true, with(|it| it.link = None), 2_000, Release(())),
-        (true, with(|it| it.link = Some(ms(1_400))), 2_000, Abandon),
-        (true, with(|it| it.renewal = ms(1_400)), 2_000, Abandon),
-        (true, with(|it| it.has_watch = true), 2_000, Release(())),
+        (true, dead, 3_000, Release),
+        (true, dead, 2_900, Wait(ms(100))),
+        (true, with(|it| it.link = None), 3_000, Release),
+        (true, with(|it| it.link = Some(ms(2_400))), 3_000, Abandon),
+        (true, with(|it| it.renewal = ms(2_400)), 3_000, Abandon),
+        (true, with(|it| it.has_watch = true), 3_000, Release),
         (
             true,
             with(|it| it.has_leader = false),
@@ -85,7 +93,8 @@ fn leader_key_is_not_deleted_if_the_suspected_primary_shows_a_sign_of_life() {
             Wait(INTERVAL_MIN),
         ),
         (true, dead, 5_000, Abandon),
-        (false, dead, 2_000, Release(())),
+        (false, dead, 1_990, Wait(ms(10))),
+        (false, dead, 2_000, Release),
         (false, with(|it| it.has_watch = true), 2_000, Abandon),
         (false, with(|it| it.renewal = ms(100)), 2_000, Abandon),
     ] {
@@ -95,74 +104,25 @@ fn leader_key_is_not_deleted_if_the_suspected_primary_shows_a_sign_of_life() {
     }
 }
 
-/// A store with the keys of a healthy cluster, written by entries 1 to 3.
-pub struct TestStore(pub Store, u64);
-
-impl TestStore {
-    pub fn new() -> Self {
-        let mut store = Self(Store::new(Instant::now()), 0);
-        for key in ["leader", "sync", "config"] {
-            store.put(key, None);
-        }
-        store
-    }
-
-    /// Returns `true` if the command has changed the store.
-    pub fn apply(&mut self, command: &[u8]) -> bool {
-        self.1 += 1;
-        let (index, call) = (
-            LogIndex::new(self.1).unwrap(),
-            call_of(command).unwrap().unwrap(),
+#[test]
+fn key_is_handed_only_to_a_ready_standby_whose_patroni_watches() {
+    let since = Instant::now();
+    for (is_on_standby, is_ready, has_watch, successor) in [
+        (true, true, true, Some("pg2")),
+        (true, false, true, None),
+        (true, true, false, None),
+        (false, true, true, None),
+    ] {
+        let (plan, now) = (plan(is_on_standby), since + ms(3_100));
+        let signs = PrimarySigns {
+            has_watch,
+            ..PrimarySigns::default()
+        };
+        let transfer = Suspicion { plan, since }.transfer(signs, is_ready, now);
+        assert_eq!(
+            transfer.successor.map(|it| it.name),
+            successor.map(Into::into)
         );
-        let applied = self.0.apply(index, &call, Instant::now());
-        !matches!(applied.change, Change::Nothing)
+        assert_eq!(transfer.detection, ms(3_100));
     }
-
-    /// Writes a key and returns `true` on success. If `read` is set, the write is a
-    /// compare-and-swap that requires the key's modification index to equal it.
-    pub fn put(&mut self, key: &str, read: Option<i64>) -> bool {
-        let stored = Value::dict([
-            ("value", Value::str("pg1")),
-            ("created", Value::Float(1.0)),
-            ("updated", Value::Float(1.0)),
-        ]);
-        let condition = read.map(|index| ("prevIndex", Value::Int(index)));
-        let key = format!("/service/orders/{key}");
-        self.apply(&command::set(
-            &key.as_str().into(),
-            &stored,
-            condition.as_slice(),
-        ))
-    }
-
-    fn commands(&self) -> ReleaseCommands {
-        let (plan, since) = (plan(true), Instant::now());
-        assert_eq!(KeyVersions::read(&self.0, &plan.path), Some(plan.versions));
-        ReleaseCommands::new(&self.0, &Suspicion { plan, since }, since + ms(2_250), 9.0).unwrap()
-    }
-}
-
-#[test]
-fn rewriting_the_sync_key_makes_the_primarys_in_flight_compare_and_swap_fail() {
-    // S26 (fast failover): the old primary must be unable to drop its synchronous standby.
-    let mut store = TestStore::new();
-    let commands = store.commands();
-    assert!(store.apply(&commands.record) && store.apply(&commands.rewrite));
-    assert!(!store.put("sync", Some(2)));
-    assert!(store.apply(&commands.delete));
-    assert_eq!(release_records::count(&store.0), 1);
-    assert_eq!(
-        release_records::find(&store.0, 1.0),
-        Some((FailoverCause::EarlyUnreachable, ms(2_250)))
-    );
-    assert_eq!(release_records::find(&store.0, 1.5), None);
-}
-
-#[test]
-fn fast_failover_aborts_if_the_primary_writes_the_sync_key_or_leader_key_first() {
-    // S26: a primary that can still write to the store keeps its leader key.
-    let mut store = TestStore::new();
-    let commands = store.commands();
-    assert!(store.put("sync", Some(2)) && !store.apply(&commands.rewrite));
-    assert!(store.put("leader", None) && !store.apply(&commands.delete));
 }

@@ -10,15 +10,11 @@ use std::time::Duration;
 
 use crate::failover::arming::{PrimaryWatch, ReleasePlan};
 use crate::member::Member;
+use crate::util::limits::HANDOVER_DELAY;
 
 mod task;
 
 pub(super) use self::task::IsolationSignal;
-
-/// How long the standby's Patroni waits for the old primary's REST API before it takes the free
-/// leader key. A primary that responds in time keeps its role, so it must not be demoted sooner.
-/// With `failsafe_mode`, Patroni itself waits longer than this for the standby before it demotes.
-const REST_API_WAIT: Duration = Duration::from_secs(2);
 
 /// The state of the test for whether the primary's host is partitioned from the other hosts.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -40,7 +36,7 @@ pub struct IsolationTest {
     /// ports are blocked, Patroni's `failsafe_mode` keeps the primary, so we must not demote it
     /// either.
     pub ports: Vec<(String, u16)>,
-    /// How long to probe: the time left until the standby may take Patroni's leader key.
+    /// How long to probe: the time left until the leader key may be handed to the standby.
     pub time: Duration,
     /// A Raft connection that has been silent for less than this shows that the host is not isolated.
     pub silence_min: Duration,
@@ -80,7 +76,9 @@ impl IsolationTest {
         });
         let mut ports: Vec<_> = silent.collect::<Option<_>>()?;
         ports.push(standby.clone());
-        let wait = REST_API_WAIT * u32::from(!plan.has_failsafe_mode);
+        // A primary that returns before the handover keeps its role, so it must not be demoted sooner. With
+        // `failsafe_mode`, Patroni itself waits longer than that for the standby before it demotes.
+        let wait = HANDOVER_DELAY * u32::from(!plan.has_failsafe_mode);
         Some(Self {
             ports,
             time: (plan.timeout + wait).saturating_sub(quarter),
@@ -113,7 +111,7 @@ mod tests {
         let test = start(false, [Some(500), None]).unwrap();
         let ports = [("pg2", 2222), ("w", 2222), ("pg2", 5432)];
         assert_eq!(test.ports, ports.map(|(host, port)| (host.into(), port)));
-        assert_eq!(test.time, Duration::from_millis(3_500));
+        assert_eq!(test.time, Duration::from_millis(2_500));
     }
 
     #[test]

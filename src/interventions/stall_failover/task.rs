@@ -7,15 +7,12 @@ use std::time::Duration;
 use futures_lite::future::zip;
 use pysyncobj::utility::UtilityRequest;
 
-use super::{HandoverCommands, cause};
+use super::transfer;
 use crate::failover::arming::Handover;
 use crate::interventions::Interventions;
 use crate::probe::Prober;
 use crate::reactor::{Timer, wall_seconds};
-use crate::util::bugs::{Bug, planted};
-use crate::util::limits::{
-    ETCD3_WRITE_TIME_MAX, SILENCE_CONFIRMATION_TIME, STALL_TIMEOUT_MIN, WRITE_SAMPLE_INTERVAL,
-};
+use crate::util::limits::{SILENCE_CONFIRMATION_TIME, STALL_TIMEOUT_MIN, WRITE_SAMPLE_INTERVAL};
 
 /// The interval between two checks for a stall. It is no divisor of `loop_wait`, so that repeated
 /// attempts do not keep meeting the primary's renewal.
@@ -46,7 +43,11 @@ impl Interventions {
                 && Box::pin(self.admits_handover(handover.path.raw(), handover.standby.raw())).await
                 && let Some(handover) = Box::pin(self.confirmed(handover, prober)).await
             {
-                Box::pin(self.hand_over(&handover, prober)).await;
+                let is_still_due = || {
+                    self.due_handover(prober)
+                        .is_some_and(|it| it.continues(&handover))
+                };
+                Box::pin(self.transfer_key(&transfer(&handover), is_still_due)).await;
             }
         }
     }
@@ -84,60 +85,5 @@ impl Interventions {
             );
         }
         None
-    }
-
-    async fn hand_over(&self, handover: &Handover, prober: &Prober) {
-        let commands = self
-            .driver
-            .view_store(|it| HandoverCommands::new(it.store, it.applied, handover, wall_seconds()));
-        let Some(commands) = commands.flatten() else {
-            return;
-        };
-        let commit = async |command| {
-            let committed = self.driver.commit(command, ETCD3_WRITE_TIME_MAX).await;
-            committed.map(|it| it.changes > 0)
-        };
-        let is_fenced = match commands
-            .rewrite
-            .filter(|_| !planted(Bug::ReleaseWithoutRewrite))
-        {
-            Some(rewrite) => commit(rewrite).await == Ok(true),
-            None => true,
-        };
-        // The disk may have returned, or the local store may have been stale before our write.
-        let is_still_due = || {
-            self.due_handover(prober)
-                .is_some_and(|it| it.continues(handover))
-        };
-        let outcome = if is_fenced && is_still_due() {
-            commit(commands.transfer).await
-        } else {
-            Ok(false)
-        };
-        let (name, primary, standby) = (&self.driver.name, &handover.primary, &handover.standby);
-        let evidence = format!(
-            "{} ({:.1} s)",
-            cause(handover).evidence().unwrap_or_default(),
-            handover.stall.proven.as_secs_f64()
-        );
-        match outcome {
-            Ok(true) => log::warn!(
-                "{name}: stall failover: handed the leader key from {primary} to {standby}: {evidence}"
-            ),
-            Err(_) => log::warn!(
-                "{name}: stall failover: the handover of the leader key from {primary} to {standby} was not confirmed, and may still take effect: {evidence}"
-            ),
-            Ok(false) => {
-                if let Some(times) = self.throttles.count("handover") {
-                    log::info!(
-                        "{name}: stall failover: {primary} keeps the leader key for now, because the stall has ended or a key was written meanwhile{times}"
-                    );
-                }
-                return;
-            }
-        }
-        if commit(commands.record).await.is_err() {
-            log::warn!("{name}: stall failover: cannot record the cause for the failover history");
-        }
     }
 }

@@ -4,8 +4,8 @@
 use pysyncobj::{Value, command};
 
 use super::*;
-use crate::interventions::fast_failover::tests::TestStore;
-use crate::interventions::fencing::rewrite_sync;
+use crate::interventions::key_transfer::rewrite_sync;
+use crate::interventions::key_transfer::tests::TestStore;
 use crate::member::report::sync_results;
 
 const PATH: &str = "/service/orders";

@@ -249,13 +249,19 @@ impl Prober {
     /// probe that began after this call. If the future is dropped, the probes continue.
     /// Resolves at once if probing is disabled.
     pub async fn probe_now(&self, cluster: &str) {
+        self.probe_selected_now(cluster, |_| true).await;
+    }
+
+    /// Like [`Self::probe_now`], for the servers whose names pass `is_selected`.
+    pub async fn probe_selected_now(&self, cluster: &str, is_selected: impl Fn(&str) -> bool) {
         if !self.inner.settings.borrow().enabled {
             return;
         }
         let servers: Vec<Weak<Server>> = {
             let clusters = self.inner.clusters.borrow();
             let all = clusters.get(cluster).into_iter().flatten();
-            let servers = all.filter_map(|member| member.server.as_ref().ok());
+            let selected = all.filter(|it| is_selected(&it.target.member));
+            let servers = selected.filter_map(|member| member.server.as_ref().ok());
             servers.map(Rc::downgrade).collect()
         };
         let marks: Vec<u64> = servers

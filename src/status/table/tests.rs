@@ -177,7 +177,7 @@ fn recommended() -> Assessment {
         }
     }
     let assessed = &mut cluster.postgresql[0];
-    assessed.fast_failover.sentence = "About 5 s: fast failover is armed.".into();
+    assessed.fast_failover.sentence = "About 4 s: fast failover is armed.".into();
     assessed.stall_failover.enabled = true;
     assessed.stall_failover.sentence =
         "Armed: a primary that cannot commit for 10 s is replaced.".into();

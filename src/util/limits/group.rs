@@ -157,6 +157,10 @@ pub const FAILURE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 /// The maximum of `failure_timeout`: half of the shortest `ttl`.
 pub const FAILURE_TIMEOUT_MAX: Duration = Duration::from_secs(10);
 
+/// An unreachable primary keeps its role for this long after `failure_timeout`. A leader race would allow that
+/// too, because the standby's kernel repeats its attempt to reach the primary's REST API after a second.
+pub const HANDOVER_DELAY: Duration = Duration::from_secs(1);
+
 /// How long the store of an isolated primary refuses renewals at once. Patroni attempts one in each
 /// `loop_wait`.
 pub const ISOLATION_TIME_MAX: Duration = Duration::from_secs(30);

@@ -25,6 +25,7 @@ from framework.patroni.failover_time import (
     CAUSES,
     FAILURE_TIMEOUT_S,
     expect_early_release,
+    first_commit,
     measure,
 )
 from framework.patroni.node import POSTGRES_PORT, REST_PORT, Member, Node
@@ -56,10 +57,10 @@ def test_fast_failover_is_reported(s: Cluster, failure: faults.Fault) -> None:
     await_reason(s, "off")
     arm(s)
     for host in hosts(s):
-        assert "About 5 s: fast failover is armed." in page(s, "status.txt", host), page(s, "status.txt", host)
+        assert "About 4 s: fast failover is armed." in page(s, "status.txt", host), page(s, "status.txt", host)
         assert re.search(r"^pg_witness_patroni_fast_failover_armed\S* 1$", page(s, "metrics", host), re.MULTILINE)
         assert re.search(
-            r"^pg_witness_patroni_failover_expected_seconds\S* 5\.0", page(s, "metrics", host), re.MULTILINE
+            r"^pg_witness_patroni_failover_expected_seconds\S* 4\.0", page(s, "metrics", host), re.MULTILINE
         )
     old = s.await_well()
     with failure(s, old):
@@ -101,7 +102,7 @@ def test_fast_failover_disarms_after_three_releases(s: Cluster) -> None:
 
 @scenario(leader=ANY_ROLE)
 def test_fast_failover_with_a_primary_that_returns(s: Cluster, leader: str) -> None:
-    # It is back at once after the release, while its standby is about to take the key.
+    # It is back at once after the handover, while its standby is being promoted.
     arm(s)
     s.give_raft_to(s.in_role(leader).name)
     await_reason(s, "armed")
@@ -110,6 +111,20 @@ def test_fast_failover_with_a_primary_that_returns(s: Cluster, leader: str) -> N
     await_that(lambda: releases(s, s.began), s.timing["ttl"], "the release")
     old.rejoin()
     s.endure(FAULT_S)
+
+
+@scenario(**ARMED, fault=[faults.PATRONI_KILLED, faults.PATRONI_FROZEN])
+def test_no_handover_to_a_standby_without_patroni(s: Cluster, fault: faults.Fault) -> None:
+    # The primary could not take back a key that names the standby, and there would be no primary for the ttl.
+    await_reason(s, "armed")
+    primary = s.await_well()
+    with fault(s, s.other(primary)):
+        with faults.HOST_PAUSED(s, primary):
+            [release] = await_that(lambda: releases(s, s.began), s.timing["ttl"] / 2, "the release")
+        assert "released the leader key" in release.text, release.text
+        resumed = clock.now()
+        assert first_commit(s.application, primary, resumed + 1) < resumed + s.timing["ttl"] / 2
+    s.await_unchanged(primary)
 
 
 @contextmanager
@@ -149,6 +164,16 @@ def _no_release(s: Cluster, keeps_primary: bool = True, leader: str | None = Non
 def test_no_release_if_a_link_is_cut(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
     with _no_release(s, leader=leader), fault(s, s.in_role(role)):
         s.endure(FAULT_S)
+
+
+@scenario(**ARMED, leader=ANY_ROLE, blip=faults.BLIPS)
+def test_no_release_after_a_blip(s: Cluster, blip: faults.Fault, leader: str) -> None:
+    # Four releases would disarm fast failover, and a change of `sync` would restart its settling.
+    with _no_release(s, leader=leader) as primary:
+        for _ in range(4):
+            with blip(s, primary):
+                s.endure(8)
+            assert state(s, s.other(primary))["reason"] in ("armed", "checks"), state(s, s.other(primary))
 
 
 @scenario(**ARMED, role=list(ROLES))

@@ -82,6 +82,9 @@ def expect_early_release(s: Cluster, new: Node, failure: faults.Fault, promoted_
     # The key was renewed at most one loop before the failure.
     expiry_s = s.timing["ttl"] - s.timing["loop_wait"]
     assert promoted_s < expiry_s, f"{new} was promoted after {promoted_s:.1f} s, when the key could have expired"
+    # A deleted key would cost the leader race's wait for an unreachable primary.
+    last = releases(s, s.began)[-1].text
+    assert ("handed the leader key" in last) == (CAUSES[failure] == "early-unreachable"), last
     for host in (s.witness, new):
         entry = await_history(s, host, new)
         assert (entry["cause"], entry["loss"]["kind"]) == (CAUSES[failure], "synchronous"), f"on {host}: {entry}"

@@ -7,6 +7,7 @@ repaired at the end of its `with`:
 `mishaps` has the misconfigurations, which nothing repairs."""
 
 import signal
+import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
 from dataclasses import dataclass
@@ -26,6 +27,8 @@ Steps = Callable[[Cluster, Any], Iterator[None]]
 RESTART_S = 2
 #: In this time, fast failover demotes the isolated primary, which then starts without its address.
 SWITCH_REBOOT_S = 12
+#: An interruption of this length must change no role.
+BLIP_S = 2.5
 
 
 @dataclass(frozen=True)
@@ -242,6 +245,20 @@ def link_cut(role: str, one_way: bool = False) -> Fault:
         s.heal()
 
     return Fault(f"link to the {role} cut" + (" one way" if one_way else ""), steps)
+
+
+def _brief(name: str, fault: Fault) -> Fault:
+    """Returns the fault that ends by itself after `BLIP_S`."""
+
+    def steps(s: Cluster, member: Any) -> Iterator[None]:
+        with fault(s, member):
+            time.sleep(BLIP_S)
+        yield
+
+    return Fault(f"{name} for {BLIP_S} s", steps)
+
+
+BLIPS = [_brief("paused", HOST_PAUSED), UNPLUGGED_BRIEFLY := _brief("unplugged", UNPLUGGED)]
 
 
 def restarted(fault: Fault) -> Fault:

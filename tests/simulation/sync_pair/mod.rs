@@ -59,6 +59,8 @@ pub struct Server {
     pub postgres: Postgres,
     pub is_patroni_down: bool,
     pub is_postgres_down: bool,
+    /// Whether Patroni's REST API accepts requests, and does not respond.
+    pub is_rest_api_hung: bool,
     /// Whether its WAL receiver is disconnected and cannot connect.
     pub is_receiver_down: bool,
     /// Whether the standby replays WAL at a quarter of the rate at which the primary commits.
@@ -81,8 +83,10 @@ pub struct SyncPair {
     pub settings: Cell<Settings>,
     /// The number of acknowledged commits.
     pub commits: Cell<u64>,
-    /// The number of leader keys that were released early.
+    /// The number of leader keys that were deleted early or handed over.
     pub releases: Cell<u64>,
+    /// The number of those that were handed over.
+    pub handovers: Cell<u64>,
     /// The number of releases that were begun, and defeated or not confirmed.
     pub defeats: Cell<u64>,
     servers: RefCell<BTreeMap<IpAddr, Server>>,
@@ -182,10 +186,12 @@ impl SyncPair {
             return Ok(());
         };
         let count = |text| lines.iter().filter(|line| line.contains(text)).count() as u64;
+        let handovers = count("fast failover: handed");
+        self.handovers.update(|it| it + handovers);
         self.releases
-            .update(|it| it + count("fast failover: released"));
-        self.defeats
-            .update(|it| it + count("fast failover: the release"));
+            .update(|it| it + handovers + count("fast failover: released"));
+        let defeats = count("keeps the leader key for now") + count("may still take effect");
+        self.defeats.update(|it| it + defeats);
         let is_intact = hosts.iter().all(|it| !self.server(*it).was_reverted);
         ensure(
             !is_intact || count("mark: a server may not lead") == 0,

@@ -77,7 +77,10 @@ pub async fn run(pair: &Rc<SyncPair>, host: IpAddr, member: &Driver, gateway: &G
             within(next.saturating_sub(simulated::passed()), changes).await;
         }
     };
-    let response = || Some(format!("HTTP/1.0 200 OK\r\n\r\n{}", status(pair, host)).into_bytes());
+    let response = || {
+        let text = format!("HTTP/1.0 200 OK\r\n\r\n{}", status(pair, host));
+        (!pair.server(host).is_rest_api_hung).then(|| text.into_bytes())
+    };
     or(cycles, serve(host, 8008, response)).await;
 }
 

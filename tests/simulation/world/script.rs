@@ -15,6 +15,7 @@
 
 mod answers;
 mod batches;
+mod blips;
 mod disks;
 mod elections;
 mod hand_back;
@@ -82,6 +83,8 @@ pub enum Script {
     WrongClock,
     /// The primary fails while fast failover is armed.
     PrimaryFails,
+    /// The primary is interrupted too briefly for a failover, or while its standby cannot take over.
+    PrimaryBlips,
     /// The primary is interrupted again and again, amid other faults.
     PrimaryFalters,
     /// The primary is interrupted or fails while its standby lags in replay.
@@ -125,7 +128,7 @@ pub enum Script {
 impl Script {
     /// Every script.
     #[allow(dead_code)] // Only `simulate` selects by name.
-    pub const ALL: [Self; 30] = [
+    pub const ALL: [Self; 31] = [
         Self::CutLine,
         Self::FlappingLine,
         Self::UplinkFails,
@@ -137,6 +140,7 @@ impl Script {
         Self::NodeReturns,
         Self::WrongClock,
         Self::PrimaryFails,
+        Self::PrimaryBlips,
         Self::PrimaryFalters,
         Self::ReplayLags,
         Self::MarkedPrimaryFalters,
@@ -212,6 +216,7 @@ impl World {
             Script::NodeReturns => self.node_returns(rows),
             Script::WrongClock => self.wrong_clock(rows),
             Script::PrimaryFails => self.primary_fails(rows),
+            Script::PrimaryBlips => self.primary_blips(rows),
             Script::PrimaryFalters | Script::MarkedPrimaryFalters => self.primary_falters(),
             Script::ServerReturns => self.server_returns(rows),
             Script::ReplayLags => self.replay_lags(rows),

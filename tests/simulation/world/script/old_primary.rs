@@ -39,7 +39,9 @@ impl World {
                 self.hold(standby, Some(Step::Acquire));
                 self.await_step(primary, Step::Read)?;
                 self.stop_replication(standby)?;
+                self.set_watch(standby, false);
                 self.pause_until_released(roles)?;
+                self.set_watch(standby, true);
                 self.await_held(standby, seconds(3))?;
                 self.hold(primary, None);
                 self.lose_after_commits(primary)?;

@@ -1,7 +1,7 @@
 //! S26 (fast failover): the races between a release and a primary that drops its standby, staged from the
 //! counterexamples in `tests/model`. Each loses a commit with one of the bugs in `src/util/bugs.rs`.
 //!
-//! In each race the standby takes the free key while `sync` names it, and reads `sync` again only after
+//! In each race the standby gets the key while `sync` names it, and reads `sync` again only after
 //! the old primary has tried to stop waiting for it. No cycle of Patroni takes as long as `ttl`.
 
 use std::net::IpAddr;
@@ -22,34 +22,51 @@ const RELEASE_TIME_MAX: Duration = seconds(6);
 enum Race {
     /// The primary has renewed its key and is about to write `sync`. The rewrite stops it (R5).
     WriteInFlight,
-    /// The primary renews its key between the rewrite and the deletion, which then fails (R6).
-    RenewalBeforeDeletion,
+    /// The primary renews its key between the rewrite and the transfer, which then fails (R6).
+    RenewalBeforeTransfer,
     /// The primary has taken its key back and is about to read `sync`. No second release follows (R2).
     KeyTakenBack,
 }
 
 impl World {
     pub(super) fn release_race(&mut self, mut rows: Rows) -> Result<Measured, Violation> {
-        use Race::{KeyTakenBack, RenewalBeforeDeletion, WriteInFlight};
-        let race = rows.pick(&[WriteInFlight, RenewalBeforeDeletion, KeyTakenBack]);
+        use Race::{KeyTakenBack, RenewalBeforeTransfer, WriteInFlight};
+        let (race, hands_over) = rows.pick(&[
+            (WriteInFlight, true),
+            (RenewalBeforeTransfer, true),
+            (WriteInFlight, false),
+            (RenewalBeforeTransfer, false),
+            (KeyTakenBack, false),
+        ]);
         let leader = match race {
-            // The deletion can be delayed only on its way to another member.
-            RenewalBeforeDeletion => Role::Witness,
+            // The transfer can be delayed only on its way to another member.
+            RenewalBeforeTransfer => Role::Witness,
             _ => rows.pick(&Role::ALL),
         };
         self.start_pair(false);
         let roles = self.stage_pair(leader)?;
-        let row = self.begin_row(format!("{race:?}, Raft leader {leader:?}"));
+        let row = self.begin_row(format!(
+            "{race:?}, handover {hands_over}, Raft leader {leader:?}"
+        ));
         let (began, [primary, standby, _]) = (simulated::passed(), self.hosts_of(roles));
-        self.hold(standby, Some(Step::Acquire));
+        let stall = if hands_over {
+            Step::Renew
+        } else {
+            Step::Acquire
+        };
+        self.hold(standby, Some(stall));
+        self.set_watch(standby, hands_over);
         match race {
             WriteInFlight => self.write_in_flight(roles)?,
-            RenewalBeforeDeletion => self.renewal_before_deletion(roles)?,
+            RenewalBeforeTransfer => self.renewal_before_transfer(roles)?,
             KeyTakenBack => self.key_taken_back(roles)?,
         }
         self.await_held(standby, seconds(3))?;
-        self.hold(standby, Some(Step::Reload));
-        self.await_held(standby, seconds(3))?;
+        if !hands_over {
+            self.hold(standby, Some(Step::Reload));
+            self.await_held(standby, seconds(3))?;
+        }
+        self.set_watch(standby, true);
         // A primary whose next cycle is overdue would be demoted before it acknowledges a commit.
         self.hold(primary, Some(Step::Read));
         self.pass(seconds(1))?;
@@ -74,7 +91,7 @@ impl World {
         self.pause_until_released(roles)
     }
 
-    fn renewal_before_deletion(&mut self, roles: Roles) -> Result<(), Violation> {
+    fn renewal_before_transfer(&mut self, roles: Roles) -> Result<(), Violation> {
         let [primary, standby, witness] = self.hosts_of(roles);
         self.await_step(primary, Step::Read)?;
         self.stop_replication(standby)?;
@@ -111,10 +128,19 @@ impl World {
     }
 
     pub(super) fn pause_until_released(&mut self, roles: Roles) -> Result<(), Violation> {
+        let [primary, ..] = self.hosts_of(roles);
         self.set_outage(roles, Outage::Pause, true);
-        self.time_until(RELEASE_TIME_MAX, |it| it.registry.pair.holder().is_none())?;
+        self.time_until(RELEASE_TIME_MAX, |it| {
+            it.registry.pair.holder() != Some(primary)
+        })?;
         self.set_outage(roles, Outage::Pause, false);
         Ok(())
+    }
+
+    /// Opens or closes the watch of a running Patroni. Without it, the key is deleted and not handed over.
+    pub(super) fn set_watch(&self, host: IpAddr, is_open: bool) {
+        let member = self.registry.witness(host).unwrap();
+        member.count_clients(|counts| counts.watches = is_open.into());
     }
 
     pub(super) fn stop_replication(&mut self, standby: IpAddr) -> Result<(), Violation> {

@@ -20,7 +20,7 @@ const TIMERS_S: [[u64; 3]; 2] = [[20, 2, 9], [30, 10, 10]];
 const ARMING_TIME_MAX: Duration = Duration::from_secs(240);
 
 /// The longest time from a failure of the primary to the first commit of the new one.
-const FAILOVER_TIME_MAX: Duration = Duration::from_secs(7);
+const FAILOVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The longest pause of a host. Patroni itself is safe only if a cycle takes less than `ttl`.
 const PAUSE_MAX: Duration = Duration::from_secs(8);
@@ -243,6 +243,10 @@ impl World {
         ensure(first.is_some() && pair.releases.get() == 1, || {
             let releases = pair.releases.get();
             format!("S26: {row}: {releases} releases, and the first commit at {first:?}")
+        })?;
+        let is_handed_over = pair.handovers.get() == 1;
+        ensure(is_handed_over == (outage != Outage::Killed), || {
+            format!("S26: {row}: handed over: {is_handed_over}")
         })?;
         self.pass_between(Duration::ZERO, seconds(10))?;
         self.set_outage(roles, outage, false);
