@@ -7,13 +7,13 @@ import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 from framework import paths
 from framework.network import Machine, Network
 from framework.patroni import faults
 from framework.patroni.application import Application
-from framework.patroni.cluster import APPLICATION_PASSWORD, LAST_BYTES, await_that
+from framework.patroni.cluster import APPLICATION_PASSWORD, LAST_BYTES, Cluster, await_that
 from framework.patroni.disk import Disk
 from framework.patroni.host import DATABASE_DISK
 from framework.patroni.installation import documented_conninfo
@@ -145,12 +145,9 @@ class AutoFailover(Contestant):
     def switch_over(self, primary: Any, standby: Any) -> None:
         self._monitor.shell("pg_autoctl perform switchover")
 
-    @contextmanager
-    def inject(self, fault: faults.Fault, server: Any) -> Iterator[None]:
-        assert fault is faults.POWER_CUT, f"{fault} needs a Patroni cluster"
-        server.crash()
-        yield
-        server.start()
+    def inject(self, fault: faults.Fault, server: Any) -> Any:
+        assert fault in (faults.POWER_CUT, faults.UNPLUGGED_BRIEFLY), f"{fault} needs a Patroni cluster"
+        return fault(cast(Cluster, None), server)
 
     def supervise(self) -> None:
         """Each host restarts its own service."""
