@@ -375,6 +375,7 @@ mod tests {
                 conn_url: "none".into(),
                 api_url: None,
                 defers_login: false,
+                has_rewind_slot: false,
             };
             self.0.set_targets("orders", vec![target]);
         }

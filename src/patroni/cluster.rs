@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use serde::Serialize;
 
 use super::recovery::confirmed_primary;
+use super::settings::REWIND_SLOT;
 use super::settings::values::integer;
 use super::timelines::{LatestTimeline, switchpoint};
 use super::{Config, Key, Member, MemberKey, Name, Sync};
@@ -56,6 +57,8 @@ pub struct ClusterState {
     pub lsn: Option<u64>,
     /// The time since that report.
     pub lsn_age: Duration,
+    /// The position of the slot for `pg_rewind` in that report, unless the slot is missing or invalidated.
+    pub rewind_slot: Option<u64>,
     /// The `sync` key.
     pub sync: Option<Sync>,
     /// The servers that may be promoted in `failsafe_mode`.
@@ -78,6 +81,13 @@ pub struct ClusterState {
     pub members_hidden: usize,
     /// The number of clusters after this one that were not read, because there are too many.
     pub clusters_hidden: usize,
+}
+
+impl ClusterState {
+    /// Returns the amount of WAL that the slot for `pg_rewind` retains on the primary.
+    pub fn rewind_slot_bytes(&self) -> Option<u64> {
+        Some(self.lsn?.saturating_sub(self.rewind_slot?))
+    }
 }
 
 /// The lifetime of a key.
@@ -222,6 +232,7 @@ impl<'a> Rows<'a> {
                 .try_into()
                 .ok()
         };
+        let rewind_slot = || Object::parse(status?)?.get(&["slots", REWIND_SLOT]);
         let bare_optime = || status.or(self.value(Key::LeaderOptime))?.parse().ok();
         let failsafe = self.value(Key::Failsafe).and_then(Object::parse);
         let failsafe = failsafe.unwrap_or_default().names(STATUS_MEMBERS_MAX);
@@ -237,6 +248,7 @@ impl<'a> Rows<'a> {
             }),
             lsn: optime().or_else(bare_optime),
             lsn_age: self.age(Key::Status),
+            rewind_slot: rewind_slot(),
             sync: self.sync(),
             failsafe_members: failsafe.into_iter().map(Name::from).collect(),
             requested: self.value(Key::Failover).and_then(Requested::parse),

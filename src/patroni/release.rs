@@ -22,6 +22,8 @@ impl PatroniRelease {
     pub const FAILOVER_PRIORITY: Self = Self([3, 2, 0]);
     /// Allows a manual failover to an asynchronous standby in synchronous mode.
     pub const FORCED_FAILOVER: Self = Self([3, 2, 0]);
+    /// Publishes the positions of permanent physical slots, and advances their copies on the standbys.
+    pub const PHYSICAL_SLOTS: Self = Self([3, 2, 0]);
     /// Understands `synchronous_mode: quorum`. Earlier releases read that value as "off".
     pub const QUORUM_MODE: Self = Self([4, 0, 0]);
     /// Keeps the slot of an absent member for `member_slots_ttl`.

@@ -31,6 +31,7 @@ mod prober;
 mod readers;
 mod refusal;
 pub mod rest_api;
+mod rewind_slot;
 mod schedule;
 pub mod sync_check;
 pub(crate) mod transport;
@@ -56,6 +57,8 @@ pub struct Target {
     /// Whether the probe's role may not exist yet. The server is then probed without a login,
     /// because PostgreSQL would log each attempt as a failure.
     pub defers_login: bool,
+    /// Whether the dynamic configuration has the slot for `pg_rewind`, which the probe's login then advances.
+    pub has_rewind_slot: bool,
 }
 
 /// The latest report on one member's server.

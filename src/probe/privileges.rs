@@ -1,4 +1,4 @@
-//! The functions of `privileges.sql`, which run as the superuser and give the probe's role one fact each. Pure.
+//! The functions of `privileges.sql`, which run as the superuser and take no argument from the probe's role. Pure.
 
 /// Returns the statements that create the functions for `role`. A superuser runs them in one transaction,
 /// in the probe's database, and can repeat them. They have no comment, double quote or backslash, so they

@@ -24,10 +24,9 @@ SIZES: dict[str, dict[str, str | int]] = {
     "smallest": {
         "shared_buffers": "128MB",
         "max_wal_size": "1GB",
-        "wal_keep_size": "1GB",
         "max_connections": 100,
     },
-    "hand-tuned": {"shared_buffers": "4GB", "max_wal_size": "8GB", "wal_keep_size": "8GB"},
+    "hand-tuned": {"shared_buffers": "4GB", "max_wal_size": "8GB"},
 }
 
 
@@ -73,13 +72,6 @@ def measure_load(s: Cluster) -> None:
     s.seen["WAL bytes"] = (position(s) - wal) // count
 
 
-def fill_retained_wal(s: Cluster) -> None:
-    """A rewind copies all of it."""
-    segments = int(sql(s.primary(), "SELECT setting::int / 16 FROM pg_settings WHERE name = 'wal_keep_size'"))
-    while int(sql(s.primary(), "SELECT count(*) FROM pg_ls_waldir()")) < segments:
-        sql(s.primary(), *["SELECT txid_current(), pg_switch_wal()"] * 8)
-
-
 def measure_event(s: Cluster, name: str) -> None:
     await_redundancy(s)
     early_release.await_reason(s, "armed")
@@ -109,8 +101,6 @@ def test_sizing(s: Cluster, size: str) -> None:
             s.patronictl("restart", "--force", "stereo", node.name)
             await_redundancy(s)
     assert sql(s.primary(), "SHOW max_wal_size") == SIZES[size].get("max_wal_size", "4GB"), "the disk is too small"
-    if size != "hand-tuned":
-        fill_retained_wal(s)
     measure_load(s)
     if size != "hand-tuned":
         options = ("--builtin=simple-update", "--client=4", f"--rate={RATE}", s.proxied.conninfo_file.read_text())

@@ -7,16 +7,20 @@ import time
 from collections import defaultdict
 from contextlib import nullcontext
 from dataclasses import dataclass
+from pathlib import Path
 
 import pytest
 from bench import workload
 from bench.auto_failover import auto_failover
 from bench.contestant import Contestant, PatroniCluster
+from bench.test_sizing import Large
+from e2e.failover.test_rolling_upgrade import PreviousRelease
 from framework import clock, paths
 from framework.patroni import faults
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.failover_time import GAP_MIN_S, seconds_without
 from framework.patroni.judgement import WELL_S
+from framework.patroni.node import Member
 from framework.patroni.options import LIGHT, STALLS
 from framework.patroni.scenario import LIMIT_S, scenario
 from framework.patroni.shorter_timers import TUNED, UNTUNED, tune
@@ -31,6 +35,11 @@ GOAL_S = 6
 NOISE_S = 2
 #: While the primary's host is dead, a slightly slower failover costs libpq one further attempt, which takes this long.
 ATTEMPT_S = 2.3
+#: The WAL that the database has written before the test of redundancy.
+WRITTEN_MB = int(os.environ.get("BENCH_WRITTEN_MB", "5120"))
+#: The WAL between two checkpoints, which determines how many files PostgreSQL keeps for reuse. The default is about five
+#: minutes of the workload. `WRITTEN_MB` makes it a batch load.
+CHECKPOINT_MB = int(os.environ.get("BENCH_CHECKPOINT_MB", "256"))
 
 
 @dataclass(frozen=True)
@@ -118,6 +127,64 @@ def test_pg_auto_failover(case: Case, tuning: str, tmp_path, request) -> None:
     # It turns `hot_standby_feedback` on, which leaves only the conflicts over locks.
     assert seen["conflict"] == [case is LOCKED] * RUNS, seen
     assert all(seen["resumed"]), f"writes or reads did not resume before the repair: {seen}"
+
+
+@scenario(**LIGHT, fast_failover=True, stall_failover=True, tier="benchmark", release="current", addons=(Large,))
+@scenario(
+    **LIGHT,
+    fast_failover=True,
+    stall_failover=True,
+    tier="benchmark",
+    release="previous",
+    addons=(Large, PreviousRelease),
+)
+def test_redundancy_after_much_wal(s: Cluster, release: str) -> None:
+    s.seen = seen = defaultdict(list)
+    cluster = PatroniCluster(s)
+    assert cluster.rows(s.primary(), "SHOW max_wal_size") == [("4GB",)], "the disk is too small"
+    measure_return(cluster, seen)
+    print(release, dict(seen))
+
+
+@pytest.mark.benchmark
+@pytest.mark.timeout(LIMIT_S)
+def test_redundancy_after_much_wal_with_pg_auto_failover(tmp_path: Path, request: pytest.FixtureRequest) -> None:
+    seen: dict[str, list[float]] = defaultdict(list)
+    with auto_failover(True, tmp_path) as cluster:
+        measure_return(cluster, seen)
+    request.node.user_properties += seen.items()
+    print("pg_auto_failover", dict(seen))
+
+
+def measure_return(cluster: Contestant, seen: dict[str, list[float]]) -> None:
+    """Measures the time from the former primary's return to redundancy, and the MB that its host receives meanwhile."""
+    workload.begin(cluster)
+    workload.write_history(cluster, WRITTEN_MB, CHECKPOINT_MB)
+    for run in range(RUNS):
+        cluster.prepare(run, fails_over=True)
+        old, new = await_that(cluster.redundant_pair, WELL_S, "redundancy")
+        before, began = received_mb(old), clock.now()
+        with cluster.inject(faults.POWER_CUT, old):
+            await_commit(cluster, began + 1)
+            returned = clock.now()
+        await_that(lambda pair=(new, old): cluster.redundant_pair() == pair, 300, "redundancy", every_s=0.3)
+        seen["redundancy"].append(round(clock.now() - returned, 1))
+        seen["MB copied"].append(received_mb(old) - before)
+
+
+def await_commit(cluster: Contestant, since: float) -> None:
+    def has_committed() -> object:
+        cluster.supervise()
+        return cluster.writers["libpq"].first_after(since)
+
+    await_that(has_committed, FAULT_MAX_S, "the failover")
+
+
+def received_mb(server: Member) -> int:
+    interfaces = (
+        line.replace(":", " ").split() for line in server.host.shell("cat /proc/net/dev").stdout.splitlines()[2:]
+    )
+    return sum(int(received) for name, received, *_ in interfaces if name != "lo") >> 20
 
 
 def measure(cluster: Contestant, case: Case, seen: dict[str, list[float]]) -> None:

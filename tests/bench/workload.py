@@ -5,6 +5,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import psycopg
@@ -16,6 +17,7 @@ from .contestant import Contestant
 
 SCALE, CLIENTS, TRANSACTIONS_PER_S = 30, 4, 100
 READ_PAUSE_S = 0.1
+SEGMENT_MB = 16
 
 _TOTALS = "CREATE MATERIALIZED VIEW totals AS SELECT bid, sum(tbalance) FROM pgbench_tellers GROUP BY bid"
 _REPORT = "FROM pg_stat_activity WHERE application_name = 'report'"
@@ -45,6 +47,19 @@ def begin(cluster: Contestant) -> None:
     for server in cluster.servers:
         cluster.rows(server, "CHECKPOINT")
     start_pgbench(cluster.outside, cluster.folder, f"--client={CLIENTS}", f"--rate={TRANSACTIONS_PER_S}", conninfo)
+
+
+def write_history(cluster: Contestant, total_mb: int, checkpoint_mb: int) -> None:
+    """Fills this much WAL. Both servers run a checkpoint after each `checkpoint_mb`, as they would in the course of time."""
+    primary, standby = await_that(cluster.redundant_pair, 120, "redundancy")
+    for segment in range(1, total_mb // SEGMENT_MB + 1):
+        assert cluster.rows(primary, "SELECT pg_logical_emit_message(true, '', ''), pg_switch_wal()")
+        if segment % (checkpoint_mb // SEGMENT_MB) == 0:
+            cluster.rows(primary, "CHECKPOINT")
+            ((end,),) = cluster.rows(primary, "SELECT pg_current_wal_flush_lsn()::text")
+            replayed = f"SELECT 1 WHERE pg_last_wal_replay_lsn() >= '{end}'"
+            await_that(partial(cluster.rows, standby, replayed), 120, "replay")
+            cluster.rows(standby, "CHECKPOINT")
 
 
 def transactions_per_s(cluster: Contestant, server: Any) -> float:

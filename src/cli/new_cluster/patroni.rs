@@ -8,7 +8,7 @@ use super::secrets::{ClusterSecrets, PROBE_ROLE, REWIND_ROLE, RolePassword, WRIT
 use super::text::only_if;
 use super::tls::{CLUSTER, Identity, PATRONI_DIRECTORY, Verification};
 use crate::config::Etcd3Section;
-use crate::patroni::settings::{IDENT_MAP, catch_up, pre_promote};
+use crate::patroni::settings::{IDENT_MAP, REWIND_SLOT, catch_up, pre_promote};
 use crate::probe::privileges_sql;
 
 /// The user name for Patroni's REST API.
@@ -32,6 +32,10 @@ const DOUBLED_LOCKS_VERSION: u8 = 19;
 const DOUBLED_LOCKS: &str = "
         # PostgreSQL's default, which Patroni would override with that of older versions.
         max_locks_per_transaction: 128";
+
+const IGNORED_SLOTS: &str = "
+    # Patroni drops an unknown slot unless it is ignored, and copies only those in slots.
+    ignore_slots: [type: logical]";
 
 const UNCHECKED_NAME: &str = "
   # With certfile, this omits only the check of the host name.
@@ -153,19 +157,20 @@ fn bootstrap(cluster: &NewCluster, secrets: &ClusterSecrets) -> String {
         sessions = indented(script::SESSIONS_SQL),
         check_verifier = secrets.write_check.verifier,
     );
-    let size = |mb: Option<i64>, default: &str| mb.map_or(default.into(), |it| format!("{it}MB"));
+    let slot_limit_mb = existing.and_then(ExistingServer::slot_limit_mb);
     let list =
         |lines: Vec<String>| String::from_iter(lines.iter().map(|it| format!("\n        {it}")));
     format!(
         include_str!("bootstrap.yml.in"),
         initdb = only_if(existing.is_none(), &initdb),
         failover_options = failover_options(cluster),
+        ignored_slots = only_if(existing.is_some(), IGNORED_SLOTS),
+        rewind_slot = REWIND_SLOT,
         slots = existing.map(ExistingServer::slots_yaml).unwrap_or_default(),
         catch_up_section = catch_up::SECTION,
         revision = catch_up::REVISION,
         pre_promote = pre_promote::generated(),
-        wal_keep_size = size(existing.map(|it| it.wal_keep_mb), "1GB"),
-        slot_limit = size(existing.and_then(ExistingServer::slot_limit_mb), "4GB"),
+        slot_limit = slot_limit_mb.map_or("4GB".into(), |it| format!("{it}MB")),
         login_timeout = only_if(cluster.stall_failover, LOGIN_TIMEOUT),
         carried_over = match existing {
             Some(server) => server.parameters_yaml(),

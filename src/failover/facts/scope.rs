@@ -48,6 +48,8 @@ pub struct Scope {
     pub reverted: Option<(RevertedWal, Duration)>,
     /// The standbys that have followed the primary since that loss.
     pub revert_followers: Vec<Name>,
+    /// Whether the slot for `pg_rewind` is missing or far behind, although the standby is current.
+    pub is_rewind_slot_stuck: bool,
     /// The number of changes of primary since this process started.
     pub primary_changes: u64,
     /// The last changes of primary, oldest first.

@@ -127,8 +127,10 @@ codes! {
         NoSlotLimit = "no-slot-limit",
         /// `member_slots_ttl` is not set.
         MemberSlotsTtl = "member-slots-ttl",
-        /// `wal_keep_size` is too small for `pg_rewind`.
+        /// The settings keep too little WAL for `pg_rewind`.
         WalKeepSize = "wal-keep-size",
+        /// The slot that keeps the WAL for `pg_rewind` is missing, or does not advance.
+        RewindSlotStuck = "rewind-slot-stuck",
         /// `shared_buffers` is far too small for the memory of this host.
         SmallBuffers = "small-buffers",
         /// No connection slots are reserved for `pg_rewind` and the checks.

@@ -7,7 +7,7 @@ use crate::config::ActionKind;
 use crate::failover::{Facts, Level, Note, Raft, Remedy, Scope, Server, Topic};
 use crate::patroni::Name;
 use crate::patroni::release::{PatroniRelease, has};
-use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, catch_up};
+use crate::patroni::settings::{FastFailoverSetting, IDENT_MAP, LocalLogin, REWIND_SLOT, catch_up};
 use crate::util::format;
 
 /// Up to this `wal_sender_timeout`, a network partition stops writes for no longer than a failover.
@@ -35,6 +35,7 @@ pub(super) fn advice(raft: &Raft, scope: &Scope) -> impl Iterator<Item = Note> {
         slots,
         logical_slots,
         wal_keep_size,
+        stuck_rewind_slot,
         reserved_connections,
         primary_start_timeout,
         unbounded_archiver,
@@ -108,7 +109,7 @@ fn slots(scope: &Scope) -> Option<Note> {
     let version = primary.rest_api().and_then(|it| it.server_version);
     if version.is_some_and(|it| it < LIMITS_SLOTS) {
         None
-    } else if !scope.settings.limits_slots {
+    } else if scope.settings.slot_limit_mb.is_none() {
         let text = "The replication slot of an absent standby can fill the primary's disk.";
         let advice = "Unless the servers' own files limit it, set max_slot_wal_keep_size to a quarter \
                       of the WAL disk. A physical or logical slot that exceeds the limit is \
@@ -138,14 +139,43 @@ fn logical_slots(scope: &Scope) -> Option<Note> {
     })
 }
 
+/// With the slot for `pg_rewind`, the limit of all slots takes the place of `wal_keep_size`.
 fn wal_keep_size(scope: &Scope) -> Option<Note> {
-    let needed_mb = scope.settings.max_wal_mb;
-    (scope.config.recovery.uses_rewind && scope.settings.wal_keep_mb < needed_mb).then(|| {
-        let text = "A former primary may lack the WAL that pg_rewind needs, because wal_keep_size \
-                    is less than max_wal_size.";
-        let remedy = Remedy::running("Run on a server", scope.patronictl().keep_wal(needed_mb));
-        note(Topic::WalKeepSize, text, remedy)
-    })
+    let (settings, recovery) = (&scope.settings, scope.config.recovery);
+    let needed_mb = settings.rewind_wal_mb();
+    if !recovery.uses_rewind || settings.wal_keep_mb >= needed_mb {
+        return None;
+    }
+    let (name, advised_mb) = if recovery.has_rewind_slot {
+        settings.slot_limit_mb.filter(|it| *it < needed_mb)?;
+        ("max_slot_wal_keep_size", needed_mb.saturating_mul(2))
+    } else {
+        ("wal_keep_size", needed_mb)
+    };
+    let text = format!(
+        "A former primary may lack the WAL that pg_rewind needs, because {name} is less than max_wal_size."
+    );
+    let action = scope.patronictl().keep_wal(name, advised_mb);
+    let remedy = Remedy::running("Run on a server", action);
+    Some(note(Topic::WalKeepSize, text, remedy))
+}
+
+fn stuck_rewind_slot(scope: &Scope) -> Option<Note> {
+    let primary = scope.primary().filter(|_| scope.is_rewind_slot_stuck)?;
+    let text = match scope.keys.rewind_slot_bytes() {
+        Some(bytes) => format!(
+            "The slot {REWIND_SLOT} does not advance on {primary}, and retains {} of WAL. After a failover, the \
+             rewind is slow, and it can fail once the slot reaches max_slot_wal_keep_size.",
+            format::bytes(bytes)
+        ),
+        None => format!(
+            "The slot {REWIND_SLOT} is missing or invalidated on {primary}, so the rewind after a failover can fail."
+        ),
+    };
+    let advice = "pg-witness on the servers advances it with the probe's login. See pg-witness help \
+                  if-the-rewind-slot-is-stuck";
+    let note = Note::new(Level::Alarm, text).about(Topic::RewindSlotStuck);
+    Some(note.with_remedy(Remedy::from(advice)))
 }
 
 /// Returns the advice for the server on this host. The manual's table of sizes has the same rule.
@@ -256,7 +286,7 @@ fn catch_up_due(scope: &Scope) -> Option<Note> {
             "Take it from the package of that version: see pg-witness help the-catch-up-script";
         return Some(note(Topic::CatchUpDue, text, advice.into()));
     }
-    let names = names_where(&|it| runs.is_due(it.name.raw()))?;
+    let names = names_where(&|it| runs.is_due(it.name.raw(), scope.is_primary(it)))?;
     let text = text("The catch-up script", names);
     let kind = ActionKind([
         "catch-up",

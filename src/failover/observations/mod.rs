@@ -10,6 +10,7 @@ pub use self::faults::Faults;
 use self::raft_logs::RaftLogs;
 pub use self::replication::{Receiving, Replaying, Replication, SenderView};
 use self::reverts::RevertHistory;
+use self::rewind_slot::RewindSlotHistory;
 use self::settings::ProbedSettings;
 use self::wal::{FormerStandby, WalHistory};
 use super::{Facts, Probe, Raft, RaftMember, Scope, Server};
@@ -23,6 +24,7 @@ mod progress;
 mod raft_logs;
 mod replication;
 mod reverts;
+mod rewind_slot;
 mod senders;
 mod settings;
 mod starts;
@@ -45,6 +47,7 @@ struct ScopeHistory {
     settings: ProbedSettings,
     faults: FaultHistory,
     reverts: RevertHistory,
+    rewind_slot: RewindSlotHistory,
     audit: AuditHistory,
 }
 
@@ -109,6 +112,7 @@ impl Observations {
                 history.faults.observe(scope, now);
                 symptoms::observe(&cluster.raft, scope);
                 scope.revert_followers = history.reverts.observe(scope);
+                scope.is_rewind_slot_stuck = history.rewind_slot.observe(scope, now);
                 history.audit.observe(scope, now);
             }
         }

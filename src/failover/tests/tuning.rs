@@ -172,23 +172,32 @@ fn catch_up_script_is_named_until_it_has_run_on_each_server() {
         (MAP, r#"{"servers": {"b": 2}}"#, "0.9.0 a."),
         (
             MAP,
-            r#"{"primary": 2, "servers": {"a": 4, "b": 1}}"#,
+            r#"{"primary": 5, "servers": {"a": 5, "b": 1}}"#,
             "0.9.0 b.",
         ),
         (
             MAP,
-            r#"{"primary": 1, "servers": {"a": 4, "b": 4}}"#,
+            r#"{"primary": 1, "servers": {"a": 5, "b": 5}}"#,
             "0.9.0 a.",
         ),
-        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 4}}"#, "a."),
+        (MAP, r#"{"primary": 2, "servers": {"a": 2, "b": 5}}"#, "a."),
         (
             MAP,
-            r#"{"primary": 2, "servers": {"a": 4, "replaced": 2}}"#,
+            r#"{"primary": 5, "servers": {"a": 5, "replaced": 2}}"#,
             "b.",
         ),
         (MAP, r#"{"generated": 2}"#, "a and b."),
-        (MAP, r#"{"generated": 2, "servers": {"a": 4, "b": 5}}"#, ""),
-        (MAP, r#"{"generated": 4}"#, ""),
+        (
+            MAP,
+            r#"{"generated": 2, "servers": {"a": 5, "b": 5}}"#,
+            "a.",
+        ),
+        (
+            MAP,
+            r#"{"generated": 2, "primary": 5, "servers": {"a": 5, "b": 6}}"#,
+            "",
+        ),
+        (MAP, r#"{"generated": 5}"#, ""),
         ("admins root postgres", "null", ""),
     ] {
         let mut case = Case::healthy();
@@ -269,5 +278,58 @@ fn buffers_that_are_far_too_small_are_mentioned_on_their_own_host() {
             is_mentioned.then_some(true),
             "{own} {memory_mb}"
         );
+    }
+}
+
+/// Returns a cluster that has the slot for `pg_rewind`, and whose primary is at 100 GB.
+fn with_rewind_slot(parameters: &str, retained_mb: Option<u64>) -> Case {
+    let lsn = 100_u64 << 30;
+    let mut case = Case::healthy();
+    let config = format!(
+        r#"{{"synchronous_mode": true, "slots": {{"pgwitness_rewind": {{"type": "physical"}}}},
+            "postgresql": {{"use_pg_rewind": true, "parameters": {{{parameters}}}}}}}"#
+    );
+    case.set("config", &config);
+    let slot = retained_mb.map_or("null".into(), |it| (lsn - (it << 20)).to_string());
+    let status = format!(r#"{{"optime": {lsn}, "slots": {{"pgwitness_rewind": {slot}}}}}"#);
+    case.set("status", status);
+    case
+}
+
+#[test]
+fn rewind_slot_needs_a_limit_of_max_wal_size_and_no_wal_keep_size() {
+    for (limit, is_noted) in [("8GB", false), ("-1", false), ("7GB", true)] {
+        let parameters = format!(r#""max_wal_size": "8GB", "max_slot_wal_keep_size": "{limit}""#);
+        let found = advice(with_rewind_slot(&parameters, Some(0)));
+        assert_eq!(found.contains("wal-keep-size"), is_noted, "{found}");
+        assert_eq!(found.contains("max_slot_wal_keep_size=16384MB"), is_noted);
+    }
+}
+
+#[test]
+fn rewind_slot_is_stuck_if_it_stays_far_behind_a_current_standby() {
+    const LIMIT: &str = r#""max_slot_wal_keep_size": "40GB""#;
+    const BOTH: &str = r#""max_slot_wal_keep_size": "40GB", "max_wal_size": "1GB""#;
+    for (parameters, retained_mb, has_standby, is_stuck) in [
+        (BOTH, Some(3072), true, false),
+        (BOTH, Some(3073), true, true),
+        (BOTH, None, true, true),
+        (BOTH, Some(3073), false, false),
+        (BOTH, None, false, false),
+        (LIMIT, Some(30_720), true, false),
+        (LIMIT, Some(30_721), true, true),
+    ] {
+        let mut case = with_rewind_slot(parameters, retained_mb);
+        if !has_standby {
+            case.remove("members/b");
+        }
+        let (mut history, began) = (History::default(), Instant::now());
+        let alarms = [0, 20].map(|seconds| {
+            let now = began + Duration::from_secs(seconds);
+            let assessment = case.clone().judged_at(&mut history, now);
+            let mut alarms = assessment.alarms();
+            alarms.any(|it| it.is_about(Topic::RewindSlotStuck))
+        });
+        assert_eq!(alarms, [false, is_stuck], "{parameters}, {retained_mb:?}");
     }
 }

@@ -233,6 +233,7 @@ impl Member {
                 conn_url: server.conn_url.clone()?,
                 api_url: server.api_url.clone(),
                 defers_login: self.servers.list.is_bootstrapping(&server.path),
+                has_rewind_slot: self.servers.list.has_rewind_slot(&server.path),
             })
         };
         named.iter().chain(gone).filter_map(target).collect()

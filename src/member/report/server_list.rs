@@ -7,6 +7,7 @@ use std::sync::Arc;
 use crate::kv::Store;
 use crate::patroni::Key;
 use crate::patroni::servers::{PostgresServer, of_store};
+use crate::patroni::settings::REWIND_SLOT;
 
 /// A cache of the servers that were last parsed from the key-value store.
 #[derive(Debug, Default)]
@@ -14,6 +15,8 @@ pub struct ServerList {
     found: Rc<[PostgresServer]>,
     /// The key prefixes of the clusters that Patroni is bootstrapping.
     bootstrapping: BTreeSet<Rc<str>>,
+    /// The key prefixes of the clusters whose dynamic configuration names the slot for `pg_rewind`.
+    with_rewind_slot: BTreeSet<Rc<str>>,
     /// The value of `Store::servers_mark` when the cache was filled. A different value means that
     /// Patroni's member keys may have changed.
     as_of: Option<Arc<()>>,
@@ -31,6 +34,11 @@ impl ServerList {
         self.bootstrapping.contains(path)
     }
 
+    /// Returns `true` if the cluster at `path` had the slot for `pg_rewind` at the last renewal of a member key.
+    pub fn has_rewind_slot(&self, path: &str) -> bool {
+        self.with_rewind_slot.contains(path)
+    }
+
     /// Reads the servers again if their keys may have changed. Returns `true` if more than a WAL
     /// position has changed.
     pub fn refresh(&mut self, store: &Store) -> bool {
@@ -46,11 +54,18 @@ impl ServerList {
         let found = of_store(store.values());
         let before = self.found.iter().map(PostgresServer::without_position);
         let paths = found.iter().map(|server| server.path.clone());
+        let config = |path: &str| store.value(&Key::Config.at(path)).unwrap_or_default();
+        let with_rewind_slot = paths
+            .clone()
+            .filter(|path| config(path).contains(REWIND_SLOT))
+            .collect();
         let bootstrapping = paths
             .filter(|path| store.value(&Key::Initialize.at(path)) == Some(""))
             .collect();
         let changed = before.ne(found.iter().map(PostgresServer::without_position))
-            || bootstrapping != self.bootstrapping;
+            || bootstrapping != self.bootstrapping
+            || with_rewind_slot != self.with_rewind_slot;
+        self.with_rewind_slot = with_rewind_slot;
         self.bootstrapping = bootstrapping;
         self.found = found.into();
         changed

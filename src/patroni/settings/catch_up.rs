@@ -4,8 +4,8 @@
 use super::IDENT_MAP;
 use crate::util::json::Object;
 
-/// The section with the record. `new-cluster` writes its key `generated`, and the script writes `servers`.
-/// That of version 0.9.0 also writes `primary` on a primary. Each value is a revision.
+/// The section with the record. `new-cluster` writes its key `generated`, and the script writes `servers`,
+/// and also `primary` on a primary. Each value is a revision.
 pub const SECTION: &str = "pg_witness_catch_up";
 
 /// The section's key with the fingerprint of the key pair that `cluster-key` has installed on every member.
@@ -15,7 +15,7 @@ pub const KEY: &str = "key";
 pub const NEXT_KEY: &str = "next_key";
 
 /// The revision of the settings that `new-cluster` writes, and that the script adds.
-pub const REVISION: u64 = 4;
+pub const REVISION: u64 = 5;
 
 /// The revision of version 0.9.0. The script has only the later steps.
 const BASE_REVISION: u64 = 2;
@@ -59,9 +59,10 @@ impl CatchUpRuns {
         })
     }
 
-    /// Returns `true` if the script must run on this server.
-    pub fn is_due(&self, server: &str) -> bool {
-        self.generated.max(self.revision_of(server)) < REVISION
+    /// Returns `true` if the script must run on this server. One of its steps needs a primary.
+    pub fn is_due(&self, server: &str, is_primary: bool) -> bool {
+        let is_pending = |revision: u64| self.generated.max(revision) < REVISION;
+        is_pending(self.revision_of(server)) || is_primary && is_pending(self.primary)
     }
 
     /// Returns `true` if the script of version 0.9.0 must run on this server first. Some of its steps need

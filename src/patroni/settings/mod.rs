@@ -13,5 +13,5 @@ pub use self::fast_failover::{FastFailoverSetting, StallTimeout};
 pub use self::local_login::{IDENT_MAP, LocalLogin};
 pub(super) use self::postgresql::PRIMARY_PARAMETERS;
 pub use self::postgresql::{PostgresSettings, SynchronousCommit};
-pub use self::recovery::RecoverySettings;
+pub use self::recovery::{REWIND_SLOT, RecoverySettings};
 pub use self::timers::Timers;

@@ -38,14 +38,14 @@ pub struct PostgresSettings {
     pub is_read_only: bool,
     /// `true` if `default_transaction_isolation` is `serializable`.
     pub is_serializable: bool,
-    /// `true` if `max_slot_wal_keep_size` is a limit.
-    pub limits_slots: bool,
+    /// `max_slot_wal_keep_size`, if it is a limit.
+    pub slot_limit_mb: Option<i32>,
     /// `true` if `reserved_connections` is positive.
     pub reserves_connections: bool,
     /// `wal_keep_size`.
     pub wal_keep_mb: i32,
-    /// `max_wal_size`.
-    pub max_wal_mb: i32,
+    /// `max_wal_size`, if it is known. A server's own file often has it.
+    pub max_wal_mb: Option<i32>,
     /// `shared_buffers`, if it is given as a number of pages, as the probe reads it.
     pub buffers_mb: Option<u64>,
 }
@@ -80,12 +80,16 @@ impl PostgresSettings {
         let defaults = Self {
             wal_sender_timeout: WAL_SENDER_TIMEOUT,
             wal_keep_mb: WAL_KEEP_MB,
-            max_wal_mb: MAX_WAL_MB,
             ..Self::default()
         };
         let settings = defaults.overridden_by(&section("parameters"));
         let settings = settings.overridden_by(&section(PRIMARY_PARAMETERS));
         settings.overridden_by(&section("recovery_conf"))
+    }
+
+    /// Returns the amount of WAL that a rewind can need: `max_wal_size`, or its default.
+    pub fn rewind_wal_mb(&self) -> i32 {
+        self.max_wal_mb.unwrap_or(MAX_WAL_MB)
     }
 
     /// Returns these settings, with the values of those that `parameters` has.
@@ -95,13 +99,15 @@ impl PostgresSettings {
         let size = |name| megabytes(parameters, &[name]);
         let segments = || Some(size("wal_keep_segments")?.saturating_mul(SEGMENT_MB));
         Self {
-            limits_slots: size("max_slot_wal_keep_size").map_or(self.limits_slots, |it| it >= 0),
+            slot_limit_mb: size("max_slot_wal_keep_size")
+                .or(self.slot_limit_mb)
+                .filter(|it| *it >= 0),
             reserves_connections: text("reserved_connections")
                 .map_or(self.reserves_connections, |it| it != "0"),
             wal_keep_mb: size("wal_keep_size")
                 .or_else(segments)
                 .unwrap_or(self.wal_keep_mb),
-            max_wal_mb: size("max_wal_size").unwrap_or(self.max_wal_mb),
+            max_wal_mb: size("max_wal_size").or(self.max_wal_mb),
             buffers_mb: text("shared_buffers").map_or(self.buffers_mb, |it| {
                 Some(it.parse::<u64>().ok()? / PAGES_PER_MB)
             }),

@@ -4,6 +4,9 @@ use super::LocalLogin;
 use super::values::truth;
 use crate::util::json::Object;
 
+/// The permanent physical slot that keeps the WAL for `pg_rewind`.
+pub const REWIND_SLOT: &str = "pgwitness_rewind";
+
 /// The settings, with Patroni's defaults for those that are absent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct RecoverySettings {
@@ -19,6 +22,8 @@ pub struct RecoverySettings {
     pub has_before_stop: bool,
     /// `true` if `slots` lists a logical slot, which Patroni copies to the standbys.
     pub has_logical_slots: bool,
+    /// `true` if Patroni creates [`REWIND_SLOT`].
+    pub has_rewind_slot: bool,
     /// The way in which Patroni opens a replication connection to its own server.
     pub local_login: LocalLogin,
     /// `true` if `archive_command` runs pgBackRest without a time limit.
@@ -30,13 +35,16 @@ impl RecoverySettings {
         let postgresql = config.object("postgresql").unwrap_or_default();
         let has = |key| truth(config, &[key]).is_some();
         let archiver = postgresql.get::<String>(&["parameters", "archive_command"]);
+        let uses_slots = truth(&postgresql, &["use_slots"]).unwrap_or(true);
+        let slots = config.object("slots").unwrap_or_default();
         Self {
+            has_rewind_slot: uses_slots && slots.object(REWIND_SLOT).is_some(),
             local_login: LocalLogin::read(&postgresql),
             has_unbounded_archiver: archiver.is_some_and(|it| it.starts_with("pgbackrest ")),
-            uses_slots: truth(&postgresql, &["use_slots"]).unwrap_or(true),
+            uses_slots,
             uses_rewind: truth(&postgresql, &["use_pg_rewind"]).unwrap_or(false),
             has_before_stop: truth(&postgresql, &["before_stop"]).is_some(),
-            has_logical_slots: has_logical_slots(config),
+            has_logical_slots: has_logical_slots(&slots),
             has_slots_ttl: has("member_slots_ttl"),
             has_start_timeout: has("primary_start_timeout") || has("master_start_timeout"),
         }
@@ -44,8 +52,7 @@ impl RecoverySettings {
 }
 
 /// Patroni treats a slot with a database and a plugin as logical, unless it has another `type`.
-fn has_logical_slots(config: &Object<'_>) -> bool {
-    let slots = config.object("slots").unwrap_or_default();
+fn has_logical_slots(slots: &Object<'_>) -> bool {
     let names = slots.names(usize::MAX);
     names.iter().any(|name| {
         let slot = slots.object(name).unwrap_or_default();

@@ -38,7 +38,7 @@ struct Inner {
     runner: ProbeRunner,
     /// Opens the sessions of the two checks and of the mark, which must not wait for a probe of the same address.
     session_runner: Rc<ProbeRunner>,
-    /// Opens the sessions of the audit and of `readers`, which must delay neither a probe nor a check.
+    /// Opens the sessions of the audit, `readers` and `rewind_slot`, which must delay neither a probe nor a check.
     audit_runner: Rc<ProbeRunner>,
     turns: Semaphore,
     rest_api_retries: Semaphore,
@@ -213,6 +213,7 @@ impl Prober {
             };
             if let Ok(server) = &server {
                 server.defer_login(target.defers_login, &self.inner);
+                server.set_rewind_slot(target.has_rewind_slot, &self.inner);
             }
             members.push(ProbedMember { target, server });
         }

@@ -16,7 +16,7 @@ use crate::probe::rest_api::{self, PatroniReport};
 use crate::probe::schedule::ProbeHistory;
 use crate::probe::transport::TransportFallback;
 use crate::probe::write_check::WriteCheck;
-use crate::probe::{Health, ProbeAnswer, Report, readers};
+use crate::probe::{Health, Login, ProbeAnswer, Report, readers, rewind_slot};
 use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::{AUDIT_DELAY, AUDIT_INTERVAL};
 
@@ -43,6 +43,9 @@ pub(super) struct Server {
     write_check: RefCell<Option<WriteCheck>>,
     audit: RefCell<Option<smol::Task<()>>>,
     readers: RefCell<Option<smol::Task<()>>>,
+    /// See [`Target::has_rewind_slot`](crate::probe::Target::has_rewind_slot).
+    has_rewind_slot: Cell<bool>,
+    rewind_slot: RefCell<Option<smol::Task<()>>>,
 }
 
 impl Server {
@@ -68,6 +71,8 @@ impl Server {
             write_check: RefCell::new(None),
             audit: RefCell::new(None),
             readers: RefCell::new(None),
+            has_rewind_slot: Cell::new(false),
+            rewind_slot: RefCell::new(None),
         });
         let task = reactor::spawn(watch(inner, Rc::downgrade(&server)));
         *server.task.borrow_mut() = Some(task);
@@ -107,9 +112,10 @@ impl Server {
             .for_each(WriteCheck::on_mark);
     }
 
-    /// Applies the settings to the write check and the audit. A running audit keeps its schedule.
+    /// Applies the settings to the write check, the slot and the audit. A running audit keeps its schedule.
     pub(super) fn configure_sessions(self: &Rc<Self>, inner: &Rc<Inner>) {
         self.configure_write_check(inner);
+        self.configure_rewind_slot(inner);
         self.readers.take();
         let settings = inner.settings.borrow();
         let has_login = settings.enabled && settings.options.identity.password.is_some();
@@ -139,6 +145,24 @@ impl Server {
         self.write_check.replace(check.map(|(interval, host)| {
             let runner = inner.session_runner.clone();
             WriteCheck::start(runner, host.clone(), settings.options.clone(), interval)
+        }));
+    }
+
+    /// Starts or stops advancing the slot for `pg_rewind`.
+    pub(super) fn set_rewind_slot(self: &Rc<Self>, exists: bool, inner: &Rc<Inner>) {
+        if self.has_rewind_slot.replace(exists) != exists {
+            self.configure_rewind_slot(inner);
+        }
+    }
+
+    fn configure_rewind_slot(self: &Rc<Self>, inner: &Rc<Inner>) {
+        let settings = inner.settings.borrow();
+        let has_login = settings.enabled && settings.options.identity.password.is_some();
+        let host = self.addresses.0.first();
+        let host = host.filter(|_| has_login && self.has_rewind_slot.get());
+        self.rewind_slot.replace(host.map(|host| {
+            let (inner, server) = (Rc::downgrade(inner), Rc::downgrade(self));
+            reactor::spawn(keep_rewind_slot(inner, server, host.clone()))
         }));
     }
 
@@ -303,6 +327,23 @@ async fn keep_auditing(inner: Weak<Inner>, server: Weak<Server>, host: Host) {
             server.report.borrow_mut().audit = Some(report.into());
         }
         Timer::after(AUDIT_INTERVAL).await;
+    }
+}
+
+/// Advances the slot for `pg_rewind` until the task is dropped. It logs in only where the probe has, because
+/// PostgreSQL logs each refusal.
+async fn keep_rewind_slot(inner: Weak<Inner>, server: Weak<Server>, host: Host) {
+    let access = || {
+        let (inner, server) = (inner.upgrade()?, server.upgrade()?);
+        let is_admitted = matches!(server.report.borrow().login, Some(Login::Queried { .. }));
+        let options = inner.settings.borrow().options.clone();
+        is_admitted.then(|| (inner.audit_runner.clone(), options))
+    };
+    loop {
+        if let Some((runner, options)) = access() {
+            Box::pin(rewind_slot::keep_advancing(&runner, &host, options)).await;
+        }
+        Timer::after(rewind_slot::RETRY_PAUSE).await;
     }
 }
 

@@ -8,7 +8,8 @@ import yaml
 from contract import built
 from framework import clock, paths
 from framework.patroni import layouts
-from framework.patroni.administration import await_status, cut_power, shell
+from framework.patroni.administration import await_status, cut_power, shell, sql, status
+from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG
 from framework.patroni.options import LIGHT
 from framework.patroni.runbook import Runbook
@@ -16,6 +17,7 @@ from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, offers
 from kit import deb
 
+from .test_rewind_slot import assert_wal_is_bounded, await_advance, repair, shrink_limits, slot
 from .test_rolling_upgrade import OLD_CLUSTER, ORDER, PREVIOUS, PreviousRelease, change_to, fail_over_early
 from .test_tablespaces import assert_standby_needs_its_volume, create_tablespace
 
@@ -94,8 +96,16 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
+    assert "wal_keep_size" not in dynamic(s)["postgresql"]["parameters"]
+    await_advance(s)
 
     change_to(s, built.program(PREVIOUS), ORDER)
+    shrink_limits(s, max_wal_size="256MB")
+    assert_wal_is_bounded(s, max_wal_mb=256)
+    assert "wal_keep_size is less than max_wal_size" in status(primary)
+    repair(s, step=3)
+    await_that(lambda: not any(map(slot, s.nodes.values())), 30, "Patroni to drop the slot")
+    await_status(s, "wal_keep_size", is_present=False)
     create_tablespace(s)
     assert_standby_needs_its_volume(s)
     fail_over_early(s)
@@ -126,6 +136,7 @@ def test_converted_cluster_gets_the_wrapper_despite_interruptions(s):
     assert_repeatable(s)
     assert_undisturbed(s, primary, began)
     settings["parameters"]["pg_witness.commit_guard"] = "on"
+    del settings["parameters"]["wal_keep_size"]
     assert postmasters(s) == before and dynamic(s)["postgresql"] == settings
     assert all(map(s.has_commit_guard, s.nodes.values()))
     assert shell(standby, f"stat -c %U:%a {PATRONI_CONFIG}") == "postgres:600"
@@ -152,8 +163,20 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     shell(standby, "sed -i '$d' $PGCONF/pg_hba.conf")
     assert "Changed: bin_name" in catch_up(standby)
 
+    def assert_keeps_wal(cause):
+        assert f"Kept: wal_keep_size, because {cause}" in catch_up(primary)
+        assert "wal_keep_size" in dynamic(s)["postgresql"]["parameters"] and not dynamic(s).get("slots")
+
+    limit = dynamic(s)["postgresql"]["parameters"]["max_slot_wal_keep_size"]
+    s.apply({"postgresql": {"parameters": {"max_slot_wal_keep_size": -1}}})
+    assert_keeps_wal("the dynamic configuration has no max_slot_wal_keep_size")
+    s.apply({"postgresql": {"parameters": {"max_slot_wal_keep_size": limit}}})
+    sql(primary, "ALTER ROLE write_check NOLOGIN")
+    assert_keeps_wal("no pg-witness of this version logs in")
+    sql(primary, "ALTER ROLE write_check LOGIN")
+
     # This is the record of a cluster that version 0.8.0 has generated.
-    s.apply({"pg_witness_catch_up": {"generated": 1, "servers": None}})
+    s.apply({"pg_witness_catch_up": {"generated": 1, "primary": None, "servers": None}})
     await_status(s, "script of version 0.9.0, .* has yet to run on pg1 and pg2", options="-v")
     deb_files = built.source(PREVIOUS) / "src"
     for node in (primary, standby):

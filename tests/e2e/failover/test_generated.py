@@ -170,7 +170,7 @@ def test_credentials_survive_restarts(s: Cluster) -> None:
         await_that(node.votes, 60, f"{node} to vote")
     await_yes(s)
     s.await_unchanged(old)
-    s.configure({"postgresql": {"parameters": {"wal_keep_size": None}}})
+    s.configure({"slots": None})
     follow_advice(s, "wal_keep_size=1024MB")
     outlast_dcs_outage(s, old)
     await_yes(s)
@@ -338,7 +338,7 @@ def test_slot_of_an_absent_standby_is_kept_for_a_week(s: Cluster) -> None:
         await_that(
             lambda: primary.log.read_text().count("the leader with the lock") > loops + 3, 90, "Patroni's next loops"
         )
-        return s.query(primary, "SELECT slot_name FROM pg_replication_slots") == standby.name
+        return standby.name in s.query(primary, "SELECT slot_name FROM pg_replication_slots").split()
 
     assert has_slot_after(days=6)
     assert not has_slot_after(days=8)
@@ -385,21 +385,6 @@ def test_slots_keep_wal_up_to_their_limit(s: Cluster) -> None:
     s.await_well()
     await_yes(s)
     assert slots()[standby.name] == "reserved" and not marker.exists()
-
-
-@scenario()
-def test_partitioned_primary_is_rewound(s: Cluster) -> None:
-    """pg_rewind reads its WAL from the last checkpoint before the partition, here 400 MB."""
-    old = s.await_well()
-    write_wal(s, old, 0)
-    for _ in range(25):
-        s.query(old, "SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal()")
-    await_yes(s)
-    old.isolate("drop")
-    s.await_failover(old)
-    old.rejoin()
-    await_yes(s)
-    assert "pg_rewind exit code=0" in old.log.read_text()
 
 
 @scenario(parameters={"wal_level": "logical"})

@@ -169,10 +169,10 @@ def test_busy_apt_is_awaited(host, tmp_path, lock, user):
 @pytest.mark.parametrize(
     ("memory_mb", "limit_mb", "disk_gb", "expected"),
     [
-        (1024, None, 10, "128MB 768MB 64MB 115 1GB 1GB"),
-        (16384, None, 40, "3968MB 12288MB 1024MB 515 2GB 2GB"),
-        (16384, 4096, 40, "896MB 3072MB 256MB 143 2GB 2GB"),
-        (1 << 20, None, 9000, "8192MB 786432MB 1024MB 515 4GB 4GB"),
+        (1024, None, 10, "128MB 768MB 64MB 115 1GB"),
+        (16384, None, 40, "3968MB 12288MB 1024MB 515 2GB"),
+        (16384, 4096, 40, "896MB 3072MB 256MB 143 2GB"),
+        (1 << 20, None, 9000, "8192MB 786432MB 1024MB 515 4GB"),
     ],
 )
 def test_server_is_sized_by_its_memory_its_cgroup_and_its_disk(host, memory_mb, limit_mb, disk_gb, expected):

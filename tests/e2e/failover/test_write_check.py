@@ -77,8 +77,8 @@ def test_write_check_reports_a_hung_disk(s, speed_limit):
     with faults.DISK_HANGS(s, old):
         _expect_report(s, speed_limit, old, "disk-stalled", "disk-stalled", f"power off {old}")
         s.endure(30)
-        # Each data node has three sessions of the check, and may be probing. One more commits the marks.
-        assert _sessions(s, old) <= 9
+        # Each data node has three sessions of the check and one for the slot, and may be probing. One more commits the marks.
+        assert _sessions(s, old) <= 11
         assert s.primary() is old and not stalls.attempts(s, s.began)
         stalls.power_off(s, old)
         s.await_promotion(s.other(old))

@@ -73,6 +73,7 @@ fn main() {
         conn_url: url.as_str().into(),
         api_url: None,
         defers_login: false,
+        has_rewind_slot: false,
     };
     reactor::block_on(async {
         let prober = Prober::new(&config);

@@ -255,6 +255,7 @@ fn probe_abandons_a_hung_or_endless_response() {
             conn_url: format!("postgres://{closed}").into(),
             api_url: Some(format!("http://{api}/patroni").into()),
             defers_login: false,
+            has_rewind_slot: false,
         };
         prober.set_targets("orders", [("a", &hangs), ("b", &floods)].map(target).into());
         let began = Instant::now();
@@ -297,6 +298,7 @@ fn rest_apis_behind_a_firewall_delay_no_probe() {
             conn_url: format!("postgres://{closed}").into(),
             api_url: Some(format!("http://{api}/patroni").into()),
             defers_login: false,
+            has_rewind_slot: false,
         };
         prober.set_targets("orders", apis.iter().map(target).collect());
         prober.probe_now("orders").await;

@@ -102,13 +102,6 @@ impl Facts {
         Path::new(self.wal_dir.as_ref()?).parent()?.to_str()
     }
 
-    /// Returns the `wal_keep_size` with which `pg_rewind` finds the last common checkpoint.
-    pub(super) fn wal_keep_mb(&self) -> i64 {
-        self.number("wal_keep_size")
-            .max(self.number("max_wal_size"))
-            .max(1024)
-    }
-
     /// Returns the systemd service that runs the postmaster.
     pub(super) fn unit(&self) -> Option<&str> {
         let paths = self

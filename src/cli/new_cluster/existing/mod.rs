@@ -12,6 +12,7 @@ use super::args::NewCluster;
 use super::secrets::{ClusterSecrets, REWIND_ROLE, WRITE_CHECK_ROLE};
 use super::text::only_if;
 use crate::cli::commit_guard;
+use crate::patroni::settings::REWIND_SLOT;
 use crate::probe::privileges_sql;
 use crate::util::text::{escaped, is_harmful};
 
@@ -30,6 +31,9 @@ pub(super) const REPLICATION_ROLE: &str = "patroni_replication";
 /// The file in the second server's directory with [`ExistingServer::outside_configuration`].
 pub(super) const CONFIGURATION_ARCHIVE: &str = "configuration.tar";
 
+/// Patroni's default of `wal_keep_size`.
+const WAL_KEEP_MB: i64 = 128;
+
 /// The numbers that Patroni sets on the command line: each one's name, the amount that the cluster
 /// itself needs, and Patroni's minimum.
 const NUMBERS: [(&str, i64, i64); 6] = [
@@ -37,7 +41,7 @@ const NUMBERS: [(&str, i64, i64); 6] = [
     ("max_locks_per_transaction", 0, 32),
     ("max_prepared_transactions", 0, 0),
     ("max_worker_processes", 0, 2),
-    ("max_replication_slots", 2, 4),
+    ("max_replication_slots", 3, 4),
     ("max_wal_senders", 3, 3),
 ];
 
@@ -51,8 +55,6 @@ pub(super) struct ExistingServer {
     pub(super) bin_dir: String,
     /// The directory to which `pg_wal` links.
     pub(super) wal_dir: Option<String>,
-    /// The cluster's `wal_keep_size`.
-    pub(super) wal_keep_mb: i64,
     /// `true` if `data_dir` is a symbolic link.
     is_data_linked: bool,
     /// The systemd service that starts PostgreSQL.
@@ -134,7 +136,6 @@ impl ExistingServer {
         Self {
             version: facts.version(),
             wal_dir: facts.wal_dir.clone(),
-            wal_keep_mb: facts.wal_keep_mb(),
             is_data_linked: facts.is_data_linked,
             port: facts.setting("port").parse().unwrap_or_default(),
             system_id: facts.number("system_identifier"),
@@ -211,9 +212,21 @@ impl ExistingServer {
         addresses.join(",")
     }
 
-    /// Returns `max_slot_wal_keep_size`, unless that is unlimited.
+    /// Returns a directory on the disk of `pg_wal`. The second server has it before it has any data.
+    pub(super) fn wal_disk(&self) -> &str {
+        let parent = || Path::new(self.wal_dir.as_ref()?).parent()?.to_str();
+        parent().unwrap_or(&self.data_dir)
+    }
+
+    /// Returns the smallest `max_slot_wal_keep_size` with which a slot can keep the WAL for `pg_rewind`.
+    pub(super) fn slot_limit_mb_min(&self) -> i64 {
+        self.number("max_wal_size")
+    }
+
+    /// Returns the cluster's `max_slot_wal_keep_size`, unless the server has no limit.
     pub(super) fn slot_limit_mb(&self) -> Option<i64> {
-        Some(self.number("max_slot_wal_keep_size")).filter(|it| *it >= 0)
+        let own = self.number("max_slot_wal_keep_size");
+        (own >= 0).then(|| own.max(self.slot_limit_mb_min()))
     }
 
     /// Returns the values for the settings that Patroni would otherwise reset to its defaults.
@@ -238,6 +251,10 @@ impl ExistingServer {
 
     pub(super) fn parameters_yaml(&self) -> String {
         let mut text = String::from("\n        # Patroni would override these in postgresql.conf.");
+        let kept_mb = self.number("wal_keep_size");
+        if kept_mb > WAL_KEEP_MB {
+            text += &format!("\n        wal_keep_size: {kept_mb}MB");
+        }
         for (name, value) in self.parameters() {
             let is_number = value.bytes().all(|it| it.is_ascii_digit());
             let value = if is_number { value } else { yaml_text(&value) };
@@ -259,11 +276,8 @@ impl ExistingServer {
     }
 
     pub(super) fn slots_yaml(&self) -> String {
-        let mut text = String::from(
-            "\n    # Patroni drops an unknown slot unless it is ignored, and copies only those in slots.\
-             \n    ignore_slots: [type: logical]\n    slots:",
-        );
-        for slot in &self.slots {
+        let mut text = String::new();
+        for slot in self.slots.iter().filter(|[it, ..]| it != REWIND_SLOT) {
             let [name, database, plugin] = slot.each_ref().map(|it| yaml_text(it));
             text += &match slot {
                 [.., it] if it.is_empty() => format!("\n      {name}: {{type: physical}}"),
@@ -272,7 +286,7 @@ impl ExistingServer {
                 ),
             };
         }
-        text + if self.slots.is_empty() { " {}" } else { "" }
+        text
     }
 
     /// Returns the statements that replace Patroni's bootstrap. They can be run again.

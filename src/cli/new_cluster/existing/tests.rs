@@ -86,6 +86,7 @@ fn first_server_keeps_what_patroni_would_override_or_drop() {
         "max_connections: 300",
         "wal_level: \"logical\"",
         "wal_keep_size: 2048MB",
+        "pgwitness_rewind: {type: physical}",
         "listen: \"localhost,192.168.0.5,10.0.1.1:5433\"",
         "\"cdc\": {type: logical, database: \"app\", plugin: \"pgoutput\"}",
         "\"barman\": {type: physical}",
@@ -160,6 +161,10 @@ fn server_that_patroni_cannot_take_over_is_refused_with_the_remedy() {
             "help converting-a-server-that-has-a-failover-slot",
         ),
         ("setting|max_wal_size|8192", "takes 6144 MB more"),
+        (
+            "file|/data/postgresql.auto.conf|max_slot_wal_keep_size",
+            "RESET max_slot_wal_keep_size",
+        ),
         ("role|write_check", "rename the role"),
         ("setting|ssl_library|", "built without TLS"),
         (

@@ -4,10 +4,14 @@ use super::{
     CERTIFICATES, Step, after_a_mistake, check_first_run, configure, existing, ip_word, packages,
 };
 use crate::cli::new_cluster::args::{NewCluster, NewHost};
+use crate::cli::new_cluster::existing::ExistingServer;
 use crate::cli::new_cluster::ports::{ETCD3_PORT, REST_API_PORT};
 use crate::cli::new_cluster::tls::PATRONI_DIRECTORY;
 use crate::config::DEFAULT_PATRONI_FILE;
 use crate::util::text::shell_word;
+
+/// The `max_wal_size` of a small disk. The slot for `pg_rewind` must be able to keep that much.
+const SLOT_LIMIT_MB_MIN: i64 = 1024;
 
 pub(super) fn steps(cluster: &NewCluster, host: &NewHost) -> Vec<Step> {
     let ports = [cluster.postgresql_port(), REST_API_PORT];
@@ -106,12 +110,13 @@ fn start_patroni(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         keys.iter()
             .map(|it| format!("add postgres {it} {PATRONI_DIRECTORY}/{it}")),
     );
-    let existing = cluster.existing.as_ref();
+    let existing = cluster.existing.as_deref();
     if existing.is_none_or(|it| it.slot_limit_mb().is_none()) {
-        let directory = existing.map_or(cluster.os.postgres_home(), |it| &it.data_dir);
+        let directory = existing.map_or(cluster.os.postgres_home(), ExistingServer::wal_disk);
+        let least = existing.map_or(SLOT_LIMIT_MB_MIN, ExistingServer::slot_limit_mb_min);
         commands.extend([
             format!(
-                "quarter_of_disk=$(df -Pm {} | awk 'NR == 2 {{print int($2 / 4)}}')",
+                "quarter_of_disk=$(df -Pm {} | awk 'NR == 2 {{mb = int($2 / 4); print (mb < {least} ? {least} : mb)}}')",
                 shell_word(directory)
             ),
             "sed -i \"s/\\(max_slot_wal_keep_size:\\).*/\\1 ${quarter_of_disk:?}MB/\" patroni.yml"

@@ -59,7 +59,7 @@ add postgres cluster.key /etc/patroni/cluster.key
 add postgres ca.crt /etc/patroni/ca.crt
 add postgres server.crt /etc/patroni/server.crt
 add postgres server.key /etc/patroni/server.key
-quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {print int($2 / 4)}')
+quarter_of_disk=$(df -Pm /var/lib/pgsql | awk 'NR == 2 {mb = int($2 / 4); print (mb < 1024 ? 1024 : mb)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 . ./sizing.sh
 size_memory

@@ -55,7 +55,7 @@ systemctl enable --now pg-witness
 # Start Patroni.
 add postgres cluster.crt /etc/patroni/cluster.crt
 add postgres cluster.key /etc/patroni/cluster.key
-quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {print int($2 / 4)}')
+quarter_of_disk=$(df -Pm /var/lib/postgresql | awk 'NR == 2 {mb = int($2 / 4); print (mb < 1024 ? 1024 : mb)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 . ./sizing.sh
 size_memory

@@ -84,7 +84,7 @@ systemctl daemon-reload
 # Start Patroni.
 add postgres cluster.crt /etc/patroni/cluster.crt
 add postgres cluster.key /etc/patroni/cluster.key
-quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {print int($2 / 4)}')
+quarter_of_disk=$(df -Pm /var/lib/postgresql/15/main | awk 'NR == 2 {mb = int($2 / 4); print (mb < 0 ? 0 : mb)}')
 sed -i "s/\(max_slot_wal_keep_size:\).*/\1 ${quarter_of_disk:?}MB/" patroni.yml
 exclude_from_automatic_updates
 wrap_base_backup
