@@ -191,12 +191,16 @@ fn appliance(network: &StaticAddress) -> String {
 }
 
 fn haproxy(cluster: &NewCluster) -> String {
-    let server = |NewHost { name, address, .. }: &NewHost| {
+    // No host's name contains a period.
+    const RECENT: &str = ".recently";
+    let (scope, port) = (&cluster.name, cluster.postgresql_port());
+    let server = |NewHost { name, address, .. }: &NewHost, suffix: &str| {
         let family = only_if(address.is_name(), "ipv4@");
-        let port = cluster.postgresql_port();
-        let identity = cluster.identity();
-        let mut line =
-            format!("\n    server {name} {family}{address}:{port} check check-ssl verify ");
+        format!("\n    server {name}{suffix} {family}{address}:{port} check")
+    };
+    let with_tls = |host: &NewHost, suffix: &str| {
+        let (address, identity) = (&host.address, cluster.identity());
+        let mut line = server(host, suffix) + " check-ssl verify ";
         if identity.names_host {
             line += &format!("required ca-file /etc/haproxy/{}", identity.trusted);
             // HAProxy cannot match an IP address in a certificate.
@@ -207,6 +211,24 @@ fn haproxy(cluster: &NewCluster) -> String {
         }
         line
     };
+    let is_up = |server: &str| format!("{{ srv_is_up({server}) }}");
+    let rule = |port: &str, name: &str| {
+        format!("\n    http-request return status 200 if {{ path /{scope}-{port}/{name} }}")
+    };
+    let standby_rule = |NewHost { name, .. }: &NewHost| {
+        let [role, host] = ["replicas", "hosts"].map(|it| is_up(&format!("{scope}-{it}/{name}")));
+        format!("{} {role} {host}", rule("standby", name))
+    };
+    let primary_rules = |NewHost { name, .. }: &NewHost| {
+        let rule = rule("primary", name);
+        let others = cluster.servers.iter().filter(|it| it.name != *name);
+        let no_other: String = others.map(|it| format!(" !{}", is_up(&it.name))).collect();
+        let (now, recently) = (is_up(name), is_up(&format!("{name}{RECENT}")));
+        format!("{rule} {now}{rule} {recently}{no_other}")
+    };
+    let each = |line: &dyn Fn(&NewHost) -> String| -> String {
+        cluster.servers.iter().map(line).collect()
+    };
     let clients = cluster.clients.iter();
     let clients = clients.map(|it| format!(" {}/{}", it.address(), it.bits()));
     let admission = format!(
@@ -215,10 +237,15 @@ fn haproxy(cluster: &NewCluster) -> String {
     );
     format!(
         include_str!("haproxy.cfg.in"),
-        scope = cluster.name,
+        scope = scope,
         admission = admission.trim_end(),
         rest_api_port = REST_API_PORT,
         wildcard = cluster.witness.address.wildcard(),
-        servers = cluster.servers.iter().map(server).collect::<String>(),
+        plain = each(&|it| server(it, "")),
+        hosts = each(&|it| format!("{} port {port}", server(it, ""))),
+        with_tls = each(&|it| with_tls(it, "")),
+        recently = each(&|it| with_tls(it, RECENT)),
+        primary_rules = each(&primary_rules),
+        standby_rules = each(&standby_rule),
     )
 }

@@ -104,15 +104,15 @@ def site(haproxy, tmp_path):
             cleanup.callback(proxy.kill)
             return proxy
 
-        def connect():
-            client = cleanup.enter_context(app.do(lambda: socket.create_connection(("127.0.0.1", 5000), LIMIT_S)))
+        def connect(port=5000):
+            client = cleanup.enter_context(app.do(lambda: socket.create_connection(("127.0.0.1", port), LIMIT_S)))
             client.send(b"hello")
             return client
 
-        def session(server):
+        def session(server, port=5000):
             def try_once():
                 with suppress(OSError):
-                    return (client := connect()).recv(9) == server.machine.name.encode() and client
+                    return (client := connect(port)).recv(9) == server.machine.name.encode() and client
 
             return await_that(try_once, 30, (tmp_path / "haproxy.log").read_text)
 

@@ -98,6 +98,10 @@ def test_generated_cluster_catches_up_without_a_restart_and_survives_a_downgrade
     assert postmasters(s) == before and all(map(s.has_commit_guard, s.nodes.values()))
     assert "wal_keep_size" not in dynamic(s)["postgresql"]["parameters"]
     await_advance(s)
+    for tool in ("pg_basebackup", "pg_rewind"):
+        path = paths.POSTGRES_BIN / standby.settings()["postgresql"]["bin_name"][tool]
+        assert "keepalives_count" in shell(standby, f"cat /etc/patroni/{tool}")
+        assert "PostgreSQL" in shell(standby, f"{path} --version")
 
     change_to(s, built.program(PREVIOUS), ORDER)
     shrink_limits(s, max_wal_size="256MB")
@@ -161,7 +165,10 @@ def test_operators_settings_are_kept_and_earlier_steps_are_required(s):
     shell(standby, "echo 'host app app 192.0.2.1/32 md5' >> $PGCONF/pg_hba.conf")
     assert_refused(standby, "192.0.2.1/32")
     shell(standby, "sed -i '$d' $PGCONF/pg_hba.conf")
-    assert "Changed: bin_name" in catch_up(standby)
+    standby.host.install("/etc/patroni/pg_rewind", "own")
+    printed = catch_up(standby)
+    assert "Changed: bin_name" in printed and "Kept: your own pg_rewind" in printed
+    assert set(standby.settings()["postgresql"]["bin_name"]) == {"postgres", "pg_basebackup"}
 
     def assert_keeps_wal(cause):
         assert f"Kept: wal_keep_size, because {cause}" in catch_up(primary)

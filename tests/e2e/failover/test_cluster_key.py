@@ -10,7 +10,7 @@ import yaml
 from contract import built
 from framework import clock, generated, paths
 from framework.certificates import Authority
-from framework.patroni import judgement, layouts, replacement, services
+from framework.patroni import faults, judgement, layouts, replacement, services
 from framework.patroni.administration import await_status, cut_power, shell, sql
 from framework.patroni.cluster import await_that
 from framework.patroni.host import PATRONI_CONFIG, SCOPE, WITNESS_CONFIG
@@ -23,6 +23,7 @@ from framework.patroni.scenario import rotate, scenario
 
 from .test_catch_up import INTERRUPTER, SCRIPT, catch_up, dynamic, postmasters, upgrade
 from .test_encryption import await_new_connections, fail_over_and_rewind, self_signed
+from .test_haproxy import assert_sessions_survive
 from .test_replicas import Replica
 from .test_rolling_upgrade import ORDER, PREVIOUS, PreviousRelease, change_to, install
 from .test_runbooks import WithTls
@@ -92,6 +93,14 @@ def tls_settings(patroni, pg_witness):
     return rest_api, patroni["ctl"], [{key: it for key, it in section.items() if "ssl" in key} for section in sections]
 
 
+def update_haproxy(s):
+    assert "help updating-haproxy" in catch_up(s.standby())
+    ProxyRunbook(s, "upgrading.md", "Updating HAProxy", **s.nodes).run()
+    # The former HAProxy process ends its sessions after five seconds.
+    s.proxied.await_writes(30)
+    assert_sessions_survive(s, faults.PATRONI_FROZEN, 5)
+
+
 def assert_like_a_new_cluster(s):
     """Compares the servers' and the proxy's files with those that new-cluster writes now."""
     command = [
@@ -117,7 +126,7 @@ def assert_like_a_new_cluster(s):
         assert found == tls_settings(expected[0], json.loads(expected[1]))
         assert "TasksMax=infinity" in shell(node, "cat /etc/systemd/system/patroni.service.d/*")
     found, expected = (
-        re.sub(r"(?m)^ *(#|log ).*\n", "", it.read_text())
+        re.sub(r"(?m)^ *(#.*|log .*)?\n", "", it.read_text())
         for it in (s.client_host.path(HAPROXY_FILE), new / "haproxy.cfg")
     )
     assert found == expected
@@ -149,6 +158,7 @@ def test_generated_cluster_is_secured_and_survives_a_downgrade(s):
 
     secure(s, has_keepalived=True)
     await_that(lambda: proxies.holders() == [primary], 30, "the virtual address")
+    update_haproxy(s)
     assert_like_a_new_cluster(s)
     assert_only_the_servers_have_the_key(s)
     assert "sslmode=verify-ca" in replication_settings(s)
@@ -191,6 +201,7 @@ class PreviousTls(WithTls):
 def test_cluster_with_tls_is_secured(s):
     upgrade(s)
     secure(s)
+    update_haproxy(s)
     assert_like_a_new_cluster(s)
     s.switch_over(s.primary(), s.standby())
     cut_power(s)

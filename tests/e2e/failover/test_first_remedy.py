@@ -23,7 +23,7 @@ from framework.patroni.trouble import cluster, page
 from .test_snapshots import CHECKPOINT_BYTES, WithoutMark, await_rewind, await_verdict, revert
 
 PTRACE_ATTACH = 16
-KEEPALIVE_S = 60
+KEEPALIVE_S = 10
 INVALID_RECORD = "host all all 10.0.4.0/24 scram-sha256"
 
 
@@ -158,7 +158,7 @@ def rewinds(node):
 
 
 def interrupted_rewind(fault, hangs):
-    """A rewind `hangs` until the keepalive fails if nothing resets its connection. The server never completes its start."""
+    """A rewind `hangs` until its source has rebooted and answers a keepalive. The server never completes its start."""
 
     def stage(s, operator, primary, standby):
         slow_rewind(s, operator, primary, standby)
@@ -166,12 +166,9 @@ def interrupted_rewind(fault, hangs):
             s.endure(s.timing["ttl"])
             primary.machine.unblock()
             if hangs:
-                # The sockets of the test's hosts outlive a power cut, and would announce their end.
-                sockets = primary.host.shell(f"ss -Htn dport = :{POSTGRES_PORT}").stdout.splitlines()
-                ports = ", ".join(line.split()[3].rpartition(":")[2] for line in sockets)
-                primary.machine.run("nft", f"add rule inet cut any_in tcp dport {{ {ports} }} drop")
+                faults.forget_connections(standby, primary)
+            assert ("pg_rewind exit code" not in primary.log.read_text()) == hangs
         s.application.await_writes(3, limit_s=120)
-        assert ("pg_rewind exit code" not in primary.log.read_text()) == hangs
         await_that(lambda: "pg_rewind exit code" in primary.log.read_text(), KEEPALIVE_S + 15, s.describe)
 
     return stage

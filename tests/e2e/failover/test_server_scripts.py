@@ -115,7 +115,7 @@ def test_wrapper_is_named_in_any_layout(host, text):
     run(host, script)
     file.write_bytes(text.encode())
     for _ in range(2):
-        run(host, script.replace("wrap_postgres", "name_postgres_wrapper"))
+        run(host, script.replace("wrap_postgres", "name_wrapper postgres"))
     edited, expected = file.read_bytes().decode(), yaml.safe_load(text)
     (wrapper,) = re.findall(r"[./]+/etc/patroni/postgres", edited)
     expected["postgresql"].setdefault("bin_name", {})["postgres"] = wrapper

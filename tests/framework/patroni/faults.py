@@ -18,7 +18,7 @@ import psycopg
 from framework.process import Process
 
 from .cluster import Cluster, await_that
-from .node import RAFT_PORT, Node
+from .node import POSTGRES_PORT, RAFT_PORT, Node
 from .parts import Program, signal_all
 
 Steps = Callable[[Cluster, Any], Iterator[None]]
@@ -167,6 +167,15 @@ def write_wal(s: Cluster, megabytes: int) -> None:
     """Writes this much WAL on the primary, and waits until the standby has received it."""
     message = "pg_logical_emit_message(true, 'backlog', repeat('x', 100000))"
     s.query(s.primary(), f"SELECT count({message}) FROM generate_series(1, {megabytes * 10})")
+
+
+def forget_connections(server: Node, client: Node) -> None:
+    """Resets the client's present connections to PostgreSQL at their next packet, as a rebooted kernel does. The sockets
+    of the test's hosts outlive a power cut, and would announce their end."""
+    sockets = client.host.shell(f"ss -Htn dport = :{POSTGRES_PORT}").stdout.splitlines()
+    ports = ", ".join(line.split()[3].rpartition(":")[2] for line in sockets)
+    server.machine.run("nft", f"add rule inet cut any_in tcp sport {{ {ports} }} reject with tcp reset")
+    server.machine.run("nft", f"add rule inet cut any_out tcp dport {{ {ports} }} tcp flags & rst == 0 drop")
 
 
 def _close_raft_ports(s: Cluster, node: Node) -> Iterator[None]:

@@ -95,7 +95,7 @@ def prepare_server(node: Node, directory: Path) -> None:
     script = directory / "install.sh"
     functions = (
         r"add \S+ \S+\.(?:crt|key|secret)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
-        r"|shorten_keepalive"
+        r"|wrap_base_backup|shorten_keepalive"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:
@@ -110,6 +110,7 @@ def copy_companions(source: Node, new: Node) -> None:
         *directory.glob("*.crt"),
         *directory.glob("cluster.key"),
         *directory.glob("postgres"),
+        *directory.glob("pg_*"),
         *directory.glob("memory.conf"),
     ):
         new.host.install(f"/etc/patroni/{file.name}", file.read_text(), "postgres", f"{file.stat().st_mode & 0o777:o}")

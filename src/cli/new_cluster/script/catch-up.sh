@@ -107,7 +107,9 @@ require_listed_records() {
     done
 }
 
-is_wrapped() { [ "$(value "$own" postgresql.bin_name.postgres)" = $postgres_wrapper ]; }
+is_wrapped() { [ "$(value "$own" postgresql.bin_name.postgres)" = $wrappers/postgres ]; }
+
+name_tool() { name_wrapper "$tool" "$1"; }
 
 wrapper_checksum() { cksum /etc/patroni/postgres 2>/dev/null || true; }
 
@@ -122,8 +124,31 @@ update_wrapper() {
     [ "$(wrapper_checksum)" = "$before" ] ||
         changed '/etc/patroni/postgres keeps PostgreSQL from starting without its address or a tablespace.'
     ! is_wrapped || return 0
-    edit_own_file postgresql.bin_name name_postgres_wrapper
+    tool=postgres
+    edit_own_file postgresql.bin_name name_tool
     changed "bin_name in $config names that wrapper."
+}
+
+# The wrapper of pg_basebackup that version 0.9.0 has written, without its comments.
+# shellcheck disable=SC2016
+former_wrapper='eval "$(pg-witness env)"
+PGOPTIONS="-c wal_sender_timeout=5min" exec "$PGBIN/pg_basebackup" "$@"'
+
+# A session of PostgreSQL 11 cannot set these timeouts.
+update_copy_wrappers() {
+    is_wrapped && [ "$(sql -c 'SHOW server_version_num')" -ge 120000 ] || return 0
+    for tool in pg_basebackup pg_rewind; do
+        path=/etc/patroni/$tool named=$(value "$own" postgresql.bin_name.$tool)
+        is_current=$(copy_wrapper $tool | cmp -s - $path && echo true || echo false)
+        if { [ -n "$named" ] && [ "$named" != $path ] && [ "$named" != $wrappers/$tool ]; } ||
+            { [ -e $path ] && ! $is_current && [ "$(grep -v '^#' $path)" != "$former_wrapper" ]; }; then
+            kept "your own $tool in bin_name or in /etc/patroni, so a network outage can end it. See pg-witness help dead-connections."
+        elif ! $is_current || [ -z "$named" ]; then
+            install_copy_wrapper $tool
+            [ -n "$named" ] || { require_listed_records; edit_own_file postgresql.bin_name name_tool; }
+            changed "with $path in bin_name, $tool survives a network outage."
+        fi
+    done
 }
 
 # add_to_rest_api FILE: inserts $key with $number before the first key of that section.
@@ -232,6 +257,8 @@ print_remaining_steps() {
     echo 'Run this script on the other server too, unless you already have.'
     has_reached generated $key_revision || has "$dynamic" pg_witness_catch_up.key= ||
         echo 'The cluster does not have its key yet; see pg-witness help securing-a-cluster-of-090.'
+    has_reached generated $key_revision ||
+        echo 'Once the cluster has its key, give each HAProxy the lines in pg-witness help updating-haproxy, unless you already have.'
 }
 
 [ "${*:---proxies-ready}" = --proxies-ready ] || refuse "$*: the only option is --proxies-ready; see pg-witness help the-catch-up-script"
@@ -243,6 +270,7 @@ read_cluster
 require_earlier_steps
 
 update_wrapper
+update_copy_wrappers
 enlarge_rest_api
 reload_patroni
 add_commit_guard

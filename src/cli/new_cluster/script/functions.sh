@@ -246,21 +246,43 @@ unpack() {
     rm -r unpacked
 }
 
-# Exempts Patroni's copy of the database from the cluster's short wal_sender_timeout. A variable in Patroni's
-# unit would exempt the standby too.
+# copy_wrapper TOOL: prints the wrapper of pg_basebackup or pg_rewind. Patroni's other connections and the standby's
+# must keep their short timeouts, so neither the kernel's settings nor a variable in Patroni's unit would do.
+copy_wrapper() {
+    cat <<EOF
+#!/bin/sh
+# Lets $1 survive a network outage. See pg-witness help dead-connections.
+case \$0 in
+    *$wrappers/$1) bin=\${0%$wrappers/$1} ;;
+    *) eval "\$(pg-witness env)" && bin=\$PGBIN/ ;;
+esac
+export PGOPTIONS="\$PGOPTIONS -c wal_sender_timeout=7min -c tcp_keepalives_interval=10 -c tcp_keepalives_count=42 -c tcp_user_timeout=0"
+PGSERVICEFILE=/etc/patroni/$1 PGSERVICE=copy exec "\${bin}$1" "\$@"
+
+# libpq has no variables for these settings, and reads them from here. A rebooted source answers the next probe with a reset.
+[copy]
+keepalives_idle=10
+keepalives_interval=10
+keepalives_count=42
+EOF
+}
+
+install_copy_wrapper() { copy_wrapper "$1" | create "/etc/patroni/$1" install -m 755 /dev/stdin; }
+
+# A rewind copies from the primary too.
 wrap_base_backup() {
-    write /etc/patroni/pg_basebackup '#!/bin/sh' '# Lets the copy of the database pause for five minutes.' \
-        'eval "$(pg-witness env)"' 'PGOPTIONS="-c wal_sender_timeout=5min" exec "$PGBIN/pg_basebackup" "$@"'
-    chmod +x /etc/patroni/pg_basebackup
-    grep -q bin_name: patroni.yml || sed -i '/^  pgpass:/a\  bin_name: {pg_basebackup: /etc/patroni/pg_basebackup}' patroni.yml
+    for tool in pg_basebackup pg_rewind; do
+        install_copy_wrapper $tool
+        name_wrapper $tool patroni.yml
+    done
 }
 
 # Only Patroni's own Python is certain to read YAML. sudo can remove /usr/local/bin from the PATH.
 python() { $(sed -n '1s/^#!//p' "$(command -v patroni || echo /opt/patroni/bin/patroni)") -X utf8 -c "$@"; }
 
-# Patroni appends this path to bin_dir, and the wrapper finds the real binary by removing it again. A start of PostgreSQL
+# Patroni appends a wrapper's path to bin_dir, and the wrapper finds the real binary by removing it again. A start of PostgreSQL
 # therefore needs neither pg-witness nor a valid configuration file, and follows a change of bin_dir.
-postgres_wrapper=../../../../../../../../../../etc/patroni/postgres
+wrappers=../../../../../../../../../../etc/patroni
 
 # The settings for this host's memory. A rewind or a new copy would replace a file in the data directory.
 # shellcheck disable=SC2034 # sizing.sh uses it.
@@ -269,7 +291,7 @@ memory_file=/etc/patroni/memory.conf
 # wrap_postgres FILE: lets the Patroni with that FILE start PostgreSQL through the wrapper, and with the commit guard.
 wrap_postgres() {
     install_postgres_wrapper "$1"
-    name_postgres_wrapper "$1"
+    name_wrapper postgres "$1"
     pg-witness install-commit-guard "$1"
 }
 
@@ -280,29 +302,29 @@ install_postgres_wrapper() {
         echo 'Note: until you install the command ip, PostgreSQL can start without its address, and stay unreachable.'
 }
 
-# name_postgres_wrapper FILE: inserts the key into the text, which keeps its comments and layout. An existing key is kept.
-name_postgres_wrapper() {
+# name_wrapper TOOL FILE: inserts the key into the text, which keeps its comments and layout. An existing key is kept.
+name_wrapper() {
     python '
 import sys, yaml
-file, wrapper = sys.argv[1:]
+tool, file, wrapper = sys.argv[1:]
 text = open(file, newline="").read()
 def child(mapping, name):
     return next((value for key, value in mapping.value if key.value == name), None)
 section = child(yaml.compose(text), "postgresql")
 names = child(section, "bin_name")
-if names and (not names.value or child(names, "postgres")):
+if names and (not names.value or child(names, tool)):
     sys.exit()
-mapping, entry = (names, f"postgres: {wrapper}") if names else (section, f"bin_name: {{postgres: {wrapper}}}")
+mapping, entry = (names, f"{tool}: {wrapper}") if names else (section, f"bin_name: {{{tool}: {wrapper}}}")
 first = mapping.value[0][0].start_mark
 separator = ", " if mapping.flow_style else ("\r\n" if "\r\n" in text else "\n") + " " * first.column
-open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" $postgres_wrapper
+open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" "$2" "$wrappers/$1"
 }
 
 # Files with later names take precedence at a boot.
 keepalive_file=/etc/sysctl.d/10-patroni-keepalive.conf
 
-# Ends a connection to a host that has lost power after a minute instead of two hours. Neither Patroni nor pg_rewind has a
-# timeout of its own for that. Each triple below is a setting, the kernel's default, and the new value.
+# Ends a connection to a host that has lost power after a minute instead of two hours. Patroni has no timeout of its own
+# for that. Each triple below is a setting, the kernel's default, and the new value.
 shorten_keepalive() {
     [ ! -e $keepalive_file ] || return 0
     settings=
