@@ -102,6 +102,14 @@ def test_keepalive_is_shortened_unless_the_operator_has_chosen(host, preparation
     assert dict(saved) == {name: it for name, it in values.items() if it in ("30", "10", "3")}
 
 
+def test_manual_has_the_settings_for_a_link_that_flaps(host):
+    run(host, lines_of(host, "", "^keep_neighbors"))
+    saved = run(host, "grep -v '^#' /etc/sysctl.d/10-patroni-neighbors.conf").split()
+    manual = (ROOT / "src/manual/manual-setup.md").read_text()
+    assert len(saved) == 2 and all(f"    {it}\n" in manual for it in saved)
+    assert [run(host, f"sysctl -n {it.partition('=')[0]}").strip() for it in saved] == ["0", "0"]
+
+
 @pytest.mark.parametrize(
     "text",
     [

@@ -91,11 +91,11 @@ def install_node(s: "Cluster", node: Node) -> None:
 
 def prepare_server(node: Node, directory: Path) -> None:
     """Runs the lines of a generated `install.sh` for the certificates, the sizing, the start of PostgreSQL,
-    the commit guard and the kernel's keepalive, if it has any."""
+    the commit guard and the kernel's settings, if it has any."""
     script = directory / "install.sh"
     functions = (
         r"add \S+ \S+\.(?:crt|key|secret)|turn_ssl_on|provide_certificate|\. \./sizing|size_memory|.* size_cluster|wrap_postgres"
-        r"|wrap_base_backup|shorten_keepalive"
+        r"|wrap_base_backup|shorten_keepalive|keep_neighbors"
     )
     lines = re.findall(rf"(?m)^(?:{functions})\b.*", script.read_text() if script.exists() else "")
     if lines:

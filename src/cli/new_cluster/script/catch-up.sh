@@ -252,6 +252,11 @@ record_run() {
     apply "pg_witness_catch_up: {servers: {$(quoted "$name"): $revision}$as_primary}"
 }
 
+update_kernel() {
+    keep_neighbors
+    [ -z "$settings" ] || changed "with $sysctl_file, this host responds at once when its link returns."
+}
+
 print_remaining_steps() {
     if $has_changed; then echo "$name has caught up."; else echo "$name has caught up, and needed no change."; fi
     echo 'Run this script on the other server too, unless you already have.'
@@ -275,6 +280,7 @@ enlarge_rest_api
 reload_patroni
 add_commit_guard
 add_rewind_slot
+update_kernel
 
 record_run
 if [ $# = 0 ]; then print_remaining_steps; else pg-witness cluster-key install --proxies-ready; fi

@@ -320,30 +320,40 @@ separator = ", " if mapping.flow_style else ("\r\n" if "\r\n" in text else "\n")
 open(file, "w", newline="").write(text[:first.index] + entry + separator + text[first.index:])' "$1" "$2" "$wrappers/$1"
 }
 
-# Files with later names take precedence at a boot.
-keepalive_file=/etc/sysctl.d/10-patroni-keepalive.conf
-
-# Ends a connection to a host that has lost power after a minute instead of two hours. Patroni has no timeout of its own
-# for that. Each triple below is a setting, the kernel's default, and the new value.
-shorten_keepalive() {
-    [ ! -e $keepalive_file ] || return 0
-    settings=
-    set -- time 7200 30 intvl 75 10 probes 9 3
+# tune_kernel FILE TOPIC [SETTING DEFAULT VALUE]...: applies each VALUE, and saves it in FILE, unless the operator has
+# chosen one. Files with later names take precedence at a boot.
+tune_kernel() {
+    sysctl_file=/etc/sysctl.d/$1 topic=$2 settings=
+    [ ! -e "$sysctl_file" ] || return 0
+    shift 2
     while [ $# != 0 ]; do
-        setting=/proc/sys/net/ipv4/tcp_keepalive_$1
+        setting=/proc/sys/$(echo "$1" | tr . /)
         current=$(cat "$setting" 2>/dev/null || echo "$2")
         if [ "$current" != "$2" ] && [ "$current" != "$3" ] ||
-            grep -qsE "^\s*-?net.ipv4.tcp_keepalive_$1\s*=" /etc/sysctl.conf /etc/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf; then
-            echo "Kept: your value of net.ipv4.tcp_keepalive_$1."
+            grep -qsE "^\s*-?$1\s*=" /etc/sysctl.conf /etc/sysctl.d/*.conf /usr/lib/sysctl.d/*.conf; then
+            echo "Kept: your value of $1."
         elif (echo "$3" > "$setting") 2>/dev/null; then
-            settings="$settings net.ipv4.tcp_keepalive_$1=$3"
+            settings="$settings $1=$3"
         else
-            echo "Note: cannot set net.ipv4.tcp_keepalive_$1 to $3 on this host; see pg-witness help dead-connections."
+            echo "Note: cannot set $1 to $3 on this host; see pg-witness help $topic."
         fi
         shift 3
     done
     # shellcheck disable=SC2086 # Each word becomes a line.
-    [ -z "$settings" ] || write $keepalive_file '# See pg-witness help dead-connections.' $settings
+    [ -z "$settings" ] || write "$sysctl_file" "# See pg-witness help $topic." $settings
+}
+
+# Without these, a host that regains its link stays mute until its next ARP request, for up to a second.
+keep_neighbors() {
+    tune_kernel 10-patroni-neighbors.conf a-link-that-flaps \
+        net.ipv4.conf.all.arp_evict_nocarrier 1 0 net.ipv6.conf.all.ndisc_evict_nocarrier 1 0
+}
+
+# Ends a connection to a host that has lost power after a minute instead of two hours. Patroni has no timeout of its own
+# for that.
+shorten_keepalive() {
+    tune_kernel 10-patroni-keepalive.conf dead-connections \
+        net.ipv4.tcp_keepalive_time 7200 30 net.ipv4.tcp_keepalive_intvl 75 10 net.ipv4.tcp_keepalive_probes 9 3
 }
 
 apt_exclusion=/etc/apt/apt.conf.d/52patroni
