@@ -1,14 +1,23 @@
-//! Prepares psql for a superuser session on the PostgreSQL server of this host.
+//! Runs psql for a superuser session on the PostgreSQL server of this host.
 
 use std::ffi::OsStr;
 use std::fs;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
-use std::process::Command;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, Command};
+use std::time::Duration;
 
 use crate::config::PatroniAccess;
 
 /// Overrides the defaults of applications. A standby rejects the isolation level `serializable`.
 const OPTIONS: &str = "-c statement_timeout=0 -c default_transaction_isolation=read\\ committed";
+
+/// No object of another role may take the place of a function that the superuser calls.
+const SETTINGS: &str = "SET search_path = pg_catalog, pg_temp;\n";
+
+const ROW_BYTES_MAX: u64 = 64 << 10;
 
 /// Returns a command that logs in as Patroni does, over the Unix socket of the running server.
 pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
@@ -29,6 +38,51 @@ pub(super) fn command(patroni: &PatroniAccess) -> Result<Command, String> {
         psql.env("PGPASSWORD", OsStr::from_bytes(password.expose()));
     }
     Ok(psql)
+}
+
+/// One psql process, which runs queries on request.
+pub(super) struct Session {
+    psql: Child,
+    /// psql's standard input and output. Unlike a pipe, a socket has a read timeout.
+    stream: BufReader<UnixStream>,
+}
+
+impl Session {
+    /// `psql` is the result of [`command`].
+    pub(super) fn open(psql: Command) -> Result<Self, String> {
+        let name = psql.get_program().display().to_string();
+        Self::spawn(psql).map_err(|error| format!("cannot run {name}: {error}"))
+    }
+
+    fn spawn(mut psql: Command) -> io::Result<Self> {
+        let (mut stream, other_end) = UnixStream::pair()?;
+        stream.write_all(SETTINGS.as_bytes())?;
+        psql.args(["-At", "-v", "ON_ERROR_STOP=1"])
+            .stdin(OwnedFd::from(other_end.try_clone()?))
+            .stdout(OwnedFd::from(other_end));
+        Ok(Self {
+            psql: psql.spawn()?,
+            stream: BufReader::new(stream),
+        })
+    }
+
+    /// Returns the only row of `query`, with its newline. Blocks for at most `timeout`.
+    pub(super) fn row(&mut self, query: &str, timeout: Duration) -> Option<String> {
+        let (stream, mut row) = (self.stream.get_mut(), String::new());
+        stream.set_read_timeout(Some(timeout)).ok()?;
+        stream.write_all(query.as_bytes()).ok()?;
+        let mut output = (&mut self.stream).take(ROW_BYTES_MAX);
+        output.read_line(&mut row).ok()?;
+        row.ends_with('\n').then_some(row)
+    }
+}
+
+impl Drop for Session {
+    /// A process that waits for a hung disk does not end, so its exit is not awaited.
+    fn drop(&mut self) {
+        let _ = self.psql.kill();
+        let _ = self.psql.try_wait();
+    }
 }
 
 /// Returns the socket directory and the port in the text of `postmaster.pid`.

@@ -45,8 +45,8 @@ pub use self::checks::{AtRisk, Check, CheckName, CheckState};
 pub use self::condition::{Condition, ServiceState};
 pub use self::evaluate::evaluate;
 pub use self::facts::{
-    ArmingFinding, AuditFinding, Counters, Disk, DiskFault, Etcd3Clients, Facts, Findings,
-    LogState, MarkAbsence, MarkRecord, MarkRefusal, Probe, Raft, RaftMember, RaftState,
+    ArmingFinding, AuditFinding, Counters, Disk, DiskFault, DownReports, Etcd3Clients, Facts,
+    Findings, LogState, MarkAbsence, MarkRecord, MarkRefusal, Probe, Raft, RaftMember, RaftState,
     RefusalCause, RevertedWal, RivalGroup, Role, Scope, Seen, Server, StoreCertificates,
     StoreClient, StoredMark, Symptom, SyncResult, SyncState, WriteChecks, WriteObservation,
 };

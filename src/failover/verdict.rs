@@ -92,7 +92,7 @@ codes! {
         Promoting = "promoting",
         /// A takeover or a promotion is overdue.
         NoTakeover = "no-takeover",
-        /// A server without the leader key may accept writes.
+        /// A server without the leader key may accept writes, or Patroni does not recognize a running server.
         SecondPrimary = "second-primary",
         /// The primary has lost WAL, and no standby follows it.
         PrimaryReverted = "primary-reverted",

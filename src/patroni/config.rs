@@ -146,6 +146,11 @@ impl Config {
         self.loop_wait() * 3 / 2 + Duration::from_secs(1)
     }
 
+    /// Returns the longest time between two of Patroni's attempts to start PostgreSQL.
+    pub fn start_cycle_time(&self) -> Duration {
+        self.loop_wait() * 4 + Duration::from_secs(2)
+    }
+
     /// Returns the age at which the member key of a server with this release is late.
     pub fn renewal_time(&self, release: Option<PatroniRelease>) -> Duration {
         let skipped = release.filter(|it| it.may_skip_renewal());

@@ -147,6 +147,15 @@ impl<'a> MemberKey<'a> {
         matches!(self.state("state"), Some(State::Running | State::Streaming))
     }
 
+    /// Returns `true` if Patroni knows no postmaster that accepts connections.
+    pub fn is_down(&self) -> bool {
+        use State::{Crashed, RestartFailed, StartFailed, Starting, Stopped};
+        matches!(
+            self.state("state"),
+            Some(Stopped | Starting | Crashed | StartFailed | RestartFailed)
+        )
+    }
+
     fn state(&self, field: &str) -> Option<State> {
         self.text(field).map(State::parse)
     }

@@ -89,6 +89,7 @@ impl RecoveryRecord {
                 api_url: text(&it, "api_url").map(Into::into),
                 role: ReportedRole::Other,
                 is_unreplicated: false,
+                is_down: false,
                 zone: None,
                 timeline: None,
                 lsn: None,

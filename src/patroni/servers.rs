@@ -30,6 +30,8 @@ pub struct PostgresServer {
     pub role: ReportedRole,
     /// Whether the server reports that it is a replica and receives no WAL.
     pub is_unreplicated: bool,
+    /// Whether its Patroni knows no postmaster that accepts connections.
+    pub is_down: bool,
     /// Patroni's `zone` tag, if present.
     pub zone: Option<Rc<str>>,
     /// The timeline that the server reports, if any.
@@ -41,11 +43,12 @@ pub struct PostgresServer {
 }
 
 impl PostgresServer {
-    /// Returns this server without its WAL position, which changes in every Patroni cycle.
+    /// Returns this server without its WAL position and its state, which can change in every Patroni cycle.
     #[must_use]
     pub fn without_position(&self) -> Self {
         Self {
             lsn: None,
+            is_down: false,
             ..self.clone()
         }
     }
@@ -64,6 +67,7 @@ pub fn of_store<'a>(pairs: impl Iterator<Item = (&'a str, &'a str)>) -> Vec<Post
             api_url: key.api_url().map(Into::into),
             role: key.role(),
             is_unreplicated: key.replicates() == Some(false),
+            is_down: key.is_down(),
             zone: key.zone().map(Into::into),
             timeline: key.timeline(),
             lsn: key.lsn(),

@@ -4,7 +4,7 @@ import random
 import re
 
 from framework import clock, paths
-from framework.patroni import early_release, faults, judgement, stalls
+from framework.patroni import consumers, early_release, faults, judgement, stalls
 from framework.patroni.application import Application
 from framework.patroni.cluster import Cluster, await_that
 from framework.patroni.cuts import await_whole
@@ -83,6 +83,12 @@ def test_single_fault(s: Cluster, role: str, fault: faults.Fault, leader: str, s
 def test_read_only_disk_that_pg_witness_does_not_share(s: Cluster, leader: str, speed_limit) -> None:
     measure(s, "primary", faults.DISK_READ_ONLY, leader)
     speed_limit("proxied", s.seen["proxied"], limit_s(f"primary: {faults.POSTGRES_KILLED}"))
+
+
+@scenario(**{**MEASURED, "peer": None}, **consumers.LOGICAL)
+def test_switchover_beside_a_consumer_that_does_not_confirm(s: Cluster, leader: str, speed_limit) -> None:
+    measure(s, "primary", consumers.SWITCHOVER_BESIDE_CONSUMER, leader)
+    speed_limit("proxied", s.seen["proxied"], 7)
 
 
 def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:

@@ -58,13 +58,13 @@ pub(super) const COMMANDS: &[CliCommand] = &[
     },
     CliCommand {
         name: "watch-shutdown",
-        summary: "Abort a shutdown that waits for a lost standby.",
+        summary: "End a shutdown's wait for a lost standby or an idle consumer.",
         forms: &[("[FILE]", "")],
         details: &[
             "Patroni runs this command as before_stop, so that an old primary can rejoin after a \
              network partition. FILE is Patroni's configuration, by default /etc/patroni/config.yml.",
             "The command never stops a server that is not already shutting down. See pg-witness help \
-             if-postgresql-does-not-finish-its-shutdown.",
+             if-postgresql-does-not-finish-its-shutdown and consumers-during-a-switchover.",
         ],
         options: &[FOREGROUND],
         exit_codes: &[],

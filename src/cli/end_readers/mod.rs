@@ -8,8 +8,8 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::rule::{Replay, Schedule};
-use self::session::Session;
 use super::failure::Failure;
+use super::local_psql::{self, Session};
 use super::output::print;
 use crate::config::PatroniAccess;
 use crate::net::http::{BodyLimit, ClientRequest};
@@ -18,7 +18,8 @@ use crate::reactor::{self, Instant, Timer};
 use crate::util::limits::CONFIG_BYTES_MAX;
 
 mod rule;
-mod session;
+
+const CHECK: &str = include_str!("check.sql");
 
 /// The interval between two requests to Patroni.
 const PATRONI_INTERVAL: Duration = Duration::from_secs(2);
@@ -76,8 +77,13 @@ fn check(
     session: &mut Option<Session>,
     deadline: Instant,
 ) -> Result<Replay, String> {
-    let mut open = session.take().map_or_else(|| Session::open(patroni), Ok)?;
-    let replay = open.check(deadline.saturating_duration_since(Instant::now()))?;
+    let mut open = match session.take() {
+        Some(open) => open,
+        None => Session::open(local_psql::command(patroni)?)?,
+    };
+    let row = open.row(CHECK, deadline.saturating_duration_since(Instant::now()));
+    let replay = row.as_deref().and_then(Replay::parse);
+    let replay = replay.ok_or("cannot check WAL replay: psql has returned no row")?;
     *session = Some(open);
     Ok(replay)
 }

@@ -3,12 +3,14 @@
 //! tells the clusters how the run has ended.
 
 use std::ffi::OsString;
+use std::path::Path;
 use std::process::{ExitCode, Stdio};
 use std::rc::Rc;
 use std::time::Duration;
 
 use self::host::{LocalHost, PATRONI_UNIT, WITNESS_UNIT};
 use self::locks::Locks;
+use self::primary::BacklogMeter;
 use self::process::Interrupts;
 use self::recent::RecentStatuses;
 use self::record::Records;
@@ -27,8 +29,10 @@ use crate::config::{ConfigSource, Env};
 use crate::member::maintenance::runs::{CommandState, RunResult};
 use crate::reactor::Instant;
 
+mod backlog;
 mod host;
 mod locks;
+mod primary;
 mod process;
 mod recent;
 mod record;
@@ -109,7 +113,8 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
         records: Records::default(),
         renewed: Instant::now(),
         command: CommandState::NotRun,
-        recent: RecentStatuses::default(),
+        recent: RecentStatuses::within(args.wait),
+        meter: Some(BacklogMeter::default()),
         interrupts: Interrupts::listen()
             .map_err(|error| Failure::Failed(format!("cannot handle signals: {error}")))?,
         stores,
@@ -140,6 +145,8 @@ struct Maintenance<'a> {
     renewed: Instant,
     command: CommandState,
     recent: RecentStatuses,
+    /// `None` once this host has had its turn.
+    meter: Option<BacklogMeter>,
     interrupts: Interrupts,
 }
 
@@ -169,6 +176,7 @@ impl Maintenance<'_> {
             let turn = this.lock_and_check(clusters);
             turn.inspect_err(|_| this.locks.release()).map(Ok)
         });
+        self.meter = None;
         match turn {
             Ok(Ok(turn)) => Ok(Ok(turn)),
             Ok(Err(refusal)) => Err(refusal),
@@ -317,7 +325,7 @@ impl Maintenance<'_> {
     ) -> Result<T, String> {
         let (began, mut printed) = (Instant::now(), None::<Instant>);
         // A cluster can have returned while the status was not read.
-        self.recent = RecentStatuses::default();
+        self.recent = RecentStatuses::within(limit);
         loop {
             self.check_interrupts()?;
             let why = match self.clusters().and_then(|it| attempt(self, &it)) {
@@ -338,6 +346,12 @@ impl Maintenance<'_> {
         let clusters = query::reports(&self.status_port)
             .map_err(|why| format!("The status is unknown: {why}."))?;
         self.recent.observe(&clusters, Instant::now());
+        if let Some((meter, server)) = self.meter.as_mut().zip(self.host.server.as_ref())
+            && rule::is_primary(&clusters, server)
+        {
+            let backlogs = meter.measure(Path::new(&self.host.patroni_file));
+            self.recent.observe_backlogs(backlogs, Instant::now());
+        }
         Ok(clusters)
     }
 

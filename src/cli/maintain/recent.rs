@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::backlog::{Backlog, Sample, Trend};
 use crate::cli::query::report::{ClusterReport, ServerReport, ServerState};
 use crate::reactor::Instant;
 
@@ -40,12 +41,25 @@ pub(super) struct RecentStatuses {
     without_quorum: Streaks<String>,
     isolated: Streaks<String>,
     with_vote: Streaks<String>,
-    /// The standbys that keep up, and those whose lag is unknown, by their cluster, scope and name.
-    keeping_up: Streaks<[String; 3]>,
+    /// The standbys whose lag is known, and those whose lag is unknown, by their cluster, scope and name.
+    measured: Streaks<[String; 3]>,
     unmeasured: Streaks<[String; 3]>,
+    /// The standbys that do not keep up.
+    replay: BTreeMap<[String; 3], Trend>,
+    backlogs: BTreeMap<Backlog, Trend>,
+    /// The longest time that an observation may take.
+    patience: Duration,
 }
 
 impl RecentStatuses {
+    /// Returns an empty summary for a wait of at most `limit`, which an observation alone must not use up.
+    pub(super) fn within(limit: Duration) -> Self {
+        Self {
+            patience: limit / 2,
+            ..Self::default()
+        }
+    }
+
     pub(super) fn observe(&mut self, clusters: &[ClusterReport], now: Instant) {
         let names = |is_meant: fn(&ClusterReport) -> bool| {
             let found = clusters.iter().filter(move |it| is_meant(it));
@@ -62,10 +76,34 @@ impl RecentStatuses {
                 found.map(|it| key(cluster, it))
             })
         };
-        let keeping_up = servers(|it| it.replay.is_some_and(|it| it.time < REPLAY_LAG_TIME_MAX));
-        self.keeping_up.observe(keeping_up, now);
+        self.measured
+            .observe(servers(|it| it.replay.is_some()), now);
         let unmeasured = servers(|it| it.replay.is_none() && it.state == ServerState::Candidate);
         self.unmeasured.observe(unmeasured, now);
+        let lagging = clusters.iter().flat_map(|cluster| {
+            cluster.servers.iter().filter_map(move |server| {
+                let lag = server.replay.filter(|it| it.time >= REPLAY_LAG_TIME_MAX)?;
+                let sample = Sample {
+                    at: now,
+                    bytes: lag.bytes,
+                    position: lag.position,
+                };
+                Some((key(cluster, server), sample))
+            })
+        });
+        // A short wait must not make a lag count as lasting.
+        continue_trends(&mut self.replay, lagging, Duration::MAX);
+    }
+
+    /// Records the bytes of each backlog that is not empty.
+    pub(super) fn observe_backlogs(&mut self, backlogs: Vec<(Backlog, u64)>, now: Instant) {
+        let sample = |bytes| Sample {
+            at: now,
+            bytes,
+            position: None,
+        };
+        let samples = backlogs.into_iter().map(|(it, bytes)| (it, sample(bytes)));
+        continue_trends(&mut self.backlogs, samples, self.patience);
     }
 
     /// Returns the time for which a cluster has had no quorum.
@@ -83,14 +121,38 @@ impl RecentStatuses {
         self.with_vote.length(&cluster.name)
     }
 
-    /// Returns the time for which a standby's lag has stayed short, or has stayed unknown.
-    pub(super) fn without_lag(
+    /// Returns `true` if a standby's lag has been known, or unknown, for the time that it `needs` to show.
+    pub(super) fn has_watched(
         &self,
         cluster: &ClusterReport,
         standby: &ServerReport,
-    ) -> Option<Duration> {
+        needs: Duration,
+    ) -> bool {
         let key = key(cluster, standby);
-        (self.keeping_up.length(&key)).or(self.unmeasured.length(&key))
+        let watched = (self.measured.length(&key)).or(self.unmeasured.length(&key));
+        watched >= Some(needs.min(self.patience))
+    }
+
+    /// Returns the trend of a standby's lag, unless the standby keeps up.
+    pub(super) fn replay(&self, cluster: &ClusterReport, standby: &ServerReport) -> Option<&Trend> {
+        self.replay.get(&key(cluster, standby))
+    }
+
+    pub(super) fn backlogs(&self) -> impl Iterator<Item = (&Backlog, &Trend)> {
+        self.backlogs.iter()
+    }
+}
+
+/// Replaces `trends` by those that `samples` continue or begin.
+fn continue_trends<K: Ord>(
+    trends: &mut BTreeMap<K, Trend>,
+    samples: impl Iterator<Item = (K, Sample)>,
+    patience: Duration,
+) {
+    let mut earlier = std::mem::take(trends);
+    for (name, sample) in samples {
+        let trend = Trend::continued(earlier.remove(&name), sample, patience);
+        trends.insert(name, trend);
     }
 }
 

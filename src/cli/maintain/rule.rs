@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::backlog::Backlog;
 use super::recent::RecentStatuses;
 use crate::cli::query::report::{ClusterReport, ServerReport, ServerState};
 use crate::config::PatroniServer;
@@ -15,8 +16,11 @@ const DOWN_AFTER: Duration = Duration::from_secs(15);
 /// The time for which a witness that votes again waits for a Yes.
 const REDUNDANCY_TIME: Duration = Duration::from_secs(60);
 
-/// A switchover need not wait for less WAL than this.
-const REPLAY_BYTES_MAX: u64 = 16 << 20;
+/// The longest lasting lag of replay that a switchover accepts. Writes stop for about as long.
+const LASTING_LAG_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The most WAL that a switchover accepts behind a reader. Its age says nothing about the time of its replay.
+const HELD_BYTES_MAX: u64 = 16 << 20;
 
 /// The time after which a lag would have shown, besides two of Patroni's loops. Before Patroni 4.1, only
 /// the probe measures replay, every ten seconds.
@@ -125,7 +129,8 @@ fn step_of_server(
     let candidates = candidates.filter(|it| !it.has_library_error && !is_unattributed);
     let steps = candidates.map(|it| {
         check_update(cluster, it)?;
-        check_replay(cluster, recent, it).map(|()| Step::SwitchOver(it.name.clone()))
+        check_replay(cluster, recent, it)?;
+        check_backlogs(recent).map(|()| Step::SwitchOver(it.name.clone()))
     });
     match steps.min_by_key(Result::is_err) {
         Some(step) => step,
@@ -147,8 +152,8 @@ fn check_update(cluster: &ClusterReport, standby: &ServerReport) -> Result<(), S
     }
 }
 
-/// Fails unless the standby would be promoted at once. Writes stop until it has replayed all WAL. A lag
-/// that stays unknown is no obstacle, because waiting would not end it.
+/// Fails unless the standby would be promoted soon. Writes stop until it has replayed all WAL, however
+/// little that is. A lag that stays unknown is no obstacle, because waiting would not end it.
 fn check_replay(
     cluster: &ClusterReport,
     recent: &RecentStatuses,
@@ -156,15 +161,43 @@ fn check_replay(
 ) -> Result<(), String> {
     let needed = REPLAY_OBSERVATION_TIME.saturating_add(standby.loop_wait.saturating_mul(2));
     let name = &standby.name;
-    match standby.replay {
-        _ if recent.without_lag(cluster, standby) >= Some(needed) => Ok(()),
-        Some(lag) if lag.bytes < REPLAY_BYTES_MAX => Ok(()),
-        Some(lag) => Err(format!(
-            "{name} must replay {} of WAL, which would prolong the switchover.",
-            bytes(lag.bytes)
-        )),
-        None => Err(format!("The lag of replay on {name} is not known yet.")),
+    if let Some((lag, trend)) = standby.replay.zip(recent.replay(cluster, standby)) {
+        // The verdict is No if replay stands still for long, except behind a reader that the promotion ends.
+        let is_held = trend.stands_still() && lag.bytes < HELD_BYTES_MAX;
+        if trend.may_shrink() || lag.time > LASTING_LAG_TIME_MAX && !is_held {
+            return Err(format!(
+                "{name} must replay {} of WAL, which would prolong the switchover.",
+                bytes(lag.bytes)
+            ));
+        }
     }
+    if recent.has_watched(cluster, standby, needed) {
+        Ok(())
+    } else {
+        Err(format!("The lag of replay on {name} is not known yet."))
+    }
+}
+
+/// Fails while a backlog of the primary shrinks.
+fn check_backlogs(recent: &RecentStatuses) -> Result<(), String> {
+    let Some((backlog, trend)) = recent.backlogs().find(|(_, it)| it.may_shrink()) else {
+        return Ok(());
+    };
+    let size = bytes(trend.bytes());
+    Err(match backlog {
+        Backlog::Archive => {
+            format!("The archive lacks {size} of WAL, which would delay this server's return.")
+        }
+        Backlog::Consumer(slot) => format!(
+            "The consumer of the slot {slot} lags by {size} of WAL, which could prolong the switchover."
+        ),
+    })
+}
+
+/// Returns `true` if `server` holds the leader key.
+pub(super) fn is_primary(clusters: &[ClusterReport], server: &PatroniServer) -> bool {
+    let own = own_cluster(clusters, server).and_then(|(_, own)| own);
+    own.is_some_and(|it| it.state == ServerState::Primary)
 }
 
 /// Returns `server` and its cluster, if the server runs and the cluster is redundant.

@@ -1,5 +1,6 @@
 use std::time::Duration;
 
+use super::backlog::Backlog;
 use super::recent::RecentStatuses;
 use super::rule::{self, Step};
 use crate::cli::query::report::{ClusterReport, ReplayLag, ServerReport, ServerState, VoteReport};
@@ -104,8 +105,11 @@ fn each_host_waits_only_for_its_own_obstacles() {
     ];
     let hosts = [Some(patroni("pg1")), Some(patroni("pg2")), None];
     for (row, (change, expected)) in cases.into_iter().enumerate() {
-        let (clusters, mut recent, start) =
-            (changed(change), RecentStatuses::default(), Instant::now());
+        let (clusters, mut recent, start) = (
+            changed(change),
+            RecentStatuses::within(super::WAIT_TIME),
+            Instant::now(),
+        );
         for now in [start, start + Duration::from_secs(60)] {
             recent.observe(&clusters, now);
         }
@@ -122,7 +126,7 @@ fn each_host_waits_only_for_its_own_obstacles() {
 
 #[test]
 fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
-    let (mut recent, start) = (RecentStatuses::default(), Instant::now());
+    let (mut recent, start) = (RecentStatuses::within(super::WAIT_TIME), Instant::now());
     let statuses: [(u64, Change, bool); 6] = [
         (0, darken, false),
         (1, |_| (), true),
@@ -139,32 +143,100 @@ fn cluster_without_a_quorum_is_an_obstacle_until_that_has_lasted() {
     }
 }
 
-#[test]
-fn switchover_waits_for_replay() {
-    let (mut recent, start) = (RecentStatuses::default(), Instant::now());
-    // The time, the lag in megabytes and seconds, and whether the primary switches over.
-    for (at_s, lag, switches_over) in [
-        (0, None, false),
-        (1, Some((900, 0)), false),
-        (5, Some((800, 4)), false),
-        (60, Some((15, 50)), true),
-        (61, Some((40, 1)), false),
-        (76, Some((40, 1)), false),
-        (77, Some((40, 1)), true),
-        (78, Some((40, 2)), false),
-        (79, None, false),
-        (95, None, true),
-    ] {
+/// Returns the second at which the primary switches over, if that is within ten minutes.
+fn switchover_s(
+    wait: Duration,
+    lag: impl Fn(u64) -> Option<ReplayLag>,
+    backlogs: impl Fn(u64) -> Vec<(Backlog, u64)>,
+) -> Option<u64> {
+    let (mut recent, start) = (RecentStatuses::within(wait), Instant::now());
+    (0..600).find(|&second| {
         let mut cluster = healthy();
-        cluster.servers[1].replay = lag.map(|(megabytes, seconds)| ReplayLag {
-            bytes: megabytes << 20,
-            time: Duration::from_secs(seconds),
-        });
-        let clusters = [cluster];
-        recent.observe(&clusters, start + Duration::from_secs(at_s));
+        cluster.servers[1].replay = lag(second);
+        let (clusters, now) = ([cluster], start + Duration::from_secs(second));
+        recent.observe(&clusters, now);
+        recent.observe_backlogs(backlogs(second), now);
         let step = |server| rule::next_step(&clusters, &recent, Some(&patroni(server)));
-        assert_eq!(step("pg1").is_ok(), switches_over, "{at_s} s");
         assert_eq!(step("pg2"), Ok(Step::Leave));
+        step("pg1").is_ok()
+    })
+}
+
+#[test]
+fn switchover_waits_for_any_slow_replay() {
+    // The lag in kilobytes and seconds, and the position of replay, at each second.
+    type Replay = fn(u64) -> Option<(u64, u64, u64)>;
+    let cases: [(&str, Replay, Option<u64>); 9] = [
+        ("idle", |_| Some((0, 0, 0)), Some(16)),
+        ("unknown", |_| None, Some(16)),
+        ("busy", |s| Some((40_000, 1, s)), Some(16)),
+        (
+            "little, but slow",
+            |s| Some(if s < 99 { (99 - s, s, s) } else { (0, 0, s) }),
+            Some(99),
+        ),
+        (
+            "shows late",
+            |s| {
+                Some(if (10..30).contains(&s) {
+                    (9000, s, s)
+                } else {
+                    (0, 0, s)
+                })
+            },
+            Some(30),
+        ),
+        ("always a little behind", |s| Some((900, 3, s)), Some(60)),
+        ("falls behind", |s| Some((s, s, s)), None),
+        ("a reader holds a little", |s| Some((s, s + 2, 0)), Some(60)),
+        ("a reader holds much", |s| Some((40_000, s + 2, 0)), None),
+    ];
+    for (name, replay, expected) in cases {
+        let lag = |second| {
+            replay(second).map(|(kilobytes, seconds, position)| ReplayLag {
+                bytes: kilobytes << 10,
+                time: Duration::from_secs(seconds),
+                position: Some(position),
+            })
+        };
+        let found = switchover_s(super::WAIT_TIME, lag, |_| Vec::new());
+        assert_eq!(found, expected, "{name}");
+    }
+}
+
+#[test]
+fn switchover_waits_only_while_a_backlog_shrinks() {
+    type Bytes = fn(u64) -> u64;
+    let cases: [(&str, Bytes, u64); 6] = [
+        ("shrinks", |s| 200_u64.saturating_sub(s), 200),
+        ("shrinks in steps", |s| 5_u64.saturating_sub(s / 40), 200),
+        ("stops shrinking", |s| 200 - s.min(100), 160),
+        ("stands", |_| 5, 60),
+        ("grows", |s| 1 + s, 60),
+        ("drops with each report", |s| 1 + s % 10, 60),
+    ];
+    for (name, bytes, expected) in cases {
+        for backlog in [Backlog::Archive, Backlog::Consumer("cdc".into())] {
+            let backlogs = |s| Vec::from_iter((bytes(s) > 0).then(|| (backlog.clone(), bytes(s))));
+            let found = switchover_s(super::WAIT_TIME, |_| None, backlogs);
+            assert_eq!(found, Some(expected), "{name}");
+        }
+    }
+}
+
+#[test]
+fn short_wait_shortens_the_observations() {
+    let backlogs = |_| vec![(Backlog::Archive, 5)];
+    for wait_s in [0, 10] {
+        let found = switchover_s(Duration::from_secs(wait_s), |_| None, backlogs);
+        assert_eq!(found, Some(wait_s / 2));
+        let lag = ReplayLag {
+            bytes: 9,
+            time: Duration::from_secs(5),
+            position: None,
+        };
+        let found = switchover_s(Duration::from_secs(wait_s), |_| Some(lag), backlogs);
+        assert_eq!(found, Some(60));
     }
 }
 
@@ -172,7 +244,7 @@ fn switchover_waits_for_replay() {
 fn host_is_back_when_it_serves_each_cluster_as_before() {
     let seconds_until_back = |before: Change, now: Change, server: Option<PatroniServer>| {
         let (before, now) = (changed(before), changed(now));
-        let (mut recent, start) = (RecentStatuses::default(), Instant::now());
+        let (mut recent, start) = (RecentStatuses::within(super::WAIT_TIME), Instant::now());
         (0..600).find(|second| {
             recent.observe(&now, start + Duration::from_secs(*second));
             rule::check_return(&before, &now, &now[0], &recent, server.as_ref()).is_ok()

@@ -64,6 +64,8 @@ pub struct ReplayLag {
     pub bytes: u64,
     /// The age of that WAL, beyond `recovery_min_apply_delay`.
     pub time: Duration,
+    /// The position up to which it has replayed.
+    pub position: Option<u64>,
 }
 
 /// The part that a server can play.
@@ -183,6 +185,7 @@ fn replay_lag(server: &Object<'_>) -> Option<ReplayLag> {
     Some(ReplayLag {
         bytes: number("replay-lag-bytes")?,
         time: Duration::from_millis(number("replay-lag-ms")?.saturating_sub(delay_ms)),
+        position: number("replay-lsn"),
     })
 }
 

@@ -1,4 +1,4 @@
-//! Decides whether a shutdown of PostgreSQL is blocked permanently, from its process titles. Pure.
+//! Interprets the process titles of a stopping PostgreSQL, and decides whether it is blocked permanently. Pure.
 //!
 //! A session that exits drops its temporary tables, and that commit waits for the synchronous standby.
 //! The session has already handled its signal, and a stopping server accepts no new standby, so nothing
@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::senders::Usage;
 use crate::reactor::Instant;
 
 /// How long the same sessions must wait, while the archiver makes no progress.
@@ -27,6 +28,62 @@ pub(super) enum Step {
     Abort(i32),
 }
 
+/// The way in which a WAL sender got an output plugin of logical decoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum OutputPlugin {
+    Loaded,
+    /// A physical sender has that library too, and may run its hooks.
+    Preloaded,
+}
+
+/// Returns `true` if the text of `postmaster.pid` shows a shutdown.
+pub(super) fn is_stopping(lock_file: &str) -> bool {
+    lock_file.lines().nth(7).map(str::trim) == Some("stopping")
+}
+
+/// Returns the senders that decode WAL. The title alone does not tell: a physical sender has the same one
+/// until it has sent something, and always without `update_process_title`.
+pub(super) fn logical_senders(
+    children: &[Child],
+    plugin: impl Fn(i32) -> Option<OutputPlugin>,
+) -> Vec<i32> {
+    let logical = children.iter().filter(|(pid, title)| match *words(title) {
+        ["walsender", .., "streaming", _] => false,
+        ["walsender", .., "START_REPLICATION"] => plugin(*pid).is_some(),
+        ["walsender", ..] => plugin(*pid) == Some(OutputPlugin::Loaded),
+        _ => false,
+    });
+    logical.map(|(pid, _)| *pid).collect()
+}
+
+pub(super) fn checkpointer(children: &[Child]) -> Option<i32> {
+    let mut all = children.iter();
+    let found = all.find(|(_, title)| matches!(*words(title), ["checkpointer", ..]));
+    found.map(|(pid, _)| *pid)
+}
+
+/// Returns `true` if the shutdown has reached its wait for the senders: all sessions have exited, and an
+/// earlier checkpoint has ended. `checkpointer` has the last two observations of that process.
+pub(super) fn is_wal_complete(children: &[Child], checkpointer: Option<(&Usage, &Usage)>) -> bool {
+    let outlasts_sessions = |(_, title): &Child| match *words(title) {
+        ["walsender" | "checkpointer" | "archiver" | "logger", ..]
+        | ["stats", "collector"]
+        | ["io", "worker", ..] => true,
+        // A connection that is being refused has the postmaster's command line.
+        _ => !title.starts_with("postgres: "),
+    };
+    let is_writing = |(before, now): (&Usage, &Usage)| {
+        now.waits_for_disk || now.written_bytes > before.written_bytes
+    };
+    children.iter().all(outlasts_sessions) && !checkpointer.is_some_and(is_writing)
+}
+
+/// Returns the words of a title after "postgres: CLUSTER_NAME: ".
+fn words(title: &str) -> Vec<&str> {
+    let own = title.rsplit(": ").next().unwrap_or_default();
+    own.split_whitespace().collect()
+}
+
 /// The state of a server in which no process can end the wait for the standby.
 #[derive(Debug, PartialEq, Eq)]
 struct Blockage {
@@ -39,9 +96,7 @@ impl Blockage {
     fn of(children: &[Child]) -> Option<Self> {
         let (mut backends, mut archiver) = (BTreeSet::new(), None);
         for (pid, title) in children {
-            // The title begins with "postgres: CLUSTER_NAME: ".
-            let words = Vec::from_iter(title.rsplit(": ").next()?.split_whitespace());
-            match *words {
+            match *words(title) {
                 [.., "waiting", "for", lsn] if lsn.contains('/') => _ = backends.insert(*pid),
                 [.., "streaming", _] | ["archiver", .., "archiving", _] => return None,
                 ["archiver", ..] => archiver = Some(title.clone()),
@@ -67,19 +122,14 @@ impl ShutdownWatch {
         }
     }
 
-    /// Decides from the text of `postmaster.pid`, and from the postmaster's children.
-    pub(super) fn observe(
-        &mut self,
-        lock_file: &str,
-        children: impl FnOnce() -> Vec<Child>,
-        now: Instant,
-    ) -> Step {
-        if lock_file.lines().nth(7).map(str::trim) != Some("stopping") {
+    /// Decides from the postmaster's children, which are `None` unless it is stopping.
+    pub(super) fn observe(&mut self, children: Option<&[Child]>, now: Instant) -> Step {
+        let Some(children) = children else {
             let is_late = now >= self.began + SIGNAL_TIME_MAX;
             return if is_late { Step::Leave } else { Step::Wait };
-        }
+        };
         let before = self.blocked.take();
-        self.blocked = Blockage::of(&children()).map(|blockage| {
+        self.blocked = Blockage::of(children).map(|blockage| {
             before
                 .filter(|(it, _)| *it == blockage)
                 .unwrap_or((blockage, now))
@@ -112,13 +162,10 @@ mod tests {
                     it.replace('#', &second.to_string())
                 )
             };
-            let children = || {
-                (first_pid(second)..)
-                    .zip(titles.iter().map(title))
-                    .collect()
-            };
+            let children = Vec::from_iter((first_pid(second)..).zip(titles.iter().map(title)));
+            let children = is_stopping(&lock_file).then_some(&*children);
             let now = start + Duration::from_secs(second.unsigned_abs().into());
-            Some((second, watch.observe(&lock_file, children, now))).filter(|it| it.1 != Step::Wait)
+            Some((second, watch.observe(children, now))).filter(|it| it.1 != Step::Wait)
         })
     }
 
@@ -158,5 +205,43 @@ mod tests {
     #[test]
     fn server_that_never_got_the_signal_keeps_running() {
         assert_eq!(decision("ready", &[WAITS], |_| 50), Some((60, Step::Leave)));
+    }
+
+    #[test]
+    fn only_a_sender_with_an_output_plugin_is_logical() {
+        let plugins = [
+            None,
+            Some(OutputPlugin::Preloaded),
+            Some(OutputPlugin::Loaded),
+        ];
+        for (title, expected) in [
+            ("a: walsender cdc [local] START_REPLICATION", [0, 1, 1]),
+            ("walsender cdc shop 10.0.4.2(1)", [0, 0, 1]),
+            ("walsender replicator 10.0.2.1(1) streaming 0/60", [0; 3]),
+            ("walsender: app shop [local] SELECT", [0; 3]),
+        ] {
+            let children = [(7, format!("postgres: {title}  "))];
+            let found = plugins.map(|it| logical_senders(&children, |_| it).len());
+            assert_eq!(found, expected, "{title}");
+        }
+    }
+
+    #[test]
+    fn wal_is_complete_without_sessions_and_without_a_checkpoint() {
+        for (title, expected) in [
+            ("postgres: orders: archiver last was 0001", true),
+            ("postgres: io worker 0", true),
+            ("/usr/bin/postgres -D /data", true),
+            ("postgres: orders: app shop [local] COMMIT", false),
+            ("postgres: pg_cron launcher", false),
+        ] {
+            let found = is_wal_complete(&[(7, title.into())], None);
+            assert_eq!(found, expected, "{title}");
+        }
+        let before = Usage::default();
+        let mut now = before.clone();
+        assert!(is_wal_complete(&[], Some((&before, &now))));
+        now.written_bytes = 8192;
+        assert!(!is_wal_complete(&[], Some((&before, &now))));
     }
 }

@@ -19,10 +19,11 @@ lacks() {
 }
 
 # The files of a new or restored database lack this line. See pg-witness help sizing.
+# A power cut must not leave a part of it. Some versions of sync flush every file system, so the start does not wait.
 include_memory_file() {
     include="include_if_exists = '$memory_file'" base=${1%.conf}.base.conf
     [ ! -e $memory_file ] || [ ! -f "$base" ] || grep -qF "$include" "$base" ||
-        { printf '\n%s\n' "$include" >> "$base" && sync "$base"; }
+        { printf '\n%s\n' "$include" >> "$base" && (sync "$base" &); }
 }
 
 # With several addresses, PostgreSQL would bind only the others, and run where no client can reach it.
@@ -61,6 +62,23 @@ preload_commit_guard() {
     esac
 }
 
+# A restarted Patroni disowns a postmaster that began over 3 s after its process, which is this one. If the steps above
+# or the loading of PostgreSQL have taken that long, this function writes the time of the process into the lock file $1.
+# It ends with the start, until which PostgreSQL rewrites that file.
+correct_start_time() {
+    ticks=$(sed 's/.*) //' /proc/$$/stat | cut -d ' ' -f 20) boot=$(sed -n 's/^btime //p' /proc/stat)
+    created=$((${boot:?} + ${ticks:?} / 100))
+    while grep -q ') [^Z] ' /proc/$$/stat; do
+        status=$(sed -n '8s/ //gp' "$1") started=$(sed -n "1{/^$$\$/!q;};3p" "$1")
+        if [ "${started:-0}" -gt $((created + 2)) ]; then
+            printf %s $created | dd of="$1" bs="$(head -n 2 "$1" | wc -c)" seek=1 conv=notrunc,nocreat
+        elif [ "${started:-0}" -ge $created ] && [ "${status:-starting}" != starting ]; then
+            return
+        fi
+        sleep 0.5
+    done
+}
+
 data_dir='' previous='' is_start=false
 for option; do
     case $option in
@@ -79,4 +97,5 @@ done
 # Patroni has appended this script's path in bin_name to bin_dir.
 postgres=${0%../../../../../../../../../../etc/patroni/postgres}postgres
 ! $is_start || preload_commit_guard
+! $is_start || [ -z "$data_dir" ] || (correct_start_time "$data_dir/postmaster.pid" </dev/null >/dev/null 2>&1 &)
 exec "$postgres" "$@"

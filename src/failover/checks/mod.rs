@@ -9,6 +9,7 @@
 //! | commits, durability | `commits` |
 
 pub(super) mod commits;
+pub(super) mod disowned;
 pub(super) mod eligibility;
 pub(super) mod liveness;
 pub(super) mod mark;

@@ -3,7 +3,7 @@
 //! Patroni reports neither a failed rewind nor missing WAL, and many other faults look the same from
 //! outside. One rule therefore covers them all, and the standby's own log decides.
 
-use super::{reverted, write_check};
+use super::{disowned, reverted, write_check};
 use crate::config::Commands;
 use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Topic, Verdict};
 use crate::util::format::{capital, ms, seconds};
@@ -20,6 +20,7 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
         .min(scope.primary_since_ms.unwrap_or(u64::MAX));
     if time <= ms(scope.config.ttl())
         || scope.config.paused
+        || disowned::is_suspected(scope, server)
         || reverted::may_have_only_copy(scope, server)
     {
         return None;

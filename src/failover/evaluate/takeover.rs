@@ -4,7 +4,7 @@
 use super::no_standby::{failed_over, no_candidate};
 use super::vacancy::{self, key_holder};
 use crate::failover::checks::standby::{Silence, silence};
-use crate::failover::checks::{CheckFinding, commits, quorum, reverted};
+use crate::failover::checks::{CheckFinding, commits, disowned, quorum, reverted};
 use crate::failover::standbys::Standbys;
 use crate::failover::{
     Check, CheckName, CheckState, Diagnosis, FailoverAnswer, Raft, Scope, Seen, Server, Verdict,
@@ -50,6 +50,12 @@ pub(super) fn verdict(
         objections.max_by_key(|it| it.answer).unwrap_or_default()
     };
     let verdict = group
+        .or_else(|| {
+            Some(Verdict::no(
+                VerdictReason::SecondPrimary,
+                &disowned::diagnosis(raft, scope)?,
+            ))
+        })
         .or_else(|| unsettled(scope, standbys))
         .unwrap_or_else(|| {
             if findings.iter().any(CheckFinding::prevents_yes) {

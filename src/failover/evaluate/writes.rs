@@ -2,7 +2,7 @@
 //! holder may not be promoted yet, and `failsafe_mode` keeps a primary running without it.
 
 use super::vacancy::{key_holder, silent_ms};
-use crate::failover::checks::{commits, liveness, replication, sync_check, write_check};
+use crate::failover::checks::{commits, disowned, liveness, replication, sync_check, write_check};
 use crate::failover::standbys::Standbys;
 use crate::failover::{
     Raft, RaftMember, Replaying, Scope, Seen, Server, Symptom, Writes, WritesReason,
@@ -133,6 +133,10 @@ fn of_standby_cluster(raft: &Raft, scope: &Scope) -> Writes {
 fn is_primary(scope: &Scope, server: &Server, is_current: bool) -> Seen {
     if server.key.is_unreadable {
         return probed_role(server, u64::MAX).map_or(Seen::Unknown, Seen::from);
+    }
+    if disowned::is_confirmed(scope, server) {
+        let in_recovery = server.probe.as_ref().and_then(|it| it.in_recovery);
+        return in_recovery.map_or(Seen::Unknown, |it| Seen::from(!it));
     }
     if is_current && !server.stale {
         let by_key = server.key.says_primary() && server.is_running();

@@ -26,7 +26,7 @@ pub use self::raft::{
 };
 pub use self::scope::{RevertedWal, Scope};
 pub use self::seen::Seen;
-pub use self::server::{Role, Server};
+pub use self::server::{DownReports, Role, Server};
 pub use self::sync_check::{SyncResult, SyncState};
 pub use self::write_check::{WriteChecks, WriteObservation};
 use super::{MaintenanceFacts, Note, Remedy};

@@ -32,6 +32,15 @@ codes! {
     }
 }
 
+/// A series of reports that PostgreSQL is down, which has lasted until now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DownReports {
+    /// The time since the first report.
+    pub first_age_ms: u64,
+    /// The time since the last one was replaced, or zero.
+    pub last_age_ms: u64,
+}
+
 /// The facts about one PostgreSQL server.
 #[derive(Debug, Clone, Default)]
 pub struct Server {
@@ -49,6 +58,8 @@ pub struct Server {
     pub last_seen_ms: u64,
     /// The time for which it has reported that it does not stream.
     pub unreplicated_ms: Option<u64>,
+    /// The recent reports of its Patroni that PostgreSQL is down.
+    pub down_reports: Option<DownReports>,
     /// The last probe of its PostgreSQL and its REST API.
     pub probe: Option<Probe>,
     /// The results of the write check; empty if no member runs it.

@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::diagnosis::Diagnosis;
 pub use self::patronictl::Patronictl;
-pub(super) use self::postmaster::revive_postmaster;
+pub(super) use self::postmaster::{revive_postmaster, stop_postmaster};
 use crate::config::{RemedyAction, RemedyStep};
 
 /// An operator's next step against a cause.

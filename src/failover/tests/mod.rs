@@ -316,6 +316,7 @@ pub(crate) fn lose_key_as(role: ReportedRole, scope: &mut Scope, at: usize, age_
         api_url: None,
         role,
         is_unreplicated: false,
+        is_down: false,
         zone: None,
         timeline: None,
         lsn: None,

@@ -91,3 +91,35 @@ fn timeline_that_no_failover_explains_may_be_that_of_a_reverted_primary() {
 fn standby_that_streams_needs_no_copy() {
     assert_eq!(offer(|it| it.position("a", 5 << 30), Some(3), false), None);
 }
+
+#[test]
+fn postmaster_that_patroni_disowns_is_a_risk_of_split_brain_and_needs_no_copy() {
+    // The ages of the first and the last report, of the first and the last accepted probe, and the result.
+    for (ages_s, is_confirmed) in [
+        ([60, 0, 900, 5], true),
+        ([60, 3, 900, 5], true),
+        ([60, 0, 900, 55], false),
+        ([60, 20, 900, 5], false),
+        ([900, 0, 30, 5], false),
+        ([30, 0, 900, 5], false),
+    ] {
+        let (mut history, start) = (History::default(), Instant::now());
+        let [first_age_ms, last_age_ms, accepted_ms, probed_ms] = ages_s.map(|it| it * 1000);
+        let mut case = Case::healthy();
+        FAILS_TO_START(&mut case);
+        let [_, verdict] = [0, 60].map(|second| {
+            let mut facts = case.clone().facts();
+            let server = &mut facts.postgresql[0].members[1];
+            server.down_reports = Some(DownReports {
+                first_age_ms,
+                last_age_ms,
+            });
+            let probe = server.probe.as_mut().unwrap();
+            (probe.health_age_ms, probe.age_ms) = (Some(accepted_ms), Some(probed_ms));
+            evaluate(facts, &mut history, start + Duration::from_secs(second)).failover
+        });
+        let is_reported = verdict.reason == VerdictReason::SecondPrimary;
+        assert_eq!(is_reported, is_confirmed, "{ages_s:?}");
+        assert!(!verdict.remedy.unwrap().to_string().contains("reinit"));
+    }
+}

@@ -47,7 +47,7 @@ class Server:
     """A server on a host of its own, with the files that Patroni would give it."""
 
     def __init__(self, machine: Machine, folder: Path, template: Path, major: int) -> None:
-        self.host, self._machine, self._log = Host(machine, folder, paths.NEWEST), machine, folder / "postgres.log"
+        self.host, self.machine, self._log = Host(machine, folder, paths.NEWEST), machine, folder / "postgres.log"
         self.programs = postgres.majors()[major]
         self._process: Process | None = None
         self.host.shell(f"cp -a {template} {DATA} && cd {DATA} && cp -a postgresql.conf postgresql.base.conf")
@@ -70,12 +70,12 @@ class Server:
         """Starts or restarts the server, by default through the wrapper."""
         self.stop()
         command = [f"{self.programs}/{program}", "-D", DATA, "--listen_addresses=127.0.0.1"]
-        self._process = Process(command, self._log, self._machine, user="postgres", env=variables)
+        self._process = Process(command, self._log, self.machine, user="postgres", env=variables)
         ready = f"{self.programs}/pg_isready -h /run/postgresql -U postgres"
         await_that(lambda: not self.host.shell(ready, check=False).returncode, 60, self._log.read_text)
 
     def stop(self) -> None:
-        if self._process:
+        if self._process and self._process.alive():
             os.kill(self._process.pid, signal.SIGINT)
             await_that(lambda: self._process and not self._process.alive(), 60, self._log.read_text)
         self._process = None

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use self::down_reports::DownPeriods;
 use self::primary::{Primary, failover, taken_at};
 use super::{Failover, FailoverCause, Trigger};
 use crate::failover::{MarkRecord, Scope, Server};
@@ -23,6 +24,7 @@ use crate::util::limits::{
     STATUS_SCOPES_MAX, STATUS_SERVERS_MAX,
 };
 
+mod down_reports;
 mod primary;
 mod reverted;
 
@@ -131,6 +133,7 @@ struct KnownServer {
     gone: Option<Instant>,
     /// When the server started to report that it receives no WAL.
     unreplicated: Option<Instant>,
+    down: DownPeriods,
 }
 
 /// The observed history of the primaries and servers in one Raft group.
@@ -195,6 +198,7 @@ impl Primaries {
             let key = keys.get(&**path);
             let change = known.compare(key, current, moment, |it| it > records.refresh_time(path));
             known.note_trigger(path, records);
+            known.note_shutdown(path, records, moment.now);
             known.note_sync(path, records);
             known.note_mark(path, records);
             let recovered = records.recovery(path).map(|it| it.at);
@@ -292,6 +296,7 @@ impl Primaries {
                 latest: server,
                 gone: Some(now),
                 unreplicated: None,
+                down: DownPeriods::default(),
             };
             self.servers.insert(key, removed);
         }
@@ -339,7 +344,11 @@ impl Primaries {
             let key = (server.path.clone(), server.name.clone());
             let known = self.servers.get(&key).map(|known| known.unreplicated);
             if known.is_some() || self.servers.len() < STATUS_SERVERS_MAX {
+                let earlier = self.servers.remove(&key);
+                let mut down = earlier.map(|it| it.down).unwrap_or_default();
+                down.observe(server.is_down, now);
                 let known = KnownServer {
+                    down,
                     latest: server.clone(),
                     gone: None,
                     unreplicated: server
@@ -391,11 +400,12 @@ impl Primaries {
             scope.primary_since_ms = since.map(ms);
         }
         let ago = |at: Instant| now.saturating_duration_since(at);
-        let path = scope.path.clone();
+        let (path, pause_max) = (scope.path.clone(), scope.config.start_cycle_time());
         for known in self.servers.values().filter(|it| path == &*it.latest.path) {
             let mut members = scope.members.iter_mut();
             if let Some(member) = members.find(|it| it.name == &*known.latest.name) {
                 member.unreplicated_ms = known.unreplicated.map(ago).map(ms);
+                member.down_reports = known.down.series(pause_max, now);
             } else if scope.members.len() < STATUS_MEMBERS_MAX {
                 let age = known.gone.map(ago).unwrap_or_default();
                 let server = Server::without_key(scope, &known.latest, age);

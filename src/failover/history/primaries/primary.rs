@@ -34,6 +34,8 @@ pub(super) struct Primary {
     pub(super) refreshed: Option<Instant>,
     /// The start and the end of its last silence, until it has run as the primary again.
     silence: Option<(Instant, Instant)>,
+    /// Since when it has reported that PostgreSQL does not run, as during the shutdown of a switchover.
+    stopping_since: Option<Instant>,
     /// Whether this primary held the leader key before this process started.
     is_older: bool,
     /// When this process first saw it refresh the leader key as a running primary.
@@ -100,6 +102,7 @@ impl Primary {
             updated: 0.0,
             refreshed: None,
             silence: None,
+            stopping_since: None,
             is_older: false,
             watched_since: None,
             watched: Watched::Never,
@@ -190,9 +193,10 @@ impl Primary {
         self.wal = WalWatch::default();
         self.changes = self.changes.saturating_add(1);
         let from = std::mem::replace(&mut self.last, by.clone());
+        let stopping_since = self.stopping_since.take();
         let (cause, lost) = match freed {
             Some((Freed::Expired, _)) => (FailoverCause::Expired, refreshed),
-            Some((Freed::Released, at)) => (FailoverCause::Released, Some(at)),
+            Some((Freed::Released, at)) => (FailoverCause::Released, stopping_since.or(Some(at))),
             // Stall failover does this, and leaves a record.
             None => (FailoverCause::Unknown, Some(moment.now)),
         };
@@ -286,6 +290,16 @@ impl Primary {
         let certain = request.or(self.trigger.filter(is_certain));
         let certain = certain.or_else(|| by_refusal().filter(|_| is_first));
         self.trigger = certain.or_else(by_report).or(self.trigger);
+    }
+
+    /// Notes the start of a switchover's shutdown. Writes end with it, long before the release of the key if a
+    /// checkpoint or a logical consumer is slow.
+    pub(super) fn note_shutdown(&mut self, path: &str, records: &dyn LossRecords, now: Instant) {
+        if self.holder.is_some() {
+            let is_stopping = self.trigger == Some(Trigger::Switchover)
+                && (records.report(path, &self.last)).is_some_and(|(_, runs)| !runs);
+            self.stopping_since = is_stopping.then(|| self.stopping_since.unwrap_or(now));
+        }
     }
 
     /// Returns the failover once the holder of `key` reports its promotion.

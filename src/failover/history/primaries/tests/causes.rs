@@ -16,6 +16,20 @@ fn switchover_is_recorded_even_if_the_leader_key_was_never_seen_free() {
 }
 
 #[test]
+fn time_of_a_switchover_includes_the_shutdown() {
+    let mut watch = Watch::new();
+    watch.see(0, "pg1", Some(7), None);
+    watch.records.request = Some(Trigger::Switchover);
+    for second in 0..30 {
+        watch.records.report = Some((ReportedRole::Primary, second < 10));
+        watch.see(CURRENT + second, "pg1", Some(7), None);
+    }
+    watch.see(CURRENT + 30, "", None, Some(Freed::Released));
+    watch.see(CURRENT + 31, "pg2", Some(8), None);
+    assert!(watch.history()[1].contains(" 21 s without a primary"));
+}
+
+#[test]
 fn switchover_crash_and_shutdown_are_told_apart() {
     use ReportedRole::{Demoted, Primary, Replica};
     use Trigger::{Crash, ManualFailover, Shutdown, Switchover};
