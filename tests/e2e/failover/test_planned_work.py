@@ -70,12 +70,12 @@ def test_maintain_waits_only_for_a_backlog_of_the_archive_that_shrinks(s, is_fai
         primary.host.shell("rm /var/lib/failing")
         backlog = int(s.query(primary, READY))
         await_that(lambda: int(s.query(primary, READY)) < backlog, 90, "the archiver's next attempt")
-    refused = services.attempt(s, primary, "pg-witness maintain --wait 12") if not is_failing else None
+        refused = services.attempt(s, primary, "pg-witness maintain --wait 12")
+        assert refused.returncode == 3 and "The archive lacks" in refused.stderr, refused
     began = clock.now()
     services.run(s, primary, f"pg-witness maintain --wait {20 if is_failing else 120}")
     assert s.await_well() is standby
     s.seen["without_standby_s"] = round(clock.now() - s.observer.events("postgres", began, role="primary")[0]["time"])
-    assert not refused or refused.returncode == 3 and "The archive lacks" in refused.stderr, (refused, s.seen)
     assert s.seen["without_standby_s"] < 40
 
 
