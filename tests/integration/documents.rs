@@ -143,6 +143,7 @@ const IMPURE: &[&str] = &[
     "src/probe/mark/examination.rs",
     "src/probe/prober/",
     "src/probe/readers.rs",
+    "src/probe/rewind_slot.rs",
     "src/probe/sync_check/task.rs",
     "src/probe/write_check/task.rs",
     "src/raft/engine/",
