@@ -1,4 +1,5 @@
-"""Whether a short interruption of the primary changes a role under pgbench, beside the tuned pg_auto_failover."""
+"""Whether a short interruption of the primary changes a role under pgbench, beside the previous release and the
+tuned pg_auto_failover."""
 
 import random
 import time
@@ -8,6 +9,7 @@ from bench import workload
 from bench.auto_failover import auto_failover
 from bench.contestant import Contestant, PatroniCluster
 from bench.test_working_database import README_CLUSTER, RUNS
+from e2e.failover.test_rolling_upgrade import PreviousRelease
 from framework import clock
 from framework.patroni import faults
 from framework.patroni.cluster import Cluster, await_that
@@ -24,6 +26,12 @@ _ROLES = "SELECT pg_is_in_recovery(), current_setting('synchronous_standby_names
 def test_pg_witness(s: Cluster, blip: faults.Fault) -> None:
     s.seen = {"changed": measure(PatroniCluster(s), blip)}
     assert not any(s.seen["changed"]), s.seen
+
+
+@scenario(**README_CLUSTER, blip=faults.BLIPS, addons=(PreviousRelease,))
+def test_previous_release(s: Cluster, blip: faults.Fault) -> None:
+    s.seen = {"changed": measure(PatroniCluster(s), blip)}
+    s.await_well()
 
 
 @pytest.mark.benchmark

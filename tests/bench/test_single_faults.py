@@ -58,18 +58,18 @@ def limit_s(row: str) -> float:
 
 def test_each_fault_has_a_published_limit() -> None:
     of_role = {
-        "primary": [*OF_DATA_NODE, faults.SWITCH_REBOOTS],
+        "primary": [*OF_DATA_NODE, faults.SWITCH_REBOOTS, *faults.BLIPS, consumers.SWITCHOVER_BESIDE_CONSUMER],
         "standby": [*OF_DATA_NODE, faults.link_cut("primary")],
         "witness": OF_WITNESS,
     }
     rows = [f"{role}: {fault}" for role in of_role for fault in of_role[role]]
-    assert len(rows) == 34
+    assert len(rows) == 37
     assert [row for row in rows if limit_s(row) == float("inf")] == ["primary: disk full"]
     assert all(seconds <= limit for seconds, limit in published().values())
 
 
 @scenario(**MEASURED, role=["primary", "standby"], fault=OF_DATA_NODE)
-@scenario(**MEASURED, role="primary", fault=faults.SWITCH_REBOOTS)
+@scenario(**MEASURED, role="primary", fault=[faults.SWITCH_REBOOTS, *faults.BLIPS])
 @scenario(**MEASURED, role="standby", fault=faults.link_cut("primary"))
 @scenario(**MEASURED, role="witness", fault=OF_WITNESS)
 @scenario(**MEASURED, role="primary", fault=faults.POWER_CUT, production=True)
@@ -88,12 +88,12 @@ def test_read_only_disk_that_pg_witness_does_not_share(s: Cluster, leader: str, 
 @scenario(**{**MEASURED, "peer": None}, **consumers.LOGICAL)
 def test_switchover_beside_a_consumer_that_does_not_confirm(s: Cluster, leader: str, speed_limit) -> None:
     measure(s, "primary", consumers.SWITCHOVER_BESIDE_CONSUMER, leader)
-    speed_limit("proxied", s.seen["proxied"], 7)
+    speed_limit("proxied", s.seen["proxied"], limit_s(f"primary: {consumers.SWITCHOVER_BESIDE_CONSUMER}"))
 
 
 def measure(s: Cluster, role: str, fault: faults.Fault, leader: str) -> None:
     """Injects the fault while the role `leader` leads Raft. `s.seen` receives the seconds."""
-    needs_repair = fault not in SELF_HEALING
+    needs_repair = fault not in (*SELF_HEALING, *faults.BLIPS, consumers.SWITCHOVER_BESIDE_CONSUMER)
     if s.kind != "etcd":
         early_release.await_reason(s, "armed")
         stalls.await_reason(s, "armed")

@@ -105,6 +105,15 @@ def test_pg_witness(s: Cluster, case: Case, tuning: str) -> None:
 
 @scenario(**README_CLUSTER, case=IN_README, kind="etcd")
 def test_etcd(s: Cluster, case: Case, kind: str) -> None:
+    measure_peer(s, case)
+
+
+@scenario(**README_CLUSTER, case=POWER_CUT, addons=(PreviousRelease,))
+def test_previous_release(s: Cluster, case: Case) -> None:
+    measure_peer(s, case)
+
+
+def measure_peer(s: Cluster, case: Case) -> None:
     s.seen = seen = defaultdict(list)
     measure(PatroniCluster(s), case, seen)
     assert all(seen["conflict"]), f"replay did not wait for the report: {seen}"

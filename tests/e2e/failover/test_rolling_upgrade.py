@@ -1,5 +1,7 @@
 """The README's cluster changes from the previous release to this one and back, one host at a time, while clients write."""
 
+import os
+
 from contract import built, releases
 from framework import clock, paths
 from framework.patroni import early_release, stalls
@@ -18,13 +20,18 @@ def install(member, binary):
 
 
 class PreviousRelease(Addon):
-    """The previous release generates the cluster, and runs on every host."""
+    """The previous release generates the cluster, and runs on every host. A benchmark needs its static
+    binary in `PG_WITNESS_PREVIOUS_BIN`."""
+
+    @property
+    def binary(self):
+        return os.environ.get("PG_WITNESS_PREVIOUS_BIN") or built.program(PREVIOUS)
 
     def adjust_command(self, command):
-        command[0] = str(built.program(PREVIOUS))
+        command[0] = str(self.binary)
 
     def prepare_host(self, member):
-        install(member, built.program(PREVIOUS))
+        install(member, self.binary)
 
 
 OLD_CLUSTER = {**README, "addons": (Clients, PreviousRelease)}
