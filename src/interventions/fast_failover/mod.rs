@@ -44,7 +44,7 @@ const EVIDENCE_TIME_MAX: Duration = Duration::from_secs(3);
 pub struct PrimarySigns {
     /// The time since data last arrived on the Raft connection to the primary's host, if known.
     pub link: Option<Duration>,
-    /// Whether that connection carries heartbeats, because one of the servers' members leads Raft.
+    /// Whether that connection carries heartbeats. It does while a server's member leads Raft.
     pub is_link_busy: bool,
     /// The time since the leader key was last renewed.
     pub renewal: Duration,
@@ -61,6 +61,8 @@ pub struct Suspicion {
     pub plan: ReleasePlan,
     /// The start of the evidence. The detection time counts from here.
     pub since: Instant,
+    /// The time of the next check, if this suspicion proves wrong.
+    pub next_check: Instant,
 }
 
 /// The decision about Patroni's leader key after the port probes have found the primary down.
@@ -76,27 +78,25 @@ pub enum ReleaseStep {
 }
 
 impl Suspicion {
-    /// Suspects the primary if its host is silent or its Patroni has no open watch. Otherwise
+    /// Suspects the primary if no heartbeats arrive from its host, or its Patroni has no open watch. Otherwise
     /// returns how long to wait before the next check.
     fn start(plan: &ReleasePlan, signs: PrimarySigns, now: Instant) -> Result<Self, Duration> {
         let quarter = plan.timeout / 4;
-        let silent = match (&plan.watch, signs.link) {
+        let (silent, interval) = match (&plan.watch, signs.link) {
+            // Without heartbeats, only frequent probes can tell when the failure began.
+            (PrimaryWatch::Host { .. }, _) if !signs.is_link_busy => (Duration::ZERO, quarter / 4),
             (PrimaryWatch::Host { .. }, Some(silent)) if silent < quarter => {
                 return Err((quarter - silent).max(INTERVAL_MIN));
             }
+            // After a longer silence, an earlier suspicion has found the host alive.
+            (PrimaryWatch::Host { .. }, Some(silent)) if silent < quarter * 2 => (silent, quarter),
             (PrimaryWatch::Processes { .. }, _) if signs.has_watch => return Err(quarter / 2),
-            // Only heartbeats that have just stopped tell when the failure began. After a longer silence, an
-            // earlier suspicion has found the host alive.
-            (PrimaryWatch::Host { .. }, Some(silent))
-                if signs.is_link_busy && silent < quarter * 2 =>
-            {
-                silent
-            }
-            _ => Duration::ZERO,
+            _ => (Duration::ZERO, quarter),
         };
         Ok(Self {
             plan: plan.clone(),
             since: now.checked_sub(silent).unwrap_or(now),
+            next_check: now + interval,
         })
     }
 

@@ -31,15 +31,15 @@ impl Interventions {
                 Box::pin(self.test_isolation(&test)).await;
             }
             let now = Instant::now();
-            let wait = match self.driver.ask(|it| suspect_primary(it, now)) {
+            let next_check = match self.driver.ask(|it| suspect_primary(it, now)) {
                 Ok(suspicion) => {
                     // Boxed to keep this mostly idle task small.
                     Box::pin(self.examine(&suspicion, &prober)).await;
-                    suspicion.plan.timeout / 4
+                    suspicion.next_check
                 }
-                Err(wait) => wait,
+                Err(wait) => now + wait,
             };
-            Timer::at(now + wait).await;
+            Timer::at(next_check).await;
         }
     }
 

@@ -33,6 +33,14 @@ pub fn plan(is_on_standby: bool) -> ReleasePlan {
     }
 }
 
+fn suspicion(plan: ReleasePlan, since: Instant) -> Suspicion {
+    Suspicion {
+        plan,
+        since,
+        next_check: since,
+    }
+}
+
 #[test]
 fn primary_is_suspected_only_if_its_host_is_silent_or_its_patroni_has_no_etcd_watch() {
     let now = Instant::now() + ms(10_000);
@@ -59,7 +67,8 @@ fn primary_is_suspected_only_if_its_host_is_silent_or_its_patroni_has_no_etcd_wa
             is_link_busy: false,
             ..signs
         };
-        assert_eq!(start(idle), expected.map(|_| ms(0)).map_err(ms), "{idle:?}");
+        let expected = if is_on_standby { Ok(0) } else { expected };
+        assert_eq!(start(idle), expected.map(ms).map_err(ms), "{idle:?}");
     }
 }
 
@@ -99,7 +108,7 @@ fn leader_key_is_not_taken_if_the_suspected_primary_shows_a_sign_of_life() {
         (false, with(|it| it.renewal = ms(100)), 2_000, Abandon),
     ] {
         let plan = plan(is_on_standby);
-        let step = Suspicion { plan, since }.decide(signs, since + ms(1_990), since + ms(at_ms));
+        let step = suspicion(plan, since).decide(signs, since + ms(1_990), since + ms(at_ms));
         assert_eq!(step, expected, "{signs:?} at {at_ms}");
     }
 }
@@ -118,7 +127,7 @@ fn key_is_handed_only_to_a_ready_standby_whose_patroni_watches() {
             has_watch,
             ..PrimarySigns::default()
         };
-        let transfer = Suspicion { plan, since }.transfer(signs, is_ready, now);
+        let transfer = suspicion(plan, since).transfer(signs, is_ready, now);
         assert_eq!(
             transfer.successor.map(|it| it.name),
             successor.map(Into::into)

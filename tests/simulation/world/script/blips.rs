@@ -20,7 +20,7 @@ enum Blip {
     NoNewConnections,
     /// The primary is paused for longer than the detection time, just after the standby's Patroni has exited.
     StandbyPatroniDown,
-    /// The same, but that Patroni has stopped responding.
+    /// The primary is paused for as long, just after the standby's Patroni has stopped responding.
     StandbyPatroniHung,
 }
 
