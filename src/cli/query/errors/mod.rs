@@ -1,5 +1,6 @@
-//! Quotes the errors that Patroni and PostgreSQL have logged since this host's server became faulty. Only
-//! the command reads a log, with its caller's rights, and nothing depends on the result.
+//! Quotes the errors that Patroni and PostgreSQL have logged since this host's server became faulty, and
+//! names any work in progress. Only the command reads a log, with its caller's rights, and nothing depends on
+//! the result.
 
 use std::fs::{self, File};
 use std::io::{Read as _, Seek as _, SeekFrom};
@@ -14,7 +15,13 @@ use crate::config::{DEFAULT_PATRONI_FILE, PatroniServer};
 use crate::reactor::{self, Instant};
 use crate::util::format::shown;
 
+mod harmless;
+mod patroni;
+mod postgres;
 mod select;
+#[cfg(test)]
+mod tests;
+mod work;
 
 /// The time for reading all logs.
 const READ_TIME: Duration = Duration::from_millis(1800);
@@ -47,6 +54,8 @@ pub(super) fn paragraph(age: Duration) -> String {
         thread::spawn(move || sender.send(read(&since)));
     }
     drop(sender);
+    let work = work::in_progress().map(|it| format!("\n{it} is in progress on this host.\n"));
+    let work = work.unwrap_or_default();
     let (began, mut lines) = (Instant::now(), Vec::new());
     let mut places = vec![format!("journalctl -u patroni --since {since}")];
     while let Ok((found, file)) = results.recv_timeout(READ_TIME.saturating_sub(began.elapsed())) {
@@ -56,12 +65,12 @@ pub(super) fn paragraph(age: Duration) -> String {
     let places = places.join(", and ");
     if lines.is_empty() {
         return format!(
-            "\nNo error of Patroni or PostgreSQL on this host can be quoted. As root, look in\n{places}\n"
+            "{work}\nNo error of Patroni or PostgreSQL on this host can be quoted. As root, look in\n{places}\n"
         );
     }
     let lines = String::from_iter(lines.iter().map(|it| format!("  {it}\n")));
     format!(
-        "\nThe latest errors of Patroni and PostgreSQL on this host:\n{lines}The whole log is in {places}\n"
+        "{work}\nThe latest errors of Patroni and PostgreSQL on this host:\n{lines}The whole log is in {places}\n"
     )
 }
 
@@ -70,10 +79,12 @@ type Found = (Vec<String>, Option<PathBuf>);
 
 fn from_journal(since: &str) -> Found {
     let unit = ["-u", "patroni", "--since", since, "-n", JOURNAL_LINES];
-    let text = output(
+    // Before systemd 254, `-n` with `--since` selects the oldest lines, unless the order is reversed.
+    let newest_first = output(
         "journalctl",
-        &[&unit[..], &["-o", "cat", "-q", "--no-pager"]].concat(),
+        &[&unit[..], &["-r", "-o", "cat", "-q", "--no-pager"]].concat(),
     );
+    let text = Vec::from_iter(newest_first.lines().rev()).join("\n");
     (
         select::errors(&text, LogSource::Journal, &local_time(since)),
         None,
@@ -96,13 +107,16 @@ fn from_log_file(since: &str) -> Found {
     )
 }
 
+/// Returns the whole lines at the end of a file.
 fn tail(path: &Path) -> Option<String> {
     let length = fs::metadata(path).ok().filter(fs::Metadata::is_file)?.len();
     let (mut file, mut bytes) = (File::open(path).ok()?, Vec::new());
     file.seek(SeekFrom::Start(length.saturating_sub(LOG_BYTES_MAX)))
         .ok()?;
     file.take(LOG_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    Some(String::from_utf8_lossy(&bytes).into())
+    let text = String::from_utf8_lossy(&bytes);
+    let partial_lines = usize::from(length > LOG_BYTES_MAX);
+    Some(text.split_inclusive('\n').skip(partial_lines).collect())
 }
 
 /// Only the C library knows this host's time zone.
