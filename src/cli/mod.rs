@@ -191,10 +191,10 @@ fn carry_out(invocation: Invocation, env: &Env) -> Result<ExitCode, Failure> {
             daemon::run(to_run(&source, env)?, &source, diagnose::about).map_err(Failure::Failed)
         }
         Invocation::CheckConfig { config, online } => {
-            return Ok(check_config::main(
-                &check_config::load(&config, env)?,
-                online,
-            ));
+            return match check_config::load(&config, env) {
+                Ok(loaded) => Ok(check_config::main(&loaded, online)),
+                Err(error) => Ok(check_config::patroni_file(&config).ok_or(error)?),
+            };
         }
         Invocation::Adopt { cluster, config } => adopt::main(&to_run(&config, env)?, &cluster),
         Invocation::Reset { cluster, config } => reset::main(&to_run(&config, env)?, &cluster),

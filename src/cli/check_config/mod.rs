@@ -23,8 +23,25 @@ mod path_mtu;
 pub(super) mod ports;
 mod tls;
 
-/// Loads the configuration. The file of a Patroni that uses `etcd3:` is rejected for lack of a section
-/// `raft`, so its leftovers from etcd are printed before the error is returned.
+/// Checks the file of a Patroni whose DCS is an `etcd3` port, if `source` names one. It is no configuration of
+/// pg-witness, so the service's own file must not be such a file.
+pub fn patroni_file(source: &ConfigSource) -> Option<ExitCode> {
+    let file = source.file.as_deref();
+    let file = file.filter(|it| Some(*it) != source.default_file.as_deref())?;
+    let leftovers = etcd_leftovers::of_client_file(file)?;
+    let lines = String::from_iter(leftovers.iter().map(|it| format!("\nwarning: {it}\n")));
+    print(&format!(
+        "{} is the configuration of a Patroni with etcd3. To check that of pg-witness, name no file.\n{lines}",
+        file.display()
+    ));
+    if leftovers.is_empty() {
+        print("\nok\n");
+        return Some(ExitCode::SUCCESS);
+    }
+    Some(commands::EXIT_FAILED.into())
+}
+
+/// Loads the configuration.
 ///
 /// # Errors
 /// The configuration is invalid, or the service could not read it.
@@ -36,15 +53,7 @@ pub fn load(source: &ConfigSource, env: &Env) -> Result<Config, ConfigError> {
         Some(card) => &env.clone().with_card(card),
         None => env,
     };
-    let config = config::load(source, env).inspect_err(|_| {
-        let file = source.file.as_deref();
-        for warning in file
-            .map(etcd_leftovers::warnings_of_file)
-            .unwrap_or_default()
-        {
-            print(&format!("warning: {warning}\n"));
-        }
-    })?;
+    let config = config::load(source, env)?;
     access::check(&config)?;
     Ok(config)
 }

@@ -21,12 +21,11 @@ pub(in crate::config) fn warnings(
     v2.into_iter().collect()
 }
 
-/// Returns the warnings for a file that need not be a valid configuration of pg-witness, such as that
-/// of a Patroni without a section `raft`. Returns none if the file cannot be parsed.
-pub fn warnings_of_file(path: &Path) -> Vec<String> {
-    let place = Place::top(path.display().to_string());
-    let patroni = PatroniFile::read_any(path);
-    patroni.map_or_else(|_| Vec::new(), |it| warnings(it.sections(), &place))
+/// Returns the warnings for the file of a Patroni that is a client of etcd, or `None` for any other file.
+pub fn of_client_file(path: &Path) -> Option<Vec<String>> {
+    let patroni = PatroniFile::read_any(path).ok()?;
+    let warnings = warnings(patroni.sections(), &Place::top(path.display().to_string()));
+    (patroni.has_etcd3() || !warnings.is_empty()).then_some(warnings)
 }
 
 #[cfg(test)]

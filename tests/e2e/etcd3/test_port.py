@@ -176,3 +176,5 @@ def test_check_config_names_leftovers_in_the_file_of_patroni(tmp_path, has_raft)
     output = run("check-config", file).stdout
     assert f"warning: {file}: etcd: Patroni prefers this section" in output
     assert "etcd3.protocol" not in output
+    file.write_text(file.read_text().partition("\n")[2])
+    assert has_raft or run("check-config", file).returncode == 0
