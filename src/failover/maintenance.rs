@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::observations::ago;
+use super::observations::{ago, lasted};
 use super::{
-    FailoverAnswer, Level, LogState, Note, Raft, RaftMember, Remedy, ScopeAssessment, Topic,
-    Trigger, Verdict, VerdictReason,
+    FailoverAnswer, Level, LogState, Note, Probe, Raft, RaftMember, Remedy, Scope, ScopeAssessment,
+    Topic, Trigger, Verdict, VerdictReason,
 };
 use crate::config::ActionKind;
 use crate::patroni::Name;
@@ -20,6 +20,10 @@ use crate::util::format::{ms, seconds};
 
 /// The time after which one host's maintenance is an alarm, and excuses nothing.
 const DURATION_MAX: Duration = Duration::from_secs(30 * 60);
+
+/// The time after which a host that is up again must run its server. With the default of `notify.after`, a
+/// notification follows within five minutes of the boot.
+const START_TIME_MAX: Duration = Duration::from_secs(90);
 
 /// The reasons that the departure, the absence or the return of one host can cause.
 const EFFECTS_OF_ABSENCE: [VerdictReason; 11] = [
@@ -36,12 +40,12 @@ const EFFECTS_OF_ABSENCE: [VerdictReason; 11] = [
     VerdictReason::NoCandidate,
 ];
 
-const REPAIR: ActionKind = ActionKind([
-    "repair-packages",
-    "An update of this host's packages was interrupted.",
-    "This runs dpkg --configure -a, and reinstalls half-unpacked packages. Afterwards, start pg-witness and Patroni.",
+const REPEAT: ActionKind = ActionKind([
+    "maintain",
+    "The last maintenance of this host has failed.",
+    "When the cluster can spare the host, this updates its packages and reboots it.",
 ]);
-const REPAIR_COMMAND: &str = "sh /usr/share/pg-witness/update-packages.sh --repair";
+const REPEAT_COMMAND: &str = "systemctl start pg-witness-maintain";
 
 /// The keys of the store about maintenance.
 #[derive(Debug, Clone, Default)]
@@ -59,6 +63,8 @@ pub struct HeldLock {
     pub member: String,
     /// The Patroni that the holder stops.
     pub server: Option<Name>,
+    /// True if the command has ended, and the holder reboots or has started Patroni again.
+    pub is_returning: bool,
     /// The time for which the lock has been held, at least.
     pub duration: Duration,
     /// Identifies the last write. It is `None` for a holder of version 0.8.0, whose `duration` restarts
@@ -102,22 +108,51 @@ pub struct IncompleteUpdate {
     pub server: Option<Name>,
 }
 
-/// The earliest known start of the current maintenance. The store forgets the age of a key when it is
-/// reloaded.
+/// The times of the current maintenance.
 #[derive(Debug, Default)]
-pub(super) struct LockTimer(Option<(HeldLock, Instant)>);
+pub(super) struct LockTimer {
+    /// The lock, and its earliest known start. The store forgets the age of a key when it is reloaded.
+    lock: Option<(HeldLock, Instant)>,
+    /// The time since which the holder has failed to start its server.
+    failing: Option<Instant>,
+}
+
+impl HeldLock {
+    /// Returns `true` if the holder's host is up after its command, but its Patroni does not report, or cannot
+    /// start PostgreSQL. Patroni reports throughout a crash recovery or a rewind.
+    fn fails_to_start(&self, raft: &Raft, scopes: &[ScopeAssessment]) -> bool {
+        let Some(name) = self.server.as_ref().filter(|_| self.is_returning) else {
+            return false;
+        };
+        let mut servers = scopes.iter().flat_map(|it| &it.scope.members);
+        let server = servers.find(|it| it.name == *name);
+        let probe = server.and_then(|it| it.probe_within(u64::MAX));
+        let is_connected = |it: &RaftMember| it.address == self.member && (it.this || it.connected);
+        let is_up = raft.members.iter().any(is_connected) || probe.is_some_and(Probe::is_refused);
+        is_up && server.is_none_or(|it| it.stale || it.wal.failing_to_start_ms.is_some())
+    }
+}
 
 impl LockTimer {
     fn observe(&mut self, lock: Option<&HeldLock>, now: Instant) -> Option<Duration> {
-        let (last, lock) = (self.0.take(), lock?);
+        let (last, lock) = (self.lock.take(), lock?);
         let same = last.filter(|(it, _)| (&it.member, it.write) == (&lock.member, lock.write));
         let began = ago(now, lock.duration).min(same.map_or(now, |(_, began)| began));
-        self.0 = Some((lock.clone(), began));
+        self.lock = Some((lock.clone(), began));
         Some(now.saturating_duration_since(began).max(lock.duration))
     }
 }
 
 impl MaintenanceFacts {
+    /// Marks the server whose Patroni must stay stopped, because a command still runs on its host.
+    pub(super) fn mark_stopped_server(&self, raft: &Raft, scopes: &mut [Scope]) {
+        let lock = (self.lock.as_ref()).filter(|it| !it.is_returning && is_current(raft));
+        let name = lock.and_then(|it| it.server.as_ref());
+        for server in scopes.iter_mut().flat_map(|it| &mut it.members) {
+            server.is_maintained = name == Some(&server.name);
+        }
+    }
+
     /// Returns the maintenance in progress.
     pub(super) fn assess(
         &self,
@@ -126,6 +161,8 @@ impl MaintenanceFacts {
         timer: &mut LockTimer,
         now: Instant,
     ) -> Option<Maintenance> {
+        let is_failing = (self.lock.as_ref()).is_some_and(|it| it.fails_to_start(raft, scopes));
+        let failing_for = lasted(&mut timer.failing, is_failing, now);
         let duration = timer.observe(self.lock.as_ref(), now)?;
         // An outdated copy of the store can still have a lock that has expired.
         let lock = self.lock.as_ref().filter(|_| is_current(raft))?;
@@ -137,6 +174,7 @@ impl MaintenanceFacts {
         };
         let existing = Vec::from_iter(scopes.iter().filter(|it| !it.scope.keys.abandoned));
         maintenance.excused = duration <= DURATION_MAX
+            && failing_for < Some(START_TIME_MAX)
             && maintenance.are_other_members_healthy(raft)
             && !existing.is_empty()
             && existing
@@ -152,17 +190,22 @@ impl MaintenanceFacts {
             let server = run.server.clone().or(server_on(raft, &run.member));
             let host = label(server.as_ref(), &run.member);
             let mut text = format!("The maintenance of {host} has failed: {why}.");
-            let mut remedy = Remedy::from(format!(
-                "On {host}, correct the cause that journalctl -u pg-witness-maintain shows, and repeat the \
-                 maintenance: systemctl start pg-witness-maintain"
-            ));
+            let mut remedy = Remedy::running(
+                &format!(
+                    "Correct the cause that journalctl -u pg-witness-maintain shows on {host}. To repeat the \
+                     maintenance, run on {host}"
+                ),
+                REPEAT.action(&[], REPEAT_COMMAND.into()),
+            );
             if run.is_incomplete {
                 text += " Its packages may be half-installed.";
-                remedy.advice += ". If Patroni or pg-witness cannot start there, first run";
-                remedy.action = Some(REPAIR.action(&[], REPAIR_COMMAND.into()));
+                remedy = remedy.after(
+                    "If Patroni or pg-witness cannot start there, first see pg-witness help \
+                     repairing-an-interrupted-update",
+                );
             }
             let note = Note::new(Level::Alarm, text).about(Topic::MaintenanceFailed);
-            Some(note.with_remedy(remedy))
+            Some(note.concerning(&host).with_remedy(remedy))
         })
     }
 
@@ -197,6 +240,7 @@ impl Maintenance {
             text + " No other host can be updated meanwhile.",
         );
         note.about(Topic::MaintenanceOverdue)
+            .concerning(&host)
             .with_remedy(Remedy::from(advice))
     }
 

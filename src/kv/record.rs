@@ -47,6 +47,8 @@ pub enum Field {
     Symptoms,
     /// The findings of a member's audit, each on a line: the topic's code, a space, and the text.
     Audit,
+    /// For each of those lines, a line with the name of the server, if the finding has one.
+    AuditedServers,
     /// The first server that a member has found to lack the commit guard.
     Unguarded,
     /// The time at which a host's maintenance began.
@@ -80,6 +82,7 @@ impl Field {
             Self::AsynchronousPrimary => "asynchronous_primary",
             Self::Symptoms => "symptoms",
             Self::Audit => "audit",
+            Self::AuditedServers => "audited_servers",
             Self::Unguarded => "unguarded",
             Self::Began => "began",
             Self::Server => "server",

@@ -233,6 +233,8 @@ pub enum Login {
         settings: Option<Rc<str>>,
         /// Whether an ordinary role would have found no free connection slot.
         used_reserved_slot: bool,
+        /// Whether the database has a tablespace of its own.
+        has_tablespace: bool,
     },
     /// The server refused the login, or the query failed.
     Refused(ServerError),

@@ -27,6 +27,17 @@ IF slot.restart_lsn < latest.redo_lsn
 AND received - latest.checkpoint_lsn >= least(256, pg_current_wal_flush_lsn() - latest.checkpoint_lsn) THEN
 PERFORM pg_replication_slot_advance(slot.slot_name, latest.redo_lsn);
 END IF; END IF; END$$;
-REVOKE ALL ON FUNCTION pgwitness.hba_summary(), pgwitness.replay_waits_for_reader(), pgwitness.advance_rewind_slot() FROM PUBLIC;
+CREATE OR REPLACE FUNCTION pgwitness.disk_use(OUT directory text, OUT percent integer) RETURNS SETOF record
+LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog, pg_temp
+AS $$DECLARE detail text; BEGIN
+FOREACH directory IN ARRAY ARRAY['.', 'pg_wal/.', 'pg_tblspc/*'] LOOP BEGIN
+EXECUTE format('COPY (SELECT WHERE false) TO PROGRAM %L',
+'exit $(timeout 1 df -P ' || directory || ' 2>/dev/null | grep -Eo ''[0-9]+% /'' | sort -n | tail -n 1 | tr -dc 0-9)');
+EXCEPTION WHEN external_routine_exception THEN GET STACKED DIAGNOSTICS detail = PG_EXCEPTION_DETAIL;
+percent := substring(detail FROM '[0-9]+'); RETURN NEXT;
+END; END LOOP; END$$;
+REVOKE ALL ON FUNCTION pgwitness.hba_summary(), pgwitness.replay_waits_for_reader(), pgwitness.advance_rewind_slot(),
+pgwitness.disk_use() FROM PUBLIC;
 GRANT USAGE ON SCHEMA pgwitness TO {role};
-GRANT EXECUTE ON FUNCTION pgwitness.hba_summary(), pgwitness.replay_waits_for_reader(), pgwitness.advance_rewind_slot() TO {role};
+GRANT EXECUTE ON FUNCTION pgwitness.hba_summary(), pgwitness.replay_waits_for_reader(), pgwitness.advance_rewind_slot(),
+pgwitness.disk_use() TO {role};

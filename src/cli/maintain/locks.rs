@@ -28,6 +28,8 @@ struct Turn {
     /// The standby to which this host switches over.
     successor: Option<Rc<str>>,
     is_rebooting: bool,
+    /// Whether Patroni has been started again, without a reboot.
+    is_returning: bool,
 }
 
 struct Lock {
@@ -51,6 +53,7 @@ impl Locks {
                 server: server.map(Into::into),
                 successor: None,
                 is_rebooting: false,
+                is_returning: false,
             },
         }
     }
@@ -87,6 +90,12 @@ impl Locks {
             ..self.turn.clone()
         };
         self.write_in_order(clusters, &turn)
+    }
+
+    /// Tells the members that the command has ended, so that this host's Patroni must now run.
+    pub(super) fn announce_return(&mut self) {
+        self.turn.is_returning = true;
+        self.renew();
     }
 
     pub(super) fn renew(&self) {
@@ -145,6 +154,7 @@ impl Lock {
             held_for: turn.began.elapsed(),
             server,
             successor: self.store.own(turn.successor.as_deref()),
+            is_returning: turn.is_returning,
         };
         let mut expected = self.held.borrow().clone();
         loop {

@@ -11,7 +11,7 @@ pub struct RemedyAction {
     /// The command's name: `adopt`, `reset`, `recover`, `raft add`, `raft remove`,
     /// `patronictl resume`, `patronictl edit-config`, `patronictl failover`, `patronictl flush`,
     /// `patronictl reinit`, `patronictl reload`, `patronictl remove`, `patronictl restart`,
-    /// `patronictl switchover`, `catch-up`, `install-commit-guard`, `repair-packages` or `kill`.
+    /// `patronictl switchover`, `catch-up`, `install-commit-guard`, `maintain` or `kill`.
     pub name: &'static str,
     /// The command's targets: a cluster, and a setting if it changes one; or the member that
     /// receives the request, and the member that is added or removed.

@@ -133,9 +133,9 @@ fn not_in_sync(scope: &Scope, member: &Server) -> Diagnosis {
     } else if member.wal.nosync_ms.is_some_and(is_recent) {
         Diagnosis::new(
             "is not in sync: its Patroni has just set the tag nosync, as it does before it stops PostgreSQL",
-            format!(
+            member.unless_maintained(format!(
                 "If {name} was stopped, start Patroni there; after a restart it rejoins automatically"
-            ),
+            )),
         )
     } else {
         Diagnosis::new(

@@ -8,6 +8,7 @@
 //! | eligibility | `eligibility` |
 //! | commits, durability | `commits` |
 
+pub(super) mod checksums;
 pub(super) mod commits;
 pub(super) mod disowned;
 pub(super) mod eligibility;

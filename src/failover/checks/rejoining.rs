@@ -3,13 +3,10 @@
 //! Patroni reports neither a failed rewind nor missing WAL, and many other faults look the same from
 //! outside. One rule therefore covers them all, and the standby's own log decides.
 
-use super::{disowned, reverted, write_check};
+use super::{checksums, disowned, reverted, write_check};
 use crate::config::Commands;
-use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Topic, Verdict};
+use crate::failover::{Diagnosis, Level, Note, Remedy, Scope, Server, Symptom, Topic, Verdict};
 use crate::util::format::{capital, ms, seconds};
-
-/// The messages of Patroni and PostgreSQL after which only a new copy of the database helps.
-const NEEDS_COPY: &str = r#""forked off", "requested timeline", "highest timeline", "valid checkpoint", "already been removed", "system ID is invalid" or "Failed to rewind""#;
 
 /// Returns the fault of a standby whose Patroni reports, but which has not streamed for a `ttl` beside a
 /// running primary. The cause follows the server's name.
@@ -18,39 +15,61 @@ pub fn obstacle(scope: &Scope, server: &Server) -> Option<Diagnosis> {
         .faults
         .unstreamed_ms?
         .min(scope.primary_since_ms.unwrap_or(u64::MAX));
-    if time <= ms(scope.config.ttl())
-        || scope.config.paused
-        || disowned::is_suspected(scope, server)
-        || reverted::may_have_only_copy(scope, server)
-    {
+    if time <= ms(scope.config.ttl()) || scope.config.paused {
         return None;
     }
-    let (name, primary) = (&server.name, scope.primary()?);
-    let cause = format!("has not streamed for {}", seconds(time));
-    let read = capital(&server.read_errors())
-        + ". Without an error, wait: crash recovery and pg_rewind can take minutes";
-    if reverted::has_failed_after_restart(scope, server) {
-        let advice = format!(
-            "{read}. {name} may have commits that {primary} has lost in its restart, so see pg-witness help \
-             a-reverted-primary before you replace its data"
-        );
-        return Some(Diagnosis::new(cause, advice));
-    }
-    // A member that has just started has not seen whether the standby had followed the primary.
-    let caution = match reverted::has_restarted(scope) {
-        true => &format!(
-            " If {primary} was reverted to a snapshot, see pg-witness help a-reverted-primary instead."
-        ),
-        false => "",
-    };
-    let check = Commands::network_check_of_the_package();
-    let advice = format!(
-        "{read}. Correct any error that you can; for a timeout, run {check}.{caution} Otherwise, \
-         {NEEDS_COPY} means that {name} needs a new copy of the database. So does a revert of {name} to a snapshot. \
-         Only then, run on a server"
+    let first = format!(
+        "{}. Wait while a rewind, a copy or recovery is in progress there. Correct the error if you \
+         can; for a timeout, run {}",
+        capital(&server.read_errors()),
+        Commands::network_check_of_the_package()
     );
-    let action = scope.patronictl().reinit(&name.to_string());
-    Some(Diagnosis::new(cause, Remedy::running(&advice, action)))
+    let copy = new_copy(
+        scope,
+        server,
+        "Otherwise it needs a new copy of the database",
+    )?;
+    let cause = format!("has not streamed for {}", seconds(time));
+    Some(Diagnosis::new(cause, copy.after(&first)))
+}
+
+/// Returns the only remedy that discards a standby's data, which begins with `advice`. Where that could
+/// destroy something, the remedy says so, and has no command. There is none if another check explains why.
+pub fn new_copy(scope: &Scope, server: &Server, advice: &str) -> Option<Remedy> {
+    if disowned::is_suspected(scope, server) || reverted::may_have_only_copy(scope, server) {
+        return None;
+    }
+    let (name, primary) = (&server.name, scope.primary_member()?);
+    let source = &primary.name;
+    let hazard = if checksums::has_failures(scope, source) {
+        format!(
+            "{name} may have the only good copy of the pages that are damaged on {source}: first see \
+             pg-witness help checksum-failures"
+        )
+    } else if reverted::has_failed_after_restart(scope, server) {
+        format!(
+            "{name} may have commits that {source} has lost in its restart: first see pg-witness help \
+             a-reverted-primary"
+        )
+    } else if primary.has(Symptom::HasTablespace) && !server.is_running() {
+        "not if it lacks a tablespace, whose volume you must mount instead: first see pg-witness help \
+         a-missing-tablespace"
+            .into()
+    } else {
+        // A member that has just started has not seen whether the standby had followed the primary.
+        let caution = match reverted::has_restarted(scope) {
+            true => &format!(
+                " If {source} was reverted to a snapshot, see pg-witness help a-reverted-primary instead."
+            ),
+            false => "",
+        };
+        let action = scope.patronictl().reinit(&name.to_string());
+        return Some(Remedy::running(
+            &format!("{advice}.{caution} For that, run on a server"),
+            action,
+        ));
+    };
+    Some(format!("{advice}, but {hazard}").into())
 }
 
 /// Returns a note for each such standby that the verdict does not report, such as a third server.

@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use crate::failover::{Diagnosis, Level, Note, Probe, RevertedWal, Scope, Server, Symptom, Topic};
+use crate::failover::{
+    Diagnosis, Level, Note, Probe, RevertedWal, Scope, Server, StoredMark, Symptom, Topic,
+};
 use crate::util::format::{lsn, ms};
 
 /// How long the loss remains an alarm although a standby follows the primary again.
@@ -84,7 +86,13 @@ pub fn is_left_behind(scope: &Scope, standby: &Server) -> bool {
         let has_followed = (taken_over..scope.timeline()?).contains(&own);
         Some(has_followed && standby.key.lsn?.saturating_add(SKIPPED_BYTES_MAX) >= *end)
     };
-    is_so() == Some(true)
+    is_so() == Some(true) && !is_vouched_for(scope)
+}
+
+/// Returns `true` if the primary has the mark. No server takes the leader key without it, also after a restart.
+fn is_vouched_for(scope: &Scope) -> bool {
+    let is_primarys = |it: &StoredMark| scope.primary().is_some_and(|name| *name == &*it.author);
+    scope.mark.required().is_some_and(is_primarys) && scope.mark.failure.is_none()
 }
 
 /// Returns the timeline on which the primary began. A new cluster's primary takes the leader key before it
@@ -93,9 +101,11 @@ fn first_timeline(scope: &Scope) -> Option<u64> {
     scope.failovers.last()?.timeline.or(scope.first_timeline)
 }
 
-/// Returns `true` unless a failover explains the primary's timeline. A revert begins a new one too.
+/// Returns `true` unless a failover explains the primary's timeline, or the mark rules out a revert, which
+/// begins a new timeline too.
 pub fn has_restarted(scope: &Scope) -> bool {
-    first_timeline(scope).is_none() || first_timeline(scope) != scope.timeline()
+    let first = first_timeline(scope);
+    (first.is_none() || first != scope.timeline()) && !is_vouched_for(scope)
 }
 
 /// Returns `true` if a standby that had followed the primary has not run since that restarted. It reports no
@@ -105,7 +115,8 @@ pub fn has_failed_after_restart(scope: &Scope, standby: &Server) -> bool {
         .faults
         .streamed_timeline
         .filter(|_| standby.key.lsn.is_none());
-    followed.is_some() && first_timeline(scope) <= followed && followed < scope.timeline()
+    let is_earlier = first_timeline(scope) <= followed && followed < scope.timeline();
+    followed.is_some() && is_earlier && !is_vouched_for(scope)
 }
 
 /// Returns `true` if the standby may have commits that the primary has lost.
@@ -118,5 +129,6 @@ pub fn may_have_only_copy(scope: &Scope, standby: &Server) -> bool {
 pub fn note(scope: &Scope) -> Option<Note> {
     let why = describe(scope)?;
     let note = Note::new(Level::Alarm, why.cause()).about(Topic::PrimaryReverted);
+    let note = note.concerning(scope.primary()?);
     Some(note.with_remedy(why.remedy().cloned()))
 }

@@ -58,5 +58,5 @@ fn stopped(server: &Server) -> Diagnosis {
     let advice = format!(
         "If Patroni on {name} has exited, start it. Otherwise wait, because it restarts PostgreSQL"
     );
-    Diagnosis::new("is stopped", advice)
+    Diagnosis::new("is stopped", server.unless_maintained(advice))
 }

@@ -102,6 +102,7 @@ pub fn silence(raft: &Raft, scope: &Scope, server: &Server) -> Option<Silence> {
             server.read_errors()
         )
     };
+    let advice = server.unless_maintained(advice);
     Some(Silence::Absent(Diagnosis::new(cause, advice)))
 }
 

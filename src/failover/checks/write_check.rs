@@ -115,8 +115,9 @@ pub fn outage(
             WritesReason::ReadOnly,
             format!("{name} refuses writes{detail}."),
             format!(
-                "Unless that is intended, reset the setting on {name}; to end a wraparound, run VACUUM \
-                 in the database that the error names"
+                "Unless that is intended, reset the setting on {name}. To end a wraparound, first end the old \
+                 transactions in pg_prepared_xacts and pg_stat_activity, and drop any slot with an old xmin in \
+                 pg_replication_slots. Then run VACUUM in each database"
             )
             .into(),
         ),

@@ -35,6 +35,7 @@ const PATIENCE: Duration = Duration::from_secs(50);
 /// Assesses a Raft group and its PostgreSQL clusters, and updates the history.
 pub fn evaluate(mut facts: Facts, history: &mut History, now: Instant) -> Assessment {
     history.observations.observe(&mut facts, now);
+    (facts.maintenance).mark_stopped_server(&facts.raft, &mut facts.postgresql);
     let watched = certificates::watch(&facts);
     let scopes = std::mem::take(&mut facts.postgresql);
     let is_alone = scopes.len() == 1;

@@ -19,6 +19,8 @@ codes! {
         ReplayWaitsForReader = "replay-waits-for-reader",
         /// PostgreSQL has no free connection slot for an ordinary role.
         ConnectionsExhausted = "connections-exhausted",
+        /// The database has a tablespace, whose volume the other servers need too.
+        HasTablespace = "has-tablespace",
         /// PostgreSQL runs, and does not listen on its address.
         NotListening = "not-listening",
         /// The REST API of the primary has stopped answering.
@@ -52,6 +54,8 @@ pub struct Findings {
 pub struct AuditFinding {
     /// The kind of the problem.
     pub topic: Topic,
+    /// The server that has the problem, unless it is the whole cluster's.
+    pub server: Option<Name>,
     /// The problem, as sentences on one line. For [`Topic::AsynchronousCommits`], it is only the list of
     /// the databases and roles, which the failover history quotes too.
     pub text: String,
@@ -61,6 +65,17 @@ impl AuditFinding {
     /// Returns a finding with the bounded and printable form of an untrusted `text`.
     pub fn new(topic: Topic, text: &str) -> Self {
         let text = harmless(text.chars().take(AUDIT_TEXT_MAX));
-        Self { topic, text }
+        Self {
+            topic,
+            server: None,
+            text,
+        }
+    }
+
+    /// Sets the server.
+    #[must_use]
+    pub fn on(mut self, server: Option<Name>) -> Self {
+        self.server = server;
+        self
     }
 }

@@ -44,6 +44,8 @@ pub struct Probe {
     pub settings: Option<Rc<str>>,
     /// Whether the login succeeded only because slots are reserved for the probe's role.
     pub used_reserved_slot: bool,
+    /// Whether the login has found a tablespace.
+    pub has_tablespace: bool,
     /// The last audit, unless it is too old.
     pub audit: Option<Rc<AuditReport>>,
     /// The time since WAL replay was last seen to wait for a reader.
@@ -96,6 +98,13 @@ impl Probe {
                 report.login,
                 Some(Login::Queried {
                     used_reserved_slot: true,
+                    ..
+                })
+            ),
+            has_tablespace: matches!(
+                report.login,
+                Some(Login::Queried {
+                    has_tablespace: true,
                     ..
                 })
             ),

@@ -72,6 +72,8 @@ pub struct Server {
     pub wal: Replication,
     /// Whether a server of its Raft group uses Patroni's own Raft, and so may lack pg-witness.
     pub has_own_raft: bool,
+    /// Whether `pg-witness maintain` keeps its Patroni stopped.
+    pub is_maintained: bool,
     /// The durations of its faults.
     pub faults: Faults,
     /// The symptoms that this member has observed, or the one on the server's own host.
@@ -156,6 +158,15 @@ impl Server {
                 "run {} on {name}, which quotes its errors",
                 Commands::status_of_the_package()
             ),
+        }
+    }
+
+    /// Returns `advice`, which would start its Patroni, unless a maintenance keeps that stopped.
+    pub fn unless_maintained(&self, advice: String) -> String {
+        let name = &self.name;
+        match self.is_maintained {
+            true => format!("Wait for the maintenance of {name}, which starts its Patroni again"),
+            false => advice,
         }
     }
 

@@ -1,9 +1,21 @@
 //! The notes about the findings of the audit, whichever member has made them.
 
-use crate::failover::{AuditFinding, Level, Note, Remedy, Scope, Topic};
+use crate::failover::checks::checksums;
+use crate::failover::{AuditFinding, Level, Note, Scope, Topic};
 
 /// The topics of the audit, each with its level and remedy.
-const TOPICS: [(Topic, Level, &str); 7] = [
+const TOPICS: [(Topic, Level, &str); 9] = [
+    (
+        Topic::ChecksumFailures,
+        Level::Alarm,
+        "Repair the storage of that server, and see pg-witness help checksum-failures",
+    ),
+    (
+        Topic::DiskNearlyFull,
+        Level::Alarm,
+        "Free space on that disk, or enlarge it, but delete nothing in pg_wal. An inactive slot in \
+         pg_replication_slots keeps WAL",
+    ),
     (
         Topic::ArchivingStalled,
         Level::Alarm,
@@ -49,23 +61,40 @@ const TOPICS: [(Topic, Level, &str); 7] = [
 ];
 
 impl Scope {
-    /// Returns this member's finding on a topic, or else that of another member.
-    pub fn audit_finding(&self, topic: Topic) -> Option<&AuditFinding> {
+    /// Returns the findings on a topic: for each server that of this member, or else that of another member.
+    pub fn audit_findings(&self, topic: Topic) -> Vec<&AuditFinding> {
         let shared = self.shared.iter().flat_map(|(_, it)| &it.audit);
-        self.audit.iter().chain(shared).find(|it| it.topic == topic)
+        let mut found = Vec::<&AuditFinding>::new();
+        for finding in self.audit.iter().chain(shared) {
+            if finding.topic == topic && found.iter().all(|it| it.server != finding.server) {
+                found.push(finding);
+            }
+        }
+        found
     }
 
-    /// Returns one note for each topic on which this member or another has a finding.
+    /// Returns one note for each finding.
     pub fn audit_notes(&self) -> impl Iterator<Item = Note> {
-        TOPICS.into_iter().filter_map(|(topic, level, advice)| {
-            let found = &self.audit_finding(topic)?.text;
-            let text = if topic == Topic::AsynchronousCommits {
-                format!("Commits of {found} do not wait for the standby.")
-            } else {
-                found.clone()
-            };
-            let note = Note::new(level, text).about(topic);
-            Some(note.with_remedy(Remedy::from(advice)))
+        TOPICS.into_iter().flat_map(move |(topic, level, advice)| {
+            self.audit_findings(topic).into_iter().map(move |found| {
+                let text = match topic {
+                    Topic::AsynchronousCommits => {
+                        format!("Commits of {} do not wait for the standby.", found.text)
+                    }
+                    _ => found.text.clone(),
+                };
+                let damaged = found
+                    .server
+                    .as_ref()
+                    .filter(|_| topic == Topic::ChecksumFailures);
+                let remedy = damaged.and_then(|it| checksums::remedy(self, it));
+                Note {
+                    subject: found.server.as_ref().map(ToString::to_string),
+                    ..Note::new(level, text)
+                        .about(topic)
+                        .with_remedy(remedy.unwrap_or_else(|| advice.into()))
+                }
+            })
         })
     }
 }

@@ -129,6 +129,7 @@ fn of_rest_api(scope: &Scope) -> Option<Note> {
     Some(
         Note::new(level, text)
             .about(Topic::RestApiFails)
+            .concerning(name)
             .with_remedy(Remedy::from(advice)),
     )
 }
@@ -182,6 +183,7 @@ pub fn of_disks(raft: &Raft) -> impl Iterator<Item = Note> {
         };
         let text = format!("{}{effect}.", format::sentence_case(why.cause()));
         let note = Note::new(fault.level(), text).about(Topic::MemberDisk);
+        let note = note.concerning(&member.host());
         Some(note.with_remedy(why.remedy().cloned()))
     })
 }
@@ -359,7 +361,8 @@ fn probe_against_key(
             .remedy
             .is_none()
             .then(|| fault.unwrap_or_else(unknown));
-        notes.push(Note::new(Level::Alarm, text).with_remedy(remedy));
+        let note = Note::new(Level::Alarm, text).about(Topic::KeyHolderUnreachable);
+        notes.push(note.concerning(name).with_remedy(remedy));
     }
     if let Some(why) = &probe.tls_failure {
         let effect = if probe.has_result() {
@@ -395,7 +398,8 @@ fn probe_against_key(
     };
     if let Some(says) = says {
         let text = format!("{name} does not hold the leader key, but its PostgreSQL {says}.");
-        notes.push(Note::new(Level::Alarm, text));
+        let note = Note::new(Level::Alarm, text).about(Topic::PrimaryWithoutKey);
+        notes.push(note.concerning(name));
     }
     if holds_key && probe.in_recovery == Some(true) && !scope.config.standby_cluster {
         let text = format!("{name} holds the leader key, but its PostgreSQL is in recovery.");

@@ -49,7 +49,10 @@ impl ConfigurationReport {
             let text = format!("The configuration was not reloaded: {error}");
             report.raise(alarm(Topic::ReloadRefused, text), config.cluster_names());
         }
-        for SkippedFile { error, kept, .. } in &config.skipped {
+        for SkippedFile {
+            path, error, kept, ..
+        } in &config.skipped
+        {
             let note = if kept.is_empty() {
                 let text = format!("A file was skipped, so its cluster is not served: {error}");
                 alarm(Topic::FileSkipped, text)
@@ -57,6 +60,7 @@ impl ConfigurationReport {
                 let text = format!("A cluster keeps its previous settings: {error}");
                 alarm(Topic::ReloadRefused, text)
             };
+            let note = note.concerning(&escaped(&path.to_string_lossy()));
             report.raise(note, kept.iter().cloned());
         }
         for shared in config.shared_partners() {

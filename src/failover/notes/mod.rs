@@ -68,6 +68,10 @@ codes! {
         CannotRejoin = "cannot-rejoin",
         /// The last primary is absent, and a forced failover would lose its latest commits.
         ForcedFailover = "forced-failover",
+        /// The holder of the leader key accepts no connections.
+        KeyHolderUnreachable = "key-holder-unreachable",
+        /// A server without the leader key may be a primary.
+        PrimaryWithoutKey = "primary-without-key",
         /// The REST API of the primary keeps failing, as seen from its own host.
         RestApiFails = "rest-api-fails",
         /// The certificate of a REST API is not verified.
@@ -108,6 +112,10 @@ codes! {
         LibraryUnloadable = "library-unloadable",
         /// A server could not start with its `pg_hba.conf`.
         HbaInvalid = "hba-invalid",
+        /// A disk with a server's data or WAL is at least 90 % full.
+        DiskNearlyFull = "disk-nearly-full",
+        /// A server has read pages whose checksums are wrong.
+        ChecksumFailures = "checksum-failures",
         /// A standby has other settings, `pg_hba` records, extensions, locales or collation versions than
         /// the primary.
         StandbyDiffers = "standby-differs",
@@ -223,6 +231,8 @@ pub struct Note {
     pub text: String,
     /// The kind, if it has a code.
     pub reason: Option<NoteReason>,
+    /// The host, protection or file that tells this note from others of its kind.
+    pub subject: Option<String>,
     /// The next step, if one is known.
     pub remedy: Option<Remedy>,
 }
@@ -234,6 +244,7 @@ impl Note {
             level,
             text: text.into(),
             reason: None,
+            subject: None,
             remedy: None,
         }
     }
@@ -245,11 +256,31 @@ impl Note {
         self
     }
 
+    /// Sets the subject.
+    #[must_use]
+    pub fn concerning(mut self, subject: &impl ToString) -> Self {
+        self.subject = Some(subject.to_string());
+        self
+    }
+
     /// Sets the next step.
     #[must_use]
     pub fn with_remedy(mut self, remedy: impl Into<Option<Remedy>>) -> Self {
         self.remedy = remedy.into();
         self
+    }
+
+    /// Returns the code of the kind, or `other`.
+    pub fn code(&self) -> &'static str {
+        self.reason.map_or("other", NoteReason::as_str)
+    }
+
+    /// Returns the words that identify this note for as long as it lasts, such as `hba-invalid for pg2`.
+    pub fn identity(&self) -> String {
+        match &self.subject {
+            Some(subject) => format!("{} for {subject}", self.code()),
+            None => self.code().into(),
+        }
     }
 
     /// Returns the text followed by the remedy, which may end with a command.

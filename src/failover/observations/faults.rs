@@ -1,9 +1,8 @@
 //! Measures for how long a server has not run, not streamed, or not answered on its REST API.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
-use super::ago;
+use super::{ago, lasted};
 use crate::failover::{Scope, Server};
 use crate::patroni::{Name, State};
 use crate::reactor::Instant;
@@ -106,10 +105,4 @@ impl ServerFaults {
 fn streams(scope: &Scope, server: &Server) -> bool {
     let follows = || server.wal.stalled_ms() == 0 && scope.diverged_at(server).is_none();
     !server.stale && server.is_running() && server.key.replicates.unwrap_or_else(follows)
-}
-
-/// Returns the time for which a condition has held, and records its start in `since`.
-fn lasted(since: &mut Option<Instant>, holds: bool, now: Instant) -> Option<Duration> {
-    *since = holds.then(|| since.unwrap_or(now));
-    since.map(|it| now.saturating_duration_since(it))
 }

@@ -158,3 +158,9 @@ fn name_members(raft: &mut Raft, scope: &Scope) {
         }
     }
 }
+
+/// Returns the time for which a condition has held, and records its start in `since`.
+pub(super) fn lasted(since: &mut Option<Instant>, holds: bool, now: Instant) -> Option<Duration> {
+    *since = holds.then(|| since.unwrap_or(now));
+    since.map(|it| now.saturating_duration_since(it))
+}

@@ -68,6 +68,7 @@ fn is_probed(scope: &Scope, server: &Server, symptom: Symptom) -> bool {
         Symptom::ConnectionsExhausted => {
             probe.used_reserved_slot || probe.is_full() && server.failed_probe().is_some()
         }
+        Symptom::HasTablespace => probe.has_tablespace,
         // A restart of Patroni does not repair DNS, which has its own note.
         Symptom::RestApiStopped | Symptom::RestApiUnreached => {
             scope.is_primary(server)

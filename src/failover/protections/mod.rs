@@ -73,7 +73,7 @@ impl Protections {
             let cause = why.cause();
             let text = format!("{} cannot act, because {cause}.", capital(&titles));
             let note = Note::new(Level::Alarm, text).about(Topic::ProtectionLapsed);
-            Some(note.with_remedy(why.remedy().cloned()))
+            Some(note.concerning(&titles).with_remedy(why.remedy().cloned()))
         })
     }
 }

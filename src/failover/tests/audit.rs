@@ -2,7 +2,9 @@
 
 use super::fast_failover::Timeline;
 use super::*;
-use crate::probe::audit::{AsynchronousSetting, AuditReport, AuditedRole, HbaFault, InventoryKind};
+use crate::probe::audit::{
+    AsynchronousSetting, AuditReport, AuditedRole, DiskUse, HbaFault, InventoryKind,
+};
 
 /// A member's view of the primary `a` and the standby `b`.
 struct Audits {
@@ -196,7 +198,8 @@ fn invalid_hba_is_an_alarm_that_names_servers_and_lines() {
     audits.audit(0, 0, |it| it.hba_fault = records(1));
     assert_eq!(
         audits.audit(1, 5, |it| it.hba_fault = records(1)),
-        "PostgreSQL on a and b could not start again, because pg_hba.conf has an invalid record in line 7."
+        "PostgreSQL on a could not start again, because pg_hba.conf has an invalid record in line 7.\
+         PostgreSQL on b could not start again, because pg_hba.conf has an invalid record in line 7."
     );
     let found = audits.audit(1, 65, |it| it.hba_fault = records(2));
     assert!(
@@ -206,7 +209,41 @@ fn invalid_hba_is_an_alarm_that_names_servers_and_lines() {
         .case
         .clone()
         .judged_at(&mut audits.history, audits.start);
-    assert_eq!(cluster.alarms_of(AlarmGroup::Audit).count(), 1);
+    let alarms = cluster.alarms_of(AlarmGroup::Audit).map(Note::identity);
+    assert!(alarms.eq(["hba-invalid for a", "hba-invalid for b"]));
+}
+
+#[test]
+fn disk_is_nearly_full_from_90_percent() {
+    let content = "pg_wal";
+    let texts = [89, 90].map(|percent| {
+        Audits::new().audit(1, 0, |it| {
+            it.fullest_disk = Some(DiskUse { content, percent })
+        })
+    });
+    assert_eq!(texts, ["", "On b, the disk of pg_wal is 90 % full."]);
+}
+
+#[test]
+fn checksum_failures_discard_no_intact_copy() {
+    for (damaged, expected) in [
+        (&[0][..], &[Some("patronictl switchover")][..]),
+        (&[1], &[Some("patronictl reinit")]),
+        (&[0, 1], &[None, None]),
+    ] {
+        let mut audits = Audits::new();
+        for server in damaged {
+            audits.audit(*server, 0, |it| {
+                it.checksum_failures = Some("database app".into())
+            });
+        }
+        let cluster = audits.case.judged_at(&mut audits.history, audits.start);
+        let remedies = cluster
+            .alarms_of(AlarmGroup::Audit)
+            .flat_map(|it| &it.remedy);
+        let actions = remedies.map(|it| it.action.as_ref().map(|it| it.name));
+        assert_eq!(Vec::from_iter(actions), expected);
+    }
 }
 
 /// Returns a function that reports these settings, each a role and a database, of `count` in all.

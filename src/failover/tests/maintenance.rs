@@ -16,9 +16,9 @@ pub(crate) fn locked(case: Case, member: &str, seconds: u64) -> Assessment {
     let mut facts = case.facts();
     facts.maintenance.lock = Some(HeldLock {
         member: member.into(),
-        server: None,
         duration: Duration::from_secs(seconds),
         write: Some(0),
+        ..HeldLock::default()
     });
     evaluate(facts, &mut History::default(), Instant::now())
 }
@@ -159,11 +159,65 @@ fn failed_run_is_an_alarm_that_leaves_the_verdict() {
             alarm.starts_with("The maintenance of b has failed: sh has failed."),
             "{alarm}"
         );
-        assert_eq!(
-            alarm.ends_with("update-packages.sh --repair"),
-            is_incomplete
-        );
+        assert!(alarm.ends_with("run on b: systemctl start pg-witness-maintain"));
+        assert_eq!(alarm.contains("an-interrupted-update"), is_incomplete);
         let servers = cluster.incomplete_updates.iter().flat_map(|it| &it.server);
         assert_eq!(servers.map(|it| it.raw()).eq(["b"]), is_incomplete);
+    }
+}
+
+fn with_lock_of_b(case: Case, is_returning: bool) -> Facts {
+    let mut facts = case.facts();
+    facts.maintenance.lock = Some(HeldLock {
+        member: STANDBY.into(),
+        server: Some("b".into()),
+        is_returning,
+        duration: Duration::from_secs(300),
+        write: Some(0),
+    });
+    facts
+}
+
+#[test]
+fn host_that_is_up_after_its_command_is_excused_only_while_its_patroni_reports() {
+    let booted: Change = |it| {
+        it.remembered = |scope| lose_key(scope, 1, 40);
+        it.probe("b", "unhealthy", "silent");
+    };
+    let off: Change = |it| {
+        lose_standby(it);
+        it.probe("b", "unhealthy", "silent");
+    };
+    let recovering: Change = |it| it.set("members/b", r#"{"state": "starting"}"#);
+    for (name, change, is_returning, is_still_excused) in [
+        ("the command runs", booted, false, true),
+        ("the host is off", off, true, true),
+        ("crash recovery", recovering, true, true),
+        ("Patroni does not run", booted, true, false),
+        ("pg-witness does not run either", lose_standby, true, false),
+    ] {
+        let (mut history, start) = (History::default(), Instant::now());
+        let excused = [0, 80, 100].map(|second| {
+            let mut case = Case::healthy();
+            change(&mut case);
+            let now = start + Duration::from_secs(second);
+            let cluster = evaluate(with_lock_of_b(case, is_returning), &mut history, now);
+            cluster.failover.is_excused
+        });
+        assert_eq!(excused, [true, true, is_still_excused], "{name}");
+    }
+}
+
+#[test]
+fn no_remedy_starts_patroni_during_the_command() {
+    for is_returning in [false, true] {
+        let mut case = Case::healthy();
+        power_cut(&mut case, 40);
+        case.remembered = |scope| lose_key(scope, 1, 40);
+        case.probe("b", "unhealthy", "refused");
+        let facts = with_lock_of_b(case, is_returning);
+        let cluster = evaluate(facts, &mut History::default(), Instant::now());
+        let remedy = cluster.failover.remedy.unwrap().advice;
+        assert_eq!(remedy.contains("Patroni on b"), is_returning, "{remedy}");
     }
 }

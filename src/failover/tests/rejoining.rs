@@ -1,6 +1,8 @@
 //! Standbys that need a new copy of the database, and those that must keep theirs.
 
 use super::*;
+use crate::probe::audit::AuditReport;
+use crate::probe::mark::Mark;
 
 fn disconnected() -> String {
     replica("").replace(r#""replication_state": "streaming", "#, "")
@@ -51,7 +53,7 @@ const FAR_BEHIND: Change = |it| {
 fn every_cause_gets_the_same_advice_unless_the_primary_was_reverted() {
     let stopped: Change = |it| it.set("members/b", r#"{"state": "stopped"}"#);
     let advice = offer(stopped, Some(3), false).unwrap();
-    assert!(advice.contains("Without an error, wait") && !advice.contains("a-reverted-primary"));
+    assert!(advice.contains("Wait while a rewind") && !advice.contains("a-reverted-primary"));
     for change in [stopped, FAILS_TO_START, DIVERGED, FAR_BEHIND] {
         assert_eq!(offer(change, Some(3), false).as_ref(), Some(&advice));
         assert_eq!(offer(change, Some(3), true), None);
@@ -66,8 +68,10 @@ fn timeline_that_no_failover_explains_may_be_that_of_a_reverted_primary() {
             .unwrap()
             .contains("If a was reverted")
     );
+}
 
-    // The standby has followed the primary until that restarted.
+/// Returns the remedy for `b`, which has failed to start since a restart of the primary if `has_restarted`.
+fn remedy_after(has_restarted: bool, change: fn(&mut Scope)) -> Remedy {
     let (mut history, start) = (History::default(), Instant::now());
     let [.., verdict] = [0, 20, 40, 60].map(|second| {
         let mut case = Case::healthy();
@@ -77,14 +81,45 @@ fn timeline_that_no_failover_explains_may_be_that_of_a_reverted_primary() {
         let mut facts = case.facts();
         let scope = &mut facts.postgresql[0];
         scope.failovers.push(failover_to_a(Some(3)));
-        scope.members[0].key.timeline = Some(3 + u64::from(second > 0));
+        scope.members[0].key.timeline = Some(3 + u64::from(has_restarted && second > 0));
+        change(scope);
         evaluate(facts, &mut history, start + Duration::from_secs(second)).failover
     });
-    let remedy = verdict.remedy.unwrap();
-    assert!(
-        remedy.action.is_none() && remedy.advice.contains("a-reverted-primary"),
-        "{remedy}"
-    );
+    verdict.remedy.unwrap()
+}
+
+#[test]
+fn no_command_discards_data_that_may_be_needed() {
+    let marked: fn(&mut Scope) = |it| {
+        let (xid, lsn, timeline) = (700, 67_108_960, 3);
+        it.mark.mark = Some(StoredMark::new("a", Mark { xid, lsn, timeline }));
+    };
+    let damaged: fn(&mut Scope) = |it| {
+        let mut report = AuditReport::new(Instant::now());
+        report.checksum_failures = Some("database app".into());
+        it.members[0].probe.as_mut().unwrap().audit = Some(report.into());
+    };
+    let with_tablespace: fn(&mut Scope) =
+        |it| it.members[0].probe.as_mut().unwrap().has_tablespace = true;
+    for (has_restarted, change, hazard) in [
+        (false, (|_| ()) as fn(&mut Scope), None),
+        (true, |_| (), Some("a-reverted-primary")),
+        (true, marked, None),
+        (false, damaged, Some("b may have the only good copy")),
+        (false, with_tablespace, Some("a-missing-tablespace")),
+    ] {
+        let remedy = remedy_after(has_restarted, change);
+        assert_eq!(remedy.action.is_none(), hazard.is_some(), "{remedy}");
+        assert_eq!(
+            remedy.advice.contains("pg-witness help"),
+            hazard.is_some(),
+            "{remedy}"
+        );
+        assert!(
+            remedy.advice.contains(hazard.unwrap_or_default()),
+            "{remedy}"
+        );
+    }
 }
 
 #[test]

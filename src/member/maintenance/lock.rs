@@ -18,6 +18,7 @@ use crate::patroni::Name;
 pub(crate) const KEY: &str = "/pg-witness/updating";
 
 const REBOOTING: &str = "rebooting";
+const ENDED: &str = "ended";
 
 /// The lock's value: `ADDRESS`, or `ADDRESS rebooting`, or `ADDRESS rebooting SERVER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +77,8 @@ pub(crate) struct LockWrite<'a> {
     pub(crate) server: Option<&'a str>,
     /// The standby to which the holder switches over.
     pub(crate) successor: Option<&'a str>,
+    /// True if the holder has started its Patroni again, without a reboot.
+    pub(crate) is_returning: bool,
 }
 
 impl LockWrite<'_> {
@@ -94,6 +97,7 @@ impl LockWrite<'_> {
             .time(Field::Began, wall - self.held_for.as_secs_f64())
             .text(Field::Server, self.server.unwrap_or_default())
             .text(Field::Successor, self.successor.unwrap_or_default())
+            .text(Field::Command, if self.is_returning { ENDED } else { "" })
             .build()
     }
 }
@@ -119,8 +123,10 @@ pub(super) fn held(record: Record<'_>, age: Duration) -> Option<HeldLock> {
     let before =
         times.and_then(|(began, written)| Duration::try_from_secs_f64(written - began).ok());
     let server = record.text(Field::Server).filter(|it| !it.is_empty());
+    let holder = LockHolder::parse(record.value()?);
     Some(HeldLock {
-        member: LockHolder::parse(record.value()?).address.into(),
+        member: holder.address.into(),
+        is_returning: holder.is_rebooting || record.text(Field::Command) == Some(ENDED),
         server: server.map(Name::from),
         duration: before.unwrap_or_default().saturating_add(age),
         write: times.map(|(_, written)| written.to_bits()),

@@ -40,7 +40,7 @@ codes! {
         NotRun = "not-run",
         /// The command has begun, and has not succeeded.
         Incomplete = "incomplete",
-        /// The command has succeeded.
+        /// The command has succeeded, or has reported a problem that left the host intact.
         Succeeded = "succeeded",
     }
 }
@@ -49,7 +49,7 @@ codes! {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct RunResult {
     pub(crate) command: CommandState,
-    /// The error, unless the run has succeeded.
+    /// The error. Without one, a run that has not reached the command leaves the result of the previous run.
     pub(crate) failure: Option<String>,
 }
 
@@ -95,6 +95,16 @@ impl RunRecord {
         }
     }
 
+    /// Returns `true` if the last run that has ended has succeeded.
+    pub(crate) fn has_succeeded(&self) -> bool {
+        self.failure.is_none()
+    }
+
+    /// Returns `true` if the last command that has begun has left the host intact.
+    pub(crate) fn is_intact(&self) -> bool {
+        !self.is_incomplete
+    }
+
     /// Returns the record at the start of the next run. An earlier failure lasts through that run.
     pub(crate) fn begun(self) -> Self {
         Self {
@@ -115,9 +125,10 @@ impl RunRecord {
 
     /// Returns the record at the end of a run.
     pub(crate) fn ended(self, result: &RunResult) -> Self {
+        let earlier = (self.failure).filter(|_| result.command == CommandState::NotRun);
         Self {
             is_running: false,
-            failure: result.failure.clone(),
+            failure: result.failure.clone().or(earlier),
             is_incomplete: match result.command {
                 CommandState::NotRun => self.is_incomplete,
                 CommandState::Incomplete => true,
@@ -207,6 +218,7 @@ mod tests {
                 "command" => vec![begun.before_command(Some("pg1")).command(&host, 0.0)],
                 "power-cut" => vec![end_alive(&host)],
                 "give-up" => end(CommandState::NotRun, Some(step)),
+                "stop" => end(CommandState::NotRun, None),
                 "fail" => end(CommandState::Incomplete, Some(step)),
                 "no-reboot" => end(CommandState::Succeeded, Some(step)),
                 _ => end(CommandState::Succeeded, None),
@@ -232,6 +244,9 @@ mod tests {
             ("begin command", "", true),
             ("begin command succeed", "", false),
             ("begin give-up", "give-up", false),
+            ("begin stop", "", false),
+            ("begin command fail begin stop", "fail", true),
+            ("begin command power-cut begin stop", CUT_OFF, true),
             ("begin power-cut", CUT_OFF, false),
             ("begin command power-cut", CUT_OFF, true),
             ("begin command begin", CUT_OFF, true),

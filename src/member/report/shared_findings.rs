@@ -34,6 +34,8 @@ fn encode(findings: &Findings, wall: f64) -> Value {
         .audit
         .iter()
         .map(|it| format!("{} {}\n", it.topic, it.text));
+    let audited = findings.audit.iter().map(|it| it.server.as_ref());
+    let audited = audited.map(|it| format!("{}\n", it.map_or("", Name::raw)));
     result_record("", findings.sync_check_obstacle.as_deref(), wall)
         .text(Field::FastFailover, &arming(&findings.fast_failover))
         .text(Field::StallFailover, &arming(&findings.stall_failover))
@@ -44,6 +46,7 @@ fn encode(findings: &Findings, wall: f64) -> Value {
             findings.unguarded.as_ref().map_or("", Name::raw),
         )
         .text(Field::Audit, &String::from_iter(audit))
+        .text(Field::AuditedServers, &String::from_iter(audited))
         .build()
 }
 
@@ -64,8 +67,11 @@ fn decode(stored: Record<'_>) -> Findings {
     };
     let symptoms = lines(Field::Symptoms)
         .filter_map(|(symptom, server)| Some((Symptom::named(symptom)?, server.into())));
-    let audit = lines(Field::Audit)
-        .filter_map(|(topic, text)| Some(AuditFinding::new(Topic::named(topic)?, text)));
+    let mut audited = text(Field::AuditedServers).unwrap_or_default().lines();
+    let audit = lines(Field::Audit).filter_map(|(topic, text)| {
+        let server = audited.next().filter(|it| !it.is_empty()).map(Name::from);
+        Some(AuditFinding::new(Topic::named(topic)?, text).on(server))
+    });
     Findings {
         fast_failover: arming(Field::FastFailover),
         stall_failover: arming(Field::StallFailover),
@@ -134,6 +140,7 @@ mod tests {
             unguarded: Some("pg2".into()),
             audit: vec![
                 AuditFinding::new(Topic::RoleExpired, "two\r\nlines"),
+                AuditFinding::new(Topic::HbaInvalid, "c").on(Some("pg 2".into())),
                 AuditFinding::new(Topic::StandbyDiffers, &"é ".repeat(900)),
             ],
         };

@@ -2,7 +2,7 @@
 //! and each alarm of the audit.
 
 use crate::failover::{
-    AlarmGroup, Assessment, FailoverAnswer, NoteReason, VerdictReason, WritesAnswer, WritesReason,
+    AlarmGroup, Assessment, FailoverAnswer, Note, VerdictReason, WritesAnswer, WritesReason,
 };
 
 /// The answers that were logged last.
@@ -14,15 +14,15 @@ pub(in crate::member) struct LoggedAnswers {
     was_ready: bool,
     /// The number of alarms about protections that were logged since all could act.
     lapsed: usize,
-    /// The kinds of the audit's alarms at the last assessment.
-    audit: Vec<Option<NoteReason>>,
+    /// The identities of the audit's alarms at the last assessment.
+    audit: Vec<String>,
 }
 
 impl LoggedAnswers {
     fn log_audit(&mut self, assessment: &Assessment) {
         let name = &assessment.cluster;
         for note in assessment.alarms_of(AlarmGroup::Audit) {
-            if !self.audit.contains(&note.reason) {
+            if !self.audit.contains(&note.identity()) {
                 log::error!(
                     "{name}: the audit has found a problem: {}",
                     note.with_next_step()
@@ -31,7 +31,7 @@ impl LoggedAnswers {
         }
         self.audit = assessment
             .alarms_of(AlarmGroup::Audit)
-            .map(|it| it.reason)
+            .map(Note::identity)
             .collect();
     }
 

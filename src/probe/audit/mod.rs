@@ -1,6 +1,6 @@
 //! The audit: once a minute, a new session reads the state that ordinary administration can break.
 //!
-//! It needs the probe's login, and writes nothing. Only `hba` needs a privilege. A statement that fails
+//! It needs the probe's login, and writes nothing. Only `hba` and `disks` need a privilege. A statement that fails
 //! leaves only its own part of the report unknown. `task` has the I/O, `sql` the statements, and `archiver`
 //! decides whether WAL waits. `failover` compares the servers.
 
@@ -10,10 +10,12 @@ use std::rc::Rc;
 use crate::reactor::Instant;
 
 mod archiver;
+mod disks;
 mod hba;
 mod sql;
 mod task;
 
+pub use self::disks::DiskUse;
 pub use self::hba::HbaFault;
 pub use self::task::Auditor;
 
@@ -30,6 +32,10 @@ pub struct AuditReport {
     pub lacks_commit_guard: bool,
     /// The fault of `pg_hba.conf`, if the audit may check that file.
     pub hba_fault: Option<HbaFault>,
+    /// The fullest of the server's disks, if the audit may measure them.
+    pub fullest_disk: Option<DiskUse>,
+    /// The databases in which the server has counted checksum failures, in words.
+    pub checksum_failures: Option<Rc<str>>,
     /// The first few settings with which a database or role does not wait for the standby.
     pub asynchronous: Vec<AsynchronousSetting>,
     /// The number of all such settings.
@@ -49,6 +55,8 @@ impl AuditReport {
             library_error: None,
             lacks_commit_guard: false,
             hba_fault: None,
+            fullest_disk: None,
+            checksum_failures: None,
             asynchronous: Vec::new(),
             asynchronous_count: 0,
             roles: Vec::new(),

@@ -89,6 +89,15 @@ fn segment_number(file: &str, timeline: &str, segment_bytes: u64) -> Option<u64>
         .checked_add(hex(low)?)
 }
 
+/// Returns `true` if the server counts checksum failures.
+pub(super) const COUNTS_CHECKSUM_FAILURES: &str =
+    "SELECT current_setting('server_version_num')::int >= 120000";
+
+/// Names the first databases with checksum failures. Those of the shared catalogs are counted for OID 0.
+pub(super) const CHECKSUM_FAILURES: &str = "SELECT string_agg(name, ', ') FROM (SELECT name \
+    FROM (SELECT oid, 'database ' || datname FROM pg_database UNION ALL SELECT 0, 'the shared catalogs') \
+      places (oid, name) WHERE pg_stat_get_db_checksum_failures(oid) > 0 ORDER BY 1 LIMIT 3) damaged";
+
 /// Returns each [`AuditedRole`]. Every role can see the user and the application name of all sessions.
 pub(super) const ROLES: &str = "WITH sessions AS (SELECT DISTINCT usesysid, application_name, \
       pid IN (SELECT pid FROM pg_stat_get_wal_senders()) AS sends FROM pg_stat_get_activity(NULL)) \

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::archiver::ArchiverWatch;
 use super::hba::{self, HbaState};
-use super::{AuditReport, Inventory, InventoryKind, sql};
+use super::{AuditReport, Inventory, InventoryKind, disks, sql};
 use crate::patroni::conn_url::Host;
 use crate::probe::ask::session::Session;
 use crate::probe::ask::{ProbeOptions, ProbeRunner};
@@ -77,6 +77,7 @@ impl Auditor {
             .unwrap_or_default();
         report.lacks_commit_guard = rows.iter().flatten().any(sql::is_true);
         read_hba(session, report).await?;
+        read_storage(session, report).await?;
         let rows = query(session, sql::HAS_DATABASE_VERSIONS).await?.ok()?;
         let collations = sql::collations(rows.iter().flatten().any(sql::is_true));
         for (kind, statement) in [
@@ -101,9 +102,26 @@ impl Auditor {
     }
 }
 
+async fn read_storage(session: &Session, report: &mut AuditReport) -> Option<()> {
+    let counts = query(session, sql::COUNTS_CHECKSUM_FAILURES).await?;
+    if counts.iter().flatten().flatten().any(sql::is_true) {
+        let rows = query(session, sql::CHECKSUM_FAILURES).await?;
+        report.checksum_failures = rows.into_iter().flatten().flatten().flatten().next();
+    }
+    if is_permitted(session, "disk_use").await? {
+        report.fullest_disk =
+            disks::fullest(&query(session, disks::USE).await?.unwrap_or_default());
+    }
+    Some(())
+}
+
+async fn is_permitted(session: &Session, function: &str) -> Option<bool> {
+    let rows = query(session, &privileges::is_permitted(function)).await?;
+    Some(!rows.unwrap_or_default().is_empty())
+}
+
 async fn read_hba(session: &Session, report: &mut AuditReport) -> Option<()> {
-    let permitted = query(session, &privileges::is_permitted("hba_summary")).await?;
-    if permitted.unwrap_or_default().is_empty() {
+    if !is_permitted(session, "hba_summary").await? {
         return Some(());
     }
     let mut state = HbaState::parse(query(session, hba::SUMMARY).await?);

@@ -9,7 +9,7 @@ use crate::probe::Login;
 /// The first row proves that queries work, and shows whether this is a standby. The second has the
 /// server's settings that affect a failover, except those that the probe's own role or database sets.
 /// A third exists if the sessions reach into `reserved_connections`. Without a privilege, parallel and
-/// background workers cannot be told from sessions.
+/// background workers cannot be told from sessions. The last row exists if the database has a tablespace.
 ///
 /// A backend does not notice that its client has left while it waits for a lock. Without the timeout, a
 /// locked catalog would therefore cost one connection slot for each probe. A standby rejects the isolation
@@ -26,7 +26,8 @@ const QUERY: &str = "SET TRANSACTION ISOLATION LEVEL READ COMMITTED; SET LOCAL l
       AND pg_stat_get_backend_userid(id) <> 0 \
       AND pg_stat_get_backend_pid(id) NOT IN (SELECT pid FROM pg_stat_get_wal_senders())) \
     > current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int \
-      - current_setting('reserved_connections', true)::int";
+      - current_setting('reserved_connections', true)::int; \
+    SELECT 1 FROM pg_tablespace WHERE oid >= 16384 LIMIT 1";
 
 /// The beginning of [`QUERY`], with settings that last for the session. On a standby, the snapshot of a
 /// statement that waits for a lock could block the replay that releases that lock.
@@ -52,6 +53,7 @@ impl Conversation<'_> {
         if let ConversationStage::Querying(Some(Login::Queried {
             settings,
             used_reserved_slot,
+            has_tablespace,
             ..
         })) = &mut self.stage
         {
@@ -62,6 +64,10 @@ impl Conversation<'_> {
                 }
                 (Some([]), Some(_)) => {
                     *used_reserved_slot = true;
+                    return;
+                }
+                (Some([_]), Some(_)) => {
+                    *has_tablespace = true;
                     return;
                 }
                 _ => {}
@@ -77,6 +83,7 @@ impl Conversation<'_> {
                 in_recovery,
                 settings: None,
                 used_reserved_slot: false,
+                has_tablespace: false,
             });
         } else {
             self.give_up("the server sent an unexpected message");

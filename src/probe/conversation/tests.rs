@@ -259,13 +259,25 @@ fn a_login_tells_a_standby_from_a_primary() {
                 in_recovery,
                 settings: None,
                 used_reserved_slot: false,
+                has_tablespace: false,
             }
         );
     }
-    for (second, settings, used_reserved_slot) in [
-        (row(&["{}"]), Some("{}".into()), false),
-        ([row(&["{}"]), row(&[])].concat(), Some("{}".into()), true),
-        (error("42501", "denied"), None, false),
+    for (second, settings, used_reserved_slot, has_tablespace) in [
+        (row(&["{}"]), Some("{}".into()), false, false),
+        (
+            [row(&["{}"]), row(&[])].concat(),
+            Some("{}".into()),
+            true,
+            false,
+        ),
+        (
+            [row(&["{}"]), row(&["1"])].concat(),
+            Some("{}".into()),
+            false,
+            true,
+        ),
+        (error("42501", "denied"), None, false, false),
     ] {
         let (answer, login) = login(&[enter(), row(&["1", "f"]), second, ready()]);
         assert!(answer.unwrap().is_accepting());
@@ -275,6 +287,7 @@ fn a_login_tells_a_standby_from_a_primary() {
                 in_recovery: false,
                 settings,
                 used_reserved_slot,
+                has_tablespace,
             }
         );
     }

@@ -149,6 +149,7 @@ pub(super) struct NoteJson<'a> {
     level: Level,
     text: &'a str,
     reason: Option<NoteReason>,
+    subject: Option<&'a str>,
     remedy: Option<&'a Remedy>,
     action: Option<&'a RemedyAction>,
 }
@@ -159,6 +160,7 @@ impl<'a> NoteJson<'a> {
             level: note.level,
             text: &note.text,
             reason: note.reason,
+            subject: note.subject.as_deref(),
             remedy: note.remedy.as_ref(),
             action: note.remedy.as_ref().and_then(|it| it.action.as_ref()),
         }

@@ -11,6 +11,7 @@ use crate::failover::{AtRisk, Check, FailoverAnswer, Remedy, Verdict, VerdictRea
 pub(super) struct VerdictJson<'a> {
     answer: FailoverAnswer,
     reason: VerdictReason,
+    excused: bool,
     sentence: &'a str,
     remedy: Option<&'a Remedy>,
     action: Option<&'a RemedyAction>,
@@ -25,6 +26,7 @@ impl<'a> VerdictJson<'a> {
         Self {
             answer: verdict.answer,
             reason: verdict.reason,
+            excused: verdict.is_excused,
             sentence: &verdict.sentence,
             remedy: verdict.remedy.as_ref(),
             action: verdict.action(),

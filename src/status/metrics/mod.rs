@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::Overview;
-use crate::failover::{Assessment, Etcd3Clients, FailoverAnswer, NoteReason, RaftState};
+use crate::failover::{Assessment, Etcd3Clients, FailoverAnswer, RaftState};
 
 mod exposition;
 mod postgresql;
@@ -425,12 +425,7 @@ fn alarms(overview: &Overview, out: &mut Families) {
         "1 for each kind of alarm in the cluster's status.",
     );
     for cluster in &overview.clusters {
-        let kinds = cluster.alarms().map(|it| {
-            (
-                it.alarm_group(),
-                it.reason.map_or("other", NoteReason::as_str),
-            )
-        });
+        let kinds = cluster.alarms().map(|it| (it.alarm_group(), it.code()));
         for (group, reason) in BTreeSet::from_iter(kinds) {
             let labels = [
                 ("cluster", &*cluster.cluster),

@@ -3,6 +3,7 @@ loses no commit, and copies no database that could have been kept."""
 
 import ctypes
 import os
+import re
 import signal
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -10,7 +11,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 
 from framework import generated
-from framework.patroni import faults
+from framework.patroni import faults, services
 from framework.patroni.administration import await_redundancy, shell, sql, status
 from framework.patroni.advice import Operator
 from framework.patroni.cluster import await_that
@@ -20,6 +21,8 @@ from framework.patroni.options import LIGHT, Addon
 from framework.patroni.scenario import scenario
 from framework.patroni.trouble import cluster, page
 
+from . import damage
+from .test_maintain import await_file, until
 from .test_snapshots import CHECKPOINT_BYTES, WithoutMark, await_rewind, await_verdict, revert
 
 PTRACE_ATTACH = 16
@@ -59,9 +62,9 @@ def slow_rewind(s, operator, primary, standby):
 
 def long_rewind(s, operator, primary, standby):
     slow_rewind(s, operator, primary, standby)
-    operator.await_advice("Without an error, wait")
+    operator.await_advice("Wait while a rewind")
     assert "No error of Patroni or PostgreSQL" in status(primary), status(primary)
-    operator.by_hand["Without an error, wait"] = lambda _: s.heal()
+    operator.by_hand["A rewind is in progress on this host"] = lambda _: s.heal()
 
 
 def fault_during_rewind(fault):
@@ -324,6 +327,20 @@ def standby_stops_after_revert(s, operator, primary, standby):
     standby.patroni.stop()
 
 
+def primary_dies_during_maintenance(s, operator, primary, standby):
+    running = services.begin(s, standby, f"pg-witness maintain -- sh -c '{until('continue')}'")
+    await_file(s, "began")
+    primary.crash()
+    operator.unaware.add(primary.name)
+
+    def start(_):
+        primary.start()
+        (s.folder / "continue").touch()
+        services.finish(s, running)
+
+    operator.by_hand = {f"[Ss]tart .*{primary}": start}
+
+
 DISKS = {"disks": "shared"}
 READ, READ_STANDBY = (f"^Run pg-witness status on {{{it}}}.*new copy" for it in ("primary", "standby"))
 SITUATIONS = [
@@ -369,6 +386,29 @@ SITUATIONS = [
         wrong="Start p|Start P",
         options={"addons": (Dns,)},
     ),
+    *(
+        Situation(name, stage, READ_STANDBY, wrong="Start Patroni", copies=1)
+        for name, stage in (
+            ("a state file has only zeros", damage.zeroed_state_file),
+            ("pg_xact is empty", damage.emptied_pg_xact),
+            ("the WAL has a wrong checksum", damage.damaged_wal),
+        )
+    ),
+    *(
+        Situation(f"an unreadable file, with the prefix of {name}", damage.unreadable_file(prefix), READ_STANDBY, "^$")
+        for name, prefix in damage.LOG_LINE_PREFIXES.items()
+    ),
+    Situation("Python lacks a module", damage.missing_module, "^Start Patroni on {standby}", wrong="reinit"),
+    Situation("a tablespace is missing", damage.missing_tablespace, READ_STANDBY + ".*tablespace"),
+    Situation("the standby has a damaged page", damage.damaged_page("standby"), "^Repair the st", "^$", copies=1),
+    Situation("the primary has a damaged page", damage.damaged_page("primary"), "^{standby} may have the on", copies=1),
+    Situation("a prepared transaction causes a wraparound", damage.wraparound, "pg_prepared_xacts.*VACUUM", copies=1),
+    Situation(
+        "the primary dies during the standby's maintenance",
+        primary_dies_during_maintenance,
+        "{primary}",
+        wrong="reinit|Patroni on {standby}",
+    ),
     Situation("the standby stops", standby_stops, "^Start Patroni on {standby}", wrong="reinit"),
     Situation(
         "the standby stops after a revert",
@@ -389,9 +429,10 @@ def copies(s):
 def test_first_remedy_restores_redundancy(s, row):
     await_redundancy(s)
     servers, operator, before = {"primary": s.primary(), "standby": s.standby()}, Operator(s), copies(s)
-    operator.wrong.append(row.wrong)
+    operator.wrong.append(row.wrong.format(**servers))
     row.stage(s, operator, *servers.values())
     operator.await_advice(row.first.format(**servers))
     operator.restore_redundancy()
     s.seen = {"followed": operator.followed}
     assert copies(s) - before == row.copies
+    assert all(re.search(it, "".join(operator.followed)) for it in operator.expected), operator.followed

@@ -73,10 +73,9 @@ def accept_loss(s):
         application.drop_judged()
 
 
-def restore_redundancy(s, *reverted):
+def restore_redundancy(s):
     """A reverted server may need a new copy of the database, which the status must advise."""
     operator = advice.Operator(s)
-    operator.reverted = {node.name for node in reverted}
     operator.followed.append("the other server was started")
     operator.restore_redundancy()
 
@@ -103,7 +102,7 @@ def test_reverted_server_that_boots_first_waits_for_the_other(s, reverted):
     assert told["failover"]["remedy"].startswith(f"Start pg-witness and Patroni on {intact}")
     intact.start()
     advice.await_role(s, intact, "primary")
-    restore_redundancy(s, old)
+    restore_redundancy(s)
     assert s.await_well() is intact
 
 
@@ -114,7 +113,7 @@ def test_reverted_primary_that_returns_within_the_ttl_loses_the_key(s):
     with faults.HOST_KILLED(s, primary):
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
-    restore_redundancy(s, primary)
+    restore_redundancy(s)
     assert (
         f"{primary} lost the leader key, because it had restarted" in s.witness.host.shell("pg-witness history").stdout
     )
@@ -132,7 +131,7 @@ def test_running_primary_without_the_mark_is_deposed(s):
         primary.host.shell(f"mv {DATA_DIR} {DATA_DIR}.lost && mkdir {DATA_DIR}")
         restore_snapshot(primary)
     advice.await_role(s, standby, "primary")
-    restore_redundancy(s, primary)
+    restore_redundancy(s)
     assert "none expected" not in s.witness.host.shell("pg-witness history").stdout
 
 
@@ -184,7 +183,7 @@ def test_status_offers_the_newer_of_two_reverted_servers(s):
     await_refusal(s, primary, standby)
     await_that(lambda: all(REFUSAL in it.store.log.read_text() for it in s.nodes.values()), 60, s.describe)
     assert run_forced_failover(s, await_refusal(s, primary, standby)) is standby
-    restore_redundancy(s, primary)
+    restore_redundancy(s)
     accept_loss(s)
 
 

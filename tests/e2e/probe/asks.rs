@@ -136,6 +136,8 @@ fn audit_json(report: &AuditReport) -> serde_json::Value {
         "library_error": report.library_error.as_deref(),
         "lacks_commit_guard": report.lacks_commit_guard,
         "hba_fault": report.hba_fault.map(|it| format!("{it:?}")),
+        "fullest_disk": report.fullest_disk.map(|it| (it.content, it.percent)),
+        "checksum_failures": report.checksum_failures.as_deref(),
         "asynchronous": Vec::from_iter(report.asynchronous.iter().map(|it| [it.role.as_deref(), it.database.as_deref()])),
         "asynchronous_count": report.asynchronous_count,
         "roles": BTreeMap::from_iter(roles),

@@ -327,3 +327,21 @@ def test_hba_is_skipped_silently_without_the_privilege(server, audit):
     admin.execute("ALTER SCHEMA pgwitness OWNER TO plain")
     assert it.next()["hba_fault"] is None
     assert "ERROR" not in server.output()
+
+
+def test_fullest_disk_is_measured_on_a_standby_too(server, make, audit):
+    admin, other = start_primary(server), make(server.major)
+    grant_privileges(admin)
+    if server.major >= 12:
+        start_standby(other, server).close()
+    measured = other if server.major >= 12 else server
+    it, volume = audit(measured), measured.data / "pg_tblspc/volume with 7% of nothing"
+    assert it.next()["fullest_disk"][0] == "the data directory"
+    volume.mkdir()
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=1000k", "tmpfs", volume], check=True)
+    try:
+        (volume / "file").write_bytes(bytes(990_000))
+        assert it.next()["fullest_disk"] == ["a tablespace", 97]
+    finally:
+        subprocess.run(["umount", "--lazy", volume], check=True)
+    assert it.next()["checksum_failures"] is None and "ERROR" not in measured.output()

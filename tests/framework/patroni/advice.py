@@ -107,8 +107,8 @@ def first_remedy(told: dict[str, Any]) -> Remedy:
 
 
 def install_journalctl(node: Node) -> None:
-    """Patroni's output, which includes PostgreSQL's, stands for its journal."""
-    node.host.install("/usr/local/bin/journalctl", f"#!/bin/sh\nexec tail -n 5000 {node.log}\n", mode="755")
+    """Patroni's output, which includes PostgreSQL's, stands for its journal, which `status` reads with `-r`."""
+    node.host.install("/usr/local/bin/journalctl", f"#!/bin/sh\ntail -n 5000 {node.log} | tac\n", mode="755")
 
 
 class Operator:
@@ -125,10 +125,12 @@ class Operator:
         for node in cluster.nodes.values():
             install_journalctl(node)
         self.wrong: list[str] = []
+        #: The patterns that the followed advice or the quoted errors are to match.
+        self.expected: list[str] = []
         #: The hosts that were down while the cause could be observed, and so cannot name it.
         self.unaware: set[str] = set()
-        #: The servers that the operator knows to have returned from a snapshot.
-        self.reverted: set[str] = set()
+        #: The last time at which a server's status has reported work in progress.
+        self._progressed = clock.now()
         #: The advice that was followed, in order.
         self.followed: list[str] = []
         self._last: dict[str, dict[str, Any]] = {}
@@ -176,22 +178,23 @@ class Operator:
             if remedy not in done and (not self.followed or clock.now() - since > READING_S) and self._follow(remedy):
                 done.add(remedy)
             answers = [told[it]["answer"] for told in self._last.values() for it in ("failover", "writes")]
-            return answers == ["yes"] * 2 * len(self._cluster.members) and bool(self.followed)
+            alarms = [it for told in self._last.values() for it in told["notes"] if it["reason"] == "checksum-failures"]
+            return answers == ["yes"] * 2 * len(self._cluster.members) and bool(self.followed) and not alarms
 
-        await_that(is_redundant, 180, lambda: f"a Yes after {self.followed}:\n{self._texts()}", every_s=1)
+        await_that(is_redundant, 300, lambda: f"a Yes after {self.followed}:\n{self._texts()}", every_s=1)
 
     def _follow(self, remedy: Remedy) -> bool:
         """Returns False if the remedy asks for nothing that this operator can do."""
         errors = self._quoted_errors(remedy)
+        if "is in progress on this host" in errors:
+            self._progressed = clock.now()
         for pattern, work in self.by_hand.items():
             if found := re.search(pattern, remedy.advice) or re.search(pattern, errors):
                 self._cluster.step(f"operator: {remedy.advice}")
                 work(found)
                 break
         else:
-            conditions = re.findall(r'"(.+?)"', remedy.advice) if "Only then" in remedy.advice else [""]
-            is_reverted = any(f"a revert of {name} to a snapshot" in remedy.advice for name in self.reverted)
-            if not remedy.command or not (is_reverted or any(it in errors for it in conditions)):
+            if not remedy.command or clock.now() - self._progressed < READING_S:
                 return False
             self._paste(remedy)
         self.followed.append(remedy.advice + errors)
@@ -199,7 +202,8 @@ class Operator:
 
     def _quoted_errors(self, remedy: Remedy) -> str:
         host = re.search(r"[Rr]un pg-witness status on (\w+), which quotes", remedy.advice)
-        return self._text(self._cluster.nodes[host[1]]).partition("PostgreSQL on this host:")[2] if host else ""
+        text = self._text(self._cluster.nodes[host[1]]) if host else ""
+        return "".join(re.findall(r"(?s)\n[^\n]* on this host[.: ].*", text))
 
     def _paste(self, remedy: Remedy) -> None:
         text = self._text(self._cluster.witness)

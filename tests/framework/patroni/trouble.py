@@ -71,7 +71,7 @@ def offers(told: dict[str, Any], advice: bool = False) -> list[dict[str, Any]]:
     notes = [note for note in told.get("notes", []) if advice or note["level"] != "advice"]
     places = [told["failover"], *notes] if told else []
     # That command is for the case that the standby's log asks for it.
-    places = [place for place in places if advice or "Only then, run" not in (place["remedy"] or "")]
+    places = [place for place in places if advice or "Otherwise it needs a new copy" not in (place["remedy"] or "")]
     return [place["action"] for place in places if place["action"]]
 
 

@@ -54,7 +54,7 @@ pub(super) struct LastCommitters {
 impl LastCommitters {
     pub(super) fn observe(&mut self, scope: &Scope, now: Instant) {
         let primary = scope.primary_member();
-        if let Some(finding) = scope.audit_finding(Topic::AsynchronousCommits) {
+        if let Some(finding) = scope.audit_findings(Topic::AsynchronousCommits).first() {
             (self.list, self.absent_since) = (Some(finding.text.clone()), None);
         } else if primary.is_some_and(|it| !it.stale && it.is_running()) {
             let since = *self.absent_since.get_or_insert(now);
