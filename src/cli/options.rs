@@ -112,6 +112,12 @@ pub(super) const MAINTAIN_WAIT: CommandOption = flag(
 
 pub(super) const REBOOT: CommandOption = flag("--reboot", "Reboot if COMMAND has succeeded.");
 
+pub(super) const UNLESS: CommandOption = flag(
+    "--unless",
+    "First run the shell command CHECK. Do nothing if it succeeds, and this host's last run has succeeded.",
+)
+.takes(OptionValue::Text("CHECK"));
+
 pub(super) const KEEP_PATRONI: CommandOption = flag(
     "--keep-patroni",
     "Leave Patroni running, for a command that restarts only pg-witness.",

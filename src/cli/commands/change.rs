@@ -4,7 +4,7 @@ use super::{CliCommand, EXIT_NO, PASSWORD};
 use crate::cli::options::{
     ACCEPT_LOSS, ADDRESS, APPLIANCE_CLUSTER, BACK, CONFIG, CONFIRM_WITHIN, CURRENT_PASSWORD_FILE,
     FORCE, KEEP_PATRONI, MAINTAIN_WAIT, MIGRATE_CONFIG, OPERATOR_KEY, PASSWORD_FILE, PROXIES_READY,
-    RAFT_CONFIG, REBOOT, STATIC_ADDRESS, WITNESS, WRITE,
+    RAFT_CONFIG, REBOOT, STATIC_ADDRESS, UNLESS, WITNESS, WRITE,
 };
 
 pub(super) const COMMANDS: &[CliCommand] = &[
@@ -20,8 +20,10 @@ pub(super) const COMMANDS: &[CliCommand] = &[
             "If COMMAND fails, the host returns to the cluster without a reboot, and the exit status \
              is 1. A run with COMMAND and without --keep-patroni that fails raises an alarm, until such a \
              run succeeds on this host. See pg-witness help minor-upgrades.",
+            "COMMAND and CHECK can exit with status 113 to report a problem that has left the host intact. \
+             The run then continues, and the alarm quotes the last line of their standard error.",
         ],
-        options: &[REBOOT, KEEP_PATRONI, MAINTAIN_WAIT, CONFIG],
+        options: &[REBOOT, UNLESS, KEEP_PATRONI, MAINTAIN_WAIT, CONFIG],
         exit_codes: &[(
             EXIT_NO,
             "the cluster could not spare this host; nothing was changed",

@@ -62,16 +62,8 @@ impl LocalHost {
                 ));
             }
         };
-        let patronictl = server.as_ref().map(|_| OsStr::new("patronictl"));
-        let mut commands = args
-            .command
-            .first()
-            .map(AsRef::as_ref)
-            .into_iter()
-            .chain(patronictl);
-        if let Some(name) = commands.find(|it| !process::exists(it)) {
-            let name = shown(&name.to_string_lossy());
-            return Err(format!("{name}: command not found"));
+        if server.is_some() {
+            require_command("patronictl".as_ref())?;
         }
         let stays_down =
             |unit| process::unit_is("is-active", unit) && !process::unit_is("is-enabled", unit);
@@ -105,6 +97,12 @@ impl LocalHost {
             Ok(())
         }
     }
+}
+
+/// Fails unless a shell would find this command.
+pub(super) fn require_command(name: &OsStr) -> Result<(), String> {
+    let found = process::exists(name).then_some(());
+    found.ok_or_else(|| format!("{}: command not found", shown(&name.to_string_lossy())))
 }
 
 /// Returns the refusal of a host that has a server besides the one in Patroni's file.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use self::host::{LocalHost, PATRONI_UNIT, WITNESS_UNIT};
 use self::locks::Locks;
 use self::primary::BacklogMeter;
-use self::process::Interrupts;
+use self::process::{CommandError, Interrupts};
 use self::recent::RecentStatuses;
 use self::record::Records;
 use self::rule::Step;
@@ -26,7 +26,7 @@ use super::query::report::ClusterReport;
 use super::query::{self, QueryArgs};
 use crate::api::http::client::PagePlace;
 use crate::config::{ConfigSource, Env};
-use crate::member::maintenance::runs::{CommandState, RunResult};
+use crate::member::maintenance::runs::{CommandState, RunRecord, RunResult};
 use crate::reactor::Instant;
 
 mod backlog;
@@ -66,6 +66,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaintainArgs {
     command: Vec<OsString>,
+    /// The shell command of `--unless`.
+    check: Option<OsString>,
     reboots: bool,
     keeps_patroni: bool,
     wait: Duration,
@@ -75,6 +77,7 @@ pub struct MaintainArgs {
 pub(super) fn parse(arguments: &mut Arguments) -> Result<MaintainArgs, UsageError> {
     let args = MaintainArgs {
         command: std::iter::from_fn(|| arguments.word()).collect(),
+        check: arguments.value(options::UNLESS),
         reboots: arguments.has(options::REBOOT),
         keeps_patroni: arguments.has(options::KEEP_PATRONI),
         wait: arguments
@@ -98,6 +101,9 @@ impl MaintainArgs {
 }
 
 pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> {
+    if let Some(name) = args.command.first() {
+        host::require_command(name).map_err(Failure::Failed)?;
+    }
     let config = usable(&args.config, env)?;
     let mut host = LocalHost::open(&config).map_err(Failure::Failed)?;
     let inspection = host.inspect(args, &config);
@@ -113,6 +119,7 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
         records: Records::default(),
         renewed: Instant::now(),
         command: CommandState::NotRun,
+        problem: None,
         recent: RecentStatuses::within(args.wait),
         meter: Some(BacklogMeter::default()),
         interrupts: Interrupts::listen()
@@ -121,16 +128,24 @@ pub(super) fn main(args: &MaintainArgs, env: &Env) -> Result<ExitCode, Failure> 
         host,
     };
     maintenance.renew_keys();
-    let (why, status) = match inspection.and_then(|()| maintenance.take_turn()) {
-        Ok(Ok((step, before))) => match maintenance.carry_out(&step, &before) {
-            Ok(()) => return Ok(ExitCode::SUCCESS),
-            Err(why) => (why, ExitCode::FAILURE),
+    let (why, status) = match inspection.and_then(|()| maintenance.perform()) {
+        Ok(Ok(())) => match maintenance.problem.take() {
+            Some(problem) => (problem, ExitCode::FAILURE),
+            None => return Ok(ExitCode::SUCCESS),
         },
-        Ok(Err(obstacle)) => (format!("nothing was changed. {obstacle}"), EXIT_NO.into()),
-        Err(refusal) => (refusal, ExitCode::FAILURE),
+        Ok(Err(obstacle)) => {
+            let why = format!("nothing was changed. {obstacle}");
+            // The operator who has stopped a run needs no alarm.
+            let is_stopped = maintenance.interrupts.have_arrived();
+            maintenance.record_result(Some(&*why).filter(|_| !is_stopped));
+            (why, EXIT_NO.into())
+        }
+        Err(why) => {
+            maintenance.record_result(Some(&why));
+            (why, ExitCode::FAILURE)
+        }
     };
     complain(&why);
-    maintenance.record_result(Some(&why));
     Ok(status)
 }
 
@@ -144,6 +159,8 @@ struct Maintenance<'a> {
     records: Records,
     renewed: Instant,
     command: CommandState,
+    /// The problem that the check or the command has reported, although it has left the host intact.
+    problem: Option<String>,
     recent: RecentStatuses,
     /// `None` once this host has had its turn.
     meter: Option<BacklogMeter>,
@@ -154,6 +171,39 @@ struct Maintenance<'a> {
 type Turn = (Step, Vec<ClusterReport>);
 
 impl Maintenance<'_> {
+    /// Records its own success. The inner error is an obstacle that has prevented any change.
+    fn perform(&mut self) -> Result<Result<(), String>, String> {
+        if self.is_needless() {
+            print("This host needs no maintenance.");
+            self.record_result(self.problem.as_deref());
+            return Ok(Ok(()));
+        }
+        match self.take_turn()? {
+            Ok((step, before)) => self.carry_out(&step, &before).map(Ok),
+            Err(obstacle) => Ok(Err(obstacle)),
+        }
+    }
+
+    /// Runs the check of `--unless`. A problem that persists from the last run is no reason for another.
+    fn is_needless(&mut self) -> bool {
+        let Some(check) = &self.args.check else {
+            return false;
+        };
+        let words = ["sh".as_ref(), "-c".as_ref(), check.as_os_str()];
+        let result = process::run(&words, Stdio::null(), |group| {
+            self.interrupts.terminate(group);
+            self.renew_keys();
+        });
+        match result {
+            Ok(()) => self.records.began_with(RunRecord::has_succeeded),
+            Err(CommandError::Problem(why)) if self.records.began_with(RunRecord::is_intact) => {
+                self.problem = Some(why);
+                true
+            }
+            Err(_) => false,
+        }
+    }
+
     /// Waits until this host holds the locks and can be spared. The inner error is the last obstacle, and
     /// the outer one a refusal.
     fn take_turn(&mut self) -> Result<Result<Turn, String>, String> {
@@ -224,7 +274,7 @@ impl Maintenance<'_> {
             self.record_result(Some(why));
         }
         match (result, self.come_back(&units, before)) {
-            (result, Ok(())) => result.map(|()| self.record_result(None)),
+            (result, Ok(())) => result.map(|()| self.record_result(self.problem.as_deref())),
             (result, Err(why)) => {
                 result.unwrap_or_else(|why| complain(&why));
                 Err(format!("this host has not returned to its cluster. {why}"))
@@ -268,7 +318,7 @@ impl Maintenance<'_> {
         print("Running the command.");
         let (mut relay, pipe) = InputRelay::start().unzip();
         self.command = CommandState::Incomplete;
-        process::run(
+        let result = process::run(
             &self.args.command,
             pipe.unwrap_or_else(Stdio::inherit),
             |group| {
@@ -278,7 +328,11 @@ impl Maintenance<'_> {
                 self.interrupts.pass_on(group);
                 self.renew_keys();
             },
-        )?;
+        );
+        match result {
+            Err(CommandError::Problem(why)) => self.problem = Some(why),
+            result => result?,
+        }
         self.command = CommandState::Succeeded;
         Ok(())
     }
@@ -290,9 +344,9 @@ impl Maintenance<'_> {
             this.locks.hold_over_reboot(clusters)
         })?;
         self.check_interrupts()?;
-        self.record_result(None);
+        self.record_result(self.problem.as_deref());
         print("Rebooting. The other hosts wait until this one is back.");
-        process::run(&["systemctl", "reboot"], Stdio::null(), drop)
+        Ok(process::run(&["systemctl", "reboot"], Stdio::null(), drop)?)
     }
 
     /// Releases each lock when the host has returned to that cluster. The others are left to expire.
@@ -300,6 +354,7 @@ impl Maintenance<'_> {
         for unit in units {
             self.run(&["systemctl", "start", unit])?;
         }
+        self.locks.announce_return();
         // An earlier signal was meant for the command.
         self.interrupts.forget();
         self.wait(self.args.wait.max(SWITCHOVER_TIME), |this, clusters| {
@@ -356,7 +411,7 @@ impl Maintenance<'_> {
     }
 
     fn run(&mut self, words: &[&str]) -> Result<(), String> {
-        process::run(words, Stdio::null(), |_| self.renew_keys())
+        Ok(process::run(words, Stdio::null(), |_| self.renew_keys())?)
     }
 
     /// Records the start of an update, unless another run has this host, and renews the keys when that is due.

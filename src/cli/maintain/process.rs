@@ -21,6 +21,28 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The time for copying the last output. A daemon that the command has started can keep the pipe open.
 const OUTPUT_TIME: Duration = Duration::from_secs(1);
 
+/// The exit status of a command that has done its work and left the host intact, but reports a problem. No
+/// common program uses it.
+const EXIT_PROBLEM: i32 = 113;
+
+/// The end of a command's output that is searched for its last line.
+const TAIL_BYTES: usize = 1024;
+
+/// The reason why a command has not simply succeeded.
+#[derive(Debug)]
+pub(super) enum CommandError {
+    /// The command has exited with [`EXIT_PROBLEM`], after this last line on its standard error.
+    Problem(String),
+    Failed(String),
+}
+
+impl From<CommandError> for String {
+    fn from(error: CommandError) -> Self {
+        let (CommandError::Problem(why) | CommandError::Failed(why)) = error;
+        why
+    }
+}
+
 /// The requests to stop. A hangup is none.
 pub(super) struct Interrupts {
     requested: Arc<AtomicBool>,
@@ -67,6 +89,13 @@ impl Interrupts {
             let _ = kill_process_group(group, Signal::INT);
         }
     }
+
+    /// Ends the process group of a command that changes nothing, if a signal has arrived.
+    pub(super) fn terminate(&self, group: Pid) {
+        if self.have_arrived() {
+            let _ = kill_process_group(group, Signal::TERM);
+        }
+    }
 }
 
 /// Runs a command in its own session, which no signal from the terminal or to our process group reaches.
@@ -76,13 +105,13 @@ pub(super) fn run(
     words: &[impl AsRef<OsStr>],
     input: Stdio,
     mut meanwhile: impl FnMut(Pid),
-) -> Result<(), String> {
+) -> Result<(), CommandError> {
     let name = words
         .first()
         .map(AsRef::as_ref)
         .unwrap_or_default()
         .display();
-    let failed = |error| format!("cannot run {name} with setsid: {error}");
+    let failed = |error| CommandError::Failed(format!("cannot run {name} with setsid: {error}"));
     let mut command = Command::new("setsid");
     command.arg("--").args(words).stdin(input);
     let command = command.stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -103,16 +132,30 @@ pub(super) fn run(
     while !copies.iter().all(thread::JoinHandle::is_finished) && ended.elapsed() < OUTPUT_TIME {
         thread::sleep(POLL_INTERVAL);
     }
-    let result = status.success().then_some(());
-    result.ok_or_else(|| format!("{name} has failed ({status})"))
+    let failure = format!("{name} has failed ({status})");
+    match status.code() {
+        Some(0) => Ok(()),
+        Some(EXIT_PROBLEM) => {
+            let [_, errors] = copies;
+            let tail = errors.is_finished().then(|| errors.join().ok().flatten());
+            let tail = tail.flatten().unwrap_or_default();
+            let line = tail.lines().rfind(|it| !it.trim().is_empty());
+            Err(CommandError::Problem(line.map_or(failure, Into::into)))
+        }
+        _ => Err(CommandError::Failed(failure)),
+    }
 }
 
-/// Reads to the end, also if nothing can be written.
-fn copy(mut from: impl Read, to: Stream) {
-    let mut buffer = [0; 4096];
+/// Reads to the end, also if nothing can be written. Returns the last [`TAIL_BYTES`].
+fn copy(mut from: impl Read, to: Stream) -> String {
+    let (mut buffer, mut tail) = ([0; 4096], Vec::new());
     while let Ok(length @ 1..) = from.read(&mut buffer) {
-        terminal::write(to, buffer.get(..length).unwrap_or_default());
+        let bytes = buffer.get(..length).unwrap_or_default();
+        terminal::write(to, bytes);
+        tail.extend_from_slice(bytes);
+        tail.drain(..tail.len().saturating_sub(TAIL_BYTES));
     }
+    String::from_utf8_lossy(&tail).into()
 }
 
 /// Returns the answer of `systemctl` to a question such as `is-active`. It is no without systemd.

@@ -42,6 +42,12 @@ impl Records {
         self.0.is_empty()
     }
 
+    /// Returns `true` if every cluster's record at the start of this run is known, and meets `condition`.
+    pub(super) fn began_with(&self, condition: fn(&RunRecord) -> bool) -> bool {
+        let is_met = |it: &Rc<Record>| it.begun.borrow().as_ref().is_some_and(condition);
+        !self.is_empty() && self.0.iter().all(is_met)
+    }
+
     /// Records that the command is about to run, in the clusters that have a quorum.
     pub(super) fn before_command(
         &self,

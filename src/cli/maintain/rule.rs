@@ -128,7 +128,7 @@ fn step_of_server(
     let candidates = standbys.filter(|it| it.state == ServerState::Candidate);
     let candidates = candidates.filter(|it| !it.has_library_error && !is_unattributed);
     let steps = candidates.map(|it| {
-        check_update(cluster, it)?;
+        check_damage(cluster, it)?;
         check_replay(cluster, recent, it)?;
         check_backlogs(recent).map(|()| Step::SwitchOver(it.name.clone()))
     });
@@ -141,14 +141,17 @@ fn step_of_server(
     }
 }
 
-/// Fails if the standby's packages may be half-installed.
-fn check_update(cluster: &ClusterReport, standby: &ServerReport) -> Result<(), String> {
+/// Fails if the standby's packages may be half-installed, or its data is damaged.
+fn check_damage(cluster: &ClusterReport, standby: &ServerReport) -> Result<(), String> {
     let name = &standby.name;
-    match cluster.incomplete_updates.contains(name) {
-        true => Err(format!(
+    if cluster.incomplete_updates.contains(name) {
+        Err(format!(
             "The last update of {name} has not completed. Repeat it there first."
-        )),
-        false => Ok(()),
+        ))
+    } else if cluster.damaged.contains(name) {
+        Err(format!("{name} has the alarm checksum-failures."))
+    } else {
+        Ok(())
     }
 }
 

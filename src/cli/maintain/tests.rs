@@ -61,7 +61,11 @@ fn darken(cluster: &mut ClusterReport) {
 #[test]
 fn each_host_waits_only_for_its_own_obstacles() {
     // The outcomes for the primary, the standby and the witness.
-    let cases: [(Change, [&str; 3]); 12] = [
+    let cases: [(Change, [&str; 3]); 13] = [
+        (
+            |it| it.damaged = vec!["pg2".into()],
+            ["pg2 has the alarm checksum-failures", "leave", "leave"],
+        ),
         (
             |it| it.incomplete_updates = vec!["pg2".into()],
             ["update of pg2 has not completed", "leave", "leave"],

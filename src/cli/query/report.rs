@@ -18,6 +18,8 @@ pub struct ClusterReport {
     pub is_standby_cluster: bool,
     /// True if the alarm `library-unloadable` is raised, for whichever server.
     pub has_library_alarm: bool,
+    /// The servers that have the alarm `checksum-failures`.
+    pub damaged: Vec<String>,
     /// The servers whose last command in `maintain` has not succeeded.
     pub incomplete_updates: Vec<String>,
     /// True if this host's member is the DCS of a Patroni.
@@ -97,7 +99,10 @@ impl ClusterReport {
             let found = cluster.object(field).unwrap_or_default();
             (text(&found, "answer") != answer).then(|| text(&found, "sentence"))
         };
-        let mut notes = cluster.objects("notes");
+        let notes = |topic: Topic| {
+            let all = cluster.objects("notes");
+            all.filter(move |it| text(it, "reason") == topic.as_str())
+        };
         let scopes = cluster.objects("postgresql");
         let scopes = scopes.filter(|it| !flag(it, "abandoned"));
         Some(Self {
@@ -106,8 +111,8 @@ impl ClusterReport {
             no_writes: unless("writes", WritesAnswer::Yes.as_str()),
             is_standby_cluster: text(&cluster.object("writes")?, "reason")
                 == WritesReason::StandbyCluster.as_str(),
-            has_library_alarm: notes
-                .any(|it| text(&it, "reason") == Topic::LibraryUnloadable.as_str()),
+            has_library_alarm: notes(Topic::LibraryUnloadable).next().is_some(),
+            damaged: Vec::from_iter(notes(Topic::ChecksumFailures).map(|it| text(&it, "subject"))),
             incomplete_updates: cluster
                 .objects("incomplete-updates")
                 .map(|it| text(&it, "server"))

@@ -222,6 +222,47 @@ def test_failed_update_is_an_alarm_and_prevents_the_switchover(s):
 
 
 @scenario(**RECOMMENDED)
+def test_only_a_run_with_work_interrupts_and_only_a_broken_host_blocks(s):
+    await_redundancy(s)
+    primary, standby = s.primary(), s.standby()
+    assert "needs no maintenance" in services.run(s, primary, "pg-witness maintain --reboot --unless true -- false")
+    assert services.attempt(s, primary, "pg-witness maintain -- apt-gte upgrade").returncode == 1
+    holder = services.begin(s, standby, f"pg-witness maintain -- sh -c '{until('continue')}'")
+    await_file(s, "began")
+    assert services.attempt(s, primary, "timeout --preserve-status 5 pg-witness maintain -- true").returncode == 3
+    (s.folder / "continue").touch()
+    services.finish(s, holder)
+    assert s.primary() is primary and "maintenance-failed" not in notes(s.witness)
+
+    problem = "echo a source is dead >&2; exit 113"
+    assert services.attempt(s, standby, f"pg-witness maintain -- sh -c '{problem}'").returncode == 1
+    await_alarm(s, f"The maintenance of {standby.name} has failed: a source is dead")
+    needless = services.attempt(s, standby, f"pg-witness maintain --unless '{problem}' -- false")
+    assert needless.returncode == 1 and "needs no maintenance" in needless.stdout, needless
+    assert "Switching over" in services.run(s, primary, "pg-witness maintain --unless false -- true")
+    # A run follows a failed one, whatever the check says.
+    assert "Running the command" in services.run(s, standby, "pg-witness maintain --unless true -- true")
+    await_alarm(s, "")
+
+
+@scenario(**RECOMMENDED)
+def test_booted_server_without_patroni_loses_its_excuse(s):
+    await_redundancy(s)
+    standby = s.standby()
+    services.run(s, standby, "pg-witness maintain --reboot")
+    standby.store.start()
+    booted = clock.now()
+
+    def await_state(state):
+        services.await_served(s, lambda: f" {state} - " in status(s.witness, "--nagios"), 120, s.describe)
+
+    await_state("WARNING")
+    await_state("CRITICAL")
+    assert clock.now() - booted > 60 and f"Start Patroni on {standby}" in status(s.witness)
+    standby.patroni.start()
+
+
+@scenario(**RECOMMENDED)
 def test_witness_outlasts_a_site_that_goes_dark_and_reports_its_result_later(s):
     await_redundancy(s)
     running = services.begin(s, s.witness, f"pg-witness maintain -- sh -c '{until('dark')}'")

@@ -120,14 +120,14 @@ def is_current(server: Machine) -> bool:
     return state == "ii" and not version.endswith("~")
 
 
-def reboot_in_turn(d: Deployment) -> None:
-    """A container cannot complete a reboot by itself."""
+def reboot_in_turn(d: Deployment, count: int) -> None:
+    """Expects `count` reboots, which a container cannot complete by itself."""
 
     def down() -> list[Machine]:
         return [it for it in d.members if it("true", check=False).returncode]
 
     rebooted = []
-    while len(rebooted) < len(d.members):
+    while len(rebooted) < count:
         (host,) = await_that(down, 500, lambda: story(d.members), every_s=0.5)
         booted = clock.now() + REBOOT_S
         await_that(lambda end=booted: len(down()) > 1 or clock.now() > end, 60, "the reboot", every_s=0.5)
@@ -147,7 +147,7 @@ def succeed(d: Deployment, channels: Channels) -> None:
             uplinks.enter_context(host.uplink())
             d.follow("Moving the weekly update", {"HOST": host}, {"Sat 22:00": soon})
             d.follow("Updating every week", {"HOST": host})
-        reboot_in_turn(d)
+        reboot_in_turn(d, 3)
     switchovers = sum(journal(it, began).count("Switching over to") for it in d.servers)
     ends = sorted(it.end for it in d.writers["psycopg"].acknowledged() if it.end > began)
     gaps = [round(later - earlier, 1) for earlier, later in pairwise(ends) if later - earlier > 2]
@@ -177,7 +177,10 @@ def lose_power_during_dpkg(d: Deployment, channels: Channels) -> None:
     standby.power_on()
     began = clock.now()
     assert not is_current(standby)
-    primary.type(f"systemctl start --no-block {SERVICE}")
+    outdate(primary)
+    with primary.uplink():
+        primary.type(f"systemctl start --no-block {SERVICE}")
+        wait(d.members, lambda: "Waiting" in journal(primary, began))
     await_that(lambda: "alarm" in channels.incidents(), 420, lambda: story(d.members), every_s=1)
     print(f"the alarm was notified {clock.now() - began:.0f} s after the power cut: {channels.nagios_line()}")
     assert f"The maintenance of {standby.name} has failed: it was cut off" in channels.nagios_line()
@@ -188,18 +191,18 @@ def lose_power_during_dpkg(d: Deployment, channels: Channels) -> None:
 
 
 def repair(d: Deployment, channels: Channels) -> None:
-    """The primary's run is still waiting."""
+    """The primary's run is still waiting. The witness has nothing to install."""
     primary, _ = d.await_redundancy()
     with contextlib.ExitStack() as uplinks:
         for host in d.members:
             uplinks.enter_context(host.uplink())
             if host is not primary:
                 d.follow("Minor upgrades and reboots", {"HOST": host}, {"start": "start --no-block"})
-        reboot_in_turn(d)
+        reboot_in_turn(d, 2)
     wait(d.members, lambda: " OK - " in channels.nagios_line() and not channels.incidents())
     wait(d.members, lambda: "PgWitnessAlarm" not in [it["labels"]["alertname"] for it in channels.alerts()])
     _, _, pages = channels.summary("third Sunday")
-    assert not pages
+    assert not pages and "needs no maintenance" in d.witness.type(f"journalctl -u {SERVICE}")
 
 
 def test_three_sundays(engine, today, tmp_path) -> None:

@@ -26,7 +26,7 @@ await_apt() {
     apt_deadline=
     until { apt_errors=$("$@" 2>&1 >&3 3>&-); } 3>&1; do
         case $apt_errors in
-            *'Could not get lock'* | *'lock was locked by another process'*)
+            *'Could not get lock'* | *'lock was locked by '*)
                 [ -n "$apt_deadline" ] || echo 'Waiting up to 30 minutes for another package manager to finish.' >&2
                 [ "$(date +%s)" -ge "${apt_deadline:=$(($(date +%s) + 1800))}" ] || { sleep 2; continue; } ;;
         esac

@@ -63,6 +63,9 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
         "write /etc/needrestart/conf.d/patroni.conf '$nrconf{override_rc}{qr(^patroni)} = 0;'"
             .into(),
         "await_apt apt-get update".into(),
+        "# The host that wrote this script has this package already. In the same order, both get the same user IDs."
+            .into(),
+        "apt_install \"$package\"".into(),
     ];
     let version = cluster.postgresql;
     let server = [
@@ -84,7 +87,6 @@ fn with_apt(cluster: &NewCluster, host: &NewHost) -> Vec<String> {
     let required = cluster.existing.iter().flat_map(|it| &it.locales);
     let required = String::from_iter(required.map(|it| format!(" {}", shell_word(it))));
     commands.push(format!("install_all_locales{required}"));
-    commands.push("apt_install \"$package\"".into());
     commands
 }
 

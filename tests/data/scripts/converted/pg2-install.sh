@@ -26,6 +26,8 @@ fi
 write /etc/postgresql-common/createcluster.d/patroni.conf 'create_main_cluster = false'
 write /etc/needrestart/conf.d/patroni.conf '$nrconf{override_rc}{qr(^patroni)} = 0;'
 await_apt apt-get update
+# The host that wrote this script has this package already. In the same order, both get the same user IDs.
+apt_install "$package"
 if [ ! -x /usr/bin/postgres ]; then
     if [ -z "$(apt-cache search --names-only '^postgresql-15$')" ]; then
         apt_install postgresql-common ca-certificates gnupg
@@ -35,7 +37,6 @@ if [ ! -x /usr/bin/postgres ]; then
 fi
 apt_install --no-upgrade python3-venv python3-psycopg2 python3-psutil python3-yaml python3-etcd
 install_all_locales
-apt_install "$package"
 if ! /opt/patroni/bin/patroni --version >/dev/null 2>&1; then
     python3 -m venv --system-site-packages /opt/patroni
     /opt/patroni/bin/pip install 'patroni[etcd3]==4.1.6'
